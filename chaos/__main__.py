@@ -14,14 +14,14 @@ from typing import TYPE_CHECKING
 
 from rich.console import Console
 
-from chaos.cluster_stage import MEMBER_COUNTS, changing_cluster_stage, own_cluster_stage
-from chaos.deployment_stage import own_deployment_stage
+from chaos.cluster_stage import MEMBER_COUNTS, changing_cluster_stage, local_cluster_stage
+from chaos.deployment_stage import local_deployment_stage
 from chaos.errors import ChaosError
-from chaos.execution import RunResult, play
+from chaos.execution import RunResult, run_scenario
 from chaos.presentation import plan_lines, report_files, summary
-from chaos.scenario import Need
+from chaos.scenario import Requirement
 from chaos.scenarios import CLUSTER_NAMES, SCENARIOS
-from chaos.server_stage import can_meet, foreign_stage, own_stage, unmet_needs
+from chaos.server_stage import external_stage, is_supported, local_stage, unmet_requirements
 from chaos.stage import Stage
 from rucket_platform.command_line import ExitCode, run_command
 from rucket_platform.errors import PlatformError
@@ -40,7 +40,7 @@ if TYPE_CHECKING:
     from rucket_platform.targets.target import Target
 
 _ALL = "all"
-_BUSY_SHARE = 3.0
+_BUSY_LOAD_PER_CORE = 3.0
 
 
 def main(arguments: Sequence[str] | None = None) -> int:
@@ -51,10 +51,10 @@ def main(arguments: Sequence[str] | None = None) -> int:
 def _list(_: argparse.Namespace) -> int:
     width = max(len(CLUSTER_NAMES.get(scenario.name, scenario.name)) for scenario in SCENARIOS)
     for scenario in SCENARIOS:
-        print(f"{CLUSTER_NAMES.get(scenario.name, scenario.name):{width}}  {scenario.about}")
+        print(f"{CLUSTER_NAMES.get(scenario.name, scenario.name):{width}}  {scenario.description}")
         if scenario.name in CLUSTER_NAMES:
             print(f"{'':{width}}  also named {scenario.name}")
-        unmet = unmet_needs(scenario, has_endpoint=False, has_command=False)
+        unmet = unmet_requirements(scenario, has_endpoint=False, has_command=False)
         for need in sorted(scenario.needs):
             note = ": not available here, so the scenario would be skipped" if need in unmet else ""
             print(f"{'':{width}}  needs {need}{note}")
@@ -63,57 +63,57 @@ def _list(_: argparse.Namespace) -> int:
 
 def _run(options: argparse.Namespace) -> int:
     progress = Progress(Console(stderr=True))
-    chosen = _chosen(options.scenarios)
+    chosen = _select_scenarios(options.scenarios)
     if options.short:
         chosen = [_shortened(scenario) for scenario in chosen]
     check_folder(options.report)
-    target = _foreign_target(options, progress)
+    target = _external_target(options, progress)
     deployed = _deployed_stage(target, options, chosen, progress)
-    breaks_networks = not all(scenario.breaks_stack or scenario.rebalance for scenario in chosen)
-    toxiproxy = ensure_toxiproxy(progress) if breaks_networks else Path()
-    seeds = options.seed or _seeds(str(random.SystemRandom().getrandbits(32)))
+    needs_proxy = not all(scenario.targets_stack or scenario.rebalance for scenario in chosen)
+    toxiproxy = ensure_toxiproxy(progress) if needs_proxy else Path()
+    seeds = options.seed or _parse_seeds(str(random.SystemRandom().getrandbits(32)))
     started = datetime.now(UTC).isoformat(timespec="seconds")
     started_s = time.monotonic()
-    evaluated = []
+    results = []
     has_failed = False
     for seed in seeds:
         for scenario in chosen:
-            drawn = _drawn(scenario, seed, options.members)
+            planned = _with_random_faults(scenario, seed, options.members)
             if len(seeds) > 1:
-                drawn = replace(drawn, name=f"{scenario.name} (seed {seed})")
+                planned = replace(planned, name=f"{scenario.name} (seed {seed})")
             try:
-                one = _evaluated(drawn, target, deployed, options, toxiproxy, seed, progress)
+                result = _run_or_skip(planned, target, deployed, options, toxiproxy, seed, progress)
             except PlatformError as error:
                 if len(seeds) == 1:
                     raise
                 has_failed = True  # The results of the remaining runs are still useful.
-                one = RunResult(
-                    drawn, seed, skipped=f"the run ended without a pass or fail result: {error}"
+                result = RunResult(
+                    planned, seed, skipped=f"the run ended without a pass or fail result: {error}"
                 )
-            evaluated.append(one)
-            _print_status(one)
+            results.append(result)
+            _print_status(result)
     name = target.name if target is not None else "Rucket"
-    files = report_files(name, started, time.monotonic() - started_s, evaluated)
+    files = report_files(name, started, time.monotonic() - started_s, results)
     # Print the summary first, in case writing the report fails.
     text = f"seed {seeds[0]}" if len(seeds) == 1 else f"seeds {seeds[0]} to {seeds[-1]}"
-    print(f"{summary(evaluated)} ({text})", flush=True)
+    print(f"{summary(results)} ({text})", flush=True)
     write_folder(options.report, files)
-    progress.say(f"report: {options.report / 'index.html'}")
-    if all(one.skipped for one in evaluated):
+    progress.log(f"report: {options.report / 'index.html'}")
+    if all(result.skipped for result in results):
         raise ChaosError(
             "none of the selected scenarios can be run against this target. Run the `list` "
             "command to see their requirements."
         )
-    if not all(one.passed for one in evaluated if not one.skipped):
+    if not all(result.passed for result in results if not result.skipped):
         return ExitCode.FAILED
     return ExitCode.UNJUDGED if has_failed else ExitCode.PASSED
 
 
-def _drawn(scenario: Scenario, seed: int, member_count: int) -> Scenario:
+def _with_random_faults(scenario: Scenario, seed: int, member_count: int) -> Scenario:
     """Generate the scenario's faults from `seed` if the scenario is randomized."""
-    if scenario.draw is None:
+    if scenario.generate_faults is None:
         return scenario
-    return scenario.draw(scenario, seed, member_count, can_meet)
+    return scenario.generate_faults(scenario, seed, member_count, is_supported)
 
 
 def _shortened(scenario: Scenario) -> Scenario:
@@ -123,18 +123,22 @@ def _shortened(scenario: Scenario) -> Scenario:
     return replace(scenario, rebalance=scenario.rebalance.shortened())
 
 
-def _chosen(names: Sequence[str]) -> list[Scenario]:
+def _select_scenarios(names: Sequence[str]) -> list[Scenario]:
     known = {scenario.name: scenario for scenario in SCENARIOS}
     known |= {new: replace(known[old], name=new) for old, new in CLUSTER_NAMES.items()}
     if unknown := [name for name in names if name not in known and name != _ALL]:
         raise ChaosError(f"unknown scenario {unknown[0]}. Choose from: {', '.join(known)}")
     if _ALL in names:
         # Host and pod scenarios run only when they are named explicitly.
-        return [one for one in SCENARIOS if not one.breaks_stack or one.name in names]
+        return [
+            scenario
+            for scenario in SCENARIOS
+            if not scenario.targets_stack or scenario.name in names
+        ]
     return [known[name] for name in names]
 
 
-def _foreign_target(options: argparse.Namespace, progress: Progress) -> Target | None:
+def _external_target(options: argparse.Namespace, progress: Progress) -> Target | None:
     if options.stack is not None:
         target = stack_target(options.stack, options.region, progress)
     elif options.endpoint is not None:
@@ -164,12 +168,14 @@ def _deployed_stage(
     if target is None or options.stack is None:
         return None
     needs = {need for scenario in chosen for need in scenario.needs}
-    hosts = stack_hosts(options.stack, options.region, progress) if Need.HOSTS in needs else ()
-    pods = stack_pods(options.stack, options.region, progress) if Need.PODS in needs else ()
-    keeping = [host.plan.host.name for host in hosts if host.keeps_data]
-    keeping += [pod.name for pod in pods if pod.keeps_data]
-    if keeping and not options.yes:
-        _confirm(options.stack, keeping)
+    hosts = (
+        stack_hosts(options.stack, options.region, progress) if Requirement.HOSTS in needs else ()
+    )
+    pods = stack_pods(options.stack, options.region, progress) if Requirement.PODS in needs else ()
+    persistent_nodes = [host.plan.host.name for host in hosts if host.keeps_data]
+    persistent_nodes += [pod.name for pod in pods if pod.keeps_data]
+    if persistent_nodes and not options.yes:
+        _confirm(options.stack, persistent_nodes)
     return Stage(target, (), hosts=hosts, pods=pods)
 
 
@@ -179,14 +185,14 @@ def _confirm(stack: str, hosts: Sequence[str]) -> None:
     Raises:
         ChaosError: The user did not confirm, or stdin is not a terminal.
     """
-    about = (
+    warning = (
         f"stack {stack} keeps its data (data: keep), and faults would be injected on "
         f"{', '.join(hosts)}"
     )
     if not sys.stdin.isatty():
-        raise ChaosError(f"{about}. Pass --yes to confirm")
+        raise ChaosError(f"{warning}. Pass --yes to confirm")
     print(
-        f"{about}. The scenarios kill processes, fill a disk and restart a node.", file=sys.stderr
+        f"{warning}. The scenarios kill processes, fill a disk and restart a node.", file=sys.stderr
     )
     if input("Type the name of the stack to continue: ").strip() != stack:
         raise ChaosError(
@@ -194,7 +200,7 @@ def _confirm(stack: str, hosts: Sequence[str]) -> None:
         )
 
 
-def _evaluated(
+def _run_or_skip(
     scenario: Scenario,
     target: Target | None,
     deployed: Stage | None,
@@ -204,7 +210,7 @@ def _evaluated(
     progress: Progress,
 ) -> RunResult:
     command = options.command
-    unmet = unmet_needs(
+    unmet = unmet_requirements(
         scenario,
         has_endpoint=target is not None,
         has_command=command is not None,
@@ -213,54 +219,57 @@ def _evaluated(
     )
     if unmet:
         return RunResult(scenario, seed, skipped=f"needs {'; '.join(unmet)}")
-    usually = "1 to 4 min" if scenario.rebalance else f"{scenario.duration_s + 8:.0f} s"
-    if scenario.draw is not None:
+    typical_duration = "1 to 4 min" if scenario.rebalance else f"{scenario.duration_s + 8:.0f} s"
+    if scenario.generate_faults is not None:
         for line in (f"{scenario.name}: fault plan for seed {seed}", *plan_lines(scenario)):
-            progress.say(line)
+            progress.log(line)
     with ExitStack() as stack:
-        stack.enter_context(progress.step(scenario.name, usually=usually))
-        if Need.DEPLOYMENT in scenario.needs:
-            stage = stack.enter_context(own_deployment_stage(scenario, toxiproxy))
+        stack.enter_context(progress.step(scenario.name, typical_duration=typical_duration))
+        if Requirement.DEPLOYMENT in scenario.needs:
+            stage = stack.enter_context(local_deployment_stage(scenario, toxiproxy))
         elif scenario.rebalance is not None:
             stage = stack.enter_context(changing_cluster_stage(scenario, scenario.rebalance))
-        elif Need.CLUSTER in scenario.needs:
+        elif Requirement.CLUSTER in scenario.needs:
             count = max(options.members, scenario.member_count_min)
-            stage = stack.enter_context(own_cluster_stage(scenario, toxiproxy, count))
-        elif scenario.breaks_stack:
+            stage = stack.enter_context(local_cluster_stage(scenario, toxiproxy, count))
+        elif scenario.targets_stack:
             assert deployed is not None, "a stack has hosts or pods"
             stage = deployed
         elif target is None:
-            stage = stack.enter_context(own_stage(scenario, toxiproxy))
+            stage = stack.enter_context(local_stage(scenario, toxiproxy))
         else:
-            stage = stack.enter_context(foreign_stage(target, command, toxiproxy))
-        return play(scenario, stage, seed, progress)
+            stage = stack.enter_context(external_stage(target, command, toxiproxy))
+        return run_scenario(scenario, stage, seed, progress)
 
 
-def _print_status(one: RunResult) -> None:
-    if one.skipped:
-        print(f"SKIPPED {one.scenario.name}: {one.skipped}")
+def _print_status(result: RunResult) -> None:
+    if result.skipped:
+        print(f"SKIPPED {result.scenario.name}: {result.skipped}")
         return
-    print(f"{'passed' if one.passed else 'FAILED'} {one.scenario.name}", flush=True)
-    if one.scenario.breaks_stack:
-        for event in one.events:
-            back_s = event.end_s - event.mending_s
-            print(f"    {event.name}: the node was ready {back_s:.1f} s after the repair began")
-    for verdict in one.verdicts:
-        if verdict.promise == "recovery" and one.scenario.breaks_stack and verdict.kept:
+    print(f"{'passed' if result.passed else 'FAILED'} {result.scenario.name}", flush=True)
+    if result.scenario.targets_stack:
+        for event in result.events:
+            ready_after_s = event.end_s - event.repair_start_s
             print(
-                f"    all requests were succeeding again {verdict.seen} after the fault", flush=True
+                f"    {event.name}: the node was ready {ready_after_s:.1f} s after the repair began"
             )
-        if not verdict.kept:
+    for verdict in result.verdicts:
+        if verdict.guarantee == "recovery" and result.scenario.targets_stack and verdict.passed:
+            print(
+                f"    all requests were succeeding again {verdict.observed} after the fault",
+                flush=True,
+            )
+        if not verdict.passed:
             for problem in verdict.problems:
-                print(f"    {verdict.promise}: {problem}", flush=True)
-    if not one.passed and one.busy_share > _BUSY_SHARE:
+                print(f"    {verdict.guarantee}: {problem}", flush=True)
+    if not result.passed and result.load_per_core > _BUSY_LOAD_PER_CORE:
         print(
-            f"    the machine was busy ({one.busy_share:.0f} runnable processes per core), so "
-            "the timings may be inaccurate"
+            f"    the machine was busy ({result.load_per_core:.0f} runnable processes per core), "
+            "so the timings may be inaccurate"
         )
 
 
-def _seeds(text: str) -> range:
+def _parse_seeds(text: str) -> range:
     """Parse a single seed (`7`) or an inclusive range of seeds (`1..50`)."""
     first, dots, last = text.partition("..")
     with suppress(ValueError):
@@ -301,7 +310,7 @@ def _parser() -> argparse.ArgumentParser:
     )
     run.add_argument(
         "--seed",
-        type=_seeds,
+        type=_parse_seeds,
         metavar="N[..M]",
         help="seed for the workload and for random faults. A range such as 1..50 runs once per "
         "seed",

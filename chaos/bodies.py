@@ -11,9 +11,9 @@ import hashlib
 
 def body_of(write_id: str, size_bytes: int) -> bytes:
     """Return a body that starts with the write ID and size, followed by bytes derived from both."""
-    head = f"{write_id} {size_bytes}\n".encode()
-    seed = hashlib.sha256(head).digest()
-    return (head + seed * (size_bytes // len(seed) + 1))[: max(size_bytes, len(head))]
+    header = f"{write_id} {size_bytes}\n".encode()
+    seed = hashlib.sha256(header).digest()
+    return (header + seed * (size_bytes // len(seed) + 1))[: max(size_bytes, len(header))]
 
 
 def write_id_of(body: bytes) -> str | None:

@@ -10,13 +10,13 @@ from chaos.group import member_name
 from rucket_platform.clients.admin import AdminClient
 from rucket_platform.errors import AdminApiError, ServerUnreachable, WaitTimeout
 from rucket_platform.settings_file.cluster_section import CLUSTER, member_addresses
-from rucket_platform.targets.own_server import OwnServers
+from rucket_platform.targets.own_server import LocalServers
 from rucket_platform.wait import wait_until
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
 
-    from rucket_platform.targets.own_server import OwnServer
+    from rucket_platform.targets.own_server import LocalServer
 
 _STEP_TIMEOUT_S = 90.0
 
@@ -29,14 +29,14 @@ class ChangingCluster:
         problems: The steps of a change that did not work as the manual describes.
     """
 
-    def __init__(self, servers: Sequence[OwnServer], node_count: int) -> None:
+    def __init__(self, servers: Sequence[LocalServer], node_count: int) -> None:
         self._servers = servers
         self._addresses = member_addresses(servers[0].plan.settings.sections)
         self.problems: list[str] = []
         peers = [f"{name}={self._address(name)}" for name in self._addresses]
         for server in servers[:node_count]:
             server.change_settings(CLUSTER, {"peers": peers[:node_count]})
-        self.targets = list(OwnServers(servers[:node_count]).start())
+        self.targets = list(LocalServers(servers[:node_count]).start())
 
     def admins(self) -> list[AdminClient]:
         """An admin client for each node that has been started."""
@@ -83,7 +83,7 @@ class ChangingCluster:
 
             if not self._await(f"{name} to be added", is_added):
                 return
-        self.targets += OwnServers(joining).start()
+        self.targets += LocalServers(joining).start()
         self._await("all nodes to reach each other", self._is_healthy)
 
     def _await_ok_to_stop(self, number: int) -> bool:
@@ -118,14 +118,14 @@ class ChangingCluster:
             for admin in self.admins()
         )
 
-    def _await(self, what: str, condition: Callable[[], bool]) -> bool:
+    def _await(self, description: str, condition: Callable[[], bool]) -> bool:
         """Wait for a condition, and return whether it became true before the timeout.
 
         After a timeout, the last error is added to `problems`.
         """
         last_error = ""
 
-        def holds() -> bool:
+        def is_met() -> bool:
             nonlocal last_error
             try:
                 return condition()
@@ -134,7 +134,7 @@ class ChangingCluster:
                 return False
 
         try:
-            wait_until(holds, timeout_s=_STEP_TIMEOUT_S, what=what)
+            wait_until(is_met, timeout_s=_STEP_TIMEOUT_S, description=description)
         except WaitTimeout as timeout:
             self.problems.append(f"{timeout}{last_error}")
             return False

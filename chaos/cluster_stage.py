@@ -7,12 +7,12 @@ from typing import TYPE_CHECKING
 
 from chaos.changing_cluster import ChangingCluster
 from chaos.group import Group, Links
-from chaos.server_stage import surroundings
+from chaos.server_stage import server_environment
 from chaos.stage import Stage
 from rucket_platform.faults.toxiproxy import run_toxiproxy
 from rucket_platform.settings_file.cluster_section import CLUSTER
 from rucket_platform.substrates.ports import find_free
-from rucket_platform.targets.own_cluster import joint_target, own_cluster
+from rucket_platform.targets.own_cluster import combined_target, local_cluster
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -26,7 +26,7 @@ _HOST = "127.0.0.1"
 
 
 @contextmanager
-def own_cluster_stage(scenario: Scenario, toxiproxy: Path, member_count: int) -> Iterator[Stage]:
+def local_cluster_stage(scenario: Scenario, toxiproxy: Path, member_count: int) -> Iterator[Stage]:
     """Start a fresh cluster for a scenario.
 
     Each node reaches its peers through a separate set of proxies, so a link can be cut in a single
@@ -34,30 +34,36 @@ def own_cluster_stage(scenario: Scenario, toxiproxy: Path, member_count: int) ->
     """
     with ExitStack() as stack:
         proxies = stack.enter_context(run_toxiproxy(toxiproxy))
-        ways: dict[tuple[int, int], tuple[Proxy, Proxy]] = {}
+        link_proxies: dict[tuple[int, int], tuple[Proxy, Proxy]] = {}
 
         def forward(sender: int, receiver: int, from_port: int, to_port: int) -> None:
-            ways[sender, receiver] = (
+            link_proxies[sender, receiver] = (
                 proxies.proxy_to(_HOST, to_port, from_port),
                 proxies.proxy_to(_HOST, to_port + 1, from_port + 1),
             )
 
-        all_own = [stack.enter_context(surroundings(scenario)) for _ in range(member_count)]
-        places = [own.place for own in all_own]
-        cluster = stack.enter_context(own_cluster(places, scenario.settings, forward))
+        environments = [
+            stack.enter_context(server_environment(scenario)) for _ in range(member_count)
+        ]
+        locations = [environment.location for environment in environments]
+        cluster = stack.enter_context(local_cluster(locations, scenario.settings, forward))
         targets = cluster.start()
         ports = find_free(_HOST, member_count)
-        entrances = [
+        client_proxies = [
             proxies.proxy_to(_HOST, server.plan.settings.port, port)
             for server, port in zip(cluster.servers, ports, strict=True)
         ]
         members = [
-            Stage(target, (proxy,), server, own)
-            for target, proxy, server, own in zip(
-                targets, entrances, cluster.servers, all_own, strict=True
+            Stage(target, (proxy,), server, environment)
+            for target, proxy, server, environment in zip(
+                targets, client_proxies, cluster.servers, environments, strict=True
             )
         ]
-        yield Stage(joint_target(targets), tuple(entrances), _group=Group(members, Links(ways)))
+        yield Stage(
+            combined_target(targets),
+            tuple(client_proxies),
+            _group=Group(members, Links(link_proxies)),
+        )
 
 
 @contextmanager
@@ -65,11 +71,13 @@ def changing_cluster_stage(scenario: Scenario, rebalance: Rebalance) -> Iterator
     """Start a fresh cluster without proxies, for a scenario that injects no network faults."""
     with ExitStack() as stack:
         count = rebalance.node_count + rebalance.joining_count
-        places = [stack.enter_context(surroundings(scenario)).place for _ in range(count)]
-        servers = stack.enter_context(own_cluster(places, scenario.settings)).servers
+        locations = [
+            stack.enter_context(server_environment(scenario)).location for _ in range(count)
+        ]
+        servers = stack.enter_context(local_cluster(locations, scenario.settings)).servers
         if zones := rebalance.zones:
             for number, server in enumerate(servers):
                 server.change_settings(CLUSTER, {"location": f"zone={zones[number % len(zones)]}"})
         cluster = ChangingCluster(servers, rebalance.node_count)
         cluster.await_healthy()
-        yield Stage(joint_target(cluster.targets), (), _cluster=cluster)
+        yield Stage(combined_target(cluster.targets), (), _cluster=cluster)

@@ -25,25 +25,25 @@ _PAUSE_S = 1.0
 
 
 @dataclass(frozen=True, slots=True)
-class SpareCopies:
+class SpareReplicaResult:
     """The result of the redundancy check.
 
     Attributes:
         after_s: Time from the final reads until there were enough replicas. This is an upper
             bound, because the nodes are polled.
-        lacking: The data that was still unreadable at the timeout. Empty if the check passed.
+        unreadable: The data that was still unreadable at the timeout. Empty if the check passed.
     """
 
     after_s: float
-    lacking: str = ""
+    unreadable: str = ""
 
 
-def await_spare_copies(
+def await_spare_replicas(
     group: Group[Stage],
-    directs: Sequence[S3Client],
+    clients: Sequence[S3Client],
     bucket: str,
-    shown: Mapping[str, Mapping[str, str | None]],
-) -> SpareCopies:
+    final_values: Mapping[str, Mapping[str, str | None]],
+) -> SpareReplicaResult:
     """Wait until every object is readable with any two nodes unavailable.
 
     Each round cuts every node's blob links to two peers, reads all objects through that node and
@@ -51,22 +51,22 @@ def await_spare_copies(
     """
     started_s = time.monotonic()
     # Ring distances that cover every pair of nodes.
-    distances = list(range(1, len(directs) // 2 + 1))
+    distances = list(range(1, len(clients) // 2 + 1))
     while True:
-        missing = _lacking(group, directs, bucket, shown, distances[0])
+        missing = _find_unreadable(group, clients, bucket, final_values, distances[0])
         after_s = time.monotonic() - started_s
         if not missing:
             distances.pop(0)
         if not distances or after_s > _TIMEOUT_S:
-            return SpareCopies(after_s, missing)
+            return SpareReplicaResult(after_s, missing)
         time.sleep(_PAUSE_S)  # Let the nodes reconnect.
 
 
-def _lacking(
+def _find_unreadable(
     group: Group[Stage],
-    directs: Sequence[S3Client],
+    clients: Sequence[S3Client],
     bucket: str,
-    shown: Mapping[str, Mapping[str, str | None]],
+    final_values: Mapping[str, Mapping[str, str | None]],
     distance: int,
 ) -> str:
     """Describe the first object that is unreadable when two nodes are unavailable.
@@ -74,25 +74,29 @@ def _lacking(
     The nodes are treated as a ring. Every pair of nodes that are `distance` positions apart is
     tested, and a different node reads the objects for each pair.
     """
-    count = len(directs)
+    count = len(clients)
     lost = [((number + 1) % count, (number + 1 + distance) % count) for number in range(count)]
-    ways = [(reader, other) for reader in range(count) for other in lost[reader]]
-    with group.links.without_copies(ways):
-        for reader, direct in enumerate(directs):
-            if missing := _missing(direct, bucket, shown[direct.meta.endpoint_url]):
+    links = [(reader, other) for reader in range(count) for other in lost[reader]]
+    with group.links.block_blob_transfers(links):
+        for reader, client in enumerate(clients):
+            if missing := _first_missing_key(
+                client, bucket, final_values[client.meta.endpoint_url]
+            ):
                 names = " and ".join(map(member_name, lost[reader]))
                 return f"{member_name(reader)} cannot serve {missing} without {names}"
     return ""
 
 
-def _missing(direct: S3Client, bucket: str, shown: Mapping[str, str | None]) -> str:
+def _first_missing_key(
+    client: S3Client, bucket: str, final_values: Mapping[str, str | None]
+) -> str:
     """Return the first key for which the node no longer serves the bytes that it served before."""
-    for key, write_id in shown.items():
+    for key, write_id in final_values.items():
         found = None
         if write_id is None:
             continue
         with suppress(ClientError, BotoCoreError):
-            found = write_id_of(direct.get_object(Bucket=bucket, Key=key)["Body"].read())
+            found = write_id_of(client.get_object(Bucket=bucket, Key=key)["Body"].read())
         if found != write_id:
             return f"{key} ({write_id})"
     return ""

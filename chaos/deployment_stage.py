@@ -8,16 +8,16 @@ from contextlib import ExitStack, contextmanager
 from typing import TYPE_CHECKING
 
 from chaos.group import Group, Links
-from chaos.scenario import Need
-from chaos.server_stage import surroundings
+from chaos.scenario import Requirement
+from chaos.server_stage import server_environment
 from chaos.stage import Stage
 from rucket_platform.child_process import child_process
 from rucket_platform.clients.health import Health, probe
 from rucket_platform.errors import FaultError, WaitTimeout
 from rucket_platform.faults.toxiproxy import run_toxiproxy
 from rucket_platform.substrates.ports import find_free
-from rucket_platform.targets.own_cluster import joint_target
-from rucket_platform.targets.own_deployment import own_deployment
+from rucket_platform.targets.own_cluster import combined_target
+from rucket_platform.targets.own_deployment import local_deployment
 from rucket_platform.wait import wait_until
 
 if TYPE_CHECKING:
@@ -33,46 +33,50 @@ _TIMEOUT_S = 30.0
 
 
 @contextmanager
-def own_deployment_stage(scenario: Scenario, toxiproxy: Path) -> Iterator[Stage]:
+def local_deployment_stage(scenario: Scenario, toxiproxy: Path) -> Iterator[Stage]:
     """Start fresh regions for a scenario. The regions reach each other through proxies."""
     with ExitStack() as stack:
         proxies = stack.enter_context(run_toxiproxy(toxiproxy))
-        ways: dict[tuple[int, int], tuple[Proxy, ...]] = {}
+        link_proxies: dict[tuple[int, int], tuple[Proxy, ...]] = {}
 
         def forward(receiver: int, from_port: int, to_port: int) -> None:
             # All regions share the same address list. With only two regions, each proxy still has a
             # single sender.
-            ways[1 - receiver, receiver] = (proxies.proxy_to(_HOST, to_port, from_port),)
+            link_proxies[1 - receiver, receiver] = (proxies.proxy_to(_HOST, to_port, from_port),)
 
-        all_own = [stack.enter_context(surroundings(scenario)) for _ in range(_REGION_COUNT)]
-        places = [own.place for own in all_own]
-        deployment = stack.enter_context(own_deployment(places, scenario.settings, forward))
+        environments = [
+            stack.enter_context(server_environment(scenario)) for _ in range(_REGION_COUNT)
+        ]
+        locations = [environment.location for environment in environments]
+        deployment = stack.enter_context(local_deployment(locations, scenario.settings, forward))
         targets = deployment.start()
-        entrances = [
+        client_proxies = [
             proxies.proxy_to(_HOST, server.plan.settings.port, port)
             for server, port in zip(
                 deployment.servers, find_free(_HOST, _REGION_COUNT), strict=True
             )
         ]
         regions = [
-            Stage(target, (proxy,), server, own)
-            for target, proxy, server, own in zip(
-                targets, entrances, deployment.servers, all_own, strict=True
+            Stage(target, (proxy,), server, environment)
+            for target, proxy, server, environment in zip(
+                targets, client_proxies, deployment.servers, environments, strict=True
             )
         ]
-        front = ""
-        if Need.FRONT in scenario.needs:
-            front = stack.enter_context(_front([target.endpoint for target in targets]))
+        load_balancer = ""
+        if Requirement.FRONT in scenario.needs:
+            load_balancer = stack.enter_context(
+                _run_load_balancer([target.endpoint for target in targets])
+            )
         yield Stage(
-            joint_target(targets),
-            tuple(entrances),
-            _group=Group(regions, Links(ways)),
-            _front=front,
+            combined_target(targets),
+            tuple(client_proxies),
+            _group=Group(regions, Links(link_proxies)),
+            _load_balancer=load_balancer,
         )
 
 
 @contextmanager
-def _front(endpoints: Sequence[str]) -> Iterator[str]:
+def _run_load_balancer(endpoints: Sequence[str]) -> Iterator[str]:
     """Run a load balancer for the regions, which are listed nearest first.
 
     The load balancer connects directly to the servers, because a proxy would accept connections on
@@ -93,7 +97,7 @@ def _wait_ready(endpoint: str) -> None:
         wait_until(
             lambda: probe(endpoint, timeout_s=1) is Health.READY,
             timeout_s=_TIMEOUT_S,
-            what="the shared endpoint of all regions to respond",
+            description="the shared endpoint of all regions to respond",
         )
     except WaitTimeout as error:
         raise FaultError(str(error)) from error

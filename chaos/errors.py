@@ -9,5 +9,5 @@ class ChaosError(PlatformError):
     """A scenario cannot run as requested. The message explains what to do."""
 
 
-class NoNodeLeftError(ChaosError):
+class NoTargetNodeError(ChaosError):
     """No node is currently available as the target of a fault."""

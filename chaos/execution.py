@@ -11,14 +11,14 @@ from typing import TYPE_CHECKING
 
 from botocore.exceptions import BotoCoreError, ClientError
 
-from chaos.copies import await_spare_copies
+from chaos.copies import await_spare_replicas
 from chaos.errors import ChaosError
 from chaos.group import member_name
 from chaos.overlapping import run_overlapping
 from chaos.redundancy_verdicts import check_redundancy
-from chaos.replicas import await_bucket, await_sameness, count_differences, versions_of
-from chaos.scenario import Event, Need
-from chaos.verdicts import Verdict, judge
+from chaos.replicas import await_bucket, await_convergence, count_differences, versions_of
+from chaos.scenario import Event, Requirement
+from chaos.verdicts import Verdict, evaluate
 from chaos.watched_objects import WatchedObjects
 from chaos.workload import Clients, connect, keys_of
 from rucket_platform.command_line import interrupts_deferred
@@ -31,7 +31,7 @@ if TYPE_CHECKING:
 
     from mypy_boto3_s3.client import S3Client
 
-    from chaos.scenario import Fault, Planned, Scenario
+    from chaos.scenario import Fault, PlannedFault, Scenario
     from chaos.stage import Stage
     from rucket_platform.histories.availability import Attempt
     from rucket_platform.tools.progress import Progress
@@ -46,7 +46,7 @@ class RunResult:
     Attributes:
         skipped: The reason why the scenario was skipped. Empty if it ran.
         logs: The log of each cluster node, by name, if a guarantee was violated.
-        busy_share: The one-minute load average per core. A value far above 1 explains slow
+        load_per_core: The one-minute load average per core. A value far above 1 explains slow
             starts and slow responses.
     """
 
@@ -57,20 +57,20 @@ class RunResult:
     attempts: tuple[Attempt, ...] = ()
     skipped: str = ""
     logs: Mapping[str, bytes] = field(default_factory=dict)
-    busy_share: float = 0.0
+    load_per_core: float = 0.0
 
     @property
     def passed(self) -> bool:
         """Whether every guarantee held."""
-        return bool(self.verdicts) and all(verdict.kept for verdict in self.verdicts)
+        return bool(self.verdicts) and all(verdict.passed for verdict in self.verdicts)
 
 
-def play(
+def run_scenario(
     scenario: Scenario,
     stage: Stage,
     seed: int,
     progress: Progress,
-    hear: Callable[[Event, Sequence[Attempt]], None] = lambda _event, _attempts: None,
+    on_fault_end: Callable[[Event, Sequence[Attempt]], None] = lambda _event, _attempts: None,
 ) -> RunResult:
     """Run a scenario on a stage.
 
@@ -79,7 +79,7 @@ def play(
         stage: The system under test.
         seed: Makes the clients' random choices reproducible.
         progress: Receives warnings about data that could not be cleaned up.
-        hear: Called after each planned fault ends, with all requests completed so far.
+        on_fault_end: Called after each planned fault ends, with all requests completed so far.
 
     Raises:
         FaultError: A fault could not be injected or cleared, or a proxy has died. There is no
@@ -90,67 +90,69 @@ def play(
     connection = stage.target.connection()
     # An external cluster is tested through its first node only.
     endpoints = stage.target.endpoints[: len(stage.proxies) or None]
-    directs = [connect(connection, endpoint) for endpoint in endpoints]
-    direct = directs[0]
+    direct_clients = [connect(connection, endpoint) for endpoint in endpoints]
+    direct_client = direct_clients[0]
     try:
-        direct.create_bucket(Bucket=bucket)
+        direct_client.create_bucket(Bucket=bucket)
     except (ClientError, BotoCoreError) as error:
         raise ChaosError(f"cannot create a bucket at {stage.target.endpoint}: {error}") from error
     try:
-        if scenario.load.keeps_versions and (refusal := _refusal_of_versions(direct, bucket)):
-            reason = f"needs {Need.VERSIONS}, but this server responds {refusal}"
+        if scenario.load.is_versioned and (
+            versioning_error := _try_enable_versioning(direct_client, bucket)
+        ):
+            reason = f"needs {Requirement.VERSIONS}, but this server responds {versioning_error}"
             return RunResult(scenario, seed, skipped=reason)
-        if Need.DEPLOYMENT in scenario.needs:
-            await_bucket(directs, bucket, keeps_versions=scenario.load.keeps_versions)
-        return _evaluated(scenario, stage, directs, bucket, seed, hear)
+        if Requirement.DEPLOYMENT in scenario.needs:
+            await_bucket(direct_clients, bucket, is_versioned=scenario.load.is_versioned)
+        return _run_and_evaluate(scenario, stage, direct_clients, bucket, seed, on_fault_end)
     finally:
         remove_bucket(connection, bucket, progress)
 
 
-def _evaluated(
+def _run_and_evaluate(
     scenario: Scenario,
     stage: Stage,
-    directs: Sequence[S3Client],
+    direct_clients: Sequence[S3Client],
     bucket: str,
     seed: int,
-    hear: Callable[[Event, Sequence[Attempt]], None],
+    on_fault_end: Callable[[Event, Sequence[Attempt]], None],
 ) -> RunResult:
     connection = stage.target.connection()
-    clients = Clients(connection, stage.entrances, bucket, scenario.load, seed)
+    clients = Clients(connection, stage.client_endpoints, bucket, scenario.load, seed)
     watched = None
     if scenario.rebalance is not None:
         watched = WatchedObjects(stage.cluster, bucket, scenario.rebalance)
         watched.write()
 
     def check_before_recovery(fault: Fault) -> None:
-        notes = clients.notes
+        records = clients.records
         if watched is not None:
             watched.await_moves()
-        elif Need.FRONT in scenario.needs and notes.lost is None:
+        elif Requirement.FRONT in scenario.needs and records.lost_writes is None:
             (region,) = stage.group.chosen(fault.name)
-            acknowledged = list(notes.versions.writes)
-            arrived = versions_of(directs[next(stage.group.others(region))], bucket)
-            notes.lost = [
-                write for write in acknowledged if (write.key, write.version_id) not in arrived
+            acknowledged = list(records.versions.writes)
+            replicated = versions_of(direct_clients[next(stage.group.peers(region))], bucket)
+            records.lost_writes = [
+                write for write in acknowledged if (write.key, write.version_id) not in replicated
             ]
-            notes.apart_count = len(notes.lost)
-        elif Need.DEPLOYMENT in scenario.needs and Need.FRONT not in scenario.needs:
-            notes.apart_count = count_differences(directs, bucket)
+            records.divergence_count = len(records.lost_writes)
+        elif Requirement.DEPLOYMENT in scenario.needs and Requirement.FRONT not in scenario.needs:
+            records.divergence_count = count_differences(direct_clients, bucket)
 
     with ExitStack() as running:
         clients.start()
         running.callback(clients.stop)
         if watched is not None:
             running.enter_context(watched.sampling())
-        if scenario.draw is not None:
+        if scenario.generate_faults is not None:
             events = run_overlapping(scenario.faults, stage, clients)
         else:
-            events = _execute(
+            events = _run_fault_schedule(
                 scenario,
                 stage,
                 clients,
                 check_before_recovery,
-                lambda event: hear(event, tuple(clients.notes.attempts)),
+                lambda event: on_fault_end(event, tuple(clients.records.attempts)),
             )
         # Keep the full fault-free period even if a step, such as a restart, ran late.
         fault_free_s = scenario.duration_s - max(planned.end_s for planned in scenario.faults)
@@ -158,49 +160,53 @@ def _evaluated(
         stage.check()
     clients.check()
 
-    def answers() -> bool:
+    def is_responding() -> bool:
         with suppress(ClientError, BotoCoreError):
-            for direct in directs:
-                direct.list_objects_v2(Bucket=bucket)
+            for direct_client in direct_clients:
+                direct_client.list_objects_v2(Bucket=bucket)
             return True
         return False
 
     with suppress(WaitTimeout):  # The final reads will report the problem.
-        wait_until(answers, timeout_s=_READY_TIMEOUT_S, what="the server to respond again")
+        wait_until(
+            is_responding, timeout_s=_READY_TIMEOUT_S, description="the server to respond again"
+        )
     load = scenario.load
-    if Need.DEPLOYMENT in scenario.needs:
-        clients.notes.sameness = await_sameness(directs, bucket, scenario.hypothesis.same_s_max)
-        load = replace(load, keeps_versions=False)  # All versions have been read already.
+    if Requirement.DEPLOYMENT in scenario.needs:
+        clients.records.convergence = await_convergence(
+            direct_clients, bucket, scenario.hypothesis.convergence_max_s
+        )
+        load = replace(load, is_versioned=False)  # All versions have been read already.
     if watched is not None:  # Nodes may have joined.
-        directs = [connect(connection, target.endpoint) for target in stage.cluster.targets]
-    for direct in directs:
-        clients.read_all(direct, bucket, load)
+        direct_clients = [connect(connection, target.endpoint) for target in stage.cluster.targets]
+    for direct_client in direct_clients:
+        clients.read_all(direct_client, bucket, load)
     redundancy: tuple[Verdict, ...] = ()
     if watched is not None:
         watched.check_at_end(keys_of(load))
-        redundancy = check_redundancy(watched.seen, stage.cluster.problems)
-    elif Need.CLUSTER in scenario.needs:
-        clients.notes.spare_copies = await_spare_copies(
-            stage.group, directs, bucket, clients.notes.shown
+        redundancy = check_redundancy(watched.observations, stage.cluster.problems)
+    elif Requirement.CLUSTER in scenario.needs:
+        clients.records.spare_replicas = await_spare_replicas(
+            stage.group, direct_clients, bucket, clients.records.final_values
         )
-    verdicts = (*judge(scenario, clients.notes, events), *redundancy)
-    logs = {} if all(verdict.kept for verdict in verdicts) else _node_logs(scenario, stage)
-    attempts = tuple(clients.notes.attempts)
-    busy_share = os.getloadavg()[0] / (os.cpu_count() or 1)
+    verdicts = (*evaluate(scenario, clients.records, events), *redundancy)
+    logs = {} if all(verdict.passed for verdict in verdicts) else _node_logs(scenario, stage)
+    attempts = tuple(clients.records.attempts)
+    load_per_core = os.getloadavg()[0] / (os.cpu_count() or 1)
     return RunResult(
-        scenario, seed, verdicts, tuple(events), attempts, logs=logs, busy_share=busy_share
+        scenario, seed, verdicts, tuple(events), attempts, logs=logs, load_per_core=load_per_core
     )
 
 
 def _node_logs(scenario: Scenario, stage: Stage) -> dict[str, bytes]:
     if scenario.rebalance is not None:
         return stage.cluster.logs()
-    if Need.CLUSTER in scenario.needs:
+    if Requirement.CLUSTER in scenario.needs:
         return {member_name(n): member.log for n, member in enumerate(stage.group.members)}
     return {}
 
 
-def _refusal_of_versions(client: S3Client, bucket: str) -> str:
+def _try_enable_versioning(client: S3Client, bucket: str) -> str:
     """Enable versioning on a bucket. Return an error message, or an empty string on success."""
     try:
         client.put_bucket_versioning(Bucket=bucket, VersioningConfiguration={"Status": "Enabled"})
@@ -214,12 +220,12 @@ def _refusal_of_versions(client: S3Client, bucket: str) -> str:
     )
 
 
-def _execute(
+def _run_fault_schedule(
     scenario: Scenario,
     stage: Stage,
     clients: Clients,
     before_repair: Callable[[Fault], None] = lambda _: None,
-    hear: Callable[[Event], None] = lambda _: None,
+    on_fault_end: Callable[[Event], None] = lambda _: None,
 ) -> list[Event]:
     """Inject and clear each fault on schedule. All faults are cleared even after an error.
 
@@ -230,13 +236,13 @@ def _execute(
         [(planned.start_s, 0, number) for number, planned in enumerate(scenario.faults)]
         + [(planned.end_s, 1, number) for number, planned in enumerate(scenario.faults)]
     )
-    started: dict[int, tuple[Planned, float]] = {}
+    started: dict[int, tuple[PlannedFault, float]] = {}
     events: list[Event] = []
-    late_s = 0.0
+    delay_s = 0.0
     try:
-        for at_s, what, number in steps:
-            _sleep_until(clients, at_s + late_s)
-            if what == 0:
+        for at_s, phase, number in steps:
+            _sleep_until(clients, at_s + delay_s)
+            if phase == 0:
                 planned = scenario.faults[number]
                 started_s = clients.now_s()
                 planned.fault.begin(stage)
@@ -245,12 +251,12 @@ def _execute(
                 planned, started_s = started[number]
                 before_repair(planned.fault)
                 del started[number]
-                mending_s = clients.now_s()
+                repair_start_s = clients.now_s()
                 planned.fault.end(stage)
                 ended_s = clients.now_s()
-                events.append(Event(planned.fault.name, started_s, mending_s, ended_s))
-                hear(events[-1])
-                late_s = max(late_s, ended_s - at_s)
+                events.append(Event(planned.fault.name, started_s, repair_start_s, ended_s))
+                on_fault_end(events[-1])
+                delay_s = max(delay_s, ended_s - at_s)
     finally:
         with interrupts_deferred():
             for planned, _ in started.values():
@@ -260,6 +266,6 @@ def _execute(
 
 
 def _sleep_until(clients: Clients, at_s: float) -> None:
-    left_s = at_s - clients.now_s()
-    if left_s > 0:
-        time.sleep(left_s)
+    remaining_s = at_s - clients.now_s()
+    if remaining_s > 0:
+        time.sleep(remaining_s)

@@ -8,7 +8,12 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
 from rucket_platform.errors import FaultError
-from rucket_platform.faults.processes import Role, kill_group, members, send_to_one
+from rucket_platform.faults.processes import (
+    Role,
+    kill_group,
+    processes_with_role,
+    signal_random_process,
+)
 
 if TYPE_CHECKING:
     from chaos.stage import Stage
@@ -16,7 +21,7 @@ if TYPE_CHECKING:
 
 
 @dataclass(frozen=True, slots=True)
-class Network:
+class NetworkFault:
     """Applies Toxiproxy toxics between the clients and the server."""
 
     name: str
@@ -41,11 +46,11 @@ class Unreachable:
 
     def begin(self, stage: Stage) -> None:
         """Disable the proxy."""
-        stage.proxy.set_up(is_up=False)
+        stage.proxy.set_enabled(is_enabled=False)
 
     def end(self, stage: Stage) -> None:
         """Enable the proxy."""
-        stage.proxy.set_up(is_up=True)
+        stage.proxy.set_enabled(is_enabled=True)
 
 
 @dataclass(frozen=True, slots=True)
@@ -131,7 +136,7 @@ class KillOne:
 
     def begin(self, stage: Stage) -> None:
         """Send SIGKILL to the process."""
-        send_to_one(stage.pid, self.role, signal.SIGKILL)
+        signal_random_process(stage.pid, self.role, signal.SIGKILL)
 
     def end(self, stage: Stage) -> None:
         """Do nothing, because the server is responsible for restarting the process."""
@@ -150,12 +155,12 @@ class Pause:
 
     def begin(self, stage: Stage) -> None:
         """Suspend the processes."""
-        for process in members(stage.pid, self.role):
+        for process in processes_with_role(stage.pid, self.role):
             process.suspend()
 
     def end(self, stage: Stage) -> None:
         """Resume the processes."""
-        for process in members(stage.pid, self.role):
+        for process in processes_with_role(stage.pid, self.role):
             process.resume()
 
 
@@ -187,12 +192,12 @@ class DiskSlow:
 
     def begin(self, stage: Stage) -> None:
         """Throttle the disk."""
-        pids = [process.pid for process in members(stage.pid, Role.GROUP)]
-        stage.loop_disk.slow_down(pids, self.writes_per_s)
+        pids = [process.pid for process in processes_with_role(stage.pid, Role.GROUP)]
+        stage.loop_disk.throttle(pids, self.writes_per_s)
 
     def end(self, stage: Stage) -> None:
         """Remove the throttle."""
-        stage.loop_disk.speed_up()
+        stage.loop_disk.unthrottle()
 
 
 @dataclass(frozen=True, slots=True)

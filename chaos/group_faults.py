@@ -21,23 +21,23 @@ if TYPE_CHECKING:
 class NodeFault:
     """Applies a single-server fault to the selected members concurrently."""
 
-    whom: NodeRole | Members
+    selector: NodeRole | Members
     fault: Fault
 
     @property
     def name(self) -> str:
         """The label on the timeline."""
-        return f"{self.whom}: {self.fault.name}"
+        return f"{self.selector}: {self.fault.name}"
 
     def begin(self, stage: Stage) -> None:
         """Select the members and inject the fault."""
-        chosen = stage.group.choose(self.name, self.whom)
-        _at_once(self.fault.begin, [stage.group.members[number] for number in chosen])
+        chosen = stage.group.choose(self.name, self.selector)
+        _run_concurrently(self.fault.begin, [stage.group.members[number] for number in chosen])
 
     def end(self, stage: Stage) -> None:
         """Clear the fault on the selected members."""
         chosen = stage.group.chosen(self.name)
-        _at_once(self.fault.end, [stage.group.members[number] for number in chosen])
+        _run_concurrently(self.fault.end, [stage.group.members[number] for number in chosen])
 
 
 class Direction(StrEnum):
@@ -49,35 +49,35 @@ class Direction(StrEnum):
 
 
 @dataclass(frozen=True, slots=True)
-class CutOff:
+class Isolate:
     """Partitions a member from its peers in one or both directions. Clients are unaffected."""
 
-    whom: NodeRole | Members
-    way: Direction = Direction.BOTH
+    selector: NodeRole | Members
+    direction: Direction = Direction.BOTH
 
     @property
     def name(self) -> str:
         """The label on the timeline."""
-        return f"{self.whom}: {self.way}"
+        return f"{self.selector}: {self.direction}"
 
     def begin(self, stage: Stage) -> None:
         """Cut the links."""
-        stage.group.choose(self.name, self.whom)
-        for sender, receiver, cause in self._courses(stage.group):
-            stage.group.links.withhold(sender, receiver, cause)
+        stage.group.choose(self.name, self.selector)
+        for sender, receiver, cause in self._links(stage.group):
+            stage.group.links.block(sender, receiver, cause)
 
     def end(self, stage: Stage) -> None:
         """Restore the links."""
-        for sender, receiver, cause in self._courses(stage.group):
-            stage.group.links.deliver(sender, receiver, cause)
+        for sender, receiver, cause in self._links(stage.group):
+            stage.group.links.restore(sender, receiver, cause)
 
-    def _courses(self, group: Group[Stage]) -> Iterator[tuple[int, int, int]]:
+    def _links(self, group: Group[Stage]) -> Iterator[tuple[int, int, int]]:
         """Yield a (sender, receiver, isolated member) tuple for each link that must be cut."""
         for number in group.chosen(self.name):
-            for other in group.others(number):
-                if self.way is not Direction.IN:
+            for other in group.peers(number):
+                if self.direction is not Direction.IN:
                     yield number, other, number
-                if self.way is not Direction.OUT:
+                if self.direction is not Direction.OUT:
                     yield other, number, number
 
 
@@ -85,19 +85,19 @@ class CutOff:
 class PeerLatency:
     """Delays a member's traffic to and from its peers."""
 
-    whom: NodeRole | Members
+    selector: NodeRole | Members
     delay_ms: int
 
     @property
     def name(self) -> str:
         """The label on the timeline."""
-        return f"{self.whom}: {self.delay_ms} ms of latency"
+        return f"{self.selector}: {self.delay_ms} ms of latency"
 
     def begin(self, stage: Stage) -> None:
         """Add the delay."""
         group = stage.group
-        for number in group.choose(self.name, self.whom):
-            for other in group.others(number):
+        for number in group.choose(self.name, self.selector):
+            for other in group.peers(number):
                 group.links.delay(number, other, self.delay_ms, number)
                 group.links.delay(other, number, self.delay_ms, number)
 
@@ -105,26 +105,26 @@ class PeerLatency:
         """Remove the delay."""
         group = stage.group
         for number in group.chosen(self.name):
-            for other in group.others(number):
-                group.links.deliver(number, other, number)
-                group.links.deliver(other, number, number)
+            for other in group.peers(number):
+                group.links.restore(number, other, number)
+                group.links.restore(other, number, number)
 
 
 @dataclass(frozen=True, slots=True)
-class Remove:
+class RemoveNode:
     """Removes a healthy node from the cluster, then adds it back with an empty disk."""
 
-    whom: NodeRole | Members
+    selector: NodeRole | Members
 
     @property
     def name(self) -> str:
         """The label on the timeline."""
-        return f"{self.whom}: removed"
+        return f"{self.selector}: removed"
 
     def begin(self, stage: Stage) -> None:
         """Request the removal through a remaining node."""
         group = stage.group
-        for number in group.choose(self.name, self.whom):
+        for number in group.choose(self.name, self.selector):
             group.remove(number)
 
     def end(self, stage: Stage) -> None:
@@ -147,28 +147,28 @@ class Split:
 
     def begin(self, stage: Stage) -> None:
         """Cut the links between the partitions."""
-        for sender, receiver in self._courses(stage.group):
-            stage.group.links.withhold(sender, receiver)
+        for sender, receiver in self._links(stage.group):
+            stage.group.links.block(sender, receiver)
 
     def end(self, stage: Stage) -> None:
         """Restore the links."""
-        for sender, receiver in self._courses(stage.group):
-            stage.group.links.deliver(sender, receiver)
+        for sender, receiver in self._links(stage.group):
+            stage.group.links.restore(sender, receiver)
 
-    def _courses(self, group: Group[Stage]) -> Iterator[tuple[int, int]]:
+    def _links(self, group: Group[Stage]) -> Iterator[tuple[int, int]]:
         part_size = len(group.members) // 2  # Three nodes split 1+1+1, and five nodes split 2+2+1.
         for sender in range(len(group.members)):
-            for receiver in group.others(sender):
+            for receiver in group.peers(sender):
                 if sender // part_size != receiver // part_size:
                     yield sender, receiver
 
 
-def _at_once(act: Callable[[Stage], None], members: list[Stage]) -> None:
+def _run_concurrently(action: Callable[[Stage], None], members: list[Stage]) -> None:
     """Run an action on all members concurrently.
 
     A failure on one member therefore does not prevent the action on the other members.
     """
     with ThreadPoolExecutor(len(members)) as threads:
-        acts = [threads.submit(act, member) for member in members]
-    for one in acts:
-        one.result()
+        futures = [threads.submit(action, member) for member in members]
+    for future in futures:
+        future.result()

@@ -6,7 +6,7 @@ import threading
 from concurrent.futures import ThreadPoolExecutor
 from typing import TYPE_CHECKING
 
-from chaos.errors import ChaosError, NoNodeLeftError
+from chaos.errors import ChaosError, NoTargetNodeError
 from chaos.scenario import Event
 from rucket_platform.command_line import interrupts_deferred
 from rucket_platform.errors import PlatformError
@@ -14,14 +14,14 @@ from rucket_platform.errors import PlatformError
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-    from chaos.scenario import Planned
+    from chaos.scenario import PlannedFault
     from chaos.stage import Stage
     from chaos.workload import Clients
 
 _PAUSE_S = 0.2
 
 
-def run_overlapping(faults: Sequence[Planned], stage: Stage, clients: Clients) -> list[Event]:
+def run_overlapping(faults: Sequence[PlannedFault], stage: Stage, clients: Clients) -> list[Event]:
     """Run each fault in a separate thread.
 
     All faults are cleared before this function returns, even if it is interrupted.
@@ -37,7 +37,7 @@ def run_overlapping(faults: Sequence[Planned], stage: Stage, clients: Clients) -
     def sleep_until(at_s: float) -> None:
         stopping.wait(max(at_s - clients.now_s(), 0))
 
-    def execute(planned: Planned) -> Event | None:
+    def execute(planned: PlannedFault) -> Event | None:
         fault, problem = planned.fault, ""
         sleep_until(planned.start_s)
         while True:
@@ -46,7 +46,7 @@ def run_overlapping(faults: Sequence[Planned], stage: Stage, clients: Clients) -
             started_s = clients.now_s()
             try:
                 fault.begin(stage)
-            except NoNodeLeftError:
+            except NoTargetNodeError:
                 stopping.wait(_PAUSE_S)
                 continue
             except PlatformError as error:
@@ -54,17 +54,17 @@ def run_overlapping(faults: Sequence[Planned], stage: Stage, clients: Clients) -
             break
         if not problem:
             sleep_until(planned.end_s)
-        mending_s = clients.now_s()
+        repair_start_s = clients.now_s()
         try:
             fault.end(stage)
         except PlatformError as error:
             problem = f"the fault could not be cleared: {error}"
-        return Event(fault.name, started_s, mending_s, clients.now_s(), problem, planned)
+        return Event(fault.name, started_s, repair_start_s, clients.now_s(), problem, planned)
 
     with ThreadPoolExecutor(len(faults)) as threads:
-        courses = [threads.submit(execute, planned) for planned in faults]
+        futures = [threads.submit(execute, planned) for planned in faults]
         try:
-            events = [course.result() for course in courses]
+            events = [future.result() for future in futures]
         finally:
             stopping.set()
             with interrupts_deferred():

@@ -27,7 +27,7 @@ class BreakPod:
         """Inject the fault into the leader's pod."""
         leader = leader_of(stage)
         pod = next(pod for pod in stage.pods if pod.name == leader)
-        stage.broken_pod.enter_context(pod.broken(self.fault))
+        stage.broken_pod.enter_context(pod.inject_fault(self.fault))
 
     def end(self, stage: Stage) -> None:
         """Clear the fault and wait until the pod is ready."""

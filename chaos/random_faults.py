@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 from enum import StrEnum
 from typing import TYPE_CHECKING
 
-from chaos.errors import NoNodeLeftError
+from chaos.errors import NoTargetNodeError
 from chaos.group import Members, NodeRole
 
 if TYPE_CHECKING:
@@ -18,7 +18,7 @@ if TYPE_CHECKING:
     from chaos.stage import Stage
 
 
-class Part(StrEnum):
+class Component(StrEnum):
     """A component of a node that only one fault may affect at a time.
 
     If two faults affected the same component, clearing either fault would clear both.
@@ -38,41 +38,44 @@ class ActiveFaults:
 
     def __init__(self, lost_disks_max: int) -> None:
         self._lock = threading.Lock()
-        self._parts: set[tuple[int, Part]] = set()
+        self._reserved: set[tuple[int, Component]] = set()
         self._lost_disks: set[int] = set()
         self._lost_disks_max = lost_disks_max
 
-    def take(self, wanted: Iterable[int], part: Part, count_max: int) -> tuple[int, ...]:
+    def reserve(
+        self, candidates: Iterable[int], component: Component, count_max: int
+    ) -> tuple[int, ...]:
         """Reserve a component on up to `count_max` of the given nodes, and return those nodes.
 
         Nodes on which another fault has already reserved the component are skipped.
         """
         with self._lock:
-            free = [number for number in wanted if (number, part) not in self._parts]
-            taken = tuple(sorted(free[:count_max]))
-            self._parts.update((number, part) for number in taken)
-        return taken
+            free = [number for number in candidates if (number, component) not in self._reserved]
+            reserved = tuple(sorted(free[:count_max]))
+            self._reserved.update((number, component) for number in reserved)
+        return reserved
 
-    def give_back(self, members: Iterable[int], part: Part) -> None:
+    def release(self, members: Iterable[int], component: Component) -> None:
         """Release the reserved component on the given nodes."""
         with self._lock:
-            self._parts.difference_update((number, part) for number in members)
+            self._reserved.difference_update((number, component) for number in members)
 
-    def lose_disk(self, member: int, is_filled: Callable[[int], bool]) -> bool:
+    def lose_disk(self, member: int, is_backfilled: Callable[[int], bool]) -> bool:
         """Record the loss of a node's disk, unless the cluster could not tolerate the loss.
 
         Returns True if the loss was recorded.
 
         Args:
             member: The node that would lose its disk.
-            is_filled: Returns whether a node that lost its disk earlier has finished its backfill.
+            is_backfilled: Returns whether a node that lost its disk earlier has finished its
+                backfill.
         """
         with self._lock:
-            self._lost_disks = {lost for lost in self._lost_disks if not is_filled(lost)}
-            is_borne = len(self._lost_disks | {member}) <= self._lost_disks_max
-            if is_borne:
+            self._lost_disks = {lost for lost in self._lost_disks if not is_backfilled(lost)}
+            is_tolerable = len(self._lost_disks | {member}) <= self._lost_disks_max
+            if is_tolerable:
                 self._lost_disks.add(member)
-        return is_borne
+        return is_tolerable
 
 
 @dataclass(slots=True)
@@ -80,60 +83,70 @@ class RandomFault:
     """A fault in a random plan.
 
     Attributes:
-        make: Creates the fault once its target nodes are known.
-        whom: The target selector, which is resolved when the fault starts.
+        factory: Creates the fault once its target nodes are known.
+        selector: The target selector, which is resolved when the fault starts.
         order: All nodes in order of preference, for when several match.
-        part: The part of each target node that the fault reserves.
-        broken: The state shared by all faults of the run.
+        component: The part of each target node that the fault reserves.
+        active_faults: The state shared by all faults of the run.
         loses_disk: Whether the target node needs a backfill afterwards.
     """
 
-    make: Callable[[NodeRole | Members], Fault]
-    whom: NodeRole | Members
+    factory: Callable[[NodeRole | Members], Fault]
+    selector: NodeRole | Members
     order: tuple[int, ...]
-    part: Part
-    broken: ActiveFaults
+    component: Component
+    active_faults: ActiveFaults
     loses_disk: bool = False
-    _met: tuple[int, ...] = field(default=(), init=False)
+    _affected: tuple[int, ...] = field(default=(), init=False)
 
     @property
     def name(self) -> str:
         """The fault's planned name, plus the affected nodes if that name does not list them."""
-        planned = self.make(self.whom).name
-        met = Members(self._met)
-        return planned if not self._met or met == self.whom else f"{planned} ({met})"
+        planned = self.factory(self.selector).name
+        affected = Members(self._affected)
+        return (
+            planned
+            if not self._affected or affected == self.selector
+            else f"{planned} ({affected})"
+        )
 
     def begin(self, stage: Stage) -> None:
         """Inject the fault on the matching nodes that have no fault of the same kind.
 
         Raises:
-            NoNodeLeftError: No such node is currently available.
+            NoTargetNodeError: No such node is currently available.
         """
-        wanted = tuple(self._wanted(stage.group))
+        candidates = tuple(self._candidates(stage.group))
         count_max = (
-            len(wanted) if isinstance(self.whom, Members) or self.whom is NodeRole.ALL else 1
+            len(candidates)
+            if isinstance(self.selector, Members) or self.selector is NodeRole.ALL
+            else 1
         )
-        met = self.broken.take(wanted, self.part, count_max)
-        if not met:
-            raise NoNodeLeftError(self.name)
-        if self.loses_disk and not self.broken.lose_disk(met[0], stage.group.is_filled):
-            self.broken.give_back(met, self.part)
-            raise NoNodeLeftError(self.name)
-        self._met = met
-        self.make(Members(met)).begin(stage)
+        affected = self.active_faults.reserve(candidates, self.component, count_max)
+        if not affected:
+            raise NoTargetNodeError(self.name)
+        if self.loses_disk and not self.active_faults.lose_disk(
+            affected[0], stage.group.is_backfilled
+        ):
+            self.active_faults.release(affected, self.component)
+            raise NoTargetNodeError(self.name)
+        self._affected = affected
+        self.factory(Members(affected)).begin(stage)
 
     def end(self, stage: Stage) -> None:
         """Clear the fault and release the affected nodes."""
         try:
-            self.make(Members(self._met)).end(stage)
+            self.factory(Members(self._affected)).end(stage)
         finally:
-            self.broken.give_back(self._met, self.part)
+            self.active_faults.release(self._affected, self.component)
 
-    def _wanted(self, group: Group[Stage]) -> Iterator[int]:
-        if isinstance(self.whom, Members):
-            yield from self.whom.numbers
+    def _candidates(self, group: Group[Stage]) -> Iterator[int]:
+        if isinstance(self.selector, Members):
+            yield from self.selector.numbers
             return
-        leader = None if self.whom is NodeRole.ALL else group.leader_now()
+        leader = None if self.selector is NodeRole.ALL else group.current_leader()
         for number in self.order:
-            if self.whom is NodeRole.ALL or (number == leader) is (self.whom is NodeRole.LEADER):
+            if self.selector is NodeRole.ALL or (number == leader) is (
+                self.selector is NodeRole.LEADER
+            ):
                 yield number

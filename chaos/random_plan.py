@@ -9,9 +9,9 @@ from typing import TYPE_CHECKING
 
 from chaos.faults import ClockJump, DiskFull, DiskReadOnly, KillAll, LoseDisk, Pause
 from chaos.group import Members, NodeRole
-from chaos.group_faults import CutOff, Direction, NodeFault, PeerLatency
-from chaos.random_faults import ActiveFaults, Part, RandomFault
-from chaos.scenario import Load, Need, Planned
+from chaos.group_faults import Direction, Isolate, NodeFault, PeerLatency
+from chaos.random_faults import ActiveFaults, Component, RandomFault
+from chaos.scenario import Load, PlannedFault, Requirement
 from rucket_platform.faults.processes import Role
 
 if TYPE_CHECKING:
@@ -20,71 +20,75 @@ if TYPE_CHECKING:
     from chaos.scenario import Fault, Scenario
     from rucket_platform.topology import SettingValue
 
-FIRST_S = 4.0
-LAST_S = 18.0
-"""All faults are scheduled to start and end between `FIRST_S` and `LAST_S`."""
-_COUNTS = range(7, 11)
+WINDOW_START_S = 4.0
+WINDOW_END_S = 18.0
+"""All faults are scheduled to start and end between `WINDOW_START_S` and `WINDOW_END_S`."""
+_FAULT_COUNTS = range(7, 11)
 _CLOCK_OFFSETS_S = (-300, -30, 30, 300)
 _DELAYS_MS = (20, 100, 400)
 _SMALL_SIZES_BYTES = (100, 9_000, 60_000)
 """Object sizes that fit on the small disks used for disk faults."""
-_ALL_COPIES_FIRST: Mapping[str, Mapping[str, SettingValue]] = {"cluster": {"level": "durable"}}
+_DURABLE_LEVEL_SETTINGS: Mapping[str, Mapping[str, SettingValue]] = {
+    "cluster": {"level": "durable"}
+}
 
 
 @dataclass(frozen=True, slots=True)
-class _Kind:
+class _FaultKind:
     """A kind of fault that a random plan can contain.
 
     Attributes:
         weight: The relative probability of this kind.
-        make: Returns a factory that creates the fault for given targets.
-        at_several: Whether the fault may affect several nodes at once.
-        longest_s: The maximum duration.
+        create_factory: Returns a factory that creates the fault for given targets.
+        is_multi_node: Whether the fault may affect several nodes at once.
+        duration_max_s: The maximum duration.
         need: The machine capability that the fault requires.
         loses_disk: Whether the target node needs a backfill afterwards.
     """
 
     weight: int
-    make: Callable[[random.Random], Callable[[NodeRole | Members], Fault]]
-    part: Part = Part.SERVER
-    at_several: bool = False
-    longest_s: float = 6.0
-    need: Need | None = None
+    create_factory: Callable[[random.Random], Callable[[NodeRole | Members], Fault]]
+    component: Component = Component.SERVER
+    is_multi_node: bool = False
+    duration_max_s: float = 6.0
+    need: Requirement | None = None
     loses_disk: bool = False
 
 
-def _at(fault: Fault) -> Callable[[random.Random], Callable[[NodeRole | Members], Fault]]:
+def _node_fault(fault: Fault) -> Callable[[random.Random], Callable[[NodeRole | Members], Fault]]:
     return lambda _: partial(NodeFault, fault=fault)
 
 
-def _cut_off(choose: random.Random) -> Callable[[NodeRole | Members], Fault]:
+def _random_isolation(rng: random.Random) -> Callable[[NodeRole | Members], Fault]:
     return partial(
-        CutOff, way=choose.choice((Direction.BOTH, Direction.BOTH, Direction.OUT, Direction.IN))
+        Isolate, direction=rng.choice((Direction.BOTH, Direction.BOTH, Direction.OUT, Direction.IN))
     )
 
 
-def _far(choose: random.Random) -> Callable[[NodeRole | Members], Fault]:
-    return partial(PeerLatency, delay_ms=choose.choice(_DELAYS_MS))
+def _random_latency(rng: random.Random) -> Callable[[NodeRole | Members], Fault]:
+    return partial(PeerLatency, delay_ms=rng.choice(_DELAYS_MS))
 
 
-def _off_clock(choose: random.Random) -> Callable[[NodeRole | Members], Fault]:
-    return partial(NodeFault, fault=ClockJump(choose.choice(_CLOCK_OFFSETS_S)))
+def _random_clock_jump(rng: random.Random) -> Callable[[NodeRole | Members], Fault]:
+    return partial(NodeFault, fault=ClockJump(rng.choice(_CLOCK_OFFSETS_S)))
 
 
 _KINDS = (
-    _Kind(8, _at(KillAll()), at_several=True, longest_s=5),
-    _Kind(4, _at(Pause(Role.GROUP)), at_several=True),
-    _Kind(6, _cut_off, Part.NETWORK, at_several=True, longest_s=8),
-    _Kind(2, _far, Part.NETWORK, at_several=True, longest_s=8),
-    _Kind(3, _at(LoseDisk()), longest_s=3, loses_disk=True),
-    _Kind(2, _at(DiskFull()), need=Need.SMALL_DISK),
-    _Kind(2, _at(DiskReadOnly()), need=Need.LOOP_DISK),
-    _Kind(2, _off_clock, Part.CLOCK, longest_s=10, need=Need.FAKE_CLOCK),
+    _FaultKind(8, _node_fault(KillAll()), is_multi_node=True, duration_max_s=5),
+    _FaultKind(4, _node_fault(Pause(Role.GROUP)), is_multi_node=True),
+    _FaultKind(6, _random_isolation, Component.NETWORK, is_multi_node=True, duration_max_s=8),
+    _FaultKind(2, _random_latency, Component.NETWORK, is_multi_node=True, duration_max_s=8),
+    _FaultKind(3, _node_fault(LoseDisk()), duration_max_s=3, loses_disk=True),
+    _FaultKind(2, _node_fault(DiskFull()), need=Requirement.SMALL_DISK),
+    _FaultKind(2, _node_fault(DiskReadOnly()), need=Requirement.LOOP_DISK),
+    _FaultKind(
+        2, _random_clock_jump, Component.CLOCK, duration_max_s=10, need=Requirement.FAKE_CLOCK
+    ),
 )
 
 
-def draw_plan(
-    scenario: Scenario, seed: int, member_count: int, can: Callable[[Need], bool]
+def generate_plan(
+    scenario: Scenario, seed: int, member_count: int, is_supported: Callable[[Requirement], bool]
 ) -> Scenario:
     """Return a copy of the scenario with faults generated from `seed`.
 
@@ -92,20 +96,26 @@ def draw_plan(
         scenario: The scenario to fill in.
         seed: The same seed always produces the same plan.
         member_count: The number of nodes in the cluster.
-        can: Returns whether this machine meets a requirement. Unsupported faults are omitted
-            without changing the rest of the plan.
+        is_supported: Returns whether this machine meets a requirement. Unsupported faults are
+            omitted without changing the rest of the plan.
     """
-    choose = random.Random(f"{seed}/{member_count}")
+    rng = random.Random(f"{seed}/{member_count}")
     # A write is acknowledged once two replicas are durable, or all three at the `durable` level.
     # The cluster can lose all but one of those replicas.
-    has_all_copies = member_count > 3 and choose.random() < 0.5
-    broken = ActiveFaults(lost_disks_max=2 if has_all_copies else 1)
-    drawn = [_draw(choose, member_count, broken) for _ in range(choose.choice(_COUNTS))]
-    faults = [(kind, planned) for kind, planned in drawn if kind.need is None or can(kind.need)]
+    is_durable_level = member_count > 3 and rng.random() < 0.5
+    active_faults = ActiveFaults(lost_disks_max=2 if is_durable_level else 1)
+    candidates = [
+        _random_fault(rng, member_count, active_faults) for _ in range(rng.choice(_FAULT_COUNTS))
+    ]
+    faults = [
+        (kind, planned)
+        for kind, planned in candidates
+        if kind.need is None or is_supported(kind.need)
+    ]
     needs = {kind.need for kind, _ in faults if kind.need is not None}
-    if Need.LOOP_DISK in needs:
-        needs.discard(Need.SMALL_DISK)  # A loop disk can be filled too.
-    has_disk = needs & {Need.LOOP_DISK, Need.SMALL_DISK}
+    if Requirement.LOOP_DISK in needs:
+        needs.discard(Requirement.SMALL_DISK)  # A loop disk can be filled too.
+    has_disk = needs & {Requirement.LOOP_DISK, Requirement.SMALL_DISK}
     return replace(
         scenario,
         faults=tuple(
@@ -113,18 +123,22 @@ def draw_plan(
         ),
         needs=scenario.needs | needs,
         load=Load(sizes_bytes=_SMALL_SIZES_BYTES) if has_disk else scenario.load,
-        settings={**scenario.settings, **(_ALL_COPIES_FIRST if has_all_copies else {})},
+        settings={**scenario.settings, **(_DURABLE_LEVEL_SETTINGS if is_durable_level else {})},
     )
 
 
-def _draw(choose: random.Random, member_count: int, broken: ActiveFaults) -> tuple[_Kind, Planned]:
-    (kind,) = choose.choices(_KINDS, [kind.weight for kind in _KINDS])
-    order = tuple(choose.sample(range(member_count), member_count))
-    whom: NodeRole | Members = choose.choice((NodeRole.LEADER, NodeRole.FOLLOWER))
-    if kind.at_several and choose.random() < 0.3:
-        count = choose.randint(2, member_count)
-        whom = NodeRole.ALL if count == member_count else Members(tuple(sorted(order[:count])))
-    duration_s = round(choose.uniform(0.5, kind.longest_s), 1)
-    start_s = round(choose.uniform(FIRST_S, LAST_S - duration_s), 1)
-    fault = RandomFault(kind.make(choose), whom, order, kind.part, broken, kind.loses_disk)
-    return kind, Planned(fault, start_s, duration_s)
+def _random_fault(
+    rng: random.Random, member_count: int, active_faults: ActiveFaults
+) -> tuple[_FaultKind, PlannedFault]:
+    (kind,) = rng.choices(_KINDS, [kind.weight for kind in _KINDS])
+    order = tuple(rng.sample(range(member_count), member_count))
+    selector: NodeRole | Members = rng.choice((NodeRole.LEADER, NodeRole.FOLLOWER))
+    if kind.is_multi_node and rng.random() < 0.3:
+        count = rng.randint(2, member_count)
+        selector = NodeRole.ALL if count == member_count else Members(tuple(sorted(order[:count])))
+    duration_s = round(rng.uniform(0.5, kind.duration_max_s), 1)
+    start_s = round(rng.uniform(WINDOW_START_S, WINDOW_END_S - duration_s), 1)
+    fault = RandomFault(
+        kind.create_factory(rng), selector, order, kind.component, active_faults, kind.loses_disk
+    )
+    return kind, PlannedFault(fault, start_s, duration_s)

@@ -10,7 +10,7 @@ if TYPE_CHECKING:
 
     from rucket_platform.clients.admin import BlobLocation
 
-_HOLDING = frozenset({"present", "surplus"})
+_STORED_STATES = frozenset({"present", "surplus"})
 
 
 def is_erasure_coded(blob: BlobLocation) -> bool:
@@ -20,7 +20,7 @@ def is_erasure_coded(blob: BlobLocation) -> bool:
 
 def is_complete(blob: BlobLocation) -> bool:
     """Whether every node that is assigned a fragment or replica of the blob stores it."""
-    return bool(blob.holders) and all(holder.state in _HOLDING for holder in blob.holders)
+    return bool(blob.holders) and all(holder.state in _STORED_STATES for holder in blob.holders)
 
 
 def has_surplus(blob: BlobLocation) -> bool:
@@ -38,8 +38,10 @@ def describe(blob: BlobLocation) -> str:
     return f"{blob.layout}: {holders}"
 
 
-def _held(blob: BlobLocation) -> dict[str, int | None]:
-    return {holder.node: holder.fragment for holder in blob.holders if holder.state in _HOLDING}
+def _stored_by_node(blob: BlobLocation) -> dict[str, int | None]:
+    return {
+        holder.node: holder.fragment for holder in blob.holders if holder.state in _STORED_STATES
+    }
 
 
 @dataclass(slots=True)
@@ -53,12 +55,12 @@ class TrackedObject:
 
     first: BlobLocation
     last: BlobLocation = field(init=False)
-    _last_held: dict[str, int | None] = field(init=False)
+    _last_stored: dict[str, int | None] = field(init=False)
 
     def __post_init__(self) -> None:
         """Initialize the most recent location to the initial location."""
         self.last = self.first
-        self._last_held = _held(self.first)
+        self._last_stored = _stored_by_node(self.first)
 
     @property
     def target_spare_count(self) -> int:
@@ -72,7 +74,7 @@ class TrackedObject:
     @property
     def has_moved(self) -> bool:
         """Whether any node now stores a fragment or replica that it did not store initially."""
-        return not _held(self.last).items() <= _held(self.first).items()
+        return not _stored_by_node(self.last).items() <= _stored_by_node(self.first).items()
 
     def spare_count(self, blob: BlobLocation, down: Collection[str] = ()) -> int:
         """Return the number of fragments or replicas that the object can afford to lose.
@@ -85,18 +87,20 @@ class TrackedObject:
 
     def record(self, blob: BlobLocation, down: Collection[str] = ()) -> None:
         """Record the blob's most recent location."""
-        self._last_held = self._with_unresponsive(blob, down)
+        self._last_stored = self._with_unresponsive(blob, down)
         self.last = blob
 
     def _with_unresponsive(
         self, blob: BlobLocation, down: Collection[str]
     ) -> dict[str, int | None]:
         if blob.blob_id != self.last.blob_id:  # The object was re-encoded.
-            return _held(blob)
+            return _stored_by_node(blob)
         unresponsive = {holder.node for holder in blob.holders if holder.state == "unreachable"}
         unresponsive.update(down)
-        kept = {node: number for node, number in self._last_held.items() if node in unresponsive}
-        return kept | _held(blob)
+        last_known = {
+            node: number for node, number in self._last_stored.items() if node in unresponsive
+        }
+        return last_known | _stored_by_node(blob)
 
 
 def _spare_count(blob: BlobLocation, numbers: Sequence[int | None]) -> int:

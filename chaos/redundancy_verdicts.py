@@ -16,20 +16,22 @@ if TYPE_CHECKING:
     from chaos.watched_objects import Observations
 
 
-def check_redundancy(seen: Observations, change_problems: Sequence[str]) -> tuple[Verdict, ...]:
+def check_redundancy(
+    observations: Observations, change_problems: Sequence[str]
+) -> tuple[Verdict, ...]:
     """Return a verdict for each guarantee about the watched objects.
 
     Args:
-        seen: The observations of the watched objects.
+        observations: The observations of the watched objects.
         change_problems: The errors that occurred while the cluster was being changed.
     """
-    count = len(seen.objects)
-    incomplete = [f"{key}: {state}" for key, state in seen.incomplete.items()]
-    unreadable = [f"{key}: {reason}" for key, reason in seen.unreadable.items()]
+    count = len(observations.objects)
+    incomplete = [f"{key}: {state}" for key, state in observations.incomplete.items()]
+    unreadable = [f"{key}: {reason}" for key, reason in observations.unreadable.items()]
     return (
-        _change(seen, change_problems),
-        _erasure_coding(seen),
-        _redundancy_kept(seen),
+        _check_change(observations, change_problems),
+        _check_erasure_coding(observations),
+        _check_redundancy_preserved(observations),
         verdict_of(
             "full redundancy",
             incomplete,
@@ -39,18 +41,22 @@ def check_redundancy(seen: Observations, change_problems: Sequence[str]) -> tupl
     )
 
 
-def _change(seen: Observations, change_problems: Sequence[str]) -> Verdict:
-    moved_count = sum(tracked.has_moved for tracked in seen.objects.values())
+def _check_change(observations: Observations, change_problems: Sequence[str]) -> Verdict:
+    moved_count = sum(tracked.has_moved for tracked in observations.objects.values())
     problems = [*change_problems, *([] if moved_count else ["no object moved to another node"])]
-    surplus_count = sum(has_surplus(tracked.last) for tracked in seen.objects.values())
+    surplus_count = sum(has_surplus(tracked.last) for tracked in observations.objects.values())
     summary = (
         f"{moved_count} objects moved, {surplus_count} still have surplus replicas or fragments"
     )
     return verdict_of("cluster change", problems, summary)
 
 
-def _erasure_coding(seen: Observations) -> Verdict:
-    large = {key: one for key, one in seen.objects.items() if seen.sizes_bytes[key] >= LARGE_BYTES}
+def _check_erasure_coding(observations: Observations) -> Verdict:
+    large = {
+        key: tracked
+        for key, tracked in observations.objects.items()
+        if observations.sizes_bytes[key] >= LARGE_BYTES
+    }
     problems = [
         f"object {key} is replicated, but should be erasure-coded"
         for key, tracked in large.items()
@@ -63,22 +69,26 @@ def _erasure_coding(seen: Observations) -> Verdict:
     return verdict_of("erasure coding", problems, summary)
 
 
-def _redundancy_kept(seen: Observations) -> Verdict:
+def _check_redundancy_preserved(observations: Observations) -> Verdict:
     problems = [
         (
             f"object {key} lost redundancy: its spare replicas or fragments dropped from "
-            f"{seen.objects[key].target_spare_count} to {spare_count} ({location})"
+            f"{observations.objects[key].target_spare_count} to {spare_count} ({location})"
         )
-        for key, (spare_count, location) in sorted(seen.drops.items(), key=lambda drop: drop[1])
+        for key, (spare_count, location) in sorted(
+            observations.drops.items(), key=lambda drop: drop[1]
+        )
     ]
-    unsampled = sum(seen.sample_counts.get(key, 0) < SAMPLE_COUNT_MIN for key in seen.objects)
+    unsampled = sum(
+        observations.sample_counts.get(key, 0) < SAMPLE_COUNT_MIN for key in observations.objects
+    )
     if unsampled:
         problems.append(
             f"the redundancy of {unsampled} objects was checked fewer than {SAMPLE_COUNT_MIN} "
             "times, which is too few for a reliable result"
         )
     summary = (
-        f"{sum(seen.sample_counts.values())} samples of {len(seen.objects)} objects, "
-        f"{len(seen.drops)} lost redundancy"
+        f"{sum(observations.sample_counts.values())} samples of {len(observations.objects)} "
+        f"objects, {len(observations.drops)} lost redundancy"
     )
     return verdict_of("redundancy kept", problems, summary)

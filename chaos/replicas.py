@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 
     from mypy_boto3_s3.client import S3Client
 
-    Picture = Mapping[str, object]
+    BucketView = Mapping[str, object]
     """A region's view of a bucket: the reported attributes of each entry, by name."""
 
     VersionName = tuple[str, str]
@@ -33,7 +33,7 @@ _READERS = 4
 _REPORTED_LENGTH_MAX = 300
 _ERRORS = (BotoCoreError, ClientError, OSError)
 # `ReplicationStatus` is local to each region, so it is expected to differ.
-_RESPONSE_FIELDS = frozenset({"ResponseMetadata", "Body", "ReplicationStatus"})
+_IGNORED_FIELDS = frozenset({"ResponseMetadata", "Body", "ReplicationStatus"})
 """Response fields that are excluded from the comparison."""
 
 
@@ -44,43 +44,43 @@ class Convergence:
     Attributes:
         after_s: Time until the regions converged. This is an upper bound, because they are
             polled.
-        thing_count: The number of entries compared.
+        entry_count: The number of entries compared.
         differences: The differences that remained at the timeout. Empty if the regions
             converged.
         writes: The write ID found in the body of each version.
     """
 
     after_s: float
-    thing_count: int
+    entry_count: int
     differences: tuple[str, ...] = ()
     writes: Mapping[VersionName, str | None] = field(default_factory=dict)
 
 
-def await_bucket(directs: Sequence[S3Client], bucket: str, *, keeps_versions: bool) -> None:
+def await_bucket(clients: Sequence[S3Client], bucket: str, *, is_versioned: bool) -> None:
     """Wait until a new bucket and its versioning state have replicated to every region.
 
     Raises:
         ChaosError: The bucket did not replicate in time.
     """
 
-    def is_everywhere() -> bool:
+    def is_replicated() -> bool:
         try:
-            responses = [direct.get_bucket_versioning(Bucket=bucket) for direct in directs]
+            responses = [client.get_bucket_versioning(Bucket=bucket) for client in clients]
         except ClientError:
             return False
-        return all(
-            (response.get("Status") == "Enabled") is keeps_versions for response in responses
-        )
+        return all((response.get("Status") == "Enabled") is is_versioned for response in responses)
 
     try:
         wait_until(
-            is_everywhere, timeout_s=_BUCKET_TIMEOUT_S, what="the bucket to appear in all regions"
+            is_replicated,
+            timeout_s=_BUCKET_TIMEOUT_S,
+            description="the bucket to appear in all regions",
         )
     except (WaitTimeout, BotoCoreError) as error:
         raise ChaosError(f"the regions are not ready for the test: {error}") from error
 
 
-def await_sameness(directs: Sequence[S3Client], bucket: str, timeout_s: float) -> Convergence:
+def await_convergence(clients: Sequence[S3Client], bucket: str, timeout_s: float) -> Convergence:
     """Compare a bucket across regions until they agree or the timeout expires.
 
     The comparison covers the listings and the body, metadata and tags of every version.
@@ -88,12 +88,12 @@ def await_sameness(directs: Sequence[S3Client], bucket: str, timeout_s: float) -
     started_s = time.monotonic()
     while True:
         after_s = time.monotonic() - started_s
-        listings = [_listed(direct, bucket) for direct in directs]
-        differences = _differences(directs, listings)
+        listings = [_read_listings(client, bucket) for client in clients]
+        differences = _differences(clients, listings)
         if not differences:
-            versions = sorted(versions_of(directs[0], bucket))
-            contents = [_contents(direct, bucket, versions) for direct in directs]
-            differences = _differences(directs, [content.picture for content in contents])
+            versions = sorted(versions_of(clients[0], bucket))
+            contents = [_read_contents(client, bucket, versions) for client in clients]
+            differences = _differences(clients, [content.view for content in contents])
             if not differences:
                 return Convergence(after_s, len(listings[0]), (), contents[0].writes)
         if after_s > timeout_s:
@@ -101,91 +101,89 @@ def await_sameness(directs: Sequence[S3Client], bucket: str, timeout_s: float) -
         time.sleep(_PAUSE_S)
 
 
-def count_differences(directs: Sequence[S3Client], bucket: str) -> int:
+def count_differences(clients: Sequence[S3Client], bucket: str) -> int:
     """Count the listing entries that currently differ between regions."""
-    return len(_differences(directs, [_listed(direct, bucket) for direct in directs]))
+    return len(_differences(clients, [_read_listings(client, bucket) for client in clients]))
 
 
-def versions_of(direct: S3Client, bucket: str) -> frozenset[VersionName]:
+def versions_of(client: S3Client, bucket: str) -> frozenset[VersionName]:
     """Return all versions that a region lists, excluding delete markers."""
     return frozenset(
         (item["Key"], item["VersionId"])
-        for page in pages_of(direct, "list_object_versions", Bucket=bucket)
+        for page in pages_of(client, "list_object_versions", Bucket=bucket)
         for item in page.get("Versions", [])
     )
 
 
 @dataclass(frozen=True, slots=True)
 class _Contents:
-    picture: Picture
+    view: BucketView
     writes: Mapping[VersionName, str | None]
 
 
-def _listed(direct: S3Client, bucket: str) -> Picture:
+def _read_listings(client: S3Client, bucket: str) -> BucketView:
     """Return the object listing, including its order, and the version listing."""
-    picture: dict[str, object] = {}
+    view: dict[str, object] = {}
     try:
-        for page in pages_of(direct, "list_objects_v2", Bucket=bucket):
+        for page in pages_of(client, "list_objects_v2", Bucket=bucket):
             for item in page.get("Contents", []):
-                picture[item["Key"]] = (len(picture), item)
-        for versions in pages_of(direct, "list_object_versions", Bucket=bucket):
+                view[item["Key"]] = (len(view), item)
+        for versions in pages_of(client, "list_object_versions", Bucket=bucket):
             for version in versions.get("Versions", []):
-                picture[f"{version['Key']}, version {version['VersionId']}"] = version
+                view[f"{version['Key']}, version {version['VersionId']}"] = version
             for marker in versions.get("DeleteMarkers", []):
-                picture[f"{marker['Key']}, delete marker {marker['VersionId']}"] = marker
+                view[f"{marker['Key']}, delete marker {marker['VersionId']}"] = marker
     except _ERRORS as error:
-        return _unseen(direct, error)
-    return picture
+        return _error_view(client, error)
+    return view
 
 
-def _contents(direct: S3Client, bucket: str, versions: Sequence[VersionName]) -> _Contents:
+def _read_contents(client: S3Client, bucket: str, versions: Sequence[VersionName]) -> _Contents:
     """Read the body, metadata and tags of every version."""
-    picture: dict[str, object] = {}
+    view: dict[str, object] = {}
     writes: dict[VersionName, str | None] = {}
 
     def read(version: VersionName) -> None:
         key, version_id = version
         name = f"{key}, version {version_id}"
         try:
-            response = direct.get_object(Bucket=bucket, Key=key, VersionId=version_id)
+            response = client.get_object(Bucket=bucket, Key=key, VersionId=version_id)
             body = response["Body"].read()
-            tags = direct.get_object_tagging(Bucket=bucket, Key=key, VersionId=version_id)
+            tags = client.get_object_tagging(Bucket=bucket, Key=key, VersionId=version_id)
         except _ERRORS as error:
-            picture.update(_unseen(direct, error, name))
+            view.update(_error_view(client, error, name))
             return
-        fields = {
-            field: value for field, value in response.items() if field not in _RESPONSE_FIELDS
-        }
+        fields = {field: value for field, value in response.items() if field not in _IGNORED_FIELDS}
         tag_set = sorted((tag["Key"], tag["Value"]) for tag in tags["TagSet"])
-        picture[name] = (hashlib.sha256(body).hexdigest(), tag_set, fields)
+        view[name] = (hashlib.sha256(body).hexdigest(), tag_set, fields)
         writes[version] = write_id_of(body)
 
     with ThreadPoolExecutor(_READERS) as threads:
         list(threads.map(read, versions))
-    return _Contents(picture, writes)
+    return _Contents(view, writes)
 
 
-def _unseen(direct: S3Client, error: Exception, name: str = "the bucket") -> Picture:
+def _error_view(client: S3Client, error: Exception, name: str = "the bucket") -> BucketView:
     """Represent a failed request as an entry that never equals another region's entry."""
-    return {name: f"an error from {direct.meta.endpoint_url}: {error}"}
+    return {name: f"an error from {client.meta.endpoint_url}: {error}"}
 
 
-def _differences(directs: Sequence[S3Client], pictures: Sequence[Picture]) -> list[str]:
+def _differences(clients: Sequence[S3Client], views: Sequence[BucketView]) -> list[str]:
     """Return a line for each entry that differs between regions."""
-    first, *others = pictures
+    first, *other_views = views
     lines = []
-    for direct, other in zip(directs[1:], others, strict=True):
+    for client, other in zip(clients[1:], other_views, strict=True):
         for name in sorted(first.keys() | other.keys()):
-            one, two = first.get(name, "nothing"), other.get(name, "nothing")
-            if one != two:
+            first_value, other_value = first.get(name, "nothing"), other.get(name, "nothing")
+            if first_value != other_value:
                 lines.append(
-                    f"{name} differs between the regions: {_cut(one)} at "
-                    f"{directs[0].meta.endpoint_url}, but {_cut(two)} at "
-                    f"{direct.meta.endpoint_url}"
+                    f"{name} differs between the regions: {_truncate(first_value)} at "
+                    f"{clients[0].meta.endpoint_url}, but {_truncate(other_value)} at "
+                    f"{client.meta.endpoint_url}"
                 )
     return lines
 
 
-def _cut(thing: object) -> str:
-    text = str(thing)
+def _truncate(value: object) -> str:
+    text = str(value)
     return text if len(text) <= _REPORTED_LENGTH_MAX else text[:_REPORTED_LENGTH_MAX] + "…"

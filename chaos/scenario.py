@@ -13,7 +13,7 @@ if TYPE_CHECKING:
     from rucket_platform.topology import SettingValue
 
 
-class Need(StrEnum):
+class Requirement(StrEnum):
     """A prerequisite of a scenario."""
 
     COMMAND = "a server that the harness starts (Rucket, or the server given by --command)"
@@ -45,7 +45,7 @@ class Fault(Protocol):
 
 
 @dataclass(frozen=True, slots=True)
-class Planned:
+class PlannedFault:
     """A fault and its schedule, in seconds from the start of the scenario."""
 
     fault: Fault
@@ -63,7 +63,7 @@ class Event:
     """The actual timing of a fault, in seconds from the start of the scenario.
 
     Attributes:
-        mending_s: The time at which the repair started.
+        repair_start_s: The time at which the repair started.
         end_s: The time at which the repair finished.
         problem: The error, if the fault could not be injected or cleared.
         planned: The corresponding entry of a random plan.
@@ -71,10 +71,10 @@ class Event:
 
     name: str
     start_s: float
-    mending_s: float
+    repair_start_s: float
     end_s: float
     problem: str = ""
-    planned: Planned | None = None
+    planned: PlannedFault | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -84,10 +84,10 @@ class Load:
     Attributes:
         key_count: The number of keys. It is small so that clients contend for them.
         sizes_bytes: The body sizes, from which each write picks at random.
-        keeps_versions: Whether the bucket is versioned and clients also read old versions.
+        is_versioned: Whether the bucket is versioned and clients also read old versions.
         reader_count: The number of additional clients that only read and list. They keep
             running while writers are blocked.
-        is_described: Whether writes carry metadata and tags, and clients update the tags later.
+        has_metadata: Whether writes carry metadata and tags, and clients update the tags later.
         pause_s_max: The maximum random pause between a client's requests.
         has_retries: Whether clients use boto3's default retries and timeouts. Otherwise each
             request is sent once, because a retry would hide the outcome of the first attempt.
@@ -96,9 +96,9 @@ class Load:
     client_count: int = 6
     key_count: int = 8
     sizes_bytes: tuple[int, ...] = (100, 9_000, 100_000, 1_500_000)
-    keeps_versions: bool = False
+    is_versioned: bool = False
     reader_count: int = 0
-    is_described: bool = False
+    has_metadata: bool = False
     pause_s_max: float = 0.02
     has_retries: bool = False
 
@@ -108,7 +108,7 @@ class Hypothesis:
     """The thresholds that a scenario must meet, in addition to durability, atomicity and ordering.
 
     Attributes:
-        calm_success_share_min: The minimum success rate before the faults and after recovery.
+        baseline_success_share_min: The minimum success rate before the faults and after recovery.
         fault_success_share_min: The minimum success rate of requests started during a fault.
         fault_failure_count_min: The number of requests that must fail during faults. A fault
             that affects almost no requests proves nothing.
@@ -120,27 +120,27 @@ class Hypothesis:
             This includes the server's startup and automatic recovery.
         loss_s_max: The maximum age of an acknowledged write that a lost region had not
             replicated (RPO).
-        takeover_s_max: The maximum time until all requests succeed after a region is lost
+        failover_max_s: The maximum time until all requests succeed after a region is lost
             (RTO).
-        apart_count_min: The number of listing entries that must differ between regions during
+        divergence_count_min: The number of listing entries that must differ between regions during
             the fault. Without divergence, convergence is not tested.
-        same_s_max: The maximum time for the regions to converge after writes stop.
+        convergence_max_s: The maximum time for the regions to converge after writes stop.
         operation_count_min: The number of operations that must succeed, so that an idle run
             fails.
         overlap_min: The minimum average number of concurrent operations on the same key.
             Without contention, ordering is not tested.
     """
 
-    calm_success_share_min: float = 0.99
+    baseline_success_share_min: float = 0.99
     fault_success_share_min: float = 0.0
     fault_failure_count_min: int = 0
     fault_read_share_min: float = 0.0
     fault_read_count_min: int = 50
     recovery_s_max: float = 10.0
     loss_s_max: float = 5.0
-    takeover_s_max: float = 5.0
-    apart_count_min: int = 0
-    same_s_max: float = 60.0
+    failover_max_s: float = 5.0
+    divergence_count_min: int = 0
+    convergence_max_s: float = 60.0
     operation_count_min: int = 100
     overlap_min: float = 0.2
 
@@ -177,29 +177,31 @@ class Scenario:
     """A schedule of faults under load, and the thresholds that the server must meet.
 
     Attributes:
-        about: A sentence that describes what the scenario demonstrates.
+        description: A sentence that describes what the scenario demonstrates.
         duration_s: The duration of the load, including fault-free periods at the start and end.
         settings: The settings for a server that the harness starts.
         member_count_min: The smallest cluster that can tolerate the scenario's node failures.
-        draw: For a randomized scenario, generates the faults from a seed, the node count and
-            this machine's capabilities.
+        generate_faults: For a randomized scenario, generates the faults from a seed, the node count
+            and this machine's capabilities.
         rebalance: Set if the scenario changes the cluster and watches the redundancy of
             objects.
     """
 
     name: str
-    about: str
-    faults: tuple[Planned, ...]
+    description: str
+    faults: tuple[PlannedFault, ...]
     duration_s: float = 18.0
-    needs: frozenset[Need] = frozenset()
+    needs: frozenset[Requirement] = frozenset()
     load: Load = field(default_factory=Load)
     hypothesis: Hypothesis = field(default_factory=Hypothesis)
     settings: Mapping[str, Mapping[str, SettingValue]] = field(default_factory=dict)
     member_count_min: int = 3
-    draw: Callable[[Scenario, int, int, Callable[[Need], bool]], Scenario] | None = None
+    generate_faults: (
+        Callable[[Scenario, int, int, Callable[[Requirement], bool]], Scenario] | None
+    ) = None
     rebalance: Rebalance | None = None
 
     @property
-    def breaks_stack(self) -> bool:
+    def targets_stack(self) -> bool:
         """Whether the scenario injects faults into the hosts or pods of a deployed stack."""
-        return not self.needs.isdisjoint({Need.HOSTS, Need.PODS})
+        return not self.needs.isdisjoint({Requirement.HOSTS, Requirement.PODS})

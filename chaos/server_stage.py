@@ -13,16 +13,16 @@ from typing import TYPE_CHECKING
 from urllib.parse import urlsplit
 
 from chaos.errors import ChaosError
-from chaos.scenario import Need
+from chaos.scenario import Requirement
 from chaos.stage import Environment, Stage
 from rucket_platform.command_line import interrupts_deferred
 from rucket_platform.errors import TargetError
 from rucket_platform.faults.disks import can_mount, small_disk
-from rucket_platform.faults.loop_disks import can_loop, can_slow_down, loop_disk
+from rucket_platform.faults.loop_disks import can_throttle, can_use_loop_disk, loop_disk
 from rucket_platform.faults.processes import kill_group
 from rucket_platform.faults.toxiproxy import proxy_to
-from rucket_platform.targets.own_cluster import Place
-from rucket_platform.targets.own_server import own_server
+from rucket_platform.targets.own_cluster import NodeLocation
+from rucket_platform.targets.own_server import local_server
 from rucket_platform.targets.reach import check_reachable
 from rucket_platform.wait import wait_until
 
@@ -67,19 +67,19 @@ class _CommandServer:
         except OSError as error:
             raise ChaosError(f"cannot run {self._command[0]}: {error}") from error
         process = self._process
-        last: list[TargetError] = []
+        last_errors: list[TargetError] = []
 
-        def answers() -> bool:
+        def is_responding() -> bool:
             if process.poll() is not None:
                 raise ChaosError(f"{self._command[0]} exited with code {process.returncode}")
             try:
                 check_reachable(self._target)
             except TargetError as error:
-                last[:] = [error]
+                last_errors[:] = [error]
                 return False
             return True
 
-        wait_until(answers, timeout_s=_START_TIMEOUT_S, what="the server to respond")
+        wait_until(is_responding, timeout_s=_START_TIMEOUT_S, description="the server to respond")
         return self._with_pid(process.pid)
 
     def stop(self) -> None:
@@ -92,14 +92,14 @@ class _CommandServer:
         return replace(self._target, metrics=(), pids=(pid,))
 
 
-def unmet_needs(
+def unmet_requirements(
     scenario: Scenario,
     *,
     has_endpoint: bool,
     has_command: bool,
     host_count: int = 0,
     pod_count: int = 0,
-) -> list[Need]:
+) -> list[Requirement]:
     """Return the scenario's prerequisites that are not met here.
 
     Args:
@@ -110,68 +110,73 @@ def unmet_needs(
         pod_count: The number of pods available for fault injection.
     """
     met = {
-        Need.COMMAND: not has_endpoint or has_command,
-        Need.OWN_SERVER: not has_endpoint,
-        Need.CLUSTER: not has_endpoint,
-        Need.DEPLOYMENT: not has_endpoint,
-        Need.FRONT: not has_endpoint,
-        Need.HOSTS: host_count >= _NODE_COUNT_MIN,
-        Need.PODS: pod_count >= _NODE_COUNT_MIN,
-        Need.VERSIONS: True,  # Checked against the server when the scenario starts.
+        Requirement.COMMAND: not has_endpoint or has_command,
+        Requirement.OWN_SERVER: not has_endpoint,
+        Requirement.CLUSTER: not has_endpoint,
+        Requirement.DEPLOYMENT: not has_endpoint,
+        Requirement.FRONT: not has_endpoint,
+        Requirement.HOSTS: host_count >= _NODE_COUNT_MIN,
+        Requirement.PODS: pod_count >= _NODE_COUNT_MIN,
+        Requirement.VERSIONS: True,  # Checked against the server when the scenario starts.
     }
     return [
         need
-        for need in Need
-        if need in scenario.needs and not (met[need] if need in met else can_meet(need))
+        for need in Requirement
+        if need in scenario.needs and not (met[need] if need in met else is_supported(need))
     ]
 
 
 @cache
-def can_meet(need: Need) -> bool:
+def is_supported(need: Requirement) -> bool:
     """Probe whether this machine meets a fault's prerequisite."""
-    tries: dict[Need, Callable[[], bool]] = {
-        Need.SMALL_DISK: can_mount,
-        Need.LOOP_DISK: can_loop,
-        Need.SLOW_DISK: can_slow_down,
-        Need.FAKE_CLOCK: lambda: _fake_time_library() is not None,
+    probes: dict[Requirement, Callable[[], bool]] = {
+        Requirement.SMALL_DISK: can_mount,
+        Requirement.LOOP_DISK: can_use_loop_disk,
+        Requirement.SLOW_DISK: can_throttle,
+        Requirement.FAKE_CLOCK: lambda: _fake_time_library() is not None,
     }
-    return tries[need]()
+    return probes[need]()
 
 
 @contextmanager
-def surroundings(scenario: Scenario) -> Iterator[Environment]:
+def server_environment(scenario: Scenario) -> Iterator[Environment]:
     """Set up the directory, disk and clock that a server needs for a scenario."""
     with ExitStack() as stack:
         folder = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="rucket-chaos-")))
-        disk = looped = None
-        if Need.SMALL_DISK in scenario.needs:
+        disk = loop_device = None
+        if Requirement.SMALL_DISK in scenario.needs:
             disk = stack.enter_context(small_disk(_SMALL_DISK_SIZE_BYTES))
-        if scenario.needs & {Need.LOOP_DISK, Need.SLOW_DISK}:
-            looped = stack.enter_context(loop_disk(_LOOP_DISK_SIZE_BYTES))
-        mounted = disk or looped
-        clock_file = folder / "clock" if Need.FAKE_CLOCK in scenario.needs else None
+        if scenario.needs & {Requirement.LOOP_DISK, Requirement.SLOW_DISK}:
+            loop_device = stack.enter_context(loop_disk(_LOOP_DISK_SIZE_BYTES))
+        mounted = disk or loop_device
+        clock_file = folder / "clock" if Requirement.FAKE_CLOCK in scenario.needs else None
         prefix: Sequence[str] = ()
         if clock_file is not None:
             clock_file.write_text("+0s\n", encoding="ascii")
             prefix = _with_fake_clock(clock_file)
         directory = (mounted.directory if mounted is not None else folder) / "own"
-        yield Environment(Place(directory, tuple(prefix)), disk, looped, clock_file)
+        yield Environment(NodeLocation(directory, tuple(prefix)), disk, loop_device, clock_file)
 
 
 @contextmanager
-def own_stage(scenario: Scenario, toxiproxy: Path) -> Iterator[Stage]:
+def local_stage(scenario: Scenario, toxiproxy: Path) -> Iterator[Stage]:
     """Start a fresh Rucket server for a scenario."""
     with (
-        surroundings(scenario) as own,
-        own_server(scenario.settings, (), own.place.directory, own.place.command_prefix) as server,
+        server_environment(scenario) as environment,
+        local_server(
+            scenario.settings,
+            (),
+            environment.location.directory,
+            environment.location.command_prefix,
+        ) as server,
     ):
         target = server.start()
         with _proxy(target, toxiproxy) as proxy:
-            yield Stage(target, (proxy,), server, own)
+            yield Stage(target, (proxy,), server, environment)
 
 
 @contextmanager
-def foreign_stage(target: Target, command: str | None, toxiproxy: Path) -> Iterator[Stage]:
+def external_stage(target: Target, command: str | None, toxiproxy: Path) -> Iterator[Stage]:
     """Use an external server, which is either already running or started with `command`."""
     with ExitStack() as stack:
         server = None

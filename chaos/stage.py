@@ -6,19 +6,19 @@ from contextlib import ExitStack
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Protocol
 
-from rucket_platform.targets.own_server import OwnServer
+from rucket_platform.targets.own_server import LocalServer
 
 if TYPE_CHECKING:
     from pathlib import Path
 
     from chaos.changing_cluster import ChangingCluster
     from chaos.group import Group
-    from rucket_platform.faults.disks import FullDisk, SmallDisk
+    from rucket_platform.faults.disks import FillableDisk, SmallDisk
     from rucket_platform.faults.hosts import BreakableHost
     from rucket_platform.faults.loop_disks import LoopDisk
     from rucket_platform.faults.pods import BreakablePod
     from rucket_platform.faults.toxiproxy import Proxy
-    from rucket_platform.targets.own_cluster import Place
+    from rucket_platform.targets.own_cluster import NodeLocation
     from rucket_platform.targets.target import Target
 
 
@@ -30,7 +30,7 @@ class _Server(Protocol):
 class Environment:
     """The directory, disk and clock of a server that the harness starts."""
 
-    place: Place
+    location: NodeLocation
     disk: SmallDisk | None = None
     loop_disk: LoopDisk | None = None
     clock_file: Path | None = None
@@ -52,9 +52,9 @@ class Stage:
     target: Target
     proxies: tuple[Proxy, ...]
     _server: _Server | None = None
-    _surroundings: Environment | None = None
+    _environment: Environment | None = None
     _group: Group[Stage] | None = None
-    _front: str = ""
+    _load_balancer: str = ""
     hosts: tuple[BreakableHost, ...] = ()
     broken_host: tuple[BreakableHost, str] | None = None
     pods: tuple[BreakablePod, ...] = ()
@@ -62,10 +62,10 @@ class Stage:
     _cluster: ChangingCluster | None = None
 
     @property
-    def entrances(self) -> tuple[str, ...]:
+    def client_endpoints(self) -> tuple[str, ...]:
         """The endpoints for clients: the load balancer, the proxies or the servers themselves."""
-        if self._front:
-            return (self._front,)
+        if self._load_balancer:
+            return (self._load_balancer,)
         return tuple(proxy.endpoint for proxy in self.proxies) or self.target.endpoints
 
     @property
@@ -79,16 +79,16 @@ class Stage:
         return self.target.pids[0]
 
     @property
-    def disk(self) -> FullDisk:
+    def disk(self) -> FillableDisk:
         """The server's disk, which can be filled."""
-        disk = self._own.disk or self._own.loop_disk
+        disk = self._required_environment.disk or self._required_environment.loop_disk
         assert disk is not None, "the scenario does not declare this requirement"
         return disk
 
     @property
     def loop_disk(self) -> LoopDisk:
         """The server's disk, if it is a loop device."""
-        disk = self._own.loop_disk
+        disk = self._required_environment.loop_disk
         assert disk is not None, "the scenario does not declare this requirement"
         return disk
 
@@ -107,7 +107,7 @@ class Stage:
     @property
     def log(self) -> bytes:
         """The log output of a server that the harness started."""
-        assert isinstance(self._server, OwnServer), (
+        assert isinstance(self._server, LocalServer), (
             "the scenario does not declare that it needs a Rucket server started by the harness"
         )
         return self._server.log
@@ -119,35 +119,35 @@ class Stage:
 
     def lose_data(self) -> None:
         """Delete the data of the stopped server."""
-        assert isinstance(self._server, OwnServer), (
+        assert isinstance(self._server, LocalServer), (
             "the scenario does not declare that it needs a Rucket server started by the harness"
         )
         self._server.lose_data()
 
     def copy_data(self) -> None:
         """Save a copy of the stopped server's data."""
-        assert isinstance(self._server, OwnServer), (
+        assert isinstance(self._server, LocalServer), (
             "the scenario does not declare that it needs a Rucket server started by the harness"
         )
         self._server.copy_data()
 
     def restore_data(self) -> None:
         """Replace the stopped server's data with the saved copy."""
-        assert isinstance(self._server, OwnServer), (
+        assert isinstance(self._server, LocalServer), (
             "the scenario does not declare that it needs a Rucket server started by the harness"
         )
         self._server.restore_data()
 
     def damage_log(self) -> None:
         """Corrupt the log of the stopped server."""
-        assert isinstance(self._server, OwnServer), (
+        assert isinstance(self._server, LocalServer), (
             "the scenario does not declare that it needs a Rucket server started by the harness"
         )
-        self._server.damage_log()
+        self._server.corrupt_wal()
 
     def set_clock(self, offset_s: int) -> None:
         """Offset the server's clock by `offset_s` seconds."""
-        clock_file = self._own.clock_file
+        clock_file = self._required_environment.clock_file
         assert clock_file is not None, "the scenario does not declare this requirement"
         clock_file.write_text(f"{offset_s:+}s\n", encoding="ascii")
 
@@ -163,8 +163,8 @@ class Stage:
             self._group.links.check()
 
     @property
-    def _own(self) -> Environment:
-        assert self._surroundings is not None, (
+    def _required_environment(self) -> Environment:
+        assert self._environment is not None, (
             "the scenario does not declare that it needs a Rucket server started by the harness"
         )
-        return self._surroundings
+        return self._environment

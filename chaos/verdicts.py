@@ -6,13 +6,13 @@ import math
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING
 
-from chaos.scenario import Need
+from chaos.scenario import Requirement
 from chaos.workload import READS, keys_of
-from rucket_platform.histories.availability import recovery_s, success_share
-from rucket_platform.histories.history import Answer, Kind
+from rucket_platform.histories.availability import recovery_s, success_rate
+from rucket_platform.histories.history import Kind, OperationOutcome
 from rucket_platform.histories.linearizability import (
     ConsistencyError,
-    HistoryTooWideError,
+    HistoryTooComplexError,
     check_key,
 )
 from rucket_platform.histories.listing import listing_problems
@@ -21,17 +21,17 @@ from rucket_platform.histories.versions import version_problems
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping, Sequence
 
-    from chaos.copies import SpareCopies
+    from chaos.copies import SpareReplicaResult
     from chaos.replicas import Convergence
     from chaos.scenario import Event, Scenario
-    from chaos.workload import Notes
+    from chaos.workload import ClientRecords
     from rucket_platform.histories.availability import Attempt
     from rucket_platform.histories.history import Operation
 
 _PROBLEMS_REPORTED = 5
-_OWN_FAILURE = "InternalError"
+_INTERNAL_ERROR = "InternalError"
 _WARM_UP_S = 1.0
-_LAST_READS_S = 1.0
+_READ_CUTOFF_S = 1.0
 """Reads that start within this time before a fault is cleared are ignored.
 
 Clearing the fault may stop the server.
@@ -46,73 +46,89 @@ class Verdict:
     """The result of checking a guarantee.
 
     Attributes:
-        seen: A short summary of the measurements.
+        observed: A short summary of the measurements.
         problems: A line for each violation.
         evidence: The operations around the first violation on each key, one per line.
     """
 
-    promise: str
-    kept: bool
-    seen: str
+    guarantee: str
+    passed: bool
+    observed: str
     problems: tuple[str, ...] = ()
     evidence: tuple[str, ...] = ()
 
 
-def judge(scenario: Scenario, notes: Notes, events: Sequence[Event]) -> tuple[Verdict, ...]:
+def evaluate(
+    scenario: Scenario, records: ClientRecords, events: Sequence[Event]
+) -> tuple[Verdict, ...]:
     """Return all verdicts for a scenario, given the faults that actually occurred."""
     healed_s = max(event.end_s for event in events)
     histories: dict[str, list[Operation]] = {key: [] for key in keys_of(scenario.load)}
-    histories |= notes.history.by_key()
-    if notes.sameness is not None:
+    histories |= records.history.by_key()
+    if records.convergence is not None:
         return (
-            _durability(histories, _TIMESTAMP_TOLERANCE_S),
-            _atomicity(notes),
-            *([_kept_everywhere(notes)] if scenario.load.keeps_versions else []),
-            _same_everywhere(scenario, notes.sameness, notes.apart_count),
-            *([_loss(scenario, notes, events)] if notes.lost is not None else []),
-            _availability(scenario, notes, healed_s),
-            _recovery(scenario, notes, events),
-            _work(scenario, notes, histories, healed_s),
+            _check_durability(histories, _TIMESTAMP_TOLERANCE_S),
+            _check_atomicity(records),
+            *([_check_replicated_versions(records)] if scenario.load.is_versioned else []),
+            _check_convergence(scenario, records.convergence, records.divergence_count),
+            *(
+                [_check_region_loss(scenario, records, events)]
+                if records.lost_writes is not None
+                else []
+            ),
+            _check_availability(scenario, records, healed_s),
+            _check_recovery(scenario, records, events),
+            _check_workload(scenario, records, histories, healed_s),
         )
     return (
-        _durability(histories),
-        _atomicity(notes),
-        _linearizability(histories),
-        _listings(notes, histories),
-        _monotone_versions(notes),
-        *([_kept_versions(notes)] if scenario.load.keeps_versions else []),
-        *([_sameness(notes)] if len(notes.shown) > 1 else []),
-        *([_spare_copies(notes.spare_copies)] if notes.spare_copies is not None else []),
-        *([_soundness(notes)] if Need.CLUSTER in scenario.needs else []),
-        _availability(scenario, notes, healed_s),
-        *([_reads(scenario, notes, events)] if scenario.hypothesis.fault_read_share_min else []),
-        _recovery(scenario, notes, events),
-        _work(scenario, notes, histories, healed_s),
+        _check_durability(histories),
+        _check_atomicity(records),
+        _check_linearizability(histories),
+        _check_listings(records, histories),
+        _check_monotonic_reads(records),
+        *([_check_versions(records)] if scenario.load.is_versioned else []),
+        *([_check_node_agreement(records)] if len(records.final_values) > 1 else []),
+        *(
+            [_check_spare_replicas(records.spare_replicas)]
+            if records.spare_replicas is not None
+            else []
+        ),
+        *([_check_no_internal_errors(records)] if Requirement.CLUSTER in scenario.needs else []),
+        _check_availability(scenario, records, healed_s),
+        *(
+            [_check_reads(scenario, records, events)]
+            if scenario.hypothesis.fault_read_share_min
+            else []
+        ),
+        _check_recovery(scenario, records, events),
+        _check_workload(scenario, records, histories, healed_s),
     )
 
 
-def verdict_of(promise: str, problems: Sequence[str], seen: str) -> Verdict:
+def verdict_of(guarantee: str, problems: Sequence[str], observed: str) -> Verdict:
     """Create a verdict that passes if there are no problems, and otherwise lists the first few."""
     reported = tuple(problems[:_PROBLEMS_REPORTED])
     if len(problems) > _PROBLEMS_REPORTED:
         reported += (f"… and {len(problems) - _PROBLEMS_REPORTED} more",)
-    return Verdict(promise, not problems, seen, reported)
+    return Verdict(guarantee, not problems, observed, reported)
 
 
-def _durability(histories: Mapping[str, Sequence[Operation]], apart_s: float = 0.0) -> Verdict:
+def _check_durability(
+    histories: Mapping[str, Sequence[Operation]], tolerance_s: float = 0.0
+) -> Verdict:
     """Check that the final read of each key reflects the last acknowledged change.
 
     A later change, or a change with an unknown outcome, is also acceptable.
 
     Args:
         histories: The operations on each key.
-        apart_s: The minimum time between two changes for their order to be enforced.
+        tolerance_s: The minimum time between two changes for their order to be enforced.
     """
     problems = []
     acknowledged = 0
     for key, history in histories.items():
         changes = [operation for operation in history if operation.kind is not Kind.READ]
-        done = [operation for operation in changes if operation.answer is Answer.DONE]
+        done = [operation for operation in changes if operation.outcome is OperationOutcome.DONE]
         acknowledged += len(done)
         reads = [operation for operation in history if operation.kind is Kind.READ]
         if not done or not reads:
@@ -121,11 +137,11 @@ def _durability(histories: Mapping[str, Sequence[Operation]], apart_s: float = 0
         if last.started_s < max(change.ended_s for change in done):
             problems.append(f"key {key} could not be read after its last acknowledged change")
             continue
-        newest_start_s = max(change.started_s for change in done) - apart_s
+        newest_start_s = max(change.started_s for change in done) - tolerance_s
         admissible = {
             value
             for change in changes
-            if change.answer is not Answer.REFUSED and change.ended_s >= newest_start_s
+            if change.outcome is not OperationOutcome.REFUSED and change.ended_s >= newest_start_s
             for value in change.values
         }
         if not set(last.values) & admissible:
@@ -136,12 +152,12 @@ def _durability(histories: Mapping[str, Sequence[Operation]], apart_s: float = 0
     return verdict_of("durability", problems, f"{acknowledged} acknowledged changes")
 
 
-def _atomicity(notes: Notes) -> Verdict:
-    reads = sum(operation.kind is Kind.READ for operation in notes.history.operations)
-    return verdict_of("atomicity", notes.torn, f"{reads} reads, every byte compared")
+def _check_atomicity(records: ClientRecords) -> Verdict:
+    reads = sum(operation.kind is Kind.READ for operation in records.history.operations)
+    return verdict_of("atomicity", records.torn_reads, f"{reads} reads, every byte compared")
 
 
-def _linearizability(histories: Mapping[str, Sequence[Operation]]) -> Verdict:
+def _check_linearizability(histories: Mapping[str, Sequence[Operation]]) -> Verdict:
     problems = []
     evidence: list[str] = []
     for key, history in histories.items():
@@ -150,32 +166,34 @@ def _linearizability(histories: Mapping[str, Sequence[Operation]]) -> Verdict:
             check_key(key, ordered)
         except ConsistencyError as error:
             problems.append(f"{key}: no valid order of operations explains {error.operation}")
-            evidence += _around(error.operation, ordered)
-        except HistoryTooWideError as error:
+            evidence += _surrounding_operations(error.operation, ordered)
+        except HistoryTooComplexError as error:
             problems.append(f"the history of key {key} could not be checked: {error}")
     count = sum(len(history) for history in histories.values())
-    seen = f"{count} operations on {len(histories)} keys"
-    return replace(verdict_of("linearizability", problems, seen), evidence=tuple(evidence))
+    observed = f"{count} operations on {len(histories)} keys"
+    return replace(verdict_of("linearizability", problems, observed), evidence=tuple(evidence))
 
 
-def _around(unexplained: Operation, ordered: Sequence[Operation]) -> Iterator[str]:
+def _surrounding_operations(unexplained: Operation, ordered: Sequence[Operation]) -> Iterator[str]:
     """Yield the operations that precede or overlap a non-linearizable operation."""
-    before = [known for known in ordered if known.started_s <= unexplained.ended_s]
-    for known in before[-_EVIDENCE_LINES_MAX:]:
-        mark = " <-- not linearizable" if known is unexplained else ""
-        yield f"{known}{mark}"
+    before = [operation for operation in ordered if operation.started_s <= unexplained.ended_s]
+    for operation in before[-_EVIDENCE_LINES_MAX:]:
+        mark = " <-- not linearizable" if operation is unexplained else ""
+        yield f"{operation}{mark}"
 
 
-def _listings(notes: Notes, histories: Mapping[str, Sequence[Operation]]) -> Verdict:
-    problems = listing_problems(notes.listings, histories)
-    return verdict_of("listings", problems, f"{len(notes.listings)} listings")
+def _check_listings(
+    records: ClientRecords, histories: Mapping[str, Sequence[Operation]]
+) -> Verdict:
+    problems = listing_problems(records.listings, histories)
+    return verdict_of("listings", problems, f"{len(records.listings)} listings")
 
 
-def _monotone_versions(notes: Notes) -> Verdict:
+def _check_monotonic_reads(records: ClientRecords) -> Verdict:
     """Check that a read never returns an older version than a read that finished before it."""
     problems = []
     count = 0
-    for key, reads in notes.modified_s.items():
+    for key, reads in records.modified_s.items():
         newest_s = -math.inf
         by_end = sorted(reads, key=lambda read: read[1])
         ended = 0
@@ -193,115 +211,125 @@ def _monotone_versions(notes: Notes) -> Verdict:
     return verdict_of("monotone versions", problems, f"{count} reads compared by Last-Modified")
 
 
-def _kept_versions(notes: Notes) -> Verdict:
+def _check_versions(records: ClientRecords) -> Verdict:
     """Check that every version keeps its content and that versions are listed in write order."""
-    versions = notes.versions
+    versions = records.versions
     listed = sum(len(ids) for ids in versions.listed.values())
-    seen = f"{len(versions.writes)} written, {len(versions.reads)} read, {listed} listed at the end"
-    return verdict_of("kept versions", version_problems(versions), seen)
+    observed = (
+        f"{len(versions.writes)} written, {len(versions.reads)} read, {listed} listed at the end"
+    )
+    return verdict_of("kept versions", version_problems(versions), observed)
 
 
-def _sameness(notes: Notes) -> Verdict:
+def _check_node_agreement(records: ClientRecords) -> Verdict:
     """Check that all nodes return the same value for each key after writes have stopped."""
     problems = []
-    keys = sorted({key for seen in notes.shown.values() for key in seen})
+    keys = sorted({key for observed in records.final_values.values() for key in observed})
     for key in keys:
-        seen = {node: shown.get(key, "an error") for node, shown in notes.shown.items()}
-        if len(set(seen.values())) > 1:
-            text = ", ".join(f"{value} at {node}" for node, value in seen.items())
+        observed = {
+            node: values.get(key, "an error") for node, values in records.final_values.items()
+        }
+        if len(set(observed.values())) > 1:
+            text = ", ".join(f"{value} at {node}" for node, value in observed.items())
             problems.append(f"the nodes disagree on the value of key {key}: {text}")
     return verdict_of(
-        "same on all nodes", problems, f"{len(keys)} keys on {len(notes.shown)} nodes"
+        "same on all nodes", problems, f"{len(keys)} keys on {len(records.final_values)} nodes"
     )
 
 
-def _spare_copies(found: SpareCopies) -> Verdict:
+def _check_spare_replicas(found: SpareReplicaResult) -> Verdict:
     """Check that the cluster has enough replicas to lose any two nodes."""
-    problems = [found.lacking] if found.lacking else []
+    problems = [found.unreadable] if found.unreadable else []
     return verdict_of("spare copies", problems, f"within {found.after_s:.0f} s")
 
 
-def _soundness(notes: Notes) -> Verdict:
+def _check_no_internal_errors(records: ClientRecords) -> Verdict:
     """Check that no injected fault made the server return `InternalError`."""
     problems = [
-        f"{attempt.name} at {attempt.started_s:.3f} s failed with {_OWN_FAILURE}"
-        for attempt in notes.attempts
-        if attempt.error == _OWN_FAILURE
+        f"{attempt.name} at {attempt.started_s:.3f} s failed with {_INTERNAL_ERROR}"
+        for attempt in records.attempts
+        if attempt.error == _INTERNAL_ERROR
     ]
-    return verdict_of("soundness", problems, f"{len(notes.attempts)} requests")
+    return verdict_of("soundness", problems, f"{len(records.attempts)} requests")
 
 
-def _same_everywhere(scenario: Scenario, sameness: Convergence, apart_count: int) -> Verdict:
+def _check_convergence(
+    scenario: Scenario, convergence: Convergence, divergence_count: int
+) -> Verdict:
     """Check that the regions diverged during the fault and converged after writes stopped."""
-    problems = list(sameness.differences)
-    wanted = scenario.hypothesis.apart_count_min
-    if apart_count < wanted:
+    problems = list(convergence.differences)
+    minimum = scenario.hypothesis.divergence_count_min
+    if divergence_count < minimum:
         problems.append(
             "the fault had too little effect: the regions' listings differed in only "
-            f"{apart_count} entries (minimum {wanted})"
+            f"{divergence_count} entries (minimum {minimum})"
         )
-    seen = (
-        f"{sameness.thing_count} listing entries converged within {sameness.after_s:.1f} s, "
-        f"{apart_count} differed during the fault"
+    observed = (
+        f"{convergence.entry_count} listing entries converged within {convergence.after_s:.1f} s, "
+        f"{divergence_count} differed during the fault"
     )
-    return verdict_of("same in all regions", problems, seen)
+    return verdict_of("same in all regions", problems, observed)
 
 
-def _kept_everywhere(notes: Notes) -> Verdict:
+def _check_replicated_versions(records: ClientRecords) -> Verdict:
     """Check that every version acknowledged by any region exists with the correct content."""
-    assert notes.sameness is not None, "the lost writes were counted earlier"
-    found = notes.sameness.writes
+    assert records.convergence is not None, "the lost writes were counted earlier"
+    found = records.convergence.writes
     problems = [
         f"version {write.version_id} of {write.key} contains "
         f"{found.get((write.key, write.version_id), 'nothing')} instead of {write.write_id}"
-        for write in notes.versions.writes
+        for write in records.versions.writes
         if found.get((write.key, write.version_id)) != write.write_id
     ]
-    return verdict_of("kept versions", problems, f"{len(notes.versions.writes)} written")
+    return verdict_of("kept versions", problems, f"{len(records.versions.writes)} written")
 
 
-def _loss(scenario: Scenario, notes: Notes, events: Sequence[Event]) -> Verdict:
+def _check_region_loss(
+    scenario: Scenario, records: ClientRecords, events: Sequence[Event]
+) -> Verdict:
     """Check the data loss (RPO) and the failover time (RTO) after a region is lost."""
-    assert notes.lost is not None, "the lost writes were counted earlier"
+    assert records.lost_writes is not None, "the lost writes were counted earlier"
     event = events[0]  # The first fault to be cleared. The network may be restored later.
     hypothesis = scenario.hypothesis
-    loss_s = max((event.start_s - write.ended_s for write in notes.lost), default=0.0)
-    meanwhile = [attempt for attempt in notes.attempts if attempt.ended_s < event.mending_s]
-    takeover_s = recovery_s(meanwhile, event.start_s)
+    loss_s = max((event.start_s - write.ended_s for write in records.lost_writes), default=0.0)
+    before_repair = [
+        attempt for attempt in records.attempts if attempt.ended_s < event.repair_start_s
+    ]
+    failover_s = recovery_s(before_repair, event.start_s)
     problems = []
     if loss_s > hypothesis.loss_s_max:
         problems.append(
             f"the region failure lost up to {loss_s:.1f} s of acknowledged writes (maximum "
             f"{hypothesis.loss_s_max:.0f} s)"
         )
-    if takeover_s > hypothesis.takeover_s_max:
+    if failover_s > hypothesis.failover_max_s:
         problems.append(
-            f"requests still failed {takeover_s:.1f} s after the region was lost (maximum "
-            f"{hypothesis.takeover_s_max:.0f} s)"
+            f"requests still failed {failover_s:.1f} s after the region was lost (maximum "
+            f"{hypothesis.failover_max_s:.0f} s)"
         )
-    seen = (
-        f"RPO {max(loss_s, 0):.2f} s, RTO {takeover_s:.2f} s, {len(notes.lost)} acknowledged "
-        "writes not replicated"
+    observed = (
+        f"RPO {max(loss_s, 0):.2f} s, RTO {failover_s:.2f} s, {len(records.lost_writes)} "
+        "acknowledged writes not replicated"
     )
-    return verdict_of("a lost region", problems, seen)
+    return verdict_of("a lost region", problems, observed)
 
 
-def _availability(scenario: Scenario, notes: Notes, healed_s: float) -> Verdict:
+def _check_availability(scenario: Scenario, records: ClientRecords, healed_s: float) -> Verdict:
     hypothesis = scenario.hypothesis
     first_s = min(planned.start_s for planned in scenario.faults)
-    settling_s = min(hypothesis.recovery_s_max, recovery_s(notes.attempts, healed_s))
-    calm = [
+    settling_s = min(hypothesis.recovery_s_max, recovery_s(records.attempts, healed_s))
+    fault_free = [
         attempt
-        for attempt in notes.attempts
+        for attempt in records.attempts
         if attempt.ended_s < first_s or attempt.started_s > healed_s + settling_s
     ]
-    fault_free_share = success_share(calm, -math.inf, math.inf)
-    fault_share = success_share(notes.attempts, first_s, healed_s)
+    fault_free_share = success_rate(fault_free, -math.inf, math.inf)
+    fault_share = success_rate(records.attempts, first_s, healed_s)
     problems = []
-    if not fault_free_share >= hypothesis.calm_success_share_min:
+    if not fault_free_share >= hypothesis.baseline_success_share_min:
         problems.append(
             f"{fault_free_share:.1%} of requests succeeded while no fault was active (minimum "
-            f"{hypothesis.calm_success_share_min:.0%})"
+            f"{hypothesis.baseline_success_share_min:.0%})"
         )
     if not fault_share >= hypothesis.fault_success_share_min and not (
         math.isnan(fault_share) and hypothesis.fault_success_share_min == 0
@@ -319,18 +347,18 @@ def _availability(scenario: Scenario, notes: Notes, healed_s: float) -> Verdict:
     )
 
 
-def _reads(scenario: Scenario, notes: Notes, events: Sequence[Event]) -> Verdict:
+def _check_reads(scenario: Scenario, records: ClientRecords, events: Sequence[Event]) -> Verdict:
     """Check that reads succeed while a fault is active, before its repair starts."""
     hypothesis = scenario.hypothesis
     reads = [
         (attempt, event)
-        for attempt in notes.attempts
+        for attempt in records.attempts
         if attempt.name in READS
         for event in events
-        if event.start_s <= attempt.started_s < event.mending_s - _LAST_READS_S
+        if event.start_s <= attempt.started_s < event.repair_start_s - _READ_CUTOFF_S
     ]
     succeeded = sum(
-        not attempt.error and attempt.ended_s < event.mending_s for attempt, event in reads
+        not attempt.error and attempt.ended_s < event.repair_start_s for attempt, event in reads
     )
     problems = []
     if succeeded < hypothesis.fault_read_count_min:
@@ -346,16 +374,16 @@ def _reads(scenario: Scenario, notes: Notes, events: Sequence[Event]) -> Verdict
     return verdict_of("reads under fault", problems, f"{succeeded} of {len(reads)}")
 
 
-def _recovery(scenario: Scenario, notes: Notes, events: Sequence[Event]) -> Verdict:
+def _check_recovery(scenario: Scenario, records: ClientRecords, events: Sequence[Event]) -> Verdict:
     """Check the recovery time, measured from the start of the repair to include server startup."""
-    ordered = sorted(events, key=lambda event: event.mending_s)
-    nexts_s = [
+    ordered = sorted(events, key=lambda event: event.repair_start_s)
+    next_starts_s = [
         min((later.start_s for later in ordered[number + 1 :]), default=math.inf)
         for number in range(len(ordered))
     ]
     slowest_s = max(
-        _recovery_until(notes.attempts, event.mending_s, next_s)
-        for event, next_s in zip(ordered, nexts_s, strict=True)
+        _recovery_until(records.attempts, event.repair_start_s, next_s)
+        for event, next_s in zip(ordered, next_starts_s, strict=True)
     )
     limit_s = scenario.hypothesis.recovery_s_max
     problems = [f"{event.name}: {event.problem}" for event in events if event.problem]
@@ -370,27 +398,29 @@ def _recovery(scenario: Scenario, notes: Notes, events: Sequence[Event]) -> Verd
     )
 
 
-def _recovery_until(attempts: Sequence[Attempt], mending_s: float, next_s: float) -> float:
+def _recovery_until(attempts: Sequence[Attempt], repair_start_s: float, next_s: float) -> float:
     """Like `recovery_s`, but considers only the period before the next fault."""
     before = [attempt for attempt in attempts if attempt.ended_s < next_s]
-    return min(recovery_s(before, mending_s), max(next_s - mending_s, 0))
+    return min(recovery_s(before, repair_start_s), max(next_s - repair_start_s, 0))
 
 
-def _work(
+def _check_workload(
     scenario: Scenario,
-    notes: Notes,
+    records: ClientRecords,
     histories: Mapping[str, Sequence[Operation]],
     healed_s: float,
 ) -> Verdict:
     """Check that the run had enough operations, contention and failures to be meaningful."""
     hypothesis = scenario.hypothesis
     succeeded = sum(
-        not attempt.error for attempt in notes.attempts if attempt.started_s >= _WARM_UP_S
+        not attempt.error for attempt in records.attempts if attempt.started_s >= _WARM_UP_S
     )
     overlap = _mean_overlap(histories)
     first_s = min(planned.start_s for planned in scenario.faults)
     failed = sum(
-        bool(attempt.error) for attempt in notes.attempts if first_s <= attempt.ended_s <= healed_s
+        bool(attempt.error)
+        for attempt in records.attempts
+        if first_s <= attempt.ended_s <= healed_s
     )
     problems = []
     if failed < hypothesis.fault_failure_count_min:
@@ -407,8 +437,10 @@ def _work(
             "the workload had too little concurrency: each operation overlapped with an average "
             f"of {overlap:.2f} operations on the same key (minimum {hypothesis.overlap_min:.2f})"
         )
-    seen = f"{succeeded} succeeded, each overlapping with {overlap:.2f} operations on the same key"
-    return verdict_of("enough work", problems, seen)
+    observed = (
+        f"{succeeded} succeeded, each overlapping with {overlap:.2f} operations on the same key"
+    )
+    return verdict_of("enough work", problems, observed)
 
 
 def _mean_overlap(histories: Mapping[str, Sequence[Operation]]) -> float:
@@ -416,17 +448,17 @@ def _mean_overlap(histories: Mapping[str, Sequence[Operation]]) -> float:
 
     Only completed operations are counted.
     """
-    met = count = 0
+    overlaps = count = 0
     for history in histories.values():
         spans = sorted(
             (operation.started_s, operation.ended_s)
             for operation in history
-            if operation.answer is not Answer.UNKNOWN
+            if operation.outcome is not OperationOutcome.UNKNOWN
         )
         count += len(spans)
-        under_way: list[float] = []
+        in_flight: list[float] = []
         for started_s, ended_s in spans:
-            under_way = [end_s for end_s in under_way if end_s > started_s]
-            met += 2 * len(under_way)
-            under_way.append(ended_s)
-    return met / count if count else 0.0
+            in_flight = [end_s for end_s in in_flight if end_s > started_s]
+            overlaps += 2 * len(in_flight)
+            in_flight.append(ended_s)
+    return overlaps / count if count else 0.0

@@ -78,10 +78,10 @@ class WatchedObjects:
         self._cluster = cluster
         self._bucket = bucket
         self._awaits_cleanup = rebalance.awaits_cleanup
-        self._turns = itertools.count()
+        self._request_counter = itertools.count()
         self._complete_at_s: dict[str, float] = {}
         large = zip(range(rebalance.object_count), itertools.cycle(_LARGE_SIZES_BYTES))
-        self.seen = Observations(
+        self.observations = Observations(
             {f"watched/large-{number}": size_bytes for number, size_bytes in large}
             | {f"watched/small-{number}": _REPLICATED_BYTES for number in range(_REPLICATED_COUNT)}
         )
@@ -95,7 +95,7 @@ class WatchedObjects:
         Raises:
             ChaosError: A write failed, or the objects did not become fully redundant.
         """
-        sizes_bytes, clients = self.seen.sizes_bytes, self._clients()
+        sizes_bytes, clients = self.observations.sizes_bytes, self._clients()
         keys = list(sizes_bytes)
         for _ in range(_WRITE_ROUNDS):
             with ThreadPoolExecutor(_THREAD_COUNT) as threads:
@@ -105,7 +105,7 @@ class WatchedObjects:
                 raise ChaosError(
                     f"The objects were not fully redundant before the scenario began: {incomplete}"
                 )
-            self.seen.objects |= {key: TrackedObject(blob) for key, blob in located.items()}
+            self.observations.objects |= {key: TrackedObject(blob) for key, blob in located.items()}
             keys = [
                 key
                 for key in keys
@@ -117,7 +117,7 @@ class WatchedObjects:
         """Sample the objects in background threads for as long as the context is open."""
         stopping = threading.Event()
 
-        keys = list(self.seen.objects)
+        keys = list(self.observations.objects)
 
         def run(first: int) -> None:
             for key in itertools.cycle(keys[first::_THREAD_COUNT]):
@@ -140,7 +140,7 @@ class WatchedObjects:
         The server queries the nodes one by one, so a response can miss a fragment that moves at
         that moment. A decrease therefore counts only if further responses confirm it.
         """
-        tracked, started_s = self.seen.objects[key], time.monotonic()
+        tracked, started_s = self.observations.objects[key], time.monotonic()
         down: set[str] = set()
         try:
             admin = self._next_admin()
@@ -156,11 +156,11 @@ class WatchedObjects:
         except (AdminApiError, ServerUnreachable):
             return  # The node is restarting. A verdict fails if too few samples succeed.
         spare_count = tracked.spare_count(blob, down)
-        lowest, _ = self.seen.drops.get(key, (tracked.target_spare_count, ""))
+        lowest, _ = self.observations.drops.get(key, (tracked.target_spare_count, ""))
         if spare_count < lowest:
-            self.seen.drops[key] = (spare_count, describe(blob))
+            self.observations.drops[key] = (spare_count, describe(blob))
         tracked.record(blob, down)
-        self.seen.sample_counts[key] = self.seen.sample_counts.get(key, 0) + 1
+        self.observations.sample_counts[key] = self.observations.sample_counts.get(key, 0) + 1
         if is_complete(blob) or spare_count < 0:  # Do not wait for a lost object.
             self._complete_at_s[key] = started_s
 
@@ -169,37 +169,37 @@ class WatchedObjects:
 
         Call this method inside the `sampling` context.
         """
-        objects = self.seen.objects
+        objects = self.observations.objects
         with suppress(WaitTimeout):  # The verdicts report any incomplete objects.
             wait_until(
                 lambda: any(tracked.has_moved for tracked in objects.values()),
                 timeout_s=_REPAIR_TIMEOUT_S,
-                what="data to move",
+                description="data to move",
             )
             since_s = time.monotonic()
             wait_until(
                 lambda: all(
                     self._complete_at_s.get(key, 0) > since_s
-                    and self.seen.sample_counts[key] >= SAMPLE_COUNT_MIN
+                    and self.observations.sample_counts[key] >= SAMPLE_COUNT_MIN
                     for key in objects
                 ),
                 timeout_s=_MOVE_TIMEOUT_S,
-                what="all objects to be fully redundant",
+                description="all objects to be fully redundant",
             )
-            if self._awaits_cleanup and not self.seen.drops:
+            if self._awaits_cleanup and not self.observations.drops:
                 wait_until(
                     lambda: not any(has_surplus(tracked.last) for tracked in objects.values()),
                     timeout_s=_CLEANUP_TIMEOUT_S,
-                    what="surplus replicas and fragments to be deleted",
+                    description="surplus replicas and fragments to be deleted",
                 )
 
     def check_at_end(self, load_keys: Iterable[str]) -> None:
         """Check the redundancy of all objects, and read the watched objects back."""
-        keys = list(self.seen.objects)
-        _, self.seen.incomplete = self._await_complete([*keys, *load_keys])
+        keys = list(self.observations.objects)
+        _, self.observations.incomplete = self._await_complete([*keys, *load_keys])
         with ThreadPoolExecutor(_THREAD_COUNT) as threads:
             problems = list(threads.map(self._read, keys, itertools.cycle(self._clients())))
-        self.seen.unreadable = {
+        self.observations.unreadable = {
             key: reason for key, reason in zip(keys, problems, strict=True) if reason
         }
 
@@ -219,11 +219,13 @@ class WatchedObjects:
                 try:
                     blobs = self._next_admin().locate(self._bucket, key)
                 except (AdminApiError, ServerUnreachable) as error:
-                    is_gone = (
+                    is_deleted = (
                         isinstance(error, AdminApiError) and error.status == HTTPStatus.NOT_FOUND
                     )
                     incomplete[key] = str(error)
-                    if is_gone and key not in self.seen.sizes_bytes:  # The load has deleted it.
+                    if (
+                        is_deleted and key not in self.observations.sizes_bytes
+                    ):  # The load has deleted it.
                         del incomplete[key]
                     continue
                 incomplete[key] = "; ".join(map(describe, blobs))
@@ -233,12 +235,12 @@ class WatchedObjects:
             return not incomplete
 
         with suppress(WaitTimeout):
-            wait_until(are_complete, timeout_s=_REPAIR_TIMEOUT_S, what="full redundancy")
+            wait_until(are_complete, timeout_s=_REPAIR_TIMEOUT_S, description="full redundancy")
         return located, incomplete
 
     def _next_admin(self) -> AdminClient:
         admins = self._cluster.admins()
-        return admins[next(self._turns) % len(admins)]
+        return admins[next(self._request_counter) % len(admins)]
 
     def _clients(self) -> list[S3Client]:
         return [
@@ -247,7 +249,7 @@ class WatchedObjects:
         ]
 
     def _put(self, key: str, client: S3Client) -> None:
-        body = body_of(key, self.seen.sizes_bytes[key])
+        body = body_of(key, self.observations.sizes_bytes[key])
         try:
             client.put_object(Bucket=self._bucket, Key=key, Body=body)
         except (ClientError, BotoCoreError) as error:
@@ -261,7 +263,7 @@ class WatchedObjects:
             return str(error)
         return (
             ""
-            if body == body_of(key, self.seen.sizes_bytes[key])
+            if body == body_of(key, self.observations.sizes_bytes[key])
             else "the downloaded data differs from the uploaded data"
         )
 

@@ -25,10 +25,10 @@ from botocore.exceptions import (
 
 from chaos.bodies import body_of, write_id_of
 from chaos.errors import ChaosError
-from rucket_platform.clients.authority import authority_file
+from rucket_platform.clients.authority import ca_file_for
 from rucket_platform.clients.listings import pages_of
 from rucket_platform.histories.availability import Attempt
-from rucket_platform.histories.history import Answer, History, Kind
+from rucket_platform.histories.history import History, Kind, OperationOutcome
 from rucket_platform.histories.listing import Listing
 from rucket_platform.histories.versions import VersionRead, Versions, VersionWrite
 
@@ -37,7 +37,7 @@ if TYPE_CHECKING:
 
     from mypy_boto3_s3.client import S3Client
 
-    from chaos.copies import SpareCopies
+    from chaos.copies import SpareReplicaResult
     from chaos.replicas import Convergence
     from chaos.scenario import Load
     from rucket_platform.clients.connection import Connection
@@ -51,16 +51,16 @@ READS = frozenset({"GetObject", "ListObjectsV2"})
 _CONNECT_TIMEOUT_S = 2
 _READ_TIMEOUT_S = 6
 _PAUSE_AFTER_ERROR_S = 0.1
-_SPARED_S = 3.0
+_NODE_BACKOFF_S = 3.0
 """How long a client avoids a node after a failed request, if other nodes are available."""
 _VERSIONS_TRACKED = 200
-_NOT_THERE = frozenset({"NoSuchKey", "NoSuchVersion", "404"})
-_NOT_TO_CHANGE = _NOT_THERE | {"MethodNotAllowed"}
+_NOT_FOUND_CODES = frozenset({"NoSuchKey", "NoSuchVersion", "404"})
+_EXPECTED_TAGGING_ERRORS = _NOT_FOUND_CODES | {"MethodNotAllowed"}
 """The error codes that are expected when tagging an object that may have been deleted.
 
 Tagging a delete marker returns `MethodNotAllowed`.
 """
-_REFUSALS = {
+_EXPECTED_REJECTIONS = {
     Kind.WRITE: frozenset[str](),
     Kind.DELETE: frozenset[str](),
     Kind.CREATE: frozenset({"PreconditionFailed"}),
@@ -69,8 +69,8 @@ _REFUSALS = {
 """The error codes that are valid rejections of each kind of change."""
 _NEVER_SENT = frozenset({EndpointConnectionError.__name__, ConnectTimeoutError.__name__})
 _NO_RESPONSE = (BotoCoreError, HTTPClientError, OSError)
-_USUAL = Config(s3={"addressing_style": "path"}, proxies={})
-_IMPATIENT = _USUAL.merge(
+_DEFAULT_CONFIG = Config(s3={"addressing_style": "path"}, proxies={})
+_FAIL_FAST_CONFIG = _DEFAULT_CONFIG.merge(
     Config(
         retries={"total_max_attempts": 1},
         connect_timeout=_CONNECT_TIMEOUT_S,
@@ -88,8 +88,8 @@ def connect(connection: Connection, endpoint: str, *, has_retries: bool = False)
         region_name=connection.s3_region,
         aws_access_key_id=connection.access_key_id,
         aws_secret_access_key=connection.secret_access_key,
-        verify=authority_file(connection.authority),
-        config=_USUAL if has_retries else _IMPATIENT,
+        verify=ca_file_for(connection.authority),
+        config=_DEFAULT_CONFIG if has_retries else _FAIL_FAST_CONFIG,
     )
     return client
 
@@ -101,32 +101,32 @@ def _session() -> boto3.session.Session:
 
 
 @dataclass(slots=True)
-class Notes:
+class ClientRecords:
     """The recorded requests and results of all clients. Safe to use from any thread.
 
     Attributes:
         modified_s: The start time, end time and Last-Modified value of the requests for each
             key.
-        shown: The write ID that each node returned for each key at the end, or None for no
+        final_values: The write ID that each node returned for each key at the end, or None for no
             object. Keys that could not be read are omitted.
-        spare_copies: Whether the cluster could lose any two nodes at the end.
-        sameness: Whether all regions had converged at the end.
-        apart_count: The number of entries that differed between regions just before a repair.
-        lost: The acknowledged writes that existed only in the failed region, as determined just
-            before that region was restored.
+        spare_replicas: Whether the cluster could lose any two nodes at the end.
+        convergence: Whether all regions had converged at the end.
+        divergence_count: The number of entries that differed between regions just before a repair.
+        lost_writes: The acknowledged writes that existed only in the failed region, as determined
+            just before that region was restored.
     """
 
     history: History = field(default_factory=History)
     attempts: list[Attempt] = field(default_factory=list)
     listings: list[Listing] = field(default_factory=list)
-    torn: list[str] = field(default_factory=list)
+    torn_reads: list[str] = field(default_factory=list)
     versions: Versions = field(default_factory=Versions)
     modified_s: dict[str, list[tuple[float, float, float]]] = field(default_factory=dict)
-    shown: dict[str, dict[str, str | None]] = field(default_factory=dict)
-    spare_copies: SpareCopies | None = None
-    sameness: Convergence | None = None
-    apart_count: int = 0
-    lost: list[VersionWrite] | None = None
+    final_values: dict[str, dict[str, str | None]] = field(default_factory=dict)
+    spare_replicas: SpareReplicaResult | None = None
+    convergence: Convergence | None = None
+    divergence_count: int = 0
+    lost_writes: list[VersionWrite] | None = None
 
 
 class Clients:
@@ -148,7 +148,7 @@ class Clients:
         load: Load,
         seed: int,
     ) -> None:
-        self.notes = Notes()
+        self.records = ClientRecords()
         self._stopping = threading.Event()
         self._start_s = time.monotonic()
         self._failures: list[Exception] = []
@@ -166,13 +166,13 @@ class Clients:
             )
             for number in range(load.client_count + load.reader_count)
         ]
-        courses = [client.run for client in self._clients[: load.client_count]]
-        courses += [client.only_read for client in self._clients[load.client_count :]]
+        loops = [client.run for client in self._clients[: load.client_count]]
+        loops += [client.run_read_only for client in self._clients[load.client_count :]]
         self._threads = [
             threading.Thread(
-                target=self._run, args=(course,), name=f"chaos-client-{number}", daemon=True
+                target=self._run, args=(loop,), name=f"chaos-client-{number}", daemon=True
             )
-            for number, course in enumerate(courses)
+            for number, loop in enumerate(loops)
         ]
 
     def now_s(self) -> float:
@@ -208,25 +208,27 @@ class Clients:
             first = self._failures[0]
             raise ChaosError(f"a workload client has failed: {first!r}") from first
 
-    def _run(self, course: Callable[[], None]) -> None:
+    def _run(self, loop: Callable[[], None]) -> None:
         try:
-            course()
+            loop()
         except Exception as error:  # noqa: BLE001 - `check` re-raises it in the main thread
             self._failures.append(error)
 
     def read_all(self, client: S3Client, bucket: str, load: Load) -> None:
         """Read and list all keys after the faults have ended, and record the results."""
         endpoint = client.meta.endpoint_url
-        last = _Client(f"last reader of {endpoint}", [client], bucket, load, random.Random(0), self)
-        shown = self.notes.shown.setdefault(endpoint, {})
+        reader = _Client(
+            f"last reader of {endpoint}", [client], bucket, load, random.Random(0), self
+        )
+        final_values = self.records.final_values.setdefault(endpoint, {})
         for key in keys_of(load):
-            if (found := last.read(key)) is not None:
-                (shown[key],) = found
-        last.list_all()
-        if load.keeps_versions:
-            for write in list(self.notes.versions.writes):
-                last.read_version(write)
-            last.list_versions()
+            if (found := reader.read(key)) is not None:
+                (final_values[key],) = found
+        reader.list_all()
+        if load.is_versioned:
+            for write in list(self.records.versions.writes):
+                reader.read_version(write)
+            reader.list_versions()
 
 
 def keys_of(load: Load) -> list[str]:
@@ -241,25 +243,25 @@ class _Client:
         nodes: Sequence[S3Client],
         bucket: str,
         load: Load,
-        choose: random.Random,
+        rng: random.Random,
         clients: Clients,
     ) -> None:
         self._name = name
         self._nodes = nodes
         self._node = 0
-        self._spared_until_s = [0.0] * len(nodes)
+        self._backoff_until_s = [0.0] * len(nodes)
         self._bucket = bucket
         self._keys = keys_of(load)
         self._sizes_bytes = load.sizes_bytes
-        self._keeps_versions = load.keeps_versions
-        self._is_described = load.is_described
+        self._is_versioned = load.is_versioned
+        self._has_metadata = load.has_metadata
         self._pause_s_max = load.pause_s_max
-        self._choose = choose
+        self._rng = rng
         self._clients = clients
-        self._notes = clients.notes
+        self._records = clients.records
         self._write_count = 0
         self._last_error = ""
-        self._seen: dict[str, tuple[str, str]] = {}
+        self._last_read: dict[str, tuple[str, str]] = {}
         """The write ID and ETag that this client last read for each key."""
         self._retry_count = 0
         for node in nodes:
@@ -275,8 +277,8 @@ class _Client:
         if len(self._nodes) == 1:
             return
         now_s = self._clients.now_s()
-        good = [node for node, until_s in enumerate(self._spared_until_s) if until_s <= now_s]
-        self._node = self._choose.choice(good or range(len(self._nodes)))
+        available = [node for node, until_s in enumerate(self._backoff_until_s) if until_s <= now_s]
+        self._node = self._rng.choice(available or range(len(self._nodes)))
 
     def close(self) -> None:
         """Close the client's connections."""
@@ -286,34 +288,34 @@ class _Client:
     def run(self) -> None:
         """Send random requests in sequence until the clients are stopped."""
         while not self._clients.is_stopping:
-            key = self._choose.choice(self._keys)
-            drawn = self._choose.random()
-            if drawn < 0.25:
+            key = self._rng.choice(self._keys)
+            roll = self._rng.random()
+            if roll < 0.25:
                 self._write(key, Kind.WRITE)
-            elif drawn < 0.35:
-                self._write(key, Kind.REPLACE if key in self._seen else Kind.WRITE)
-            elif drawn < 0.45:
+            elif roll < 0.35:
+                self._write(key, Kind.REPLACE if key in self._last_read else Kind.WRITE)
+            elif roll < 0.45:
                 self._write(key, Kind.CREATE)
-            elif drawn < 0.55:
+            elif roll < 0.55:
                 self._delete(key)
-            elif drawn < 0.62 and self._is_described:
+            elif roll < 0.62 and self._has_metadata:
                 self._change_tags(key)
-            elif drawn < 0.70 and self._keeps_versions:
-                self._read_some_version()
-            elif drawn < 0.95:
+            elif roll < 0.70 and self._is_versioned:
+                self._read_random_version()
+            elif roll < 0.95:
                 self.read(key)
             else:
                 self.list_all()
-            time.sleep(self._choose.random() * self._pause_s_max)
+            time.sleep(self._rng.random() * self._pause_s_max)
 
-    def only_read(self) -> None:
+    def run_read_only(self) -> None:
         """Send only reads and listings until the clients are stopped."""
         while not self._clients.is_stopping:
-            if self._choose.random() < 0.9:
-                self.read(self._choose.choice(self._keys))
+            if self._rng.random() < 0.9:
+                self.read(self._rng.choice(self._keys))
             else:
                 self.list_all()
-            time.sleep(self._choose.random() * self._pause_s_max)
+            time.sleep(self._rng.random() * self._pause_s_max)
 
     def read(self, key: str) -> tuple[str | None] | None:
         """Read a key and verify every byte of the body.
@@ -328,7 +330,7 @@ class _Client:
             try:
                 outcome = self._s3.get_object(Bucket=self._bucket, Key=key)
             except ClientError as error:
-                if error.response["Error"]["Code"] in _NOT_THERE:
+                if error.response["Error"]["Code"] in _NOT_FOUND_CODES:
                     return None, 0.0, "", ""
                 raise
             version_id = outcome.get("VersionId", "")
@@ -340,19 +342,27 @@ class _Client:
             return None
         body, modified_s, version_id, etag = found
         ended_s = self._clients.now_s()
-        value = None if body is None else self._whole(key, body)
+        value = None if body is None else self._verify_body(key, body)
         if body is not None and value is None:
             return None
-        self._notes.history.read(self._name, key, (value,), started_s, ended_s)
-        self._seen.pop(key, None)
+        self._records.history.read(self._name, key, (value,), started_s, ended_s)
+        self._last_read.pop(key, None)
         if value is not None:
-            self._seen[key] = (value, etag)
+            self._last_read[key] = (value, etag)
         if body is not None:
-            times = self._notes.modified_s.setdefault(key, [])
+            times = self._records.modified_s.setdefault(key, [])
             times.append((started_s, ended_s, modified_s))
-        if body is not None and self._keeps_versions:
-            self._notes.versions.reads.append(
-                VersionRead(self._name, key, version_id, value, started_s, ended_s, was_named=False)
+        if body is not None and self._is_versioned:
+            self._records.versions.reads.append(
+                VersionRead(
+                    self._name,
+                    key,
+                    version_id,
+                    value,
+                    started_s,
+                    ended_s,
+                    was_requested_by_id=False,
+                )
             )
         return (value,)
 
@@ -366,7 +376,7 @@ class _Client:
                     Bucket=self._bucket, Key=write.key, VersionId=write.version_id
                 )
             except ClientError as error:
-                if error.response["Error"]["Code"] in _NOT_THERE:
+                if error.response["Error"]["Code"] in _NOT_FOUND_CODES:
                     return (None,)
                 raise
             return (outcome["Body"].read(),)
@@ -375,10 +385,10 @@ class _Client:
         if found is None:
             return
         (body,) = found
-        value = None if body is None else self._whole(write.key, body)
+        value = None if body is None else self._verify_body(write.key, body)
         if body is None or value is not None:
             ended_s = self._clients.now_s()
-            self._notes.versions.reads.append(
+            self._records.versions.reads.append(
                 VersionRead(
                     self._name,
                     write.key,
@@ -386,7 +396,7 @@ class _Client:
                     value,
                     started_s,
                     ended_s,
-                    was_named=True,
+                    was_requested_by_id=True,
                 )
             )
 
@@ -405,18 +415,18 @@ class _Client:
 
         listed = self._attempt("ListObjectVersions", self._clients.now_s(), pages)
         if listed is not None:
-            self._notes.versions.listed = listed
+            self._records.versions.listed = listed
 
-    def _read_some_version(self) -> None:
-        newest = self._notes.versions.writes[-_VERSIONS_TRACKED:]
+    def _read_random_version(self) -> None:
+        newest = self._records.versions.writes[-_VERSIONS_TRACKED:]
         if newest:
-            self.read_version(self._choose.choice(newest))
+            self.read_version(self._rng.choice(newest))
 
-    def _whole(self, key: str, body: bytes) -> str | None:
+    def _verify_body(self, key: str, body: bytes) -> str | None:
         """Return the write ID of a body, or record an error and return None if it is corrupt."""
         value = write_id_of(body)
         if value is None:
-            self._notes.torn.append(
+            self._records.torn_reads.append(
                 f"{self._name} read {len(body)} bytes of {key}, but the data does not match any "
                 f"write. The data begins with {body[:40]!r}"
             )
@@ -435,19 +445,22 @@ class _Client:
         keys = self._attempt("ListObjectsV2", started_s, pages)
         if keys is not None:
             listing = Listing(self._name, keys, started_s, self._clients.now_s())
-            self._notes.listings.append(listing)
+            self._records.listings.append(listing)
 
     def _write(self, key: str, kind: Kind) -> None:
         self._write_count += 1
         write_id = f"{self._name}/{self._write_count}"
-        body = body_of(write_id, self._choose.choice(self._sizes_bytes))
-        more: dict[str, object] = {"IfNoneMatch": "*"} if kind is Kind.CREATE else {}
-        if self._is_described:
-            more |= {"Metadata": {"write": write_id}, "Tagging": urlencode({"write": write_id})}
+        body = body_of(write_id, self._rng.choice(self._sizes_bytes))
+        extra_args: dict[str, object] = {"IfNoneMatch": "*"} if kind is Kind.CREATE else {}
+        if self._has_metadata:
+            extra_args |= {
+                "Metadata": {"write": write_id},
+                "Tagging": urlencode({"write": write_id}),
+            }
         started_s = self._clients.now_s()
-        operation = self._notes.history.start(self._name, key, kind, write_id, started_s)
+        operation = self._records.history.start(self._name, key, kind, write_id, started_s)
         if kind is Kind.REPLACE:
-            operation.expected, more["IfMatch"] = self._seen[key]
+            operation.expected, extra_args["IfMatch"] = self._last_read[key]
 
         version_ids: list[str] = []
 
@@ -456,24 +469,24 @@ class _Client:
                 Bucket=self._bucket,
                 Key=key,
                 Body=body,
-                **more,  # type: ignore[arg-type]
+                **extra_args,  # type: ignore[arg-type]
             )
             version_ids.append(outcome.get("VersionId", ""))
 
-        self._settle("PutObject", operation, put)
-        if self._keeps_versions and operation.answer is Answer.DONE:
-            self._notes.versions.writes.append(
+        self._send_and_record("PutObject", operation, put)
+        if self._is_versioned and operation.outcome is OperationOutcome.DONE:
+            self._records.versions.writes.append(
                 VersionWrite(key, version_ids[0], write_id, started_s, operation.ended_s)
             )
 
     def _delete(self, key: str) -> None:
         started_s = self._clients.now_s()
-        operation = self._notes.history.start(self._name, key, Kind.DELETE, None, started_s)
+        operation = self._records.history.start(self._name, key, Kind.DELETE, None, started_s)
 
         def delete() -> None:
             self._s3.delete_object(Bucket=self._bucket, Key=key)
 
-        self._settle("DeleteObject", operation, delete)
+        self._send_and_record("DeleteObject", operation, delete)
 
     def _change_tags(self, key: str) -> None:
         """Replace the tags of the current version, which may have just been deleted."""
@@ -488,36 +501,36 @@ class _Client:
                     Tagging={"TagSet": tags},  # type: ignore[typeddict-item]
                 )
             except ClientError as error:
-                if error.response["Error"]["Code"] not in _NOT_TO_CHANGE:
+                if error.response["Error"]["Code"] not in _EXPECTED_TAGGING_ERRORS:
                     raise
             return True
 
         self._attempt("PutObjectTagging", self._clients.now_s(), change)
 
-    def _settle(self, name: str, operation: Operation, send: Callable[[], None]) -> None:
+    def _send_and_record(self, name: str, operation: Operation, send: Callable[[], None]) -> None:
         """Send a write or delete request, and record the result in the history.
 
         The result remains unknown unless the server acknowledges the request or rejects it with an
         expected error.
         """
 
-        def answered() -> Answer:
+        def send_and_classify() -> OperationOutcome:
             try:
                 send()
             except ClientError as error:
-                if error.response["Error"]["Code"] in _REFUSALS[operation.kind]:
-                    return Answer.REFUSED
+                if error.response["Error"]["Code"] in _EXPECTED_REJECTIONS[operation.kind]:
+                    return OperationOutcome.REFUSED
                 raise
-            return Answer.DONE
+            return OperationOutcome.DONE
 
-        outcome = self._attempt(name, operation.started_s, answered)
-        if outcome is Answer.REFUSED and self._retry_count:
+        outcome = self._attempt(name, operation.started_s, send_and_classify)
+        if outcome is OperationOutcome.REFUSED and self._retry_count:
             outcome = None  # The retry may have conflicted with its own first attempt.
         if outcome is None and self._last_error in _NEVER_SENT:
-            self._notes.history.forget(operation)
+            self._records.history.discard(operation)
         if outcome is not None:
             operation.ended_s = self._clients.now_s()
-            operation.answer = outcome
+            operation.outcome = outcome
 
     def _attempt(self, name: str, started_s: float, send: Callable[[], _T]) -> _T | None:
         error = ""
@@ -531,10 +544,10 @@ class _Client:
         except _NO_RESPONSE as caught:
             error = type(caught).__name__
         ended_s = self._clients.now_s()
-        self._notes.attempts.append(Attempt(name, started_s, ended_s, error, self._retry_count))
+        self._records.attempts.append(Attempt(name, started_s, ended_s, error, self._retry_count))
         self._last_error = error
         if error:
-            self._spared_until_s[self._node] = ended_s + _SPARED_S
+            self._backoff_until_s[self._node] = ended_s + _NODE_BACKOFF_S
             time.sleep(_PAUSE_AFTER_ERROR_S)
         return result
 

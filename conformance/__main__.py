@@ -13,25 +13,25 @@ from typing import TYPE_CHECKING
 
 from rich.console import Console
 
-from conformance.compatibility import page
-from conformance.configuration import KMS_KEY_IDS, account_sets, wanted_users
-from conformance.execution import Pace, run_tests
+from conformance.compatibility import render_page
+from conformance.configuration import KMS_KEY_IDS, account_sets, required_users
+from conformance.execution import RunOptions, run_tests
 from conformance.expectations import (
-    first_expectations,
-    judge,
+    check_run,
+    initial_expectations,
     read_expectations,
-    settle,
+    remove_passing_tests,
     to_toml,
 )
 from conformance.presentation import comparison_report, report_files, score_lines
 from conformance.results import Run, read_run
 from conformance.selection import Selection, selected_tests
 from conformance.suite import COMMIT, cached_suite, prepare_suite
-from rucket_platform.command_line import ExitCode, positive, run_command
+from rucket_platform.command_line import ExitCode, positive_int, run_command
 from rucket_platform.invocation import harness_command
 from rucket_platform.reports.folder import check_folder, write_folder
 from rucket_platform.reports.page import html
-from rucket_platform.targets.choice import add_options, chosen_target
+from rucket_platform.targets.choice import add_options, selected_target
 from rucket_platform.tools.progress import Progress
 
 if TYPE_CHECKING:
@@ -64,7 +64,7 @@ def _run(options: argparse.Namespace) -> int:
     trend = [read_run(path) for path in options.trend]
     suite = prepare_suite(str(source), progress)
     if not suite.is_pinned:
-        progress.say(
+        progress.log(
             f"the s3-tests checkout is at commit {suite.commit[:12]}, but Rucket's test lists "
             f"are based on commit {COMMIT}"
         )
@@ -72,7 +72,7 @@ def _run(options: argparse.Namespace) -> int:
     if options.match:
         tests = tuple(test for test in tests if options.match in test.node_id)
     tests = tests[:: options.every]
-    pace = Pace(options.workers, options.test_timeout_s, options.lifecycle_day_s)
+    run_options = RunOptions(options.workers, options.test_timeout_s, options.lifecycle_day_s)
     started = datetime.now(UTC).isoformat(timespec="seconds")
     started_s = time.monotonic()
     # Throwaway keys for the suite's encryption tests.
@@ -84,36 +84,38 @@ def _run(options: argparse.Namespace) -> int:
         },
         "storage.lifecycle": {"day_s": options.lifecycle_day_s, "interval_s": 1},
     }
-    users = wanted_users(options.workers)
-    with chosen_target(options, progress, settings=settings, users=users) as target:
+    users = required_users(options.workers)
+    with selected_target(options, progress, settings=settings, users=users) as target:
         account_sets(target.accounts)
         title = f"{len(tests)} tests against {target.name}"
-        with progress.step(title, usually=_usually(len(tests))) as show:
+        with progress.step(title, typical_duration=_estimated_duration(len(tests))) as show_status:
             results = run_tests(
                 suite,
                 target,
                 tests,
-                pace,
-                lambda ended, passed: show(f"{ended} of {len(tests)} finished, {passed} passed"),
+                run_options,
+                lambda finished, passed: show_status(
+                    f"{finished} of {len(tests)} finished, {passed} passed"
+                ),
                 progress,
             )
         name = target.name
     duration_s = round(time.monotonic() - started_s, 1)
     run = Run(name, options.select, suite.commit, started, duration_s, results)
-    gate_result = judge(run, expectations) if expectations is not None else None
+    gate_result = check_run(run, expectations) if expectations is not None else None
     # Print the result first, in case writing the report fails.
-    exit_code = _conclude(run, gate_result)
+    exit_code = _print_result(run, gate_result)
     write_folder(options.report, report_files(run, gate_result, previous, trend))
-    progress.say(f"report: {options.report / 'index.html'}")
+    progress.log(f"report: {options.report / 'index.html'}")
     return exit_code
 
 
-def _usually(count: int) -> str:
+def _estimated_duration(count: int) -> str:
     """Estimate the duration of `count` tests, assuming that a D1 run takes ten minutes."""
     return f"{max(1, round(count / 74))} min"
 
 
-def _conclude(run: Run, gate_result: GateResult | None) -> int:
+def _print_result(run: Run, gate_result: GateResult | None) -> int:
     if gate_result is not None:
         for name in gate_result.regressions:
             print(f"regression: {name}: {run.by_id[name].cause}")
@@ -145,18 +147,18 @@ def _settle(options: argparse.Namespace) -> int:
     path: Path = options.expectations
     if path.exists():
         before = read_expectations(path)
-        after = settle(run, before)
+        after = remove_passing_tests(run, before)
     else:
-        after = before = first_expectations(run)
+        after = before = initial_expectations(run)
     path.write_text(to_toml(after), encoding="utf-8")
     print(f"{path}: {before.count_max} known failures before, {after.count_max} now")
     return 0
 
 
-def _page(options: argparse.Namespace) -> int:
+def _write_page(options: argparse.Namespace) -> int:
     expectations = read_expectations(options.expectations) if options.expectations else None
     over_tls = read_run(options.over_tls) if options.over_tls else None
-    text = page(read_run(options.results), expectations, over_tls)
+    text = render_page(read_run(options.results), expectations, over_tls)
     options.output.write_text(text, encoding="utf-8")
     print(f"wrote {options.output}")
     return 0
@@ -193,7 +195,7 @@ def _parser() -> argparse.ArgumentParser:
     run.add_argument(
         "--every",
         metavar="N",
-        type=positive,
+        type=positive_int,
         default=1,
         help="run only every Nth test, for a quick check",
     )
@@ -218,11 +220,11 @@ def _parser() -> argparse.ArgumentParser:
         default=[],
         help="report directories of earlier runs to show as a trend, oldest first",
     )
-    run.add_argument("--workers", type=positive, default=2 * (os.cpu_count() or 1))
-    run.add_argument("--test-timeout-s", type=positive, default=120)
+    run.add_argument("--workers", type=positive_int, default=2 * (os.cpu_count() or 1))
+    run.add_argument("--test-timeout-s", type=positive_int, default=120)
     run.add_argument(
         "--lifecycle-day-s",
-        type=positive,
+        type=positive_int,
         default=2,
         help=(
             "length of a lifecycle day in seconds. Must match the server's "
@@ -244,7 +246,7 @@ def _parser() -> argparse.ArgumentParser:
     settle_.add_argument("results", type=Path)
     settle_.add_argument("expectations", type=Path)
     page_ = commands.add_parser("page", help="write docs/s3-compatibility.md")
-    page_.set_defaults(run=_page)
+    page_.set_defaults(run=_write_page)
     page_.add_argument("results", type=Path)
     page_.add_argument("--expectations", metavar="FILE", type=Path)
     page_.add_argument(

@@ -13,9 +13,9 @@ if TYPE_CHECKING:
 class Difference:
     """The tests common to two runs, grouped by how their outcome changed."""
 
-    gained: tuple[str, ...]
-    lost: tuple[str, ...]
-    other_cause: tuple[tuple[str, str, str], ...]
+    newly_passing: tuple[str, ...]
+    newly_failing: tuple[str, ...]
+    changed_cause: tuple[tuple[str, str, str], ...]
     common_count: int
 
 
@@ -24,17 +24,17 @@ def compare(first: Run, second: Run) -> Difference:
     before = first.by_id
     common = [result for result in second.results if result.node_id in before]
     return Difference(
-        gained=tuple(
+        newly_passing=tuple(
             after.node_id
             for after in common
             if after.has_passed and not before[after.node_id].has_passed
         ),
-        lost=tuple(
+        newly_failing=tuple(
             after.node_id
             for after in common
             if before[after.node_id].has_passed and not after.has_passed
         ),
-        other_cause=tuple(
+        changed_cause=tuple(
             (after.node_id, before[after.node_id].cause, after.cause)
             for after in common
             if not after.has_passed

@@ -12,7 +12,7 @@ from urllib.parse import urlsplit
 
 from rucket_platform.errors import TargetError
 from rucket_platform.invocation import command
-from rucket_platform.targets.own_server import WantedUser
+from rucket_platform.targets.own_server import UserSpec
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping
@@ -34,14 +34,14 @@ _SECTIONS = {
     "iam-root": "iam root",
     "iam-alt-root": "iam alt root",
 }
-_FURTHER_STORAGE_CLASSES = "STANDARD_IA, GLACIER_IR"
+_EXTRA_STORAGE_CLASSES = "STANDARD_IA, GLACIER_IR"
 _HTTP_PORT, _HTTPS_PORT = 80, 443
 
 
-def wanted_users(set_count: int) -> tuple[WantedUser, ...]:
+def required_users(set_count: int) -> tuple[UserSpec, ...]:
     """Return the users to create on a local server, six for each set of accounts."""
     return tuple(
-        WantedUser(f"{role}-{number}", f"{role} {number}", f"{role}-{number}@example.com")
+        UserSpec(f"{role}-{number}", f"{role} {number}", f"{role}-{number}@example.com")
         for number in range(set_count)
         for role in ROLES
     )
@@ -126,7 +126,7 @@ def configuration_text(
         }
     )
     if with_storage_classes:
-        parser["s3 main"]["storage_classes"] = _FURTHER_STORAGE_CLASSES
+        parser["s3 main"]["storage_classes"] = _EXTRA_STORAGE_CLASSES
     text = io.StringIO()
     parser.write(text)
     return text.getvalue()

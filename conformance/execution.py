@@ -29,7 +29,7 @@ from conformance.recorder import PLAN_VARIABLE
 from conformance.results import Result, collect
 from conformance.selection import Selection
 from rucket_platform.child_process import child_process
-from rucket_platform.clients.authority import authority_file
+from rucket_platform.clients.authority import ca_file_for
 from rucket_platform.targets.cleanup import remove_buckets
 from rucket_platform.targets.reach import connection_problem
 
@@ -44,19 +44,19 @@ if TYPE_CHECKING:
 
 _POLL_INTERVAL_S = 0.5
 _START_TIMEOUT_S = 60
-_SILENCE_FACTOR = 3
-_END_TIMEOUT_S = 15
+_IDLE_TIMEOUT_FACTOR = 3
+_EXIT_TIMEOUT_S = 15
 """Time for pytest to exit after the last test. pytest-xdist gives its workers ten seconds."""
 _PLUGIN = "rucket_conformance_recorder"
 _LOG_TAIL_LINES = 15
 _TRUST_VARIABLES = ("AWS_CA_BUNDLE", "REQUESTS_CA_BUNDLE", "SSL_CERT_FILE")
 """The environment variables that point the suite's clients to the CA certificate."""
-_PYTEST_RAN = frozenset({0, 1})
+_NORMAL_EXIT_CODES = frozenset({0, 1})
 """pytest's exit codes for "all passed" and "some failed"."""
 
 
 @dataclass(frozen=True, slots=True)
-class Pace:
+class RunOptions:
     """The concurrency and timing of a run.
 
     Attributes:
@@ -82,13 +82,13 @@ def run_tests(
     suite: Suite,
     target: Target,
     tests: Sequence[ListedTest],
-    pace: Pace,
-    show: Callable[[int, int], None],
+    options: RunOptions,
+    on_progress: Callable[[int, int], None],
     progress: Progress,
 ) -> tuple[Result, ...]:
-    """Run the tests against the target server, and report progress through `show`.
+    """Run the tests against the target server, and report progress through `on_progress`.
 
-    `show` receives the numbers of finished and passed tests.
+    `on_progress` receives the numbers of finished and passed tests.
 
     Buckets left by the tests are deleted at the end. Cleanup failures are reported to `progress`.
 
@@ -99,21 +99,23 @@ def run_tests(
     sets = account_sets(target.accounts)
     lines: list[str] = []
     with (
-        _buckets_of_run(target, sets, progress) as bucket_prefix,
+        _temporary_bucket_prefix(target, sets, progress) as bucket_prefix,
         tempfile.TemporaryDirectory(prefix="rucket-conformance-") as name,
     ):
-        for number, one in enumerate(_passes(tests, pace.worker_count, len(sets))):
+        for number, test_pass in enumerate(_passes(tests, options.worker_count, len(sets))):
             folder = Path(name) / str(number)
             folder.mkdir()
             with ExitStack() as stack:
-                used = sets
-                if one.with_iam_accounts:
-                    used = tuple(
+                pass_sets = sets
+                if test_pass.with_iam_accounts:
+                    pass_sets = tuple(
                         stack.enter_context(iam_accounts(target, accounts, progress))
                         for accounts in sets
                     )
-                run = _PassRun(suite, target, used, pace, folder, bucket_prefix)
-                lines += run.execute(one, partial(_show_tally, show, tests, list(lines)))
+                run = _PassRun(suite, target, pass_sets, options, folder, bucket_prefix)
+                lines += run.execute(
+                    test_pass, partial(_show_tally, on_progress, tests, list(lines))
+                )
         if reason := connection_problem(target):
             # Otherwise, connection errors would be reported as S3 incompatibilities.
             raise SuiteError(f"the server became unreachable during the run: {reason}")
@@ -121,7 +123,7 @@ def run_tests(
 
 
 @contextmanager
-def _buckets_of_run(
+def _temporary_bucket_prefix(
     target: Target, sets: Sequence[Mapping[str, Account]], progress: Progress
 ) -> Iterator[str]:
     """Yield a bucket prefix for the run, and delete all matching buckets on exit."""
@@ -129,7 +131,11 @@ def _buckets_of_run(
     try:
         yield prefix + "{random}-"
     finally:
-        accounts = {account.access_key_id: account for one in sets for account in one.values()}
+        accounts = {
+            account.access_key_id: account
+            for account_set in sets
+            for account in account_set.values()
+        }
         connections = [target.connection(account) for account in accounts.values()]
         remove_buckets(connections, prefix, progress)
 
@@ -142,26 +148,26 @@ def _passes(tests: Sequence[ListedTest], worker_count: int, set_count: int) -> l
     if set_count >= worker_count:
         passes = [_Pass(ordinary, worker_count, with_storage_classes=False)]
     else:
-        quiet = tuple(test for test in ordinary if test.needs_quiet_accounts)
-        others = tuple(test for test in ordinary if not test.needs_quiet_accounts)
+        exclusive = tuple(test for test in ordinary if test.needs_exclusive_accounts)
+        concurrent = tuple(test for test in ordinary if not test.needs_exclusive_accounts)
         passes = [
-            _Pass(quiet, 1, with_storage_classes=False),
-            _Pass(others, worker_count, with_storage_classes=False),
+            _Pass(exclusive, 1, with_storage_classes=False),
+            _Pass(concurrent, worker_count, with_storage_classes=False),
         ]
     passes.append(_Pass(classes, worker_count, with_storage_classes=True))
     passes.append(
         _Pass(iam, min(worker_count, set_count), with_storage_classes=False, with_iam_accounts=True)
     )
-    return [one for one in passes if one.tests]
+    return [test_pass for test_pass in passes if test_pass.tests]
 
 
 def _show_tally(
-    show: Callable[[int, int], None],
+    on_progress: Callable[[int, int], None],
     tests: Sequence[ListedTest],
     before: list[str],
     lines: list[str],
 ) -> None:
-    show(*_tally(before + lines, tests))
+    on_progress(*_tally(before + lines, tests))
 
 
 def _tally(lines: Sequence[str], tests: Sequence[ListedTest]) -> tuple[int, int]:
@@ -185,34 +191,34 @@ class _PassRun:
         suite: Suite,
         target: Target,
         sets: Sequence[Mapping[str, Account]],
-        pace: Pace,
+        options: RunOptions,
         folder: Path,
         bucket_prefix: str,
     ) -> None:
         self._suite = suite
         self._target = target
         self._sets = sets
-        self._pace = pace
+        self._options = options
         self._folder = folder
         self._bucket_prefix = bucket_prefix
         self._results = folder / "results.jsonl"
         self._exit_status = folder / "exit-status"
         self._log = folder / "pytest.log"
 
-    def execute(self, one: _Pass, show: Callable[[list[str]], None]) -> list[str]:
+    def execute(self, test_pass: _Pass, on_progress: Callable[[list[str]], None]) -> list[str]:
         """Run the pass and return the JSON lines that the recorder plugin wrote."""
         self._results.touch()
         plugin = files("conformance").joinpath("recorder.py").read_text(encoding="utf-8")
         (self._folder / f"{_PLUGIN}.py").write_text(plugin, encoding="utf-8")
-        self._write_plan(one)
-        with self._log.open("wb") as log, self._process(one, log) as process:
-            has_all = self._watch(process, one.tests, show)
-        if has_all:
+        self._write_plan(test_pass)
+        with self._log.open("wb") as log, self._process(test_pass, log) as process:
+            hung_after_last_test = self._watch(process, test_pass.tests, on_progress)
+        if hung_after_last_test:
             return self._lines()
         status = process.returncode
         if self._exit_status.exists():
             status = int(self._exit_status.read_text(encoding="ascii"))
-        if status not in _PYTEST_RAN:
+        if status not in _NORMAL_EXIT_CODES:
             tail = self._log.read_text(errors="replace").splitlines()[-_LOG_TAIL_LINES:]
             raise SuiteError(
                 f"the suite's pytest exited with code {status}:\n"
@@ -220,15 +226,15 @@ class _PassRun:
             )
         return self._lines()
 
-    def _write_plan(self, one: _Pass) -> None:
+    def _write_plan(self, test_pass: _Pass) -> None:
         names = []
         for number, accounts in enumerate(self._sets):
             text = configuration_text(
                 self._target,
                 accounts,
                 bucket_prefix=self._bucket_prefix,
-                lifecycle_day_s=self._pace.lifecycle_day_s,
-                with_storage_classes=one.with_storage_classes,
+                lifecycle_day_s=self._options.lifecycle_day_s,
+                with_storage_classes=test_pass.with_storage_classes,
             )
             path = self._folder / f"s3tests-{number}.conf"
             path.touch(mode=0o600)
@@ -236,7 +242,7 @@ class _PassRun:
             names.append(str(path))
         plan = {
             "conf_files": names,
-            "node_ids": [test.node_id for test in one.tests],
+            "node_ids": [test.node_id for test in test_pass.tests],
             "bucket_prefix": self._bucket_prefix,
             "results": str(self._results),
             "exit_status": str(self._exit_status),
@@ -244,14 +250,22 @@ class _PassRun:
         (self._folder / "plan.json").write_text(json.dumps(plan), encoding="utf-8")
 
     def _process(
-        self, one: _Pass, log: IO[bytes]
+        self, test_pass: _Pass, log: IO[bytes]
     ) -> AbstractContextManager[subprocess.Popen[bytes]]:
-        modules = sorted({test.node_id.partition("::")[0] for test in one.tests})
+        modules = sorted({test.node_id.partition("::")[0] for test in test_pass.tests})
         return child_process(
             [
                 *(str(self._suite.python), "-m", "pytest", "-p", _PLUGIN, *modules),
-                *("-q", "-p", "no:cacheprovider", "-W", "ignore", "-n", str(one.worker_count)),
-                *("--timeout", str(self._pace.test_timeout_s)),
+                *(
+                    "-q",
+                    "-p",
+                    "no:cacheprovider",
+                    "-W",
+                    "ignore",
+                    "-n",
+                    str(test_pass.worker_count),
+                ),
+                *("--timeout", str(self._options.test_timeout_s)),
             ],
             # The workers are in pytest's session, and must stop before the server does.
             lambda process: _kill_group(process.pid),
@@ -263,53 +277,53 @@ class _PassRun:
         )
 
     def _environment(self) -> dict[str, str]:
-        trusted = authority_file(self._target.authority)
-        kept = {
+        ca_path = ca_file_for(self._target.authority)
+        inherited = {
             name: value
             for name, value in os.environ.items()
             if not name.startswith(("AWS_", "PYTEST_", "PYTHON", "S3TEST")) and "proxy" not in name
         }
         return {
-            **kept,
+            **inherited,
             "AWS_EC2_METADATA_DISABLED": "true",
             "PYTHONPATH": os.pathsep.join([str(self._folder), str(self._suite.directory)]),
             "PYTHONDONTWRITEBYTECODE": "1",
             PLAN_VARIABLE: str(self._folder / "plan.json"),
-            **({} if trusted is None else dict.fromkeys(_TRUST_VARIABLES, trusted)),
+            **({} if ca_path is None else dict.fromkeys(_TRUST_VARIABLES, ca_path)),
         }
 
     def _watch(
         self,
         process: subprocess.Popen[bytes],
         tests: Sequence[ListedTest],
-        show: Callable[[list[str]], None],
+        on_progress: Callable[[list[str]], None],
     ) -> bool:
         """Wait for pytest to exit. Return True if pytest hangs after all tests have finished."""
-        silence_s_max = _START_TIMEOUT_S + _SILENCE_FACTOR * self._pace.test_timeout_s
+        idle_max_s = _START_TIMEOUT_S + _IDLE_TIMEOUT_FACTOR * self._options.test_timeout_s
         unresponsive_since_s = time.monotonic()
-        seen = -1
+        line_count = -1
         while process.poll() is None:
             if self._exit_status.exists():
                 # All results are in. If pytest hangs during shutdown, kill it with its workers.
                 with suppress(subprocess.TimeoutExpired):
-                    process.wait(_END_TIMEOUT_S)
+                    process.wait(_EXIT_TIMEOUT_S)
                 break
             lines = self._lines()
-            if len(lines) != seen:
-                seen, unresponsive_since_s = len(lines), time.monotonic()
-                show(lines)
-            silence_s = time.monotonic() - unresponsive_since_s
-            if silence_s > _END_TIMEOUT_S and _tally(lines, tests)[0] >= len(tests):
+            if len(lines) != line_count:
+                line_count, unresponsive_since_s = len(lines), time.monotonic()
+                on_progress(lines)
+            idle_s = time.monotonic() - unresponsive_since_s
+            if idle_s > _EXIT_TIMEOUT_S and _tally(lines, tests)[0] >= len(tests):
                 return True  # pytest may wait forever for a worker that has died.
-            if silence_s > silence_s_max:
+            if idle_s > idle_max_s:
                 _kill_group(process.pid)
                 raise SuiteError(
-                    f"no test has finished for {silence_s_max} s, although each test has a "
-                    f"timeout of {self._pace.test_timeout_s} s. The last output of pytest was: "
+                    f"no test has finished for {idle_max_s} s, although each test has a "
+                    f"timeout of {self._options.test_timeout_s} s. The last output of pytest was: "
                     f"{self._log.read_text(errors='replace')[-500:]}"
                 )
             time.sleep(_POLL_INTERVAL_S)
-        show(self._lines())
+        on_progress(self._lines())
         return False
 
     def _lines(self) -> list[str]:

@@ -120,7 +120,7 @@ def _expectations(content: dict[str, Any], name: str) -> Expectations:
     return expectations
 
 
-def judge(run: Run, expectations: Expectations) -> GateResult:
+def check_run(run: Run, expectations: Expectations) -> GateResult:
     """Check a run against the expectations. Tests that were not part of the run are ignored."""
     causes = expectations.causes
     return GateResult(
@@ -137,7 +137,7 @@ def judge(run: Run, expectations: Expectations) -> GateResult:
     )
 
 
-def settle(run: Run, expectations: Expectations) -> Expectations:
+def remove_passing_tests(run: Run, expectations: Expectations) -> Expectations:
     """Remove the tests that now pass from the expectations. Regressions are never added."""
     passed = {result.node_id for result in run.results if result.has_passed}
     groups = [
@@ -152,7 +152,7 @@ def settle(run: Run, expectations: Expectations) -> Expectations:
     )
 
 
-def first_expectations(run: Run) -> Expectations:
+def initial_expectations(run: Run) -> Expectations:
     """Create initial expectations from a run, grouping the failures by their reported cause."""
     groups: dict[str, list[str]] = {}
     for result in run.results:
@@ -173,10 +173,10 @@ def to_toml(expectations: Expectations) -> str:
         f"selection = {json.dumps(expectations.selection)}\ncount_max = {expectations.count_max}\n"
     ]
     for group in expectations.known:
-        tests = "".join(f"    {_text(test)},\n" for test in group.tests)
-        blocks.append(f"[[known]]\ncause = {_text(group.cause)}\ntests = [\n{tests}]\n")
+        tests = "".join(f"    {_toml_string(test)},\n" for test in group.tests)
+        blocks.append(f"[[known]]\ncause = {_toml_string(group.cause)}\ntests = [\n{tests}]\n")
     return "\n".join(blocks)
 
 
-def _text(text: str) -> str:
+def _toml_string(text: str) -> str:
     return json.dumps(text, ensure_ascii=False).replace("\x7f", "\\u007f")

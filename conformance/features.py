@@ -47,8 +47,8 @@ _FEATURES: tuple[tuple[str, tuple[str, ...]], ...] = (
 
 def feature_of(node_id: str) -> str:
     """Return the S3 feature that a test covers."""
-    for feature, marks in _FEATURES:
-        if any(mark in node_id for mark in marks):
+    for feature, keywords in _FEATURES:
+        if any(keyword in node_id for keyword in keywords):
             return feature
     return _OTHER
 

@@ -43,7 +43,7 @@ def iam_accounts(
             iam.call("attach_user_policy", UserName=name, PolicyArn=_S3_FULL_ACCESS)
             key = iam.create_access_key(name)
         except (AdminApiError, ServerUnreachable) as error:
-            progress.say(f"cannot create an IAM user for the IAM and STS tests: {error}")
+            progress.log(f"cannot create an IAM user for the IAM and STS tests: {error}")
             adapted = accounts
         else:
             adapted = {
@@ -58,4 +58,4 @@ def iam_accounts(
                 iam.delete_user(name)
             except (AdminApiError, ServerUnreachable) as error:
                 if adapted is not accounts:
-                    progress.say(f"cannot delete the IAM user {name}: {error}")
+                    progress.log(f"cannot delete the IAM user {name}: {error}")

@@ -11,12 +11,12 @@ from conformance.selection import Selection, listed_tests
 from rucket_platform.reports.content import (
     Case,
     Chart,
-    Drawing,
     Facts,
     Log,
     Report,
     Section,
     Series,
+    SeriesStyle,
     Table,
     Text,
     Verdict,
@@ -42,7 +42,7 @@ def score_lines(run: Run) -> list[str]:
         score = run.score(selection, listed_tests())
         if score is not None:
             lines.append(f"{selection} {score[0]} of {score[1]}")
-    return lines or [f"{_passed(run)} of {len(run.results)} selected tests"]
+    return lines or [f"{_passed_count(run)} of {len(run.results)} selected tests"]
 
 
 def report_files(
@@ -78,7 +78,7 @@ def comparison_report(first: Run, second: Run) -> Report:
     return Report(
         title=f"S3 conformance: {first.target} and {second.target}",
         verdict=Verdict(
-            passed=not compare(first, second).lost,
+            passed=not compare(first, second).newly_failing,
             sentence=_comparison_sentence(first, second),
         ),
         about=Facts(
@@ -92,13 +92,13 @@ def comparison_report(first: Run, second: Run) -> Report:
 
 
 def _comparison_sentence(first: Run, second: Run) -> str:
-    one, other = "; ".join(score_lines(first)), "; ".join(score_lines(second))
+    first_scores, second_scores = "; ".join(score_lines(first)), "; ".join(score_lines(second))
     if first.target == second.target:
-        return f"The score changed from {one} to {other}."
-    return f"{first.target}: {one}. {second.target}: {other}."
+        return f"The score changed from {first_scores} to {second_scores}."
+    return f"{first.target}: {first_scores}. {second.target}: {second_scores}."
 
 
-def _passed(run: Run) -> int:
+def _passed_count(run: Run) -> int:
     return sum(result.has_passed for result in run.results)
 
 
@@ -165,7 +165,7 @@ def _overview(run: Run) -> Section:
                 "passed",
                 features,
                 tuple(100 * passed / total for _, passed, total in rows),
-                Drawing.BARS,
+                SeriesStyle.BARS,
             ),
         ),
     )
@@ -186,10 +186,10 @@ def _causes(run: Run) -> Section:
         return Section("Causes of failures", (Text("No test failed."),))
     columns = ("cause", "tests", "example")
     table = Table("", columns, tuple(causes[:_CAUSES_SHOWN]))
-    more = causes[_CAUSES_SHOWN:]
+    remaining = causes[_CAUSES_SHOWN:]
     blocks: tuple[Block, ...] = (table,)
-    if more:
-        blocks += (Table("Other causes", columns, tuple(more), is_long=True),)
+    if remaining:
+        blocks += (Table("Other causes", columns, tuple(remaining), is_long=True),)
     return Section("Causes of failures", blocks)
 
 
@@ -216,23 +216,28 @@ def _difference_blocks(first: Run, second: Run) -> tuple[Block, ...]:
     return (
         Text(
             f"Of {difference.common_count} tests in both runs: {gained[0].lower()}{gained[1:]} "
-            f"{len(difference.gained)}, {lost[0].lower()}{lost[1:]} {len(difference.lost)}."
+            f"{len(difference.newly_passing)}, {lost[0].lower()}{lost[1:]} "
+            f"{len(difference.newly_failing)}."
         ),
-        *([_names(lost, difference.lost, is_bad=True)] if difference.lost else []),
-        _names(gained, difference.gained, is_bad=False),
+        *(
+            [_test_table(lost, difference.newly_failing, is_regression=True)]
+            if difference.newly_failing
+            else []
+        ),
+        _test_table(gained, difference.newly_passing, is_regression=False),
         Table(
             "Failing for a different reason",
             ("test", "before", "after"),
-            difference.other_cause,
+            difference.changed_cause,
             is_long=True,
         ),
     )
 
 
-def _names(title: str, names: Iterable[str], *, is_bad: bool) -> Table:
+def _test_table(title: str, names: Iterable[str], *, is_regression: bool) -> Table:
     rows = tuple((name.rpartition("::")[2], feature_of(name)) for name in names)
-    failed = frozenset(range(len(rows))) if is_bad else frozenset()
-    return Table(title, ("test", "S3 feature"), rows, failed, is_long=not is_bad)
+    failed = frozenset(range(len(rows))) if is_regression else frozenset()
+    return Table(title, ("test", "S3 feature"), rows, failed, is_long=not is_regression)
 
 
 def _trend(runs: Sequence[Run]) -> Section:
@@ -244,7 +249,7 @@ def _trend(runs: Sequence[Run]) -> Section:
             Series(
                 "passed",
                 tuple(run.started for run in runs),
-                tuple(float(_passed(run)) for run in runs),
+                tuple(float(_passed_count(run)) for run in runs),
             ),
         ),
     )

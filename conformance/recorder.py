@@ -46,18 +46,18 @@ def pytest_configure() -> None:
 @pytest.hookimpl(trylast=True)
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
     """Keep only the planned tests. Tests that need an account without buckets run first."""
-    wanted = set(_plan()["node_ids"])
-    kept = [item for item in items if _listed_name(item.nodeid, wanted) is not None]
-    kept.sort(key=lambda item: "list_buckets_paginated" not in item.nodeid)
-    config.hook.pytest_deselected(items=[item for item in items if item not in set(kept)])
-    items[:] = kept
+    planned = set(_plan()["node_ids"])
+    selected = [item for item in items if _listed_name(item.nodeid, planned) is not None]
+    selected.sort(key=lambda item: "list_buckets_paginated" not in item.nodeid)
+    config.hook.pytest_deselected(items=[item for item in items if item not in set(selected)])
+    items[:] = selected
 
 
-def _listed_name(node_id: str, wanted: set[str]) -> str | None:
-    if node_id in wanted:
+def _listed_name(node_id: str, planned: set[str]) -> str | None:
+    if node_id in planned:
         return node_id
     function = node_id.partition("[")[0]
-    return function if function in wanted else None
+    return function if function in planned else None
 
 
 @pytest.hookimpl(wrapper=True)

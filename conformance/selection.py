@@ -22,7 +22,7 @@ from functools import cache
 from importlib.resources import files
 
 _STANDARD = frozenset({"a", "d"})
-_DIFFERENT = frozenset({"c1", "c2"})
+_AWS_DEVIATIONS = frozenset({"c1", "c2"})
 _IAM = frozenset({"iam-tenant", "iam-account", "iam-crossacct", "sts-core"})
 _ACCOUNTS = _IAM | {"sns"}
 _STORAGE_CLASSES = "storage-classes"
@@ -65,7 +65,7 @@ class ListedTest:
         return _STORAGE_CLASSES in self.needs
 
     @property
-    def needs_quiet_accounts(self) -> bool:
+    def needs_exclusive_accounts(self) -> bool:
         """Whether the test conflicts with concurrent tests that use the same accounts."""
         file = self.node_id.partition("::")[0]
         return not file.endswith(("test_s3.py", "test_headers.py", "test_s3select.py")) or (
@@ -82,7 +82,7 @@ class ListedTest:
             return True
         if selection is Selection.D0:
             return False
-        if self.subclass in _DIFFERENT:
+        if self.subclass in _AWS_DEVIATIONS:
             return True
         return selection is Selection.D2 and self.subclass in _ACCOUNTS
 

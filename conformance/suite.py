@@ -86,21 +86,21 @@ def _clone(url: str, progress: Progress) -> Path:
     directory = _clone_directory()
     if directory.exists():
         return directory
-    aside = directory.with_name(f"{directory.name}.{os.getpid()}")
-    aside.parent.mkdir(parents=True, exist_ok=True)
+    staging = directory.with_name(f"{directory.name}.{os.getpid()}")
+    staging.parent.mkdir(parents=True, exist_ok=True)
     try:
-        with progress.step("cloning s3-tests", usually="under a minute"):
-            _git("clone", "--quiet", url, str(aside))
-            _git("-C", str(aside), "checkout", "--quiet", "--detach", COMMIT)
-        aside.rename(directory)
+        with progress.step("cloning s3-tests", typical_duration="under a minute"):
+            _git("clone", "--quiet", url, str(staging))
+            _git("-C", str(staging), "checkout", "--quiet", "--detach", COMMIT)
+        staging.rename(directory)
     finally:
-        shutil.rmtree(aside, ignore_errors=True)
+        shutil.rmtree(staging, ignore_errors=True)
     return directory
 
 
 def _git(*arguments: str) -> str:
     try:
-        ended = subprocess.run(
+        result = subprocess.run(
             ["git", *arguments],
             capture_output=True,
             text=True,
@@ -110,9 +110,9 @@ def _git(*arguments: str) -> str:
         )
     except (OSError, subprocess.TimeoutExpired) as error:
         raise SuiteError(f"cannot run `git {arguments[0]}`: {error}") from error
-    if ended.returncode:
-        raise SuiteError(f"`git {arguments[0]}` failed: {ended.stderr.strip()[-500:]}")
-    return ended.stdout.strip()
+    if result.returncode:
+        raise SuiteError(f"`git {arguments[0]}` failed: {result.stderr.strip()[-500:]}")
+    return result.stdout.strip()
 
 
 def _commit_of(directory: Path) -> str:
@@ -133,7 +133,9 @@ def _environment(progress: Progress) -> Path:
     directory.parent.mkdir(parents=True, exist_ok=True)
     requirements = directory.parent / f"{directory.name}.txt"
     requirements.write_bytes(lock)
-    with progress.step("creating the suite's virtual environment", usually="half a minute"):
+    with progress.step(
+        "creating the suite's virtual environment", typical_duration="half a minute"
+    ):
         _run([sys.executable, "-m", "venv", str(directory)])
         _run(
             [

@@ -29,13 +29,13 @@ from loadtests.plan import LOCKED, PROFILE_NAMES, VERSIONED
 from loadtests.presentation import comparison, report_files, summary
 from loadtests.samples import Sampler
 from loadtests.shapes import Knee, ShapeName, make_shape
-from loadtests.swarm import Swarm, run_swarm
+from loadtests.swarm import SwarmResult, run_swarm
 from loadtests.thresholds import TOTAL, check_thresholds, read_thresholds
-from rucket_platform.command_line import ExitCode, positive, run_command
+from rucket_platform.command_line import ExitCode, positive_int, run_command
 from rucket_platform.invocation import harness_command
 from rucket_platform.reports.folder import check_folder, write_folder
 from rucket_platform.reports.page import html
-from rucket_platform.targets.choice import add_options, chosen_target
+from rucket_platform.targets.choice import add_options, selected_target
 from rucket_platform.targets.cleanup import remove_bucket
 from rucket_platform.targets.reach import connection_problem
 from rucket_platform.tools.progress import Progress
@@ -60,10 +60,10 @@ def _run(options: argparse.Namespace) -> int:
     thresholds = read_thresholds(options.thresholds) if options.thresholds else {}
     shape = make_shape(options.shape, options.concurrency, options.duration_s)
     started = datetime.now(UTC).isoformat(timespec="seconds")
-    quiet = {"logging": {"log_requests": False}}
-    with chosen_target(options, progress, settings=quiet) as target:
-        swarm, sampler = _loaded(options, target, shape, progress)
-        gone = connection_problem(target)
+    settings = {"logging": {"log_requests": False}}
+    with selected_target(options, progress, settings=settings) as target:
+        swarm, sampler = _generate_load(options, target, shape, progress)
+        connection_error = connection_problem(target)
         name = target.name
     outcome = Outcome(
         target=name,
@@ -79,37 +79,39 @@ def _run(options: argparse.Namespace) -> int:
         users=tuple(swarm.users),
         steps=tuple(shape.steps) if isinstance(shape, Knee) else (),
         knee=shape.knee if isinstance(shape, Knee) else None,
-        gone=gone,
+        gone=connection_error,
     )
     checks = check_thresholds(thresholds, outcome.operations(), outcome.measured_s)
     outcome = replace(outcome, checks=tuple(checks))
     # Print the result first, in case writing the report fails.
-    exit_code = _conclude(outcome)
+    exit_code = _print_result(outcome)
     write_folder(options.report, report_files(outcome))
-    progress.say(f"report: {options.report / 'index.html'}")
+    progress.log(f"report: {options.report / 'index.html'}")
     return exit_code
 
 
-def _conclude(outcome: Outcome) -> int:
+def _print_result(outcome: Outcome) -> int:
     for check in outcome.checks:
         if not check.kept:
             measured = "nothing" if check.measured is None else f"{check.measured:.4g}"
-            what = "all operations" if check.operation == TOTAL else check.operation
-            print(f"threshold missed: {what}: {check.what} {check.limit:g}, measured {measured}")
-    for wrong in outcome.recording.wrong_bytes[:5]:
-        print(f"data mismatch: {wrong}")
+            subject = "all operations" if check.operation == TOTAL else check.operation
+            print(f"threshold missed: {subject}: {check.what} {check.limit:g}, measured {measured}")
+    for mismatch in outcome.recording.wrong_bytes[:5]:
+        print(f"data mismatch: {mismatch}")
     print(summary(outcome))
     return 0 if outcome.passed else ExitCode.FAILED
 
 
-def _loaded(
+def _generate_load(
     options: argparse.Namespace, target: Target, shape: Shape, progress: Progress
-) -> tuple[Swarm, Sampler]:
+) -> tuple[SwarmResult, Sampler]:
     with _bucket(target, progress, options.profile) as bucket:
         sampler = Sampler(target.pids, target.metrics)
         title = f"{options.profile}, {options.shape.value}, on {target.name}"
-        usually = f"{options.duration_s:.0f} s" if options.shape != ShapeName.KNEE else "minutes"
-        with progress.step(title, usually=usually) as show:
+        typical_duration = (
+            f"{options.duration_s:.0f} s" if options.shape != ShapeName.KNEE else "minutes"
+        )
+        with progress.step(title, typical_duration=typical_duration) as show_status:
             sampler.start()
             try:
                 swarm = run_swarm(
@@ -118,7 +120,7 @@ def _loaded(
                     profile=options.profile,
                     shape=shape,
                     worker_count=options.workers,
-                    show=show,
+                    show_status=show_status,
                 )
             finally:
                 sampler.stop()
@@ -131,22 +133,22 @@ def _bucket(target: Target, progress: Progress, profile: str) -> Iterator[str]:
     name = f"load-{secrets.token_hex(6)}"
     with closing(S3Client(target.connection(), name)) as client:
         try:
-            client.create_bucket(can_lock=profile == LOCKED)
+            client.create_bucket(has_object_lock=profile == LOCKED)
         except S3Error as error:
             raise LoadTestError(
                 f"cannot create a bucket at {target.endpoint}: the server returned {error.code}"
             ) from error
         try:
             if profile in (VERSIONED, LOCKED):
-                _keep_versions(target, client)
+                _enable_versioning(target, client)
             yield name
         finally:
             remove_bucket(target.connection(), name, progress)
 
 
-def _keep_versions(target: Target, client: S3Client) -> None:
+def _enable_versioning(target: Target, client: S3Client) -> None:
     try:
-        client.keep_versions()
+        client.enable_versioning()
         version_id = client.put("kept", b"")
     except S3Error as error:
         raise LoadTestError(
@@ -180,19 +182,19 @@ def _parser() -> argparse.ArgumentParser:
     run.add_argument(
         "--concurrency",
         metavar="N",
-        type=positive,
+        type=positive_int,
         default=16,
         help="number of concurrent users. The spike shape peaks at five times this number",
     )
     run.add_argument(
         "--duration-s",
-        type=positive,
+        type=positive_int,
         default=30,
         help="duration of the run in seconds. With `--shape knee`, this is the duration of each "
         "load step",
     )
     run.add_argument(
-        "--workers", type=positive, default=1, help="number of load generator processes"
+        "--workers", type=positive_int, default=1, help="number of load generator processes"
     )
     run.add_argument(
         "--thresholds",

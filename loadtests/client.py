@@ -21,7 +21,7 @@ from geventhttpclient.response import HTTPConnectionClosed
 
 from loadtests.bench.endpoints import Endpoint
 from loadtests.bench.signing import EMPTY_SHA256, Signer
-from rucket_platform.clients.authority import authority_file
+from rucket_platform.clients.authority import ca_file_for
 from rucket_platform.clients.listings import IncompleteListingError, ListingProgress
 
 if TYPE_CHECKING:
@@ -72,12 +72,12 @@ class S3Client:
             region=connection.s3_region,
         )
         self._bucket = bucket
-        trusted = authority_file(connection.authority)
+        ca_path = ca_file_for(connection.authority)
         self._http = HTTPClient(
             self._host,
             self._port,
             ssl=is_secure,
-            ssl_options={"ca_certs": trusted} if is_secure and trusted else None,
+            ssl_options={"ca_certs": ca_path} if is_secure and ca_path else None,
             concurrency=1,
             connection_timeout=_TIMEOUT_S,
             network_timeout=_TIMEOUT_S,
@@ -89,9 +89,9 @@ class S3Client:
         """Close the connection."""
         self._http.close()
 
-    def create_bucket(self, *, can_lock: bool = False) -> None:
+    def create_bucket(self, *, has_object_lock: bool = False) -> None:
         """Create the bucket. Succeeds if this account already owns the bucket."""
-        headers = {"x-amz-bucket-object-lock-enabled": "true"} if can_lock else {}
+        headers = {"x-amz-bucket-object-lock-enabled": "true"} if has_object_lock else {}
         try:
             self._send("PUT", f"/{self._bucket}", headers=headers)
         except S3Error as error:
@@ -104,8 +104,8 @@ class S3Client:
 
     def put(self, key: str, body: bytes, headers: dict[str, str] | None = None) -> str:
         """Upload an object and return its version ID, which is empty in an unversioned bucket."""
-        answered, _ = self._send("PUT", self._path(key), headers=headers, body=body)
-        return answered.get("x-amz-version-id") or ""
+        response_headers, _ = self._send("PUT", self._path(key), headers=headers, body=body)
+        return response_headers.get("x-amz-version-id") or ""
 
     def get(self, key: str, version_id: str = "") -> bytes:
         """Download an object or a specific version."""
@@ -158,7 +158,7 @@ class S3Client:
                 raise S3Error(str(error)) from error
             query["continuation-token"] = token
 
-    def keep_versions(self) -> None:
+    def enable_versioning(self) -> None:
         """Enable versioning on the bucket."""
         body = (
             b'<VersioningConfiguration xmlns="http://s3.amazonaws.com/doc/2006-03-01/">'

@@ -15,7 +15,7 @@ _POOL = random.Random(20260101).randbytes(1024 * 1024)
 
 
 @dataclass(frozen=True, slots=True)
-class Written:
+class ObjectContent:
     """Identifies the content of a key by its write number and size."""
 
     write: int
@@ -23,22 +23,26 @@ class Written:
 
     def body(self, key: str) -> bytes:
         """Generate the body of this write for `key`."""
-        head = f"{key} {self.write} {self.size_bytes}\n".encode()
-        start = zlib.crc32(head) % len(_POOL)
+        header = f"{key} {self.write} {self.size_bytes}\n".encode()
+        start = zlib.crc32(header) % len(_POOL)
         count = -(-(self.size_bytes + start) // len(_POOL)) + 1
         filler = memoryview(_POOL * count if count > 1 else _POOL)
-        return (head + filler[start : start + self.size_bytes])[: self.size_bytes]
+        return (header + filler[start : start + self.size_bytes])[: self.size_bytes]
 
 
 def difference(expected: bytes, found: bytes) -> str:
     """Describe where two bodies first differ. Returns an empty string if they are equal."""
     if expected == found:
         return ""
-    place = next(
-        (at for at, (one, other) in enumerate(zip(expected, found, strict=False)) if one != other),
+    offset = next(
+        (
+            index
+            for index, (expected_byte, found_byte) in enumerate(zip(expected, found, strict=False))
+            if expected_byte != found_byte
+        ),
         min(len(expected), len(found)),
     )
     return (
         f"got {len(found)} bytes and expected {len(expected)}. The first difference is at "
-        f"byte {place}"
+        f"byte {offset}"
     )

@@ -75,7 +75,7 @@ class Outcome:
 def to_json(outcome: Outcome) -> str:
     """Serialize a run as the contents of the results file."""
     content = {
-        **{name: getattr(outcome, name) for name in _PLAIN},
+        **{name: getattr(outcome, name) for name in _PLAIN_FIELDS},
         "format_version": FORMAT_VERSION,
         "recording": outcome.recording.to_plain(),
         "samples": [asdict(sample) for sample in outcome.samples],
@@ -86,7 +86,7 @@ def to_json(outcome: Outcome) -> str:
     return json.dumps(content) + "\n"
 
 
-_PLAIN = (
+_PLAIN_FIELDS = (
     "target",
     "profile",
     "shape",
@@ -115,7 +115,9 @@ def read_outcome(path: Path) -> Outcome:
                 "again."
             )
         return Outcome(
-            **{name: content[name] for name in _PLAIN if name in content and name != "users"},
+            **{
+                name: content[name] for name in _PLAIN_FIELDS if name in content and name != "users"
+            },
             users=tuple((float(at_s), int(count)) for at_s, count in content["users"]),
             recording=Recording.from_plain(content["recording"]),
             samples=tuple(Sample(**sample) for sample in content["samples"]),

@@ -6,15 +6,15 @@ from typing import TYPE_CHECKING
 
 from loadtests.outcome import FILE_NAME, to_json
 from loadtests.recording import Operation
-from loadtests.samples import cpu_cores, levels, rates
+from loadtests.samples import cpu_cores, gauge_values, rates
 from rucket_platform.reports.content import (
     Case,
     Chart,
-    Drawing,
     Facts,
     Report,
     Section,
     Series,
+    SeriesStyle,
     Table,
     Text,
     Verdict,
@@ -31,7 +31,7 @@ if TYPE_CHECKING:
 
 _MIB = 1024 * 1024
 _PERCENTILES = (("p50", 0.50), ("p95", 0.95), ("p99", 0.99))
-_WRONG_SHOWN = 50
+_MISMATCHES_SHOWN = 50
 _COLUMNS_MAX = 40
 _FSYNC = "rucket_wal_fsync_duration_seconds"
 
@@ -48,10 +48,13 @@ def report_files(outcome: Outcome) -> dict[str, str | bytes]:
 def summary(outcome: Outcome) -> str:
     """Summarize the results in a sentence."""
     operations = outcome.operations()
-    good = sum(found.latency.count for found in operations.values())
-    bad = sum(found.errors.total() for found in operations.values())
+    succeeded = sum(found.latency.count for found in operations.values())
+    failed = sum(found.errors.total() for found in operations.values())
     missed = sum(not check.kept for check in outcome.checks)
-    text = f"{good / max(outcome.measured_s, 1e-09):,.0f} operations per second, {bad:,} errors"
+    text = (
+        f"{succeeded / max(outcome.measured_s, 1e-09):,.0f} operations per second, {failed:,} "
+        "errors"
+    )
     if outcome.knee is not None:
         knee = outcome.knee
         text += f", saturated at {knee.users} users with {knee.throughput:,.0f} per second"
@@ -67,16 +70,22 @@ def summary(outcome: Outcome) -> str:
 
 def comparison(first: Outcome, second: Outcome) -> Report:
     """Build a report that compares two runs of the same server or of different servers."""
-    one, other = first.operations(), second.operations()
+    first_operations, second_operations = first.operations(), second.operations()
     rows = []
-    for name in sorted(one.keys() & other.keys()):
-        before, after = _figures(one[name], first), _figures(other[name], second)
+    for name in sorted(first_operations.keys() & second_operations.keys()):
+        before, after = (
+            _figures(first_operations[name], first),
+            _figures(second_operations[name], second),
+        )
         ratio = None
         if before[1] and after[1]:
             ratio = float(after[1]) / float(before[1])
         rows.append((name, before[1], after[1], ratio, before[5], after[5]))
     columns = ("operation", "first /s", "second /s", "ratio", "first p99 ms", "second p99 ms")
-    runs = ((f"first: {first.target}", one), (f"second: {second.target}", other))
+    runs = (
+        (f"first: {first.target}", first_operations),
+        (f"second: {second.target}", second_operations),
+    )
     charts: list[Block] = []
     for label, share in _PERCENTILES:
         names = tuple(name for name, *_ in rows)
@@ -90,7 +99,7 @@ def comparison(first: Outcome, second: Outcome) -> Report:
                         title,
                         names,
                         tuple(run[name].latency.percentile_ms(share) for name in names),
-                        Drawing.BARS,
+                        SeriesStyle.BARS,
                     )
                     for title, run in runs
                 ),
@@ -169,8 +178,8 @@ def _overview(outcome: Outcome) -> Section:
         failed = frozenset(n for n, check in enumerate(outcome.checks) if not check.kept)
         columns = ("operation", "threshold", "limit", "measured", "passed")
         blocks.append(Table("Thresholds", columns, rows, failed))
-    if wrong := outcome.recording.wrong_bytes:
-        shown = tuple((text,) for text in wrong[:_WRONG_SHOWN])
+    if mismatches := outcome.recording.wrong_bytes:
+        shown = tuple((text,) for text in mismatches[:_MISMATCHES_SHOWN])
         failed = frozenset(range(len(shown)))
         blocks.append(Table("Wrong bytes", ("mismatch",), shown, failed))
     else:
@@ -193,7 +202,7 @@ def _timeline(outcome: Outcome) -> Section:
         "seconds",
         "ms",
         tuple(
-            Series(label, axis, tuple(one.latency.percentile_ms(share) for one in by_second))
+            Series(label, axis, tuple(totals.latency.percentile_ms(share) for totals in by_second))
             for label, share in _PERCENTILES
         ),
         is_y_logarithmic=True,
@@ -203,8 +212,8 @@ def _timeline(outcome: Outcome) -> Section:
         "seconds",
         "per second",
         (
-            Series("succeeded", axis, tuple(float(one.latency.count) for one in by_second)),
-            Series("failed", axis, tuple(float(one.errors.total()) for one in by_second)),
+            Series("succeeded", axis, tuple(float(totals.latency.count) for totals in by_second)),
+            Series("failed", axis, tuple(float(totals.errors.total()) for totals in by_second)),
         ),
     )
     users = Chart(
@@ -216,7 +225,7 @@ def _timeline(outcome: Outcome) -> Section:
                 "users",
                 tuple(at_s for at_s, _ in outcome.users),
                 tuple(float(count) for _, count in outcome.users),
-                Drawing.STEPS,
+                SeriesStyle.STEPS,
             ),
         ),
         height_px=200,
@@ -258,7 +267,7 @@ def _histograms(outcome: Outcome) -> Section:
                         name,
                         tuple(round(start_ms, 3) for start_ms, _ in columns),
                         tuple(float(count) for _, count in columns),
-                        Drawing.STEPS,
+                        SeriesStyle.STEPS,
                     ),
                 ),
                 is_x_logarithmic=True,
@@ -283,15 +292,19 @@ def _errors(outcome: Outcome) -> Section:
 def _server(outcome: Outcome) -> Section:
     samples = outcome.samples
     charts = [
-        _sampled("CPU of the server's processes", "cores", cpu_cores(samples)),
-        _sampled(
+        _sample_chart("CPU of the server's processes", "cores", cpu_cores(samples)),
+        _sample_chart(
             "Commands waiting to be written to the log",
             "waiting",
-            levels(samples, "rucket_wal_pending_entries"),
+            gauge_values(samples, "rucket_wal_pending_entries"),
         ),
-        _sampled("Log entries written", "per second", rates(samples, "rucket_wal_appends_total")),
-        _sampled("Time spent in log fsyncs", "seconds per second", rates(samples, f"{_FSYNC}_sum")),
-        _sampled("Log fsyncs", "per second", rates(samples, f"{_FSYNC}_count")),
+        _sample_chart(
+            "Log entries written", "per second", rates(samples, "rucket_wal_appends_total")
+        ),
+        _sample_chart(
+            "Time spent in log fsyncs", "seconds per second", rates(samples, f"{_FSYNC}_sum")
+        ),
+        _sample_chart("Log fsyncs", "per second", rates(samples, f"{_FSYNC}_count")),
     ]
     found = tuple(chart for chart in charts if chart is not None)
     if not found:
@@ -302,7 +315,7 @@ def _server(outcome: Outcome) -> Section:
     return Section("The server", found)
 
 
-def _sampled(title: str, unit: str, points: Sequence[tuple[float, float]]) -> Chart | None:
+def _sample_chart(title: str, unit: str, points: Sequence[tuple[float, float]]) -> Chart | None:
     if not points:
         return None
     series = Series(title, tuple(at_s for at_s, _ in points), tuple(value for _, value in points))
@@ -330,15 +343,15 @@ def _cases(outcome: Outcome) -> list[Case]:
             outcome.gone,
         )
     )
-    wrong = outcome.recording.wrong_bytes
+    mismatches = outcome.recording.wrong_bytes
     cases.append(
         Case(
             suite,
             "all data is correct",
-            CaseOutcome.FAILED if wrong else CaseOutcome.PASSED,
+            CaseOutcome.FAILED if mismatches else CaseOutcome.PASSED,
             outcome.duration_s,
-            f"{len(wrong)} reads returned wrong bytes" if wrong else "",
-            "\n".join(wrong[:_WRONG_SHOWN]),
+            f"{len(mismatches)} reads returned wrong bytes" if mismatches else "",
+            "\n".join(mismatches[:_MISMATCHES_SHOWN]),
         )
     )
     return cases

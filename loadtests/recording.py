@@ -45,11 +45,11 @@ class Histogram:
 
     def percentile_ms(self, share: float) -> float | None:
         """Return the duration at quantile `share`, or None if the histogram is empty."""
-        wanted = share * self.count
-        seen = 0
+        rank = share * self.count
+        cumulative = 0
         for bucket in sorted(self.counts):
-            seen += self.counts[bucket]
-            if seen >= wanted:
+            cumulative += self.counts[bucket]
+            if cumulative >= rank:
                 return duration_ms_of(bucket)
         return None
 
@@ -100,7 +100,9 @@ class Recording:
     by_second: dict[int, dict[str, Operation]] = field(default_factory=dict)
     wrong_bytes: list[str] = field(default_factory=list)
 
-    def note(self, second: int, name: str, duration_ms: float, size_bytes: int, error: str) -> None:
+    def record(
+        self, second: int, name: str, duration_ms: float, size_bytes: int, error: str
+    ) -> None:
         """Record a request. `error` is empty if the request succeeded."""
         operation = self._operation(second, name)
         if error:

@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 
 _INTERVAL_S = 1.0
 _TIMEOUT_S = 2.0
-_KEPT = ("rucket_wal_", "rucket_errors_total")
+_METRIC_PREFIXES = ("rucket_wal_", "rucket_errors_total")
 
 
 @dataclass(frozen=True, slots=True)
@@ -84,7 +84,7 @@ class Sampler(threading.Thread):
                 text = httpx.get(url, timeout=_TIMEOUT_S, trust_env=False).text
                 for family in text_string_to_metric_families(text):
                     for sample in family.samples:
-                        if sample.name.startswith(_KEPT) and "le" not in sample.labels:
+                        if sample.name.startswith(_METRIC_PREFIXES) and "le" not in sample.labels:
                             found[sample.name] = found.get(sample.name, 0.0) + sample.value
         return found
 
@@ -99,7 +99,7 @@ def rates(samples: Sequence[Sample], name: str) -> list[tuple[float, float]]:
     return found
 
 
-def levels(samples: Sequence[Sample], name: str) -> list[tuple[float, float]]:
+def gauge_values(samples: Sequence[Sample], name: str) -> list[tuple[float, float]]:
     """Return a gauge's value in each sample, as (seconds into the run, value)."""
     return [(sample.at_s, sample.metrics[name]) for sample in samples if name in sample.metrics]
 

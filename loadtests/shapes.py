@@ -44,8 +44,8 @@ class ShapeName(StrEnum):
 _WARM_UP_SHARE = 0.1
 _WARM_UP_S_MAX = 10.0
 _SPIKE_FACTOR = 5
-_SOAK_S_MIN = 3600
-_STEP_S_MIN = 5
+_SOAK_MIN_S = 3600
+_STEP_MIN_S = 5
 
 
 @dataclass(frozen=True, slots=True)
@@ -194,10 +194,10 @@ def make_shape(name: ShapeName, users: int, duration_s: float) -> Shape:
         case ShapeName.STEADY:
             return Steady(users, duration_s)
         case ShapeName.SOAK:
-            return Steady(users, max(duration_s, _SOAK_S_MIN))
+            return Steady(users, max(duration_s, _SOAK_MIN_S))
         case ShapeName.RAMP:
             return Ramp(users, duration_s)
         case ShapeName.SPIKE:
             return Spike(users, duration_s)
         case ShapeName.KNEE:
-            return Knee(users, max(duration_s, _STEP_S_MIN))
+            return Knee(users, max(duration_s, _STEP_MIN_S))

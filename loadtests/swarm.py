@@ -44,7 +44,7 @@ _STOP_TIMEOUT_S = 30
 
 
 @dataclass(slots=True)
-class Swarm:
+class SwarmResult:
     """The raw results of a run.
 
     Attributes:
@@ -64,8 +64,8 @@ def run_swarm(
     profile: str,
     shape: Shape,
     worker_count: int,
-    show: Callable[[str], None],
-) -> Swarm:
+    show_status: Callable[[str], None],
+) -> SwarmResult:
     """Run the users of a profile according to a shape, and return when the shape ends.
 
     Raises:
@@ -76,7 +76,7 @@ def run_swarm(
     recording = Recording()
 
     @environment.events.worker_report.add_listener  # type: ignore[untyped-decorator]
-    def hear(client_id: str, data: dict[str, Any]) -> None:
+    def on_worker_report(client_id: str, data: dict[str, Any]) -> None:
         del client_id
         if MESSAGE_KEY in data:
             recording.add(Recording.from_plain(data[MESSAGE_KEY]))
@@ -95,10 +95,10 @@ def run_swarm(
         authority=target.authority,
     )
     with _workers(plan, worker_count) as workers:
-        _wait_for(runner, workers, worker_count)
+        _wait_for_workers(runner, workers, worker_count)
         run = _ShapeDriver(runner, environment, shape, recording, workers)
         try:
-            return run.execute(plan.started_at_s, show)
+            return run.execute(plan.started_at_s, show_status)
         finally:
             runner.quit()
 
@@ -120,7 +120,7 @@ class _ShapeDriver:
         self._recording = recording
         self._workers = workers
 
-    def execute(self, started_at_s: float, show: Callable[[str], None]) -> Swarm:
+    def execute(self, started_at_s: float, show_status: Callable[[str], None]) -> SwarmResult:
         start_s = time.monotonic()
         # Workers count seconds from the plan's start, but the report counts from the first user.
         offset_s = time.time() - started_at_s
@@ -132,7 +132,7 @@ class _ShapeDriver:
 
         def throughput(first_s: int, last_s: int) -> float:
             found = self._recording.totals(offset_s + first_s, offset_s + last_s)
-            return sum(one.latency.count for one in found.values()) / (last_s - first_s)
+            return sum(operation.latency.count for operation in found.values()) / (last_s - first_s)
 
         while not adaptor.is_over:
             gevent.sleep(_POLL_S)
@@ -140,14 +140,14 @@ class _ShapeDriver:
             run_time_s = time.monotonic() - start_s
             users.append((round(run_time_s, 1), self._runner.user_count))
             until_s = math.floor(run_time_s - REPORT_LAG_S)
-            lately = throughput(until_s - _LOOK_BACK_S, until_s)
+            recent_rate = throughput(until_s - _LOOK_BACK_S, until_s)
             errors = self._recording.error_count
             self._shape.observe(throughput)
-            show(f"{self._runner.user_count} users, {lately:,.0f}/s, {errors} errors")
+            show_status(f"{self._runner.user_count} users, {recent_rate:,.0f}/s, {errors} errors")
         duration_s = time.monotonic() - start_s
         self._runner.stop()
         gevent.sleep(2 * _POLL_S)
-        return Swarm(_shifted(self._recording, offset_s), users, start_s, duration_s)
+        return SwarmResult(_shifted(self._recording, offset_s), users, start_s, duration_s)
 
     def _check_workers(self) -> None:
         for worker in self._workers:
@@ -207,7 +207,7 @@ def _stop(worker: subprocess.Popen[bytes]) -> None:
         worker.kill()
 
 
-def _wait_for(
+def _wait_for_workers(
     runner: MasterRunner, workers: list[subprocess.Popen[bytes]], worker_count: int
 ) -> None:
     deadline_s = time.monotonic() + _WORKER_START_TIMEOUT_S

@@ -120,11 +120,11 @@ def _checks(name: str, limits: Limits, operation: Operation, duration_s: float) 
         "throughput_min": throughput,
     }
     found = []
-    for what, value in measured.items():
-        limit = getattr(limits, what)
+    for threshold, value in measured.items():
+        limit = getattr(limits, threshold)
         if limit is not None:
-            kept = value is not None and (
-                value >= limit if what.endswith("_min") else value <= limit
+            is_met = value is not None and (
+                value >= limit if threshold.endswith("_min") else value <= limit
             )
-            found.append(Check(name, what, limit, value, kept))
+            found.append(Check(name, threshold, limit, value, is_met))
     return found

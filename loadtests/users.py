@@ -18,14 +18,14 @@ from typing import TYPE_CHECKING, ClassVar, TypeVar
 from locust import User, constant, task
 
 from loadtests.client import S3Client, S3Error
-from loadtests.contents import Written, difference
+from loadtests.contents import ObjectContent, difference
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
     from locust.env import Environment
 
-    from loadtests.work import Work
+    from loadtests.work import WorkerContext
 
 _T = TypeVar("_T")
 
@@ -48,7 +48,7 @@ class S3User(User):
 
     abstract = True
     wait_time = constant(0)
-    work: ClassVar[Work]
+    work: ClassVar[WorkerContext]
     """Set by the worker before any user starts."""
 
     key_count: ClassVar[int] = 50
@@ -56,25 +56,25 @@ class S3User(User):
     def __init__(self, environment: Environment) -> None:
         super().__init__(environment)
         self.name = uuid.uuid4().hex[:12]
-        self.choose = random.Random(self.name)
+        self.rng = random.Random(self.name)
         self.s3 = S3Client(self.work.connection, self.work.bucket)
-        self.held: dict[str, Written] = {}
+        self.contents: dict[str, ObjectContent] = {}
         self._write_count = 0
 
     def on_stop(self) -> None:
         """Delete the user's objects and close its connection."""
-        for key in list(self.held):
+        for key in list(self.contents):
             self.timed("DeleteObject (cleanup)", partial(self.s3.delete, key))
         self.s3.close()
 
-    def some_key(self) -> str:
+    def random_key(self) -> str:
         """Return a random key of this user. The key may not exist yet."""
-        return f"{self.name}/{self.choose.randrange(self.key_count):04}"
+        return f"{self.name}/{self.rng.randrange(self.key_count):04}"
 
-    def next_content(self, size_bytes: int) -> Written:
+    def next_content(self, size_bytes: int) -> ObjectContent:
         """Return content that differs from all of this user's earlier writes."""
         self._write_count += 1
-        return Written(self._write_count, size_bytes)
+        return ObjectContent(self._write_count, size_bytes)
 
     def timed(self, name: str, send: Callable[[], _T], size_bytes: int = 0) -> _T | None:
         """Send a request and report it to Locust. Returns None if the request failed."""
@@ -101,56 +101,56 @@ class S3User(User):
         """Write new content to a key."""
         content = self.next_content(size_bytes)
         body = content.body(key)
-        self.held.pop(key, None)
+        self.contents.pop(key, None)
         if self.timed("PutObject", lambda: self.s3.put(key, body), size_bytes) is not None:
-            self.held[key] = content
+            self.contents[key] = content
 
     def get(self, key: str) -> None:
         """Read a key and verify every byte. Does nothing if the key's content is unknown."""
-        content = self.held.get(key)
+        content = self.contents.get(key)
         if content is not None:
             self.timed("GetObject", lambda: self._read(key, content), content.size_bytes)
 
     def get_range(self, key: str) -> None:
         """Read and verify a random byte range. Does nothing if the key's content is unknown."""
-        content = self.held.get(key)
+        content = self.contents.get(key)
         if content is not None:
-            first = self.choose.randrange(content.size_bytes)
-            last = self.choose.randrange(first, content.size_bytes)
+            first = self.rng.randrange(content.size_bytes)
+            last = self.rng.randrange(first, content.size_bytes)
             self.timed(
                 "GetObject (range)",
                 lambda: self._read_range(key, content, first, last),
                 last + 1 - first,
             )
 
-    def _read(self, key: str, content: Written, version_id: str = "") -> bool:
+    def _read(self, key: str, content: ObjectContent, version_id: str = "") -> bool:
         return self._compare(key, content.body(key), self.s3.get(key, version_id))
 
-    def _read_range(self, key: str, content: Written, first: int, last: int) -> bool:
+    def _read_range(self, key: str, content: ObjectContent, first: int, last: int) -> bool:
         found = self.s3.get_range(key, first, last)
         expected = content.body(key)[first : last + 1]
         return self._compare(f"{key} from byte {first} to {last}", expected, found)
 
-    def _compare(self, what: str, expected: bytes, found: bytes) -> bool:
-        if wrong := difference(expected, found):
-            self.work.recording.wrong_bytes.append(f"{what}: {wrong}")
-            raise WrongBytesError(wrong)
+    def _compare(self, subject: str, expected: bytes, found: bytes) -> bool:
+        if mismatch := difference(expected, found):
+            self.work.recording.wrong_bytes.append(f"{subject}: {mismatch}")
+            raise WrongBytesError(mismatch)
         return True
 
     def head(self, key: str) -> None:
         """Send a HEAD request for a key that is known to exist."""
-        if key in self.held:
+        if key in self.contents:
             self.timed("HeadObject", lambda: self.s3.head(key))
 
     def delete(self, key: str) -> None:
         """Delete a key that is known to exist."""
-        if self.held.pop(key, None) is not None:
+        if self.contents.pop(key, None) is not None:
             self.timed("DeleteObject", lambda: self.s3.delete(key))
 
     def get_or_put(self, size_bytes: int) -> None:
         """Read a random key, or write the key if its content is unknown."""
-        key = self.some_key()
-        if key in self.held:
+        key = self.random_key()
+        if key in self.contents:
             self.get(key)
         else:
             self.put(key, size_bytes)
@@ -162,7 +162,7 @@ class SmallObjects(S3User):
     @task(4)
     def write(self) -> None:
         """Write a random key."""
-        self.put(self.some_key(), _KIB)
+        self.put(self.random_key(), _KIB)
 
     @task(4)
     def read(self) -> None:
@@ -172,12 +172,12 @@ class SmallObjects(S3User):
     @task(1)
     def check(self) -> None:
         """Send a HEAD request for a random key."""
-        self.head(self.some_key())
+        self.head(self.random_key())
 
     @task(1)
     def remove(self) -> None:
         """Delete a random key."""
-        self.delete(self.some_key())
+        self.delete(self.random_key())
 
 
 class LargeObjects(S3User):
@@ -188,7 +188,7 @@ class LargeObjects(S3User):
     @task(1)
     def write(self) -> None:
         """Write a random key."""
-        self.put(self.some_key(), 8 * _MIB)
+        self.put(self.random_key(), 8 * _MIB)
 
     @task(2)
     def read(self) -> None:
@@ -198,7 +198,7 @@ class LargeObjects(S3User):
     @task(1)
     def read_range(self) -> None:
         """Read a byte range of a random key."""
-        self.get_range(self.some_key())
+        self.get_range(self.random_key())
 
 
 class Multipart(S3User):
@@ -210,7 +210,7 @@ class Multipart(S3User):
     @task
     def upload(self) -> None:
         """Upload an object in parts and verify its content."""
-        key = self.some_key()
+        key = self.random_key()
         content = self.next_content(sum(self.part_sizes_bytes))
         body = content.body(key)
         upload_id = self.timed("CreateMultipartUpload", lambda: self.s3.create_upload(key))
@@ -229,14 +229,14 @@ class Multipart(S3User):
             if etag is None:
                 return
             etags.append(etag)
-        self.held.pop(key, None)
+        self.contents.pop(key, None)
 
         def complete() -> bool:
             self.s3.complete_upload(key, upload_id, etags)
             return True
 
         if self.timed("CompleteMultipartUpload", complete):
-            self.held[key] = content
+            self.contents[key] = content
             self.get(key)
 
 
@@ -257,10 +257,10 @@ class Listing(S3User):
 
     def _list_all(self) -> bool:
         keys = self.s3.list_keys(f"{self.name}/", page_size=100)
-        if keys != sorted(self.held):
-            wrong = f"{len(keys)} keys listed, {len(self.held)} written"
-            self.work.recording.wrong_bytes.append(f"listing of {self.name}: {wrong}")
-            raise WrongBytesError(wrong)
+        if keys != sorted(self.contents):
+            mismatch = f"{len(keys)} keys listed, {len(self.contents)} written"
+            self.work.recording.wrong_bytes.append(f"listing of {self.name}: {mismatch}")
+            raise WrongBytesError(mismatch)
         return True
 
     @task(1)
@@ -280,29 +280,29 @@ class Mixed(S3User):
     sizes_bytes: ClassVar[tuple[int, ...]] = (_KIB, 16 * _KIB, 64 * _KIB, 256 * _KIB, _MIB)
     weights: ClassVar[tuple[int, ...]] = (40, 25, 20, 10, 5)
 
-    def some_size(self) -> int:
+    def random_size(self) -> int:
         """Return a random object size, weighted towards small objects."""
-        return self.choose.choices(self.sizes_bytes, self.weights)[0]
+        return self.rng.choices(self.sizes_bytes, self.weights)[0]
 
     @task(10)
     def read(self) -> None:
         """Read a random key."""
-        self.get_or_put(self.some_size())
+        self.get_or_put(self.random_size())
 
     @task(4)
     def read_range(self) -> None:
         """Read a byte range of a random key."""
-        self.get_range(self.some_key())
+        self.get_range(self.random_key())
 
     @task(5)
     def write(self) -> None:
         """Write a random key."""
-        self.put(self.some_key(), self.some_size())
+        self.put(self.random_key(), self.random_size())
 
     @task(1)
     def remove(self) -> None:
         """Delete a random key."""
-        self.delete(self.some_key())
+        self.delete(self.random_key())
 
 
 class OverwriteHeavy(S3User):
@@ -313,7 +313,7 @@ class OverwriteHeavy(S3User):
     @task(4)
     def write(self) -> None:
         """Overwrite a random key."""
-        self.put(self.some_key(), self.choose.choice((_KIB, 32 * _KIB)))
+        self.put(self.random_key(), self.rng.choice((_KIB, 32 * _KIB)))
 
     @task(1)
     def read(self) -> None:
@@ -329,19 +329,19 @@ class Versioned(S3User):
 
     def __init__(self, environment: Environment) -> None:
         super().__init__(environment)
-        self.versions: dict[str, list[tuple[str, Written]]] = {}
+        self.versions: dict[str, list[tuple[str, ObjectContent]]] = {}
 
     @task(2)
     def write(self) -> None:
         """Write a version, and delete the oldest version if the key has too many."""
-        key = self.some_key()
+        key = self.random_key()
         content = self.next_content(4 * _KIB)
         body = content.body(key)
-        self.held.pop(key, None)
+        self.contents.pop(key, None)
         version_id = self.timed("PutObject", lambda: self.s3.put(key, body), content.size_bytes)
         if not version_id:
             return
-        self.held[key] = content
+        self.contents[key] = content
         versions = self.versions.setdefault(key, [])
         versions.append((version_id, content))
         if len(versions) > self.versions_kept:
@@ -351,9 +351,9 @@ class Versioned(S3User):
     @task(3)
     def read(self) -> None:
         """Read a random version by ID."""
-        key = self.some_key()
+        key = self.random_key()
         if versions := self.versions.get(key):
-            version_id, content = self.choose.choice(versions)
+            version_id, content = self.rng.choice(versions)
             self.timed(
                 "GetObject (version)",
                 lambda: self._read(key, content, version_id),
@@ -363,7 +363,7 @@ class Versioned(S3User):
     @task(2)
     def read_newest(self) -> None:
         """Read the current version of a random key."""
-        self.get(self.some_key())
+        self.get(self.random_key())
 
     def on_stop(self) -> None:
         """Delete the user's versions and close its connection."""
@@ -384,21 +384,21 @@ class Locked(S3User):
 
     def __init__(self, environment: Environment) -> None:
         super().__init__(environment)
-        self.versions: list[tuple[str, str, Written]] = []
+        self.versions: list[tuple[str, str, ObjectContent]] = []
 
     @task(2)
     def write(self) -> None:
         """Write a locked version. If there are too many versions, delete the oldest version by
         bypassing governance retention.
         """
-        key = self.some_key()
+        key = self.random_key()
         content = self.next_content(4 * _KIB)
         body = content.body(key)
-        until = datetime.now(UTC) + timedelta(days=1)
+        retain_until = datetime.now(UTC) + timedelta(days=1)
         headers = {
             "content-md5": b64encode(hashlib.md5(body, usedforsecurity=False).digest()).decode(),
             "x-amz-object-lock-mode": "GOVERNANCE",
-            "x-amz-object-lock-retain-until-date": until.strftime("%Y-%m-%dT%H:%M:%SZ"),
+            "x-amz-object-lock-retain-until-date": retain_until.strftime("%Y-%m-%dT%H:%M:%SZ"),
             "x-amz-tagging": f"user={self.name}&write={content.write}",
         }
         version_id = self.timed(
@@ -413,7 +413,7 @@ class Locked(S3User):
     def read(self) -> None:
         """Read a random version."""
         if self.versions:
-            key, version_id, content = self.choose.choice(self.versions)
+            key, version_id, content = self.rng.choice(self.versions)
             self.timed(
                 "GetObject (version)",
                 lambda: self._read(key, content, version_id),
@@ -424,24 +424,24 @@ class Locked(S3User):
     def read_tags(self) -> None:
         """Read and verify the tags of a random version."""
         if self.versions:
-            self.timed(
-                "GetObjectTagging", partial(self._read_tags, self.choose.choice(self.versions))
-            )
+            self.timed("GetObjectTagging", partial(self._read_tags, self.rng.choice(self.versions)))
 
-    def _read_tags(self, version: tuple[str, str, Written]) -> bool:
+    def _read_tags(self, version: tuple[str, str, ObjectContent]) -> bool:
         key, version_id, content = version
         expected = {"user": self.name, "write": str(content.write)}
         found = self.s3.get_tags(key, version_id)
         return self._compare(f"tags of {key}", repr(expected).encode(), repr(found).encode())
 
     @task(1)
-    def delete_in_vain(self) -> None:
+    def delete_locked(self) -> None:
         """Try to delete a locked version, and verify that the request is denied."""
         if self.versions:
-            key, version_id, _ = self.choose.choice(self.versions)
-            self.timed("DeleteObject (refused)", lambda: self._delete_in_vain(key, version_id))
+            key, version_id, _ = self.rng.choice(self.versions)
+            self.timed(
+                "DeleteObject (refused)", lambda: self._expect_delete_denied(key, version_id)
+            )
 
-    def _delete_in_vain(self, key: str, version_id: str) -> bool:
+    def _expect_delete_denied(self, key: str, version_id: str) -> bool:
         try:
             self.s3.delete(key, version_id)
         except S3Error as error:
@@ -478,7 +478,7 @@ class Contended(S3User):
     @task
     def add(self) -> None:
         """Read a shared object and try to append a line."""
-        key = f"shared/{self.choose.randrange(3)}"
+        key = f"shared/{self.rng.randrange(3)}"
         found = self.timed("GetObject", lambda: self._read_lines(key))
         if found is None:
             return
@@ -491,8 +491,11 @@ class Contended(S3User):
         if self.timed(
             "PutObject (conditional)", lambda: self._write(key, body, condition), len(body)
         ):
-            newest, own = self.added.get(key, (generation, set()))
-            self.added[key] = (generation, {line} | (own if newest == generation else set()))
+            newest, added_lines = self.added.get(key, (generation, set()))
+            self.added[key] = (
+                generation,
+                {line} | (added_lines if newest == generation else set()),
+            )
 
     def _write(self, key: str, body: bytes, condition: dict[str, str]) -> bool:
         """Send a conditional write. Returns False if another user wrote first."""
@@ -505,19 +508,19 @@ class Contended(S3User):
         return True
 
     def _read_lines(self, key: str) -> tuple[int, list[str], str]:
-        newest, own = self.added.get(key, (0, set()))
+        newest, added_lines = self.added.get(key, (0, set()))
         try:
             body, etag = self.s3.get_with_etag(key)
         except S3Error as error:
-            if error.code != "NoSuchKey" or own:
+            if error.code != "NoSuchKey" or added_lines:
                 raise
             return 0, [], ""
         first, *lines = body.decode().split("\n")
         generation = int(first)
-        if generation < newest or (generation == newest and not own <= set(lines)):
-            wrong = f"{key}: the object is missing a line from an acknowledged write"
-            self.work.recording.wrong_bytes.append(wrong)
-            raise WrongBytesError(wrong)
+        if generation < newest or (generation == newest and not added_lines <= set(lines)):
+            mismatch = f"{key}: the object is missing a line from an acknowledged write"
+            self.work.recording.wrong_bytes.append(mismatch)
+            raise WrongBytesError(mismatch)
         return generation, lines, etag
 
 

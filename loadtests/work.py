@@ -18,7 +18,7 @@ WRONG_BYTES = "WrongBytes"
 
 
 @dataclass(slots=True)
-class Work:
+class WorkerContext:
     """The state shared by all users of a worker."""
 
     connection: Connection
@@ -28,5 +28,5 @@ class Work:
 
     def take_recording(self) -> Recording:
         """Return the recording since the previous call, and start a new recording."""
-        taken, self.recording = self.recording, Recording()
-        return taken
+        recording, self.recording = self.recording, Recording()
+        return recording

@@ -151,12 +151,12 @@ def remove_unpublished(blobs: DeviceBlobStore, blob_ids: Iterable[BlobId]) -> No
         blobs.delete(blob_id)
 
 
-def recall_unpublished(member: BlobPeer, blob_ids: Sequence[BlobId]) -> None:
+def recall_unpublished(peer: BlobPeer, blob_ids: Sequence[BlobId]) -> None:
     """Asks a peer to delete its data from a failed write, without blocking.
 
     `remove_unpublished` explains why this is safe.
     """
-    member.delete_soon(blob_ids)
+    peer.queue_delete(blob_ids)
 
 
 # --- bytes that have moved within this node
@@ -165,11 +165,11 @@ def recall_unpublished(member: BlobPeer, blob_ids: Sequence[BlobId]) -> None:
 class Devices(Protocol):
     """The devices of a node (`rucket.store.blobs.node_blobs.NodeBlobs`)."""
 
-    def open_elsewhere(self, blob_id: BlobId, holder: int) -> BlobReader | None:
+    def open_on_other_device(self, blob_id: BlobId, holder: int) -> BlobReader | None:
         """Opens a copy of the blob on any device except the given one, or returns None."""
         ...
 
-    def delete_elsewhere(self, blob_id: BlobId, holder: int) -> None:
+    def delete_from_other_devices(self, blob_id: BlobId, holder: int) -> None:
         """Deletes the copies of the blob on all devices except the given one."""
         ...
 
@@ -198,12 +198,12 @@ class RelocationMaps(Protocol):
         ...
 
 
-def remove_drained_file(source: Segments, others: Devices, holder: int, blob_id: BlobId) -> bool:
+def remove_drained_file(source: Segments, devices: Devices, holder: int, blob_id: BlobId) -> bool:
     """Deletes a blob from a device that is being drained. Returns False if the blob must be kept.
 
     This is safe because the caller has synced a verified copy, and the copy can be opened.
     """
-    copy = others.open_elsewhere(blob_id, holder)
+    copy = devices.open_on_other_device(blob_id, holder)
     if copy is None:
         return False
     copy.close()
@@ -211,14 +211,14 @@ def remove_drained_file(source: Segments, others: Devices, holder: int, blob_id:
     return True
 
 
-def remove_device_copies(others: Devices, holder: int, blob_id: BlobId) -> None:
+def remove_device_copies(devices: Devices, holder: int, blob_id: BlobId) -> None:
     """Deletes the extra copies of a blob that draining or rescue has created on other devices.
 
     `holder` is the blob's original device, where nothing is deleted. This is safe in two cases.
     Either the caller has just read and verified the whole blob on the original device, or the blob
     was deleted while the caller was copying it.
     """
-    others.delete_elsewhere(blob_id, holder)
+    devices.delete_from_other_devices(blob_id, holder)
 
 
 def remove_emptied_segment(disk: Disk, maps: RelocationMaps, path: str) -> None:
@@ -275,14 +275,16 @@ def remove_replaced_record(files: BlobSource, mirrors: Mirrors, blob_id: BlobId)
     mirrors.delete(blob_id, is_synced=True)
 
 
-def remove_quarantined_record(disk: Disk, packed: Segments, blob_id: BlobId, saved: str) -> None:
+def remove_quarantined_record(
+    disk: Disk, packed: Segments, blob_id: BlobId, quarantine_path: str
+) -> None:
     """Deletes a damaged record from its segment.
 
-    This is safe because the record's remaining bytes have been copied to a quarantine file. `saved`
-    is the path of that file.
+    This is safe because the record's remaining bytes have been copied to a quarantine file.
+    `quarantine_path` is the path of that file.
 
     Raises:
         FileNotFoundError: that file does not exist. The record is kept.
     """
-    disk.open(saved).close()
+    disk.open(quarantine_path).close()
     packed.delete(blob_id)

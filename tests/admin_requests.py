@@ -188,7 +188,7 @@ SECTIONS: Final[dict[str, list[tuple[str, str, type[msgspec.Struct] | None]]]] =
         (
             "PUT /_admin/v1/buckets/{name}/owner",
             "Transfers a bucket and its objects to another user.",
-            api._GiveBucket,
+            api._ChangeBucketOwner,
         ),
         (
             "GET /_admin/v1/buckets/{name}/quota",
@@ -228,7 +228,7 @@ SECTIONS: Final[dict[str, list[tuple[str, str, type[msgspec.Struct] | None]]]] =
                 "Retries rejected versions. With `all`, it also compares the versions that were "
                 "already replicated."
             ),
-            api._TryAgain,
+            api._RetryReplication,
         ),
     ],
     "Devices and jobs": [
@@ -258,7 +258,7 @@ SECTIONS: Final[dict[str, list[tuple[str, str, type[msgspec.Struct] | None]]]] =
             ),
             None,
         ),
-        ("POST /_admin/v1/jobs/{name}", "Pauses or resumes a job on all nodes.", api._Switch),
+        ("POST /_admin/v1/jobs/{name}", "Pauses or resumes a job on all nodes.", api._SetPaused),
         ("POST /_admin/v1/jobs/{name}/start", "Runs a job immediately.", None),
     ],
     "Temporary credentials": [
@@ -354,7 +354,7 @@ SECTIONS: Final[dict[str, list[tuple[str, str, type[msgspec.Struct] | None]]]] =
             "Returns whether rebalancing is paused, and the work that is `left` on each node.",
             None,
         ),
-        ("POST /_cluster/rebalance", "Pauses or resumes rebalancing.", api._Switch),
+        ("POST /_cluster/rebalance", "Pauses or resumes rebalancing.", api._SetPaused),
     ],
     "Regions": [
         ("GET /_geo/status", "Returns the state of replication to each other region.", None),

@@ -22,7 +22,15 @@ _ROOT = Path(__file__).parents[1]
 _REMOVAL = "removal.py"
 
 _BLOB_METHODS = frozenset(
-    {"delete", "delete_local", "delete_soon", "delete_elsewhere", "bury", "punch_hole", "Permit"}
+    {
+        "delete",
+        "delete_local",
+        "queue_delete",
+        "delete_from_other_devices",
+        "bury",
+        "punch_hole",
+        "Permit",
+    }
 )
 _FILE_METHODS = frozenset({"remove", "rename", "replace", "truncate", "renames", "move"})
 _PATH_METHODS = frozenset({"unlink", "rmtree", "ftruncate"})
@@ -35,7 +43,7 @@ _IMPLEMENTATIONS = {
     "ports/blobs.py": {"delete_local"},
     "store/blobs/device_blobs.py": {"delete"},
     "store/blobs/file_blobs.py": {"delete"},
-    "store/blobs/node_blobs.py": {"delete", "delete_elsewhere"},
+    "store/blobs/node_blobs.py": {"delete", "delete_from_other_devices"},
     "store/blobs/packed/packed_blobs.py": {"delete"},
 }
 """The functions that implement the guarded methods."""
@@ -158,7 +166,7 @@ def test_no_other_module_deletes_blob_bytes() -> None:
     [
         "gateway.blobs.delete(blob_id)",
         "tasks.run_blocking(own.delete, blob_id)",
-        "member.delete_soon([blob_id])",
+        "member.queue_delete([blob_id])",
         "self._disk.remove(path)",
         "mirror.punch_hole(start, end)",
         "OsDisk().rename(new, path)",

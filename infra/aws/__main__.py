@@ -10,7 +10,7 @@ from urllib.parse import urlsplit
 
 import pulumi
 import pulumi_aws as aws
-from load_balancer import create_load_balancer, listener_port, speaks_tls
+from load_balancer import create_load_balancer, listener_port, uses_tls
 from machines import create_machine, zone_of
 from network import Network, create_network
 from roles import create_on_call_role
@@ -37,12 +37,12 @@ def _options(network: Network, *, keeps_data: bool) -> pulumi.ResourceOptions:
     def transform(args: pulumi.ResourceTransformationArgs) -> pulumi.ResourceTransformationResult:
         # The hosts must stay reachable until the last node is removed. If the stack keeps its data,
         # `down` stops only the servers, and keeps the host secrets with their instances and disks.
-        is_kept = keeps_data and args.type_ == HostSecretsKind.token
-        more = pulumi.ResourceOptions(
-            depends_on=[*network.routes, *network.rules], protect=True if is_kept else None
+        is_protected = keeps_data and args.type_ == HostSecretsKind.token
+        extra_options = pulumi.ResourceOptions(
+            depends_on=[*network.routes, *network.rules], protect=True if is_protected else None
         )
         return pulumi.ResourceTransformationResult(
-            args.props, pulumi.ResourceOptions.merge(args.opts, more)
+            args.props, pulumi.ResourceOptions.merge(args.opts, extra_options)
         )
 
     return pulumi.ResourceOptions(transformations=[transform])
@@ -87,8 +87,8 @@ def deploy(topology: Topology, settings: AwsSettings) -> None:
                 f"the node has {len(node.devices)} devices, but this program creates only one EBS "
                 "volume per node. Declare one device, and increase `disk_gib` for more space.",
             )
-    with_nodes = {node.host for node in region.nodes}
-    if topology.monitoring is not None and topology.monitoring.host not in with_nodes:
+    node_hosts = {node.host for node in region.nodes}
+    if topology.monitoring is not None and topology.monitoring.host not in node_hosts:
         raise TopologyError(
             "monitoring.host",
             "the monitoring host must also run a node, because this program creates machines "
@@ -131,7 +131,7 @@ def deploy(topology: Topology, settings: AwsSettings) -> None:
         _options(network, keeps_data=keeps_data),
     )
     pulumi.export("regions", deployment.regions)
-    scheme = "https" if speaks_tls(topology, settings) else "http"
+    scheme = "https" if uses_tls(topology, settings) else "http"
     pulumi.export("endpoint", public_url or pulumi.Output.concat(scheme, "://", dns_name))
     pulumi.export("endpoint_has_public_certificate", settings.certificate is not None)
     pulumi.export("preferred_region", region.name)

@@ -19,14 +19,14 @@ if TYPE_CHECKING:
 _TLS_POLICY = "ELBSecurityPolicy-TLS13-1-2-2021-06"
 
 
-def speaks_tls(topology: Topology, settings: AwsSettings) -> bool:
+def uses_tls(topology: Topology, settings: AwsSettings) -> bool:
     """Return whether clients use TLS, which terminates at the nodes or at the load balancer."""
     return topology.tls is not None or settings.certificate is not None
 
 
 def listener_port(topology: Topology, settings: AwsSettings) -> int:
     """Return the port on which the load balancer accepts clients."""
-    return 443 if speaks_tls(topology, settings) else 80
+    return 443 if uses_tls(topology, settings) else 80
 
 
 def create_load_balancer(
@@ -42,7 +42,7 @@ def create_load_balancer(
     the load balancer, which re-encrypts the traffic to nodes that serve TLS.
     """
     (region,), has_tls = topology.regions, topology.tls is not None
-    ends_tls = settings.certificate is not None
+    terminates_tls = settings.certificate is not None
     balancer = aws.lb.LoadBalancer(
         "rucket",
         load_balancer_type="network",
@@ -56,7 +56,7 @@ def create_load_balancer(
         "rucket",
         vpc_id=network.vpc.id,
         port=region.nodes[0].port,
-        protocol="TLS" if ends_tls and has_tls else "TCP",
+        protocol="TLS" if terminates_tls and has_tls else "TCP",
         preserve_client_ip="true",  # for server.admin_networks, aws:SourceIp and the logs
         health_check={
             "protocol": "HTTPS" if has_tls else "HTTP",
@@ -76,9 +76,9 @@ def create_load_balancer(
         "rucket",
         load_balancer_arn=balancer.arn,
         port=listener_port(topology, settings),
-        protocol="TLS" if ends_tls else "TCP",
+        protocol="TLS" if terminates_tls else "TCP",
         certificate_arn=settings.certificate,
-        ssl_policy=_TLS_POLICY if ends_tls else None,
+        ssl_policy=_TLS_POLICY if terminates_tls else None,
         default_actions=[{"type": "forward", "target_group_arn": group.arn}],
     )
     name: pulumi.Output[str] = balancer.dns_name

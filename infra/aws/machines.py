@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 
     from rucket_platform.topology import Host
 
-_DEBIAN = "136693071363"
+_DEBIAN_OWNER_ID = "136693071363"
 _MOUNT_POINT = re.compile(r"(/[A-Za-z0-9_.-]+)+")
 _USER_ID = "900"
 # Only cloud-init needs the instance metadata service, so Rucket is denied access to it.
@@ -32,8 +32,8 @@ def zone_of(host: Host) -> str:
     Raises:
         TopologyError: The host's location does not name an availability zone.
     """
-    places = dict(part.split("=") for part in (host.location or "").split(",") if part)
-    zone = places.get("zone", "")
+    labels = dict(part.split("=") for part in (host.location or "").split(",") if part)
+    zone = labels.get("zone", "")
     if not re.fullmatch(r"[a-z0-9-]+[a-z]", zone):
         raise TopologyError(
             f"hosts.{host.name}.location",
@@ -97,8 +97,8 @@ def create_machine(
             private=host_key.private_key_openssh,
             public=host_key.public_key_openssh,
         ).apply(
-            lambda known: user_data(
-                mount_point=mount_point, ssh_public_key=settings.ssh_public_key, **known
+            lambda values: user_data(
+                mount_point=mount_point, ssh_public_key=settings.ssh_public_key, **values
             )
         ),
         tags={"Name": host.name},
@@ -117,7 +117,9 @@ def create_machine(
         volume_id=disk.id,
         stop_instance_before_detaching=True,
     )
-    address = pulumi.Output.all(public.public_ip, attachment.id).apply(lambda known: str(known[0]))
+    address = pulumi.Output.all(public.public_ip, attachment.id).apply(
+        lambda values: str(values[0])
+    )
     return instance, HostAddress(
         address, interface.private_ip, host_key.public_key_openssh.apply(str.strip)
     )
@@ -129,7 +131,7 @@ def _image(instance_type: str) -> str:
     architecture = "arm64" if "arm64" in architectures else "x86_64"
     image = aws.ec2.get_ami(
         most_recent=True,
-        owners=[_DEBIAN],
+        owners=[_DEBIAN_OWNER_ID],
         filters=[
             {"name": "name", "values": ["debian-12-*"]},
             {"name": "architecture", "values": [architecture]},

@@ -85,59 +85,59 @@ def _rules(
     (region,) = topology.regions
     s3_ports = {node.port for node in region.nodes}
     for operator in map(str, settings.operators):
-        yield _let_in(nodes, "ssh", _SSH_PORT, operator)
+        yield _ingress_rule(nodes, "ssh", _SSH_PORT, operator)
         for port in s3_ports:
-            yield _let_in(nodes, "s3", port, operator)
+            yield _ingress_rule(nodes, "s3", port, operator)
         for port in {node.console_port for node in region.nodes if node.console_port}:
-            yield _let_in(nodes, "console", port, operator)
+            yield _ingress_rule(nodes, "console", port, operator)
     for port in s3_ports:
-        yield _let_in(nodes, "s3", port, balancer)
-        yield _let_out(balancer, "s3", port, nodes)
+        yield _ingress_rule(nodes, "s3", port, balancer)
+        yield _egress_rule(balancer, "s3", port, nodes)
     for port in {node.metrics_port for node in region.nodes}:
         for monitor in settings.monitoring:
-            yield _let_in(nodes, "metrics", port, str(monitor))
+            yield _ingress_rule(nodes, "metrics", port, str(monitor))
         if topology.monitoring is not None:  # Prometheus runs on one of the hosts.
-            yield _let_in(nodes, "metrics", port, nodes)
-            yield _let_out(nodes, "metrics", port, nodes)
-    if region.has_members:
+            yield _ingress_rule(nodes, "metrics", port, nodes)
+            yield _egress_rule(nodes, "metrics", port, nodes)
+    if region.is_cluster:
         for port in {port for node in region.nodes for port in node.cluster_ports}:
-            yield _let_in(nodes, "cluster", port, nodes)
-            yield _let_out(nodes, "cluster", port, nodes)
+            yield _ingress_rule(nodes, "cluster", port, nodes)
+            yield _egress_rule(nodes, "cluster", port, nodes)
     for destination in settings.outgoing:
-        yield _let_out(nodes, "outgoing", destination.port, str(destination.network))
+        yield _egress_rule(nodes, "outgoing", destination.port, str(destination.network))
     for client in settings.clients:
-        yield _let_in(balancer, "clients", listener_port, str(client))
+        yield _ingress_rule(balancer, "clients", listener_port, str(client))
 
 
-def _let_in(
-    group: aws.ec2.SecurityGroup, what: str, port: int, source: str | aws.ec2.SecurityGroup
+def _ingress_rule(
+    group: aws.ec2.SecurityGroup, purpose: str, port: int, source: str | aws.ec2.SecurityGroup
 ) -> _Rule:
-    network, other = _peer(source)
+    network, peer_group_id = _peer(source)
     return aws.vpc.SecurityGroupIngressRule(
-        _rule_name(group, what, port, "from", source),
+        _rule_name(group, purpose, port, "from", source),
         security_group_id=group.id,
         ip_protocol="tcp",
         from_port=port,
         to_port=port,
         cidr_ipv4=network,
-        referenced_security_group_id=other,
-        description=what,
+        referenced_security_group_id=peer_group_id,
+        description=purpose,
     )
 
 
-def _let_out(
-    group: aws.ec2.SecurityGroup, what: str, port: int, target: str | aws.ec2.SecurityGroup
+def _egress_rule(
+    group: aws.ec2.SecurityGroup, purpose: str, port: int, target: str | aws.ec2.SecurityGroup
 ) -> _Rule:
-    network, other = _peer(target)
+    network, peer_group_id = _peer(target)
     return aws.vpc.SecurityGroupEgressRule(
-        _rule_name(group, what, port, "to", target),
+        _rule_name(group, purpose, port, "to", target),
         security_group_id=group.id,
         ip_protocol="tcp",
         from_port=port,
         to_port=port,
         cidr_ipv4=network,
-        referenced_security_group_id=other,
-        description=what,
+        referenced_security_group_id=peer_group_id,
+        description=purpose,
     )
 
 
@@ -147,10 +147,10 @@ def _peer(peer: str | aws.ec2.SecurityGroup) -> tuple[str | None, pulumi.Output[
 
 def _rule_name(
     group: aws.ec2.SecurityGroup,
-    what: str,
+    purpose: str,
     port: int,
     direction: str,
     peer: str | aws.ec2.SecurityGroup,
 ) -> str:
-    other = peer if isinstance(peer, str) else peer.pulumi_resource_name
-    return f"{group.pulumi_resource_name}-{what}-{port}-{direction}-{other}"
+    peer_name = peer if isinstance(peer, str) else peer.pulumi_resource_name
+    return f"{group.pulumi_resource_name}-{purpose}-{port}-{direction}-{peer_name}"

@@ -14,25 +14,31 @@ from statistics import median
 from rich.console import Console
 
 from loadtests.bench.arguments import GARAGE, MINIO, Options, parse_options
-from loadtests.bench.calibration import measure_yardstick_s
-from loadtests.bench.client_limits import ClientLimit, near_limits, profile_client
+from loadtests.bench.calibration import measure_calibration_s
+from loadtests.bench.client_limits import ClientLimit, find_client_limits, profile_client
 from loadtests.bench.endpoints import EndpointError, require_loopback
 from loadtests.bench.figures import Ratio, Sample, Summary, compare, summarize
-from loadtests.bench.gate import costs, judge, read_baseline, to_lines, write_baseline
+from loadtests.bench.gate import (
+    compare_with_baseline,
+    costs,
+    read_baseline,
+    to_lines,
+    write_baseline,
+)
 from loadtests.bench.http_load import LoadError
 from loadtests.bench.limits import LimitSummary, measure_limits
 from loadtests.bench.machine import commit, describe_machine
 from loadtests.bench.peer_garage import running_garage
 from loadtests.bench.peer_minio import running_minio
 from loadtests.bench.peer_process import require_executable
-from loadtests.bench.processes import ProcessTree, own_rucket
+from loadtests.bench.processes import ProcessTree, local_rucket
 from loadtests.bench.report import Report, print_report, write_report
-from loadtests.bench.runner import Contestant, measure, workloads
+from loadtests.bench.runner import StoreUnderTest, measure, workloads
 from loadtests.bench.store import Store
 from loadtests.bench.workloads import Workload
 
 FAILED = 1
-TOO_DEAR = 3
+CPU_LIMIT_EXCEEDED = 3
 INTERRUPTED = 130
 FILE_WIDTH = 160
 
@@ -47,8 +53,8 @@ def main(arguments: Sequence[str]) -> int:
     try:
         report = _bench(options, _without_secrets(arguments), messages)
     except (EndpointError, LoadError) as error:
-        for one in _chain(error):
-            messages.print(str(one), style="red", markup=False)
+        for each in _error_chain(error):
+            messages.print(str(each), style="red", markup=False)
         messages.print("No report was written.", style="red")
         return FAILED
     except KeyboardInterrupt:
@@ -61,10 +67,10 @@ def main(arguments: Sequence[str]) -> int:
     if report.verdicts:
         lines = "\n".join(to_lines(report.verdicts))
         messages.print(lines, markup=False, highlight=False, soft_wrap=True)
-    return TOO_DEAR if any(one.is_exceeded for one in report.verdicts) else 0
+    return CPU_LIMIT_EXCEEDED if any(each.is_exceeded for each in report.verdicts) else 0
 
 
-def _chain(error: BaseException | None) -> list[BaseException]:
+def _error_chain(error: BaseException | None) -> list[BaseException]:
     """Return the original error, followed by any errors raised during cleanup."""
     found: list[BaseException] = []
     while error is not None:
@@ -81,18 +87,18 @@ def _bench(options: Options, command: str, messages: Console) -> Report:
     baseline = read_baseline(options.cpu_gate) if options.cpu_gate is not None else None
     machine = describe_machine(options.data_dir or Path(tempfile.gettempdir()))
     with ExitStack() as stack:
-        contestants, servers = _contestants(options, stack)
-        yardsticks_s = [measure_yardstick_s()]
-        target = contestants[0].store
+        stores, servers = _open_stores(options, stack)
+        calibrations_s = [measure_calibration_s()]
+        target = stores[0].store
         with _progress(messages) as progress:
-            samples = measure(contestants, chosen, options, progress)
-            yardsticks_s.append(measure_yardstick_s())
-            summaries, ratios = _figures(samples, [one.store.name for one in contestants])
+            samples = measure(stores, chosen, options, progress)
+            calibrations_s.append(measure_calibration_s())
+            summaries, ratios = _summarize_samples(samples, [each.store.name for each in stores])
             client_limits = _client_limits(summaries, target, chosen, options)
             limits = _limits(target, options, progress)
-    found = costs(samples, target.name, median(yardsticks_s))
+    cpu_costs = costs(samples, target.name, median(calibrations_s))
     if options.cpu_baseline is not None:
-        write_baseline(options.cpu_baseline, found)
+        write_baseline(options.cpu_baseline, cpu_costs)
     return Report(
         command=command,
         date=datetime.now(UTC).strftime("%Y-%m-%d %H:%M UTC"),
@@ -104,8 +110,10 @@ def _bench(options: Options, command: str, messages: Console) -> Report:
         ratios=ratios,
         client_limits=client_limits,
         limits=limits,
-        costs=found,
-        verdicts=judge(found, baseline, options.tolerance) if baseline is not None else [],
+        costs=cpu_costs,
+        verdicts=compare_with_baseline(cpu_costs, baseline, options.tolerance)
+        if baseline is not None
+        else [],
     )
 
 
@@ -118,13 +126,13 @@ def _progress(messages: Console) -> Iterator[Callable[[str], None]]:
         return
     reported = set()
 
-    def tell(step: str) -> None:
+    def report_step(step: str) -> None:
         workload = step.partition(":")[0]
         if workload not in reported:
             reported.add(workload)
             messages.print(workload, markup=False, highlight=False)
 
-    yield tell
+    yield report_step
 
 
 def _client_limits(
@@ -132,8 +140,8 @@ def _client_limits(
 ) -> list[ClientLimit]:
     by_name = {workload.name: workload for workload in chosen}
     return [
-        replace(one, functions=profile_client(by_name[one.workload], target, options.seconds))
-        for one in near_limits(summaries, target.name)
+        replace(each, functions=profile_client(by_name[each.workload], target, options.seconds))
+        for each in find_client_limits(summaries, target.name)
     ]
 
 
@@ -144,7 +152,7 @@ def _limits(target: Store, options: Options, progress: Callable[[str], None]) ->
     return measure_limits(target, disk, options.round_count, options.seconds, progress)
 
 
-def _contestants(options: Options, stack: ExitStack) -> tuple[list[Contestant], dict[str, str]]:
+def _open_stores(options: Options, stack: ExitStack) -> tuple[list[StoreUnderTest], dict[str, str]]:
     """Open all stores, starting with the target. `stack` deletes their buckets on exit."""
     pids = dict(options.pids)
     target = options.target
@@ -154,7 +162,7 @@ def _contestants(options: Options, stack: ExitStack) -> tuple[list[Contestant], 
     require_executable("--minio", options.minio)
     require_executable("--garage", options.garage)
     if target is None:
-        target, pids["rucket"] = stack.enter_context(own_rucket(options.data_dir))
+        target, pids["rucket"] = stack.enter_context(local_rucket(options.data_dir))
     started = []
     for name, program, running in (
         (MINIO, options.minio, running_minio),
@@ -164,7 +172,7 @@ def _contestants(options: Options, stack: ExitStack) -> tuple[list[Contestant], 
             peer = stack.enter_context(running(program, _new_folder(options, stack), name, 1))
             started.append(peer.endpoint)
             (pids[name],) = peer.pids
-    contestants = []
+    stores = []
     servers = {}
     for endpoint in (target, *options.peers, *started):
         store = Store(endpoint, options.kept_bucket)
@@ -173,8 +181,8 @@ def _contestants(options: Options, stack: ExitStack) -> tuple[list[Contestant], 
             # A server that the benchmark started is cleaned up by deleting its directory.
             stack.callback(store.close)
         pid = pids.get(store.name)
-        contestants.append(Contestant(store, ProcessTree(pid) if pid is not None else None))
-    return contestants, servers
+        stores.append(StoreUnderTest(store, ProcessTree(pid) if pid is not None else None))
+    return stores, servers
 
 
 def _new_folder(options: Options, stack: ExitStack) -> Path:
@@ -185,16 +193,16 @@ def _new_folder(options: Options, stack: ExitStack) -> Path:
     return Path(stack.enter_context(folder))
 
 
-def _figures(
+def _summarize_samples(
     samples: Sequence[Sample], store_names: Sequence[str]
 ) -> tuple[list[Summary], list[Ratio]]:
     summaries = []
     ratios = []
-    for _, same_workload in groupby(samples, key=lambda one: one.workload):
+    for _, same_workload in groupby(samples, key=lambda each: each.workload):
         rounds = list(same_workload)
         by_store = {
             name: sorted(
-                (one for one in rounds if one.store == name), key=lambda one: one.round_index
+                (each for each in rounds if each.store == name), key=lambda each: each.round_index
             )
             for name in store_names
         }
@@ -206,11 +214,11 @@ def _figures(
 
 def _without_secrets(arguments: Sequence[str]) -> str:
     """Return the command line for the report, with credentials redacted."""
-    shown = [
-        one.partition(",")[0] + ",…,…" if one.count(",") == 2 and "://" in one else one
-        for one in arguments
+    redacted = [
+        each.partition(",")[0] + ",…,…" if each.count(",") == 2 and "://" in each else each
+        for each in arguments
     ]
-    return shlex.join(["python", "-m", "loadtests.bench", *shown])
+    return shlex.join(["python", "-m", "loadtests.bench", *redacted])
 
 
 if __name__ == "__main__":

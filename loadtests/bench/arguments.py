@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from loadtests.bench.endpoints import Endpoint, EndpointError, parse_endpoint
-from rucket_platform.command_line import positive
+from rucket_platform.command_line import positive_int
 
 SIZE_UNITS = {"": 1, "B": 1, "KiB": 1024, "MiB": 1024 * 1024}
 SIZE_BYTES_MAX = 64 * 1024 * 1024
@@ -56,33 +56,33 @@ class Options:
 def parse_options(arguments: Sequence[str]) -> Options:
     """Parse the command line. Exits with an error message if the arguments are invalid."""
     parser = _parser()
-    found = parser.parse_args(arguments)
+    parsed = parser.parse_args(arguments)
     options = Options(
-        target=found.target,
-        peers=tuple(found.peer),
-        minio=found.minio,
-        garage=found.garage,
-        pids=dict(found.pid),
-        sizes_bytes=found.sizes,
-        round_count=found.rounds or (3 if found.quick else 5),
-        seconds=found.seconds or (1.5 if found.quick else 5.0),
-        warm_up_s=found.warm_up or (0.3 if found.quick else 1.0),
-        only=found.only,
-        quick=found.quick,
-        report=found.report,
-        data_dir=found.data_dir,
-        listed_counts=found.listed or ((2_000,) if found.quick else (10_000,)),
-        deleted_count=found.deleted or (1_000 if found.quick else 5_000),
-        kept_bucket=found.kept_bucket,
-        limits=found.limits,
-        cpu_gate=found.cpu_gate,
-        cpu_baseline=found.write_cpu_baseline,
-        tolerance=found.tolerance,
-        allow_remote=found.allow_remote,
+        target=parsed.target,
+        peers=tuple(parsed.peer),
+        minio=parsed.minio,
+        garage=parsed.garage,
+        pids=dict(parsed.pid),
+        sizes_bytes=parsed.sizes,
+        round_count=parsed.rounds or (3 if parsed.quick else 5),
+        seconds=parsed.seconds or (1.5 if parsed.quick else 5.0),
+        warm_up_s=parsed.warm_up or (0.3 if parsed.quick else 1.0),
+        only=parsed.only,
+        quick=parsed.quick,
+        report=parsed.report,
+        data_dir=parsed.data_dir,
+        listed_counts=parsed.listed or ((2_000,) if parsed.quick else (10_000,)),
+        deleted_count=parsed.deleted or (1_000 if parsed.quick else 5_000),
+        kept_bucket=parsed.kept_bucket,
+        limits=parsed.limits,
+        cpu_gate=parsed.cpu_gate,
+        cpu_baseline=parsed.write_cpu_baseline,
+        tolerance=parsed.tolerance,
+        allow_remote=parsed.allow_remote,
     )
     names = [peer.name for peer in options.peers]
     names.append(options.target.name if options.target else "rucket")
-    started = [name for name, path in ((MINIO, found.minio), (GARAGE, found.garage)) if path]
+    started = [name for name, path in ((MINIO, parsed.minio), (GARAGE, parsed.garage)) if path]
     if len({*names, *started}) != len(names) + len(started):
         parser.error("two stores have the same name. Give each --target and --peer a unique name.")
     unknown = sorted(set(options.pids) - set(names))
@@ -206,7 +206,7 @@ def _parser() -> argparse.ArgumentParser:
     )
     parser.add_argument(
         "--deleted",
-        type=positive,
+        type=positive_int,
         metavar="COUNT",
         help="number of objects to upload for each DELETE run (default: 5000, or 1000 with "
         "--quick)",
@@ -219,11 +219,11 @@ def _parser() -> argparse.ArgumentParser:
     parser.add_argument(
         "--allow-remote", action="store_true", help="permit servers on other machines"
     )
-    _add_judging_arguments(parser)
+    _add_threshold_arguments(parser)
     return parser
 
 
-def _add_judging_arguments(parser: argparse.ArgumentParser) -> None:
+def _add_threshold_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "--limits",
         action="store_true",
@@ -267,18 +267,20 @@ def _pid(text: str) -> tuple[str, int]:
 
 def _sizes(text: str) -> tuple[int, ...]:
     try:
-        return tuple(parse_size(one) for one in text.split(","))
+        return tuple(parse_size(item) for item in text.split(","))
     except ValueError as error:
         raise argparse.ArgumentTypeError(str(error)) from error
 
 
 def _listed_counts(text: str) -> tuple[int, ...]:
     counts = text.split(",")
-    if not all(one.isdigit() and int(one) and int(one) % LISTED_COUNT_STEP == 0 for one in counts):
+    if not all(
+        item.isdigit() and int(item) and int(item) % LISTED_COUNT_STEP == 0 for item in counts
+    ):
         raise argparse.ArgumentTypeError(
             f"{text!r} is not valid: each count must be a multiple of 1000"
         )
-    return tuple(int(one) for one in counts)
+    return tuple(int(item) for item in counts)
 
 
 def _tolerance(text: str) -> float:

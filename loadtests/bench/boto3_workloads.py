@@ -10,9 +10,9 @@ from mypy_boto3_s3 import S3Client
 
 from loadtests.bench.arguments import format_size
 from loadtests.bench.distinct_bodies import distinct_body
-from loadtests.bench.http_load import LoadError, Measured
+from loadtests.bench.http_load import LoadError, RunMeasurement
 from loadtests.bench.store import Store, check_content, object_key
-from loadtests.bench.workloads import Staged
+from loadtests.bench.workloads import StagedRun
 
 POOL_COUNT = 200
 READ_POOL_COUNT = 32
@@ -38,7 +38,7 @@ class Boto3Requests:
         if self.method in ("GET", "HEAD"):
             store.seed(self._read_prefix, READ_POOL_COUNT, self.size_bytes)
 
-    def stage(self, store: Store) -> Staged:
+    def stage(self, store: Store) -> StagedRun:
         """Create the client. For a DELETE workload, also upload the objects to delete."""
         prefix = store.new_prefix("boto3")
         if self.method == "DELETE":
@@ -57,27 +57,27 @@ class Boto3Requests:
             if self.method == "PUT":
                 store.read_back(prefix, done, self.size_bytes)
 
-        def run(seconds: float) -> Measured:
+        def run(seconds: float) -> RunMeasurement:
             try:
                 return self._run(operations[self.method], done, seconds)
             except (ClientError, BotoCoreError) as error:
                 raise LoadError(f"{store.name}: {self.name}: {error}") from error
 
-        return Staged(run=run, verify=verify)
+        return StagedRun(run=run, verify=verify)
 
-    def _run(self, operation: Operation, done: list[int], seconds: float) -> Measured:
+    def _run(self, operation: Operation, done: list[int], seconds: float) -> RunMeasurement:
         latencies: list[float] = []
-        moved = 0
+        transferred_bytes = 0
         started = before = time.perf_counter()
         for number in range(POOL_COUNT) if self.method == "DELETE" else count():
-            moved += operation(number)
+            transferred_bytes += operation(number)
             after = time.perf_counter()
             latencies.append(after - before)
             done.append(number)
             before = after
             if after - started >= seconds:
                 break
-        return Measured({self.method: latencies}, moved, before - started)
+        return RunMeasurement({self.method: latencies}, transferred_bytes, before - started)
 
     def _put(self, s3: S3Client, store: Store, prefix: str, number: int) -> int:
         key = object_key(prefix, number)

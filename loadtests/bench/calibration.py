@@ -20,12 +20,12 @@ BODY = bytes(range(256)) * 256
 RECORD = {f"name-{n}": [n, f"value-{n}" * 3, {"inner": n / 7}] for n in range(60)}
 
 
-def measure_yardstick_s() -> float:
+def measure_calibration_s() -> float:
     """Return the median CPU time of several runs of the workload, in seconds."""
-    return median(_once_s() for _ in range(ROUND_COUNT))
+    return median(_time_workload_s() for _ in range(ROUND_COUNT))
 
 
-def _once_s() -> float:
+def _time_workload_s() -> float:
     started = time.process_time()
     for number in range(REPEAT_COUNT):
         text = json.dumps({**RECORD, "number": number})
@@ -37,7 +37,7 @@ def _once_s() -> float:
 
 
 @contextmanager
-def yardstick_meanwhile() -> Iterator[list[float]]:
+def background_calibration() -> Iterator[list[float]]:
     """Run the calibration workload in a background process, which uses about a tenth of a core.
 
     The median is appended to the yielded list when the context exits.
@@ -53,11 +53,11 @@ def yardstick_meanwhile() -> Iterator[list[float]]:
     found.append(median(map(float, lines.splitlines())))
 
 
-def _print_again_and_again() -> None:
+def _print_timings_forever() -> None:
     while True:
-        print(_once_s(), flush=True)  # noqa: T201 -- the parent process reads this
+        print(_time_workload_s(), flush=True)  # noqa: T201 -- the parent process reads this
         time.sleep(PAUSE_S)
 
 
 if __name__ == "__main__":
-    _print_again_and_again()
+    _print_timings_forever()

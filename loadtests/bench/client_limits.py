@@ -11,7 +11,7 @@ from loadtests.bench.store import Store
 from loadtests.bench.workloads import Workload
 
 US = 1_000_000
-NEAR = 0.5
+CLIENT_BOUND_SHARE = 0.5
 FUNCTION_COUNT = 6
 
 
@@ -36,24 +36,24 @@ class ClientLimit:
     functions: tuple[str, ...]
 
 
-def near_limits(summaries: Sequence[Summary], target: str) -> list[ClientLimit]:
+def find_client_limits(summaries: Sequence[Summary], target: str) -> list[ClientLimit]:
     """Return the workloads in which the target reaches at least half the client's maximum rate."""
     found = []
-    for ours in summaries:
-        per_second_max = US / ours.client_cpu_us_per_unit
-        if ours.store != target or ours.per_second < NEAR * per_second_max:
+    for summary in summaries:
+        per_second_max = US / summary.client_cpu_us_per_unit
+        if summary.store != target or summary.per_second < CLIENT_BOUND_SHARE * per_second_max:
             continue
         ratios_max = {
             peer.store: per_second_max / peer.per_second
             for peer in summaries
-            if peer.workload == ours.workload and peer.store != target
+            if peer.workload == summary.workload and peer.store != target
         }
         found.append(
             ClientLimit(
-                workload=ours.workload,
-                client_cpu_us=ours.client_cpu_us_per_unit,
+                workload=summary.workload,
+                client_cpu_us=summary.client_cpu_us_per_unit,
                 per_second_max=per_second_max,
-                reached=ours.per_second / per_second_max,
+                reached=summary.per_second / per_second_max,
                 ratios_max=ratios_max,
                 functions=(),
             )
@@ -78,14 +78,14 @@ def profile_client(workload: Workload, store: Store, seconds: float) -> tuple[st
 
 
 def _top_functions(stats: pstats.Stats) -> tuple[str, ...]:
-    own_s = {
+    self_time_s = {
         f"{Path(row.file_name).stem}.{name}" if row.file_name != "~" else name: row.tottime
         for name, row in stats.get_stats_profile().func_profiles.items()
         if not _is_waiting(name)
     }
-    total_s = sum(own_s.values()) or 1.0
-    top = sorted(own_s, key=lambda name: own_s[name], reverse=True)[:FUNCTION_COUNT]
-    return tuple(f"{own_s[name] / total_s:.0%} {name}" for name in top)
+    total_s = sum(self_time_s.values()) or 1.0
+    top = sorted(self_time_s, key=lambda name: self_time_s[name], reverse=True)[:FUNCTION_COUNT]
+    return tuple(f"{self_time_s[name] / total_s:.0%} {name}" for name in top)
 
 
 def _is_waiting(name: str) -> bool:

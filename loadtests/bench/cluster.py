@@ -21,9 +21,9 @@ from pathlib import Path
 from rich.console import Console
 
 from loadtests.bench.arguments import parse_options, parse_seconds
-from loadtests.bench.cluster_failover import measure_deaths
-from loadtests.bench.cluster_figures import FailoverResults, Loss, Remedy
-from loadtests.bench.cluster_members import FOLLOWER, LEADER, Members, running_members
+from loadtests.bench.cluster_failover import measure_failovers
+from loadtests.bench.cluster_figures import FailoverResults, NodeLossResult, RecoveryAction
+from loadtests.bench.cluster_members import FOLLOWER, LEADER, BenchCluster, running_cluster
 from loadtests.bench.cluster_repair import fill, measure_loss
 from loadtests.bench.cluster_report import ClusterReport, print_report, write_report
 from loadtests.bench.cluster_throughput import (
@@ -38,11 +38,11 @@ from loadtests.bench.http_load import LoadError
 from loadtests.bench.machine import commit, describe_machine
 from loadtests.bench.peer_process import require_executable
 from loadtests.bench.store import Store
-from rucket_platform.command_line import ExitCode, positive, run_command
+from rucket_platform.command_line import ExitCode, positive_int, run_command
 
 MIB = 1024 * 1024
 MEMBER_COUNT = 3
-MEMBER_COUNT_OF_LOSSES = 4
+REPAIR_MEMBER_COUNT = 4
 MEMBER_COUNT_MIN = 3
 FREE_SPACE_FACTOR = 1.5
 FILE_WIDTH = 160
@@ -64,15 +64,15 @@ def main(arguments: Sequence[str] | None = None) -> int:
 def _run(options: argparse.Namespace) -> int:
     messages = Console(stderr=True)
 
-    def say(text: str) -> None:
+    def log(text: str) -> None:
         messages.print(text, markup=False, highlight=False)
 
     if options.report is not None:
         options.report.mkdir(parents=True, exist_ok=True)
     try:
-        report = _bench(options, shlex.join(sys.argv[1:]), say)
+        report = _bench(options, shlex.join(sys.argv[1:]), log)
     except (EndpointError, LoadError) as error:
-        say(f"{error}\nNo report was written.")
+        log(f"{error}\nNo report was written.")
         return ExitCode.UNJUDGED
     console = Console()
     if not console.is_terminal:
@@ -80,7 +80,7 @@ def _run(options: argparse.Namespace) -> int:
     print_report(report, console)
     if options.report is not None:
         write_report(report, options.report)
-        say(f"report: {options.report / 'index.html'}")
+        log(f"report: {options.report / 'index.html'}")
     return ExitCode.PASSED
 
 
@@ -100,26 +100,26 @@ def _bench(
     parts = frozenset(options.only or Part)
     if Part.LOSSES in parts:
         _check_free_space(
-            folder, (options.members or MEMBER_COUNT_OF_LOSSES) * options.repair_mib * MIB
+            folder, (options.members or REPAIR_MEMBER_COUNT) * options.repair_mib * MIB
         )
     seconds: dict[str, float] = {}
-    deaths: list[FailoverResults] = []
-    losses: list[Loss] = []
+    failovers: list[FailoverResults] = []
+    losses: list[NodeLossResult] = []
     summaries: list[Summary] = []
     ratios: list[Ratio] = []
     if parts != {Part.LOSSES}:
         with _timed("failover and throughput", seconds):
-            deaths, summaries, ratios = _before_and_during_failure(parts, options, report)
+            failovers, summaries, ratios = _measure_failover_and_throughput(parts, options, report)
     if Part.LOSSES in parts:
         with _timed("losses", seconds):
-            losses = _losses(options, report)
+            losses = _measure_losses(options, report)
     return ClusterReport(
         command=f"python -m loadtests.bench.cluster {command}".rstrip(),
         date=datetime.now(UTC).strftime("%Y-%m-%d %H:%M UTC"),
         commit=commit(),
         machine=describe_machine(folder),
         member_count=options.members or MEMBER_COUNT,
-        deaths=deaths,
+        deaths=failovers,
         losses=losses,
         summaries=summaries,
         ratios=ratios,
@@ -133,13 +133,13 @@ def _check_free_space(folder: Path, stored_bytes: int) -> None:
     Raises:
         EndpointError: There is too little free space.
     """
-    free_mib, wanted_mib = (
+    free_mib, required_mib = (
         shutil.disk_usage(folder).free // MIB,
         stored_bytes * FREE_SPACE_FACTOR // MIB,
     )
-    if free_mib < wanted_mib:
+    if free_mib < required_mib:
         raise EndpointError(
-            f"{folder} has {free_mib:,} MiB free, but the benchmark needs {wanted_mib:,.0f} MiB. "
+            f"{folder} has {free_mib:,} MiB free, but the benchmark needs {required_mib:,.0f} MiB. "
             "Choose another --data-dir or reduce --repair-mib."
         )
 
@@ -151,27 +151,27 @@ def _timed(part: str, seconds: dict[str, float]) -> Iterator[None]:
     seconds[part] = time.monotonic() - started_s
 
 
-def _before_and_during_failure(
+def _measure_failover_and_throughput(
     parts: frozenset[Part], options: argparse.Namespace, report: Callable[[str], None]
 ) -> tuple[list[FailoverResults], list[Summary], list[Ratio]]:
-    deaths: list[FailoverResults] = []
+    failovers: list[FailoverResults] = []
     summaries: list[Summary] = []
     ratios: list[Ratio] = []
     member_count = options.members or MEMBER_COUNT
     report(f"starting {member_count} nodes")
-    with running_members(member_count, options.data_dir) as members:
+    with running_cluster(member_count, options.data_dir) as members:
         store = Store(members.endpoint())
         store.open()
         for role in (LEADER, FOLLOWER) if Part.DEATHS in parts else ():
             report(f"killing a {role} {options.deaths} times")
-            deaths.append(measure_deaths(members, store, role, options.deaths, options.users))
+            failovers.append(measure_failovers(members, store, role, options.deaths, options.users))
         if Part.THROUGHPUT in parts:
             summaries, ratios = _throughput(members, options, report)
-    return deaths, summaries, ratios
+    return failovers, summaries, ratios
 
 
 def _throughput(
-    members: Members, options: argparse.Namespace, report: Callable[[str], None]
+    members: BenchCluster, options: argparse.Namespace, report: Callable[[str], None]
 ) -> tuple[list[Summary], list[Ratio]]:
     peers = Peers(options.minio, options.garage, options.baseline, options.single_node)
     workloads = throughput_workloads(options.clients, options.workloads)
@@ -185,17 +185,19 @@ def _throughput(
         return measure_throughput(members, peers, workloads, Path(folder), rounds, report)
 
 
-def _losses(options: argparse.Namespace, report: Callable[[str], None]) -> list[Loss]:
-    member_count = options.members or MEMBER_COUNT_OF_LOSSES
+def _measure_losses(
+    options: argparse.Namespace, report: Callable[[str], None]
+) -> list[NodeLossResult]:
+    member_count = options.members or REPAIR_MEMBER_COUNT
     node_bytes = options.repair_mib * MIB
     report(f"starting {member_count} nodes, and filling each with {options.repair_mib} MiB")
     found = []
-    with running_members(member_count, options.data_dir) as members:
+    with running_cluster(member_count, options.data_dir) as members:
         store = Store(members.endpoint())
         store.open()
         fill(members, store, node_bytes)
-        for remedy in Remedy:
-            if remedy is Remedy.REMOVED and member_count == MEMBER_COUNT_MIN:
+        for remedy in RecoveryAction:
+            if remedy is RecoveryAction.REMOVED and member_count == MEMBER_COUNT_MIN:
                 continue
             report(f"measuring the repair time when a lost node is {remedy}")
             loss = measure_loss(members, store, remedy, node_bytes, options.users, options.calm)
@@ -215,25 +217,25 @@ def _parser() -> argparse.ArgumentParser:
     )
     parser.add_argument(
         "--deaths",
-        type=positive,
+        type=positive_int,
         default=5,
         help="number of times to repeat the leader and follower failure tests",
     )
     parser.add_argument(
         "--users",
-        type=positive,
+        type=positive_int,
         default=6,
         help="number of concurrent users during the failover test (%(default)s)",
     )
     parser.add_argument(
         "--repair-mib",
-        type=positive,
+        type=positive_int,
         default=2048,
         help="amount of data to store on each node for the repair benchmark, in MiB (%(default)s)",
     )
     parser.add_argument(
         "--calm",
-        type=positive,
+        type=positive_int,
         default=10,
         help="how long to run the load before a node is lost, in seconds (%(default)s)",
     )
@@ -259,7 +261,7 @@ def _parser() -> argparse.ArgumentParser:
 
 def _add_throughput_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
-        "--rounds", type=positive, default=3, help="number of throughput rounds (%(default)s)"
+        "--rounds", type=positive_int, default=3, help="number of throughput rounds (%(default)s)"
     )
     parser.add_argument(
         "--seconds", type=parse_seconds, default=2, help="duration of each round (%(default)s)"
@@ -273,7 +275,7 @@ def _add_throughput_arguments(parser: argparse.ArgumentParser) -> None:
     )
     parser.add_argument(
         "--clients",
-        type=positive,
+        type=positive_int,
         nargs="+",
         default=CLIENT_COUNTS,
         metavar="COUNT",

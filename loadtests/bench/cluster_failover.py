@@ -3,31 +3,31 @@
 import time
 
 from loadtests.bench.cluster_figures import FailoverResults
-from loadtests.bench.cluster_members import Members
+from loadtests.bench.cluster_members import BenchCluster
 from loadtests.bench.cluster_users import READ, WRITE, ClusterUsers
 from loadtests.bench.store import Store
 
-CALM_S = 1.0
+SETTLE_S = 1.0
 
 
-def measure_deaths(
-    members: Members, store: Store, role: str, death_count: int, user_count: int
+def measure_failovers(
+    members: BenchCluster, store: Store, role: str, kill_count: int, user_count: int
 ) -> FailoverResults:
     """Repeatedly kill a node with the given role, restarting it before the next kill."""
     longest_s = []
     failed = lost = 0
-    for _ in range(death_count):
+    for _ in range(kill_count):
         members.await_caught_up()
         with ClusterUsers(store, user_count) as users:
-            users.await_each(READ, time.monotonic() + CALM_S)
+            users.await_each(READ, time.monotonic() + SETTLE_S)
             number = members.find(role)
             killed_s = time.monotonic()
             members.kill(number)
-            users.await_each(WRITE, time.monotonic() + CALM_S)
+            users.await_each(WRITE, time.monotonic() + SETTLE_S)
             ended_s = time.monotonic()
         members.start(number)
-        seen = users.between(killed_s, ended_s)
-        longest_s.append(max(one.duration_s for one in seen if one.method == WRITE))
-        failed += sum(one.failure_count for one in seen)
-        lost += sum(not one.is_done for one in seen)
+        requests = users.between(killed_s, ended_s)
+        longest_s.append(max(request.duration_s for request in requests if request.method == WRITE))
+        failed += sum(request.failure_count for request in requests)
+        lost += sum(not request.is_done for request in requests)
     return FailoverResults(role, tuple(longest_s), failed, lost)

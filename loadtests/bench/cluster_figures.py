@@ -11,7 +11,7 @@ from loadtests.bench.figures import percentile
 
 MB = 1_000_000
 WAIT_S_MAX = 3.0
-SLOWER_MAX = 2.0
+SLOWDOWN_MAX = 2.0
 
 
 @dataclass(frozen=True, slots=True)
@@ -40,12 +40,12 @@ class FailoverResults:
         return percentile(self.longest_write_s, 0.99)
 
     @property
-    def is_as_aimed(self) -> bool:
+    def meets_goal(self) -> bool:
         """Whether the p99 write time met the goal and every request eventually succeeded."""
         return self.p99_s <= WAIT_S_MAX and not self.lost_request_count
 
 
-class Remedy(StrEnum):
+class RecoveryAction(StrEnum):
     """The response to the permanent loss of a node."""
 
     REPLACED = "replaced"
@@ -56,7 +56,7 @@ class Remedy(StrEnum):
 
 
 @dataclass(frozen=True, slots=True)
-class Loss:
+class NodeLossResult:
     """The measurements of a permanent node loss under load.
 
     Attributes:
@@ -73,7 +73,7 @@ class Loss:
             milliseconds).
     """
 
-    remedy: Remedy
+    remedy: RecoveryAction
     member_count: int
     failed_after_s: float
     whole_after_s: float
@@ -88,35 +88,38 @@ class Loss:
         """The repair throughput in MB/s."""
         return self.size_bytes / self.whole_after_s / MB
 
-    def slower(self, method: str) -> float:
+    def slowdown(self, method: str) -> float:
         """Return the ratio of the p99 latency during the repair to the p99 latency before it."""
         return self.during_p99_ms[method] / self.before_p99_ms[method]
 
     @property
-    def is_as_aimed(self) -> bool:
-        """Whether the slowdown of reads and writes stayed below `SLOWER_MAX`."""
-        return all(self.slower(method) < SLOWER_MAX for method in (READ, WRITE))
+    def meets_goal(self) -> bool:
+        """Whether the slowdown of reads and writes stayed below `SLOWDOWN_MAX`."""
+        return all(self.slowdown(method) < SLOWDOWN_MAX for method in (READ, WRITE))
 
 
 def p99_ms(requests: Sequence[Request]) -> dict[str, float]:
     """Return the p99 latency by method. `requests` must include both reads and writes."""
     return {
-        method: percentile([one.duration_s for one in requests if one.method == method], 0.99)
+        method: percentile(
+            [request.duration_s for request in requests if request.method == method], 0.99
+        )
         * 1000
         for method in (READ, WRITE)
     }
 
 
-def waits_by_second(
+def p99_by_second(
     requests: Sequence[Request], since_s: float
 ) -> dict[str, tuple[tuple[int, float], ...]]:
     """Return the p99 latency in ms for each method and each second after `since_s`."""
     found: dict[str, dict[int, list[float]]] = {READ: defaultdict(list), WRITE: defaultdict(list)}
-    for one in requests:
-        found[one.method][math.floor(one.ended_s - since_s)].append(one.duration_s)
+    for request in requests:
+        found[request.method][math.floor(request.ended_s - since_s)].append(request.duration_s)
     return {
         method: tuple(
-            (second, percentile(taken_s, 0.99) * 1000) for second, taken_s in sorted(each.items())
+            (second, percentile(durations_s, 0.99) * 1000)
+            for second, durations_s in sorted(each.items())
         )
         for method, each in found.items()
     }

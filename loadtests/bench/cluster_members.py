@@ -16,9 +16,14 @@ from loadtests.bench.http_load import LoadError
 from rucket_platform.clients.admin import AdminClient
 from rucket_platform.errors import AdminApiError, ServerUnreachable, TargetError
 from rucket_platform.faults.processes import Role, kill_group
-from rucket_platform.faults.processes import members as processes_of
-from rucket_platform.targets.own_cluster import Place, joint_target, own_cluster, view_members
-from rucket_platform.targets.own_server import OwnServers
+from rucket_platform.faults.processes import processes_with_role as processes_of
+from rucket_platform.targets.own_cluster import (
+    NodeLocation,
+    combined_target,
+    fetch_members,
+    local_cluster,
+)
+from rucket_platform.targets.own_server import LocalServers
 from rucket_platform.topology import SettingValue
 from rucket_platform.wait import wait_until
 
@@ -47,30 +52,30 @@ class RepairTotals(NamedTuple):
     missing_count: int
 
 
-class Logged(NamedTuple):
+class WalTotals(NamedTuple):
     """The totals of a node's write-ahead log."""
 
     command_count: float
     batch_count: float
 
-    def batch_size_since(self, earlier: "Logged") -> float:
+    def batch_size_since(self, earlier: "WalTotals") -> float:
         """Return the mean batch size since an earlier measurement, or 1 if nothing was written."""
         batch_count = self.batch_count - earlier.batch_count
         return (self.command_count - earlier.command_count) / batch_count if batch_count else 1.0
 
 
-class Members:
+class BenchCluster:
     """Controls the nodes of a running cluster."""
 
-    def __init__(self, cluster: OwnServers) -> None:
+    def __init__(self, cluster: LocalServers) -> None:
         self._cluster = cluster
         self.targets = list(cluster.start())
 
     def endpoint(self) -> Endpoint:
         """Return an endpoint that spreads connections over all nodes."""
-        joint = joint_target(self.targets)
+        joint = combined_target(self.targets)
         account = joint.accounts[0]
-        first, *others = [server.plan.settings.port for server in self._cluster.servers]
+        first, *other_ports = [server.plan.settings.port for server in self._cluster.servers]
         host = self._cluster.servers[0].plan.settings.bind
         return Endpoint(
             f"{len(self.targets)} nodes",
@@ -79,27 +84,27 @@ class Members:
             account.access_key_id,
             account.secret_access_key,
             joint.s3_region,
-            tuple(others),
+            tuple(other_ports),
         )
 
     def pids(self) -> list[int]:
         """Return the process IDs of the supervisors of all nodes."""
         return [pid for target in self.targets for pid in target.pids]
 
-    def others(self, number: int) -> tuple[int, ...]:
+    def peers(self, number: int) -> tuple[int, ...]:
         """Return the numbers of all nodes except `number`."""
         return tuple(other for other in range(len(self.targets)) if other != number)
 
     def find(self, role: str) -> int:
         """Return the number of the first node with the given role."""
-        records = view_members(self.targets)
+        records = fetch_members(self.targets)
         return next(number for number, record in enumerate(records) if record.role == role)
 
     def kill(self, number: int) -> None:
         """Kill all processes of a node at once."""
         kill_group(self.targets[number].pids[0])
 
-    def silence(self, number: int) -> None:
+    def freeze(self, number: int) -> None:
         """Freeze a node so that its connections hang, as if its machine had disappeared."""
         for process in processes_of(self.targets[number].pids[0], Role.GROUP):
             try:
@@ -118,13 +123,13 @@ class Members:
     def remove(self, number: int) -> None:
         """Remove a node from the cluster as permanently lost."""
         name = self._cluster.servers[number].plan.name
-        queried = self.targets[self.others(number)[0]]
+        queried = self.targets[self.peers(number)[0]]
         AdminClient(queried.connection()).remove_node(name, is_lost=True)
 
     def await_failed(self, number: int) -> None:
         """Wait until a peer reports the node as failed, as shown by `list-nodes`."""
         name = self._cluster.servers[number].plan.name
-        admin = AdminClient(self.targets[self.others(number)[0]].connection())
+        admin = AdminClient(self.targets[self.peers(number)[0]].connection())
 
         def has_failed() -> bool:
             try:
@@ -135,24 +140,26 @@ class Members:
         wait_until(
             has_failed,
             timeout_s=FAILED_TIMEOUT_S,
-            what=f"the remaining nodes to detect the failure of {name}",
+            description=f"the remaining nodes to detect the failure of {name}",
         )
 
     def await_caught_up(self) -> None:
         """Wait until all nodes are reachable and up to date."""
 
-        def are_all_there() -> bool:
+        def are_caught_up() -> bool:
             try:
-                records = view_members(self.targets)
+                records = fetch_members(self.targets)
             except TargetError:
                 return False
             return all(
                 record.role != UNREACHABLE and not record.behind_entries for record in records
             )
 
-        wait_until(are_all_there, timeout_s=CAUGHT_UP_TIMEOUT_S, what="all nodes to be available")
+        wait_until(
+            are_caught_up, timeout_s=CAUGHT_UP_TIMEOUT_S, description="all nodes to be available"
+        )
 
-    def logged(self, number: int) -> Logged:
+    def wal_totals(self, number: int) -> WalTotals:
         """Return how many commands and batches a node has written to its write-ahead log.
 
         Raises:
@@ -160,11 +167,13 @@ class Members:
         """
         url = self.targets[number].metrics[0]
         try:
-            return read_logged(httpx.get(url, timeout=SLOW_METRICS_TIMEOUT_S, trust_env=False).text)
+            return parse_wal_totals(
+                httpx.get(url, timeout=SLOW_METRICS_TIMEOUT_S, trust_env=False).text
+            )
         except httpx.HTTPError as error:
             raise LoadError(f"cannot read {url}: {error}") from error
 
-    def lacking(self, numbers: Sequence[int]) -> RepairTotals | None:
+    def repair_totals(self, numbers: Sequence[int]) -> RepairTotals | None:
         """Return the sum of the nodes' repair metrics, or None if any node has no metrics yet."""
         found = []
         for number in numbers:
@@ -173,23 +182,23 @@ class Members:
                 text = httpx.get(url, timeout=METRICS_TIMEOUT_S, trust_env=False).text
             except httpx.HTTPError:
                 return None
-            each = read_lacking(text)
-            if each is None:
+            totals = parse_repair_totals(text)
+            if totals is None:
                 return None
-            found.append(each)
+            found.append(totals)
         return RepairTotals(*map(sum, zip(*found, strict=True)))
 
 
-def read_logged(metrics: str) -> Logged:
+def parse_wal_totals(metrics: str) -> WalTotals:
     """Parse the totals of a node's write-ahead log."""
     commands, batches = (
         re.findall(rf"^{BATCH_ENTRIES}_{part}(?:{{[^}}]*}})? (\S+)$", metrics, re.MULTILINE)
         for part in ("sum", "count")
     )
-    return Logged(sum(map(float, commands)), sum(map(float, batches)))
+    return WalTotals(sum(map(float, commands)), sum(map(float, batches)))
 
 
-def read_lacking(metrics: str) -> RepairTotals | None:
+def parse_repair_totals(metrics: str) -> RepairTotals | None:
     """Parse a node's repair metrics. Returns None before the node's first repair scan."""
     found = [
         re.search(rf"^{name}(?:{{[^}}]*}})? (\S+)$", metrics, re.MULTILINE)
@@ -201,12 +210,12 @@ def read_lacking(metrics: str) -> RepairTotals | None:
 
 
 @contextmanager
-def running_members(
+def running_cluster(
     member_count: int,
     data_dir: Path | None,
     settings: Mapping[str, Mapping[str, SettingValue]] | None = None,
     command_prefixes: Sequence[tuple[str, ...]] = (),
-) -> Iterator[Members]:
+) -> Iterator[BenchCluster]:
     """Start a new cluster, and delete the cluster and its data on exit.
 
     Args:
@@ -217,9 +226,9 @@ def running_members(
     """
     with tempfile.TemporaryDirectory(prefix="rucket-cluster-", dir=data_dir) as name:
         prefixes = command_prefixes or [()] * member_count
-        places = [
-            Place(Path(name) / f"node-{number}", prefix)
+        locations = [
+            NodeLocation(Path(name) / f"node-{number}", prefix)
             for number, prefix in enumerate(prefixes, 1)
         ]
-        with own_cluster(places, settings) as cluster:
-            yield Members(cluster)
+        with local_cluster(locations, settings) as cluster:
+            yield BenchCluster(cluster)

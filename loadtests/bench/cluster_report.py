@@ -7,7 +7,13 @@ from pathlib import Path
 
 from rich.console import Console
 
-from loadtests.bench.cluster_figures import MB, SLOWER_MAX, WAIT_S_MAX, FailoverResults, Loss
+from loadtests.bench.cluster_figures import (
+    MB,
+    SLOWDOWN_MAX,
+    WAIT_S_MAX,
+    FailoverResults,
+    NodeLossResult,
+)
 from loadtests.bench.cluster_users import READ, WRITE
 from loadtests.bench.figures import DISTRIBUTION_SHARES, Ratio, Summary
 from loadtests.bench.tables import print_table
@@ -15,11 +21,11 @@ from rucket_platform.reports.content import (
     Band,
     Cell,
     Chart,
-    Drawing,
     Facts,
     Report,
     Section,
     Series,
+    SeriesStyle,
     Table,
     Text,
     Verdict,
@@ -27,7 +33,7 @@ from rucket_platform.reports.content import (
 from rucket_platform.reports.page import html
 
 FORMAT_VERSION = 2
-DEATH_METHOD = (
+FAILOVER_METHOD = (
     "All processes of a node are killed at once while users write and read. A user whose request "
     "fails retries on another node. The result is the longest wait of any user. Each killed node "
     "is restarted before the next node is killed."
@@ -64,7 +70,7 @@ class ClusterReport:
     machine: Mapping[str, str]
     member_count: int
     deaths: Sequence[FailoverResults]
-    losses: Sequence[Loss]
+    losses: Sequence[NodeLossResult]
     summaries: Sequence[Summary]
     ratios: Sequence[Ratio]
     seconds: Mapping[str, float]
@@ -80,8 +86,8 @@ def write_report(report: ClusterReport, directory: Path) -> None:
 
 def print_report(report: ClusterReport, console: Console) -> None:
     """Print the results as tables."""
-    for make in (death_table, loss_table, users_table, throughput_table):
-        table = make(report)
+    for build_table in (failover_table, loss_table, client_latency_table, throughput_table):
+        table = build_table(report)
         if table.rows:
             print_table(table, console)
 
@@ -93,7 +99,7 @@ def to_page(report: ClusterReport) -> Report:
         ("commit", report.commit),
         ("date", report.date),
         *report.machine.items(),
-        *((f"{part}, s", round(taken_s)) for part, taken_s in report.seconds.items()),
+        *((f"{part}, s", round(duration_s)) for part, duration_s in report.seconds.items()),
     )
     return Report(
         title="Cluster benchmark",
@@ -106,9 +112,9 @@ def to_page(report: ClusterReport) -> Report:
 def _sections(report: ClusterReport) -> Iterator[Section]:
     """Yield a section for each part that was measured."""
     if report.deaths:
-        yield Section("Node failure", (Text(DEATH_METHOD), death_table(report)))
+        yield Section("Node failure", (Text(FAILOVER_METHOD), failover_table(report)))
     if report.losses:
-        tables = (loss_table(report), users_table(report))
+        tables = (loss_table(report), client_latency_table(report))
         charts = _loss_charts(report.losses)
         yield Section("Permanent loss of a node", (Text(LOSS_METHOD), *tables, *charts))
     if report.summaries:
@@ -125,12 +131,12 @@ def _verdict(report: ClusterReport) -> Verdict:
         *(
             f"a write fails or waits longer than {WAIT_S_MAX:g} s when a {each.whose} dies"
             for each in report.deaths
-            if not each.is_as_aimed
+            if not each.meets_goal
         ),
         *(
             f"users' p99 latency at least doubles while a lost node is {each.remedy}"
             for each in report.losses
-            if not each.is_as_aimed
+            if not each.meets_goal
         ),
     ]
     if missed:
@@ -142,7 +148,7 @@ def _verdict(report: ClusterReport) -> Verdict:
     )
 
 
-def death_table(report: ClusterReport) -> Table:
+def failover_table(report: ClusterReport) -> Table:
     """Build the failover table, with a row for each role."""
     return Table(
         f"failure of one of {report.member_count} nodes",
@@ -163,11 +169,11 @@ def death_table(report: ClusterReport) -> Table:
                 round(each.p99_s, 2),
                 each.failed_try_count,
                 each.lost_request_count,
-                _aimed(is_missed=not each.is_as_aimed),
+                _goal_cell(is_missed=not each.meets_goal),
             )
             for each in report.deaths
         ),
-        frozenset(number for number, each in enumerate(report.deaths) if not each.is_as_aimed),
+        frozenset(number for number, each in enumerate(report.deaths) if not each.meets_goal),
     )
 
 
@@ -197,10 +203,10 @@ def loss_table(report: ClusterReport) -> Table:
     )
 
 
-def users_table(report: ClusterReport) -> Table:
+def client_latency_table(report: ClusterReport) -> Table:
     """Build the table of client latency during repair, with a row per remedy and method."""
     rows = [(each, method) for each in report.losses for method in (READ, WRITE)]
-    missed = {n for n, (each, method) in enumerate(rows) if each.slower(method) >= SLOWER_MAX}
+    missed = {n for n, (each, method) in enumerate(rows) if each.slowdown(method) >= SLOWDOWN_MAX}
     return Table(
         "client latency during the repair",
         ("remedy", "requests", "p99 ms before", "p99 ms during", "ratio", "target met"),
@@ -210,8 +216,8 @@ def users_table(report: ClusterReport) -> Table:
                 method,
                 round(each.before_p99_ms[method], 1),
                 round(each.during_p99_ms[method], 1),
-                round(each.slower(method), 2),
-                _aimed(is_missed=number in missed),
+                round(each.slowdown(method), 2),
+                _goal_cell(is_missed=number in missed),
             )
             for number, (each, method) in enumerate(rows)
         ),
@@ -219,7 +225,7 @@ def users_table(report: ClusterReport) -> Table:
     )
 
 
-def _aimed(*, is_missed: bool) -> str:
+def _goal_cell(*, is_missed: bool) -> str:
     return "missed" if is_missed else "yes"
 
 
@@ -262,8 +268,8 @@ def _ratio_cells(ratio: Ratio | None) -> tuple[Cell, Cell]:
     return round(ratio.median, 2), None if ratio.cpu_median is None else round(ratio.cpu_median, 2)
 
 
-def _loss_charts(losses: Sequence[Loss]) -> list[Chart]:
-    got = Chart(
+def _loss_charts(losses: Sequence[NodeLossResult]) -> list[Chart]:
+    received = Chart(
         "Data received from peers",
         "seconds since the repair began",
         "MB",
@@ -276,7 +282,7 @@ def _loss_charts(losses: Sequence[Loss]) -> list[Chart]:
             for each in losses
         ),
     )
-    waits = [
+    latency_charts = [
         Chart(
             f"Client p99 latency over time, before and after the node is {each.remedy.value}",
             "seconds since the repair began",
@@ -294,7 +300,7 @@ def _loss_charts(losses: Sequence[Loss]) -> list[Chart]:
         )
         for each in losses
     ]
-    return [got, *waits]
+    return [received, *latency_charts]
 
 
 def _rate_chart(report: ClusterReport) -> Chart:
@@ -310,7 +316,7 @@ def _rate_chart(report: ClusterReport) -> Chart:
                 store,
                 tuple(row.workload for row in found),
                 tuple(100 * row.per_second / fastest[row.workload] for row in found),
-                Drawing.BARS,
+                SeriesStyle.BARS,
             )
             for store in dict.fromkeys(row.store for row in report.summaries)
             if (found := [row for row in report.summaries if row.store == store])

@@ -8,13 +8,13 @@ from itertools import groupby
 from pathlib import Path
 
 from loadtests.bench.arguments import Options
-from loadtests.bench.cluster_members import Members, running_members
+from loadtests.bench.cluster_members import BenchCluster, running_cluster
 from loadtests.bench.endpoints import Endpoint
 from loadtests.bench.figures import Ratio, Sample, Summary, compare, summarize
 from loadtests.bench.peer_garage import CLUSTER_NODE_COUNT, running_garage
 from loadtests.bench.peer_minio import DISTRIBUTED_NODE_COUNT, running_minio
-from loadtests.bench.processes import ProcessTree, own_rucket
-from loadtests.bench.runner import Contestant, measure
+from loadtests.bench.processes import ProcessTree, local_rucket
+from loadtests.bench.runner import StoreUnderTest, measure
 from loadtests.bench.store import Store
 from loadtests.bench.workloads import GetObjects, PutObjects, Workload
 
@@ -55,12 +55,12 @@ def throughput_workloads(
 
 
 def measure_throughput(
-    members: Members,
+    members: BenchCluster,
     peers: Peers,
     workloads: Sequence[Workload],
     folder: Path,
     options: Options,
-    say: Callable[[str], None],
+    log: Callable[[str], None],
 ) -> tuple[list[Summary], list[Ratio]]:
     """Run the workloads, and return the summaries and the cluster's ratio to each other store.
 
@@ -68,7 +68,7 @@ def measure_throughput(
         members: The nodes of the cluster.
         folder: The directory for the data of the other stores.
         options: The number and duration of the rounds.
-        say: Receives progress messages.
+        log: Receives progress messages.
 
     Raises:
         EndpointError: A store could not be started.
@@ -76,49 +76,49 @@ def measure_throughput(
     """
     members.await_caught_up()
     with ExitStack() as stack:
-        contestants = [_contestant(members.endpoint(), members.pids())]
+        stores = [_open_store(members.endpoint(), members.pids())]
         if peers.has_single_node:
-            endpoint, pid = stack.enter_context(own_rucket(folder))
-            contestants.append(_contestant(replace(endpoint, name=SINGLE_NODE), [pid]))
+            endpoint, pid = stack.enter_context(local_rucket(folder))
+            stores.append(_open_store(replace(endpoint, name=SINGLE_NODE), [pid]))
         if peers.baseline is not None:
-            say(f"starting {BASELINE}")
+            log(f"starting {BASELINE}")
             count = len(members.targets)
-            prefixes = [_instead_of_own_executable(peers.baseline)] * count
-            other = stack.enter_context(running_members(count, folder, None, prefixes))
-            other.await_caught_up()
-            contestants.append(_contestant(replace(other.endpoint(), name=BASELINE), other.pids()))
+            prefixes = [_executable_override(peers.baseline)] * count
+            baseline = stack.enter_context(running_cluster(count, folder, None, prefixes))
+            baseline.await_caught_up()
+            stores.append(_open_store(replace(baseline.endpoint(), name=BASELINE), baseline.pids()))
         for name, program, running, node_count in (
             (MINIO, peers.minio, running_minio, DISTRIBUTED_NODE_COUNT),
             (GARAGE, peers.garage, running_garage, CLUSTER_NODE_COUNT),
         ):
             if program is not None:
-                say(f"starting {name}")
+                log(f"starting {name}")
                 home = folder / name.partition(",")[0]
                 peer = stack.enter_context(running(program, home, name, node_count))
-                contestants.append(_contestant(peer.endpoint, peer.pids))
-        samples = measure(contestants, workloads, options, say)
-    return bring_together(samples, [contestant.store.name for contestant in contestants])
+                stores.append(_open_store(peer.endpoint, peer.pids))
+        samples = measure(stores, workloads, options, log)
+    return summarize_samples(samples, [each.store.name for each in stores])
 
 
-def _instead_of_own_executable(program: Path) -> tuple[str, ...]:
+def _executable_override(program: Path) -> tuple[str, ...]:
     """Return a command prefix that replaces the three words `python -m rucket` with `program`."""
     return "sh", "-c", 'shift 3 && exec "$0" "$@"', str(program.absolute())
 
 
-def _contestant(endpoint: Endpoint, pids: Sequence[int]) -> Contestant:
+def _open_store(endpoint: Endpoint, pids: Sequence[int]) -> StoreUnderTest:
     store = Store(endpoint)
     store.open()
-    return Contestant(store, ProcessTree(*pids))
+    return StoreUnderTest(store, ProcessTree(*pids))
 
 
-def bring_together(
+def summarize_samples(
     samples: Sequence[Sample], stores: Sequence[str]
 ) -> tuple[list[Summary], list[Ratio]]:
     """Summarize the samples by workload and store, and compare the first store with the rest."""
     summaries, ratios = [], []
     for _, same_workload in groupby(samples, key=lambda sample: sample.workload):
         found = sorted(same_workload, key=lambda sample: sample.round_index)
-        own, *others = ([sample for sample in found if sample.store == store] for store in stores)
-        summaries += [summarize(each) for each in (own, *others)]
-        ratios += [compare(own, each) for each in others]
+        target, *peers = ([sample for sample in found if sample.store == store] for store in stores)
+        summaries += [summarize(each) for each in (target, *peers)]
+        ratios += [compare(target, each) for each in peers]
     return summaries, ratios

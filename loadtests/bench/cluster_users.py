@@ -19,9 +19,9 @@ from loadtests.bench.store import Body, Store, bodies
 
 TIMEOUT_S = 5.0
 WAIT_S_MAX = 30.0
-FIRST_PAUSE_S = 0.05
-LONGEST_PAUSE_S = 0.5
-THINKING_S = 0.02
+INITIAL_BACKOFF_S = 0.05
+BACKOFF_MAX_S = 0.5
+THINK_TIME_S = 0.02
 SIZES_BYTES = (1024, 64 * 1024)
 WRITE = "PUT"
 READ = "GET"
@@ -91,7 +91,7 @@ class ClusterUsers:
         Raises:
             LoadError: A client failed with an error that cannot be retried.
         """
-        while any(user.newest_s.get(method, 0.0) < since_s for user in self._users):
+        while any(user.last_success_s.get(method, 0.0) < since_s for user in self._users):
             if self._errors:
                 raise LoadError(
                     f"a benchmark client failed: {self._errors[0]!r}"
@@ -112,11 +112,11 @@ class ClusterUsers:
         user = self._users[number]
         user.node = number
         try:
-            for turn in count():
+            for iteration in count():
                 if self._is_stopping.is_set():
                     return
-                user.write_and_read(turn)
-                time.sleep(THINKING_S)
+                user.write_and_read(iteration)
+                time.sleep(THINK_TIME_S)
         except Exception as error:  # noqa: BLE001 -- `await_each` re-raises it
             self._errors.append(error)
         finally:
@@ -128,12 +128,12 @@ class _User:
 
     Attributes:
         node: The node that currently receives requests. Advances after a failure.
-        newest_s: The start time of the latest successful request, by method.
+        last_success_s: The start time of the latest successful request, by method.
     """
 
     def __init__(self, users: ClusterUsers, store: Store, prefix: str) -> None:
         self.node = 0
-        self.newest_s: dict[str, float] = {}
+        self.last_success_s: dict[str, float] = {}
         self._users = users
         self._store = store
         self._prefix = prefix
@@ -144,14 +144,14 @@ class _User:
         for connection in self._connections.values():
             connection.close()
 
-    def write_and_read(self, turn: int) -> None:
+    def write_and_read(self, iteration: int) -> None:
         """Upload a new object and read it back.
 
         Raises:
             LoadError: The downloaded bytes differ from the uploaded bytes.
         """
-        body = bodies(SIZES_BYTES[turn % len(SIZES_BYTES)])[0]
-        path = self._store.path(f"{self._prefix}/{turn}")
+        body = bodies(SIZES_BYTES[iteration % len(SIZES_BYTES)])[0]
+        path = self._store.path(f"{self._prefix}/{iteration}")
         if not self._request(lambda: self._send_request(WRITE, path, body), WRITE):
             return
         found: list[bytes] = []
@@ -160,13 +160,13 @@ class _User:
         ):
             raise LoadError(f"the content of {path} differs from the uploaded data")
 
-    def _request(self, ask: Callable[[], object], method: str) -> bool:
+    def _request(self, send: Callable[[], object], method: str) -> bool:
         started_s = time.monotonic()
-        pause_s = FIRST_PAUSE_S
+        pause_s = INITIAL_BACKOFF_S
         for failure_count in count():
             is_done = False
             with suppress(OSError, HTTPException, _Unavailable):
-                ask()
+                send()
                 is_done = True
             now_s = time.monotonic()
             if is_done or now_s - started_s > WAIT_S_MAX:
@@ -174,11 +174,11 @@ class _User:
                     Request(method, started_s, now_s, failure_count, is_done)
                 )
                 if is_done:
-                    self.newest_s[method] = started_s
+                    self.last_success_s[method] = started_s
                 return is_done
             self.node += 1
             time.sleep(pause_s)
-            pause_s = min(2 * pause_s, LONGEST_PAUSE_S)
+            pause_s = min(2 * pause_s, BACKOFF_MAX_S)
         raise AssertionError("unreachable code: the retry loop ended without returning")
 
     def _send_request(self, method: str, path: str, body: Body | None = None) -> bytes:

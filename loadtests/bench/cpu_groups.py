@@ -55,7 +55,7 @@ class CpuGroup:
         wait_until(
             lambda: not (self._directory / "cgroup.procs").read_text(),
             timeout_s=EMPTY_TIMEOUT_S,
-            what=f"the processes in {self._directory} to exit",
+            description=f"the processes in {self._directory} to exit",
         )
         self._directory.rmdir()
 

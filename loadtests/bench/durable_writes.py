@@ -25,12 +25,12 @@ def run_durable_writes(parent: Path, size_bytes: int, seconds: float) -> float:
     counts = [0] * CONNECTION_COUNT
     errors: list[OSError] = []
 
-    def work(number: int, directory: Path, until: float) -> None:
+    def work(number: int, directory: Path, deadline: float) -> None:
         data = body_of(number, size_bytes).data
         try:
-            while time.perf_counter() < until:
-                place = counts[number] % FILES_PER_THREAD
-                _write(directory / f"{number}-{place}", data)
+            while time.perf_counter() < deadline:
+                slot = counts[number] % FILES_PER_THREAD
+                _write(directory / f"{number}-{slot}", data)
                 counts[number] += 1
         except OSError as error:
             errors.append(error)

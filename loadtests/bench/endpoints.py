@@ -84,9 +84,11 @@ def require_loopback(endpoint: Endpoint) -> None:
             f"{endpoint.name}: cannot resolve host {endpoint.host}: {error}"
         ) from error
     addresses = {str(entry[4][0]) for entry in found}
-    outside = [one for one in sorted(addresses) if not ipaddress.ip_address(one).is_loopback]
-    if outside:
+    remote = [
+        address for address in sorted(addresses) if not ipaddress.ip_address(address).is_loopback
+    ]
+    if remote:
         raise EndpointError(
-            f"{endpoint.name}: {endpoint.host} resolves to {', '.join(outside)}, which is not on "
+            f"{endpoint.name}: {endpoint.host} resolves to {', '.join(remote)}, which is not on "
             "this machine. Pass --allow-remote to send load to another machine."
         )

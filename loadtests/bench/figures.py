@@ -105,10 +105,12 @@ def summarize(samples: Sequence[Sample]) -> Summary:
         per_second=rate,
         per_second_min=min(rates),
         per_second_max=max(rates),
-        mib_per_second=median(one.bytes_moved / one.elapsed_s for one in samples) / MIB,
+        mib_per_second=median(sample.bytes_moved / sample.elapsed_s for sample in samples) / MIB,
         p50_ms=percentile(latencies, 0.5) * 1000,
         p99_ms=percentile(latencies, 0.99) * 1000,
-        client_cpu_us_per_unit=_cost_us([one.client_cpu_s for one in samples], len(latencies)),
+        client_cpu_us_per_unit=_cost_us(
+            [sample.client_cpu_s for sample in samples], len(latencies)
+        ),
         server_cpu_us_per_unit=_server_cost_us(samples, len(latencies)),
         server_pss_mib=_pss_mib(samples),
         distribution_ms=tuple(
@@ -120,7 +122,8 @@ def summarize(samples: Sequence[Sample]) -> Summary:
 def compare(target: Sequence[Sample], peer: Sequence[Sample]) -> Ratio:
     """Compare two stores round by round. Both must have run the same rounds of a workload."""
     ratios = [
-        ours.per_second / theirs.per_second for ours, theirs in zip(target, peer, strict=True)
+        target_sample.per_second / peer_sample.per_second
+        for target_sample, peer_sample in zip(target, peer, strict=True)
     ]
     return Ratio(
         workload=target[0].workload,
@@ -135,10 +138,10 @@ def compare(target: Sequence[Sample], peer: Sequence[Sample]) -> Ratio:
 
 def _cpu_ratio(target: Sequence[Sample], peer: Sequence[Sample]) -> float | None:
     ratios = [
-        (ours.server_cpu_s / len(ours.latencies_s))
-        / (theirs.server_cpu_s / len(theirs.latencies_s))
-        for ours, theirs in zip(target, peer, strict=True)
-        if ours.server_cpu_s and theirs.server_cpu_s
+        (target_sample.server_cpu_s / len(target_sample.latencies_s))
+        / (peer_sample.server_cpu_s / len(peer_sample.latencies_s))
+        for target_sample, peer_sample in zip(target, peer, strict=True)
+        if target_sample.server_cpu_s and peer_sample.server_cpu_s
     ]
     return median(ratios) if ratios else None
 
@@ -148,10 +151,10 @@ def _cost_us(seconds: Sequence[float], unit_count: int) -> float:
 
 
 def _server_cost_us(samples: Sequence[Sample], unit_count: int) -> float | None:
-    known = [one.server_cpu_s for one in samples if one.server_cpu_s is not None]
+    known = [sample.server_cpu_s for sample in samples if sample.server_cpu_s is not None]
     return _cost_us(known, unit_count) if len(known) == len(samples) else None
 
 
 def _pss_mib(samples: Sequence[Sample]) -> float | None:
-    known = [one.server_pss_bytes for one in samples if one.server_pss_bytes is not None]
+    known = [sample.server_pss_bytes for sample in samples if sample.server_pss_bytes is not None]
     return max(known) / MIB if known else None

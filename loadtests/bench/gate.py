@@ -56,7 +56,7 @@ class Verdict:
         return self.change is not None and self.change < -self.tolerance
 
 
-def costs(samples: Sequence[Sample], store: str, yardstick_s: float) -> list[Cost]:
+def costs(samples: Sequence[Sample], store: str, calibration_s: float) -> list[Cost]:
     """Return each workload's cost to `store`, in sample order.
 
     Samples without a server CPU measurement are ignored.
@@ -67,14 +67,16 @@ def costs(samples: Sequence[Sample], store: str, yardstick_s: float) -> list[Cos
             cpu_us = sample.server_cpu_s / len(sample.latencies_s) * US
             cheapest[sample.workload] = min(cpu_us, cheapest.get(sample.workload, cpu_us))
     return [
-        Cost(name, round(cpu_us, DIGITS), round(cpu_us / (yardstick_s * US) * 1000, DIGITS))
+        Cost(name, round(cpu_us, DIGITS), round(cpu_us / (calibration_s * US) * 1000, DIGITS))
         for name, cpu_us in cheapest.items()
     ]
 
 
-def judge(found: Sequence[Cost], baseline: Mapping[str, float], tolerance: float) -> list[Verdict]:
+def compare_with_baseline(
+    measured: Sequence[Cost], baseline: Mapping[str, float], tolerance: float
+) -> list[Verdict]:
     """Compare each cost with the baseline of its workload."""
-    return [Verdict(cost, baseline.get(cost.workload), tolerance) for cost in found]
+    return [Verdict(cost, baseline.get(cost.workload), tolerance) for cost in measured]
 
 
 def read_baseline(path: Path) -> dict[str, float]:
@@ -95,10 +97,10 @@ def read_baseline(path: Path) -> dict[str, float]:
         raise EndpointError(f"{path} is not a valid baseline: {error!r}") from error
 
 
-def write_baseline(path: Path, found: Sequence[Cost]) -> None:
+def write_baseline(path: Path, measured: Sequence[Cost]) -> None:
     """Store these costs as the baseline. Workloads that were not measured keep their values."""
     yards = read_baseline(path) if path.exists() else {}
-    yards.update({cost.workload: cost.yards for cost in found})
+    yards.update({cost.workload: cost.yards for cost in measured})
     document = {"format_version": FORMAT_VERSION, "yards": yards}
     path.write_text(json.dumps(document, indent=2) + "\n", encoding="utf-8")
 

@@ -21,22 +21,22 @@ from typing import TypeVar
 import psutil
 from rich.console import Console
 
-from loadtests.bench.calibration import yardstick_meanwhile
-from loadtests.bench.cluster_members import LEADER, Members, running_members
+from loadtests.bench.calibration import background_calibration
+from loadtests.bench.cluster_members import LEADER, BenchCluster, running_cluster
 from loadtests.bench.cpu_groups import CpuGroup, cpu_groups
 from loadtests.bench.endpoints import EndpointError
 from loadtests.bench.figures import percentile
-from loadtests.bench.growth_model import Cluster, Load, Usage, at_one_speed, fit
+from loadtests.bench.growth_model import Cluster, Load, Usage, fit, normalize_cpu_speed
 from loadtests.bench.growth_report import GrowthReport, print_report, write_report
 from loadtests.bench.http_load import LoadError
 from loadtests.bench.machine import commit, describe_machine
 from loadtests.bench.store import Store
 from loadtests.bench.workloads import GetObjects, PutObjects
-from rucket_platform.command_line import ExitCode, positive, run_command
+from rucket_platform.command_line import ExitCode, positive_int, run_command
 from rucket_platform.errors import TargetError
 from rucket_platform.faults.processes import Role
-from rucket_platform.faults.processes import members as processes_of
-from rucket_platform.targets.own_server import OwnServers, own_server
+from rucket_platform.faults.processes import processes_with_role as processes_of
+from rucket_platform.targets.own_server import LocalServers, local_server
 from rucket_platform.topology import SettingValue
 from rucket_platform.wait import wait_until
 
@@ -50,7 +50,7 @@ SETTLING_S = 2.0
 IDLE_S = 4.0
 WARM_UP_S = 1.0
 LEADER_TIMEOUT_S = 60.0
-CROWDING = 8
+CONNECTION_MULTIPLIER = 8
 """The factor for the connection count of the second small PUT run, which forms larger batches.
 """
 TRIES_MAX = 3
@@ -67,7 +67,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
 def _run(options: argparse.Namespace) -> int:
     messages = Console(stderr=True)
 
-    def say(text: str) -> None:
+    def log(text: str) -> None:
         messages.print(text, markup=False, highlight=False)
 
     folder = options.data_dir or Path(tempfile.gettempdir())
@@ -76,9 +76,9 @@ def _run(options: argparse.Namespace) -> int:
         folder.mkdir(parents=True, exist_ok=True)
         machine = describe_machine(folder)
         counts = sorted(set(options.nodes))
-        clusters = at_one_speed([measure_cluster(count, options, say) for count in counts])
+        clusters = normalize_cpu_speed([measure_cluster(count, options, log) for count in counts])
     except (EndpointError, LoadError) as error:
-        say(f"{error}\nNo report was written.")
+        log(f"{error}\nNo report was written.")
         return ExitCode.UNJUDGED
     report = GrowthReport(
         command=f"python -m loadtests.bench.growth {shlex.join(sys.argv[1:])}".rstrip(),
@@ -95,21 +95,21 @@ def _run(options: argparse.Namespace) -> int:
     print_report(report, console)
     if options.report is not None:
         write_report(report, options.report)
-        say(f"report: {options.report / 'index.html'}")
+        log(f"report: {options.report / 'index.html'}")
     return ExitCode.PASSED
 
 
 def _check_share(cores: float) -> None:
-    most = SHARE_MAX * (os.cpu_count() or 1)
-    if cores > most:
+    cores_max = SHARE_MAX * (os.cpu_count() or 1)
+    if cores > cores_max:
         raise EndpointError(
-            f"the nodes would use {cores:.2f} cores in total, but only {most:.2f} are available. "
-            "Reduce --cores or --nodes."
+            f"the nodes would use {cores:.2f} cores in total, but only {cores_max:.2f} are "
+            "available. Reduce --cores or --nodes."
         )
 
 
 def measure_cluster(
-    node_count: int, options: argparse.Namespace, say: Callable[[str], None]
+    node_count: int, options: argparse.Namespace, log: Callable[[str], None]
 ) -> Cluster:
     """Start a cluster of `node_count` nodes and measure each workload.
 
@@ -117,46 +117,52 @@ def measure_cluster(
         EndpointError: The CPU limits could not be applied.
         LoadError: Requests failed in every attempt.
     """
-    say(f"starting {node_count} {'node' if node_count == 1 else 'nodes'}")
+    log(f"starting {node_count} {'node' if node_count == 1 else 'nodes'}")
     connection_count = options.connections
     workloads: list[PutObjects | GetObjects] = [
         *(PutObjects(size, connection_count=connection_count) for size in SIZES_BYTES),
         *(GetObjects(size, connection_count=connection_count) for size in SIZES_BYTES),
     ]
-    with cpu_groups(node_count) as groups, _running(groups, options.data_dir) as members:
+    with cpu_groups(node_count) as groups, _running_nodes(groups, options.data_dir) as members:
         store = Store(members.endpoint())
         store.open()
         for workload in workloads:
             workload.prepare(store)
         if node_count > 1:
             members.await_caught_up()
-        with _limited(groups, options.cores):
+        with _cpu_limits(groups, options.cores):
             time.sleep(SETTLING_S)
-            _, idle = _watched(members, lambda: time.sleep(IDLE_S))
+            _, idle = _measure_usage(members, lambda: time.sleep(IDLE_S))
             idle_leader, idle_other = _by_role(idle, _find_leader(members))
             loads = [
-                _measure(members, store, workload, options.seconds, say) for workload in workloads
+                _measure(members, store, workload, options.seconds, log) for workload in workloads
             ]
-            many = PutObjects(KIB, connection_count=connection_count * CROWDING)
-            crowded = _measure(members, store, many, options.seconds, say)
-    return Cluster(node_count, options.cores, idle_leader, idle_other, tuple(loads), crowded)
+            high_concurrency_puts = PutObjects(
+                KIB, connection_count=connection_count * CONNECTION_MULTIPLIER
+            )
+            high_concurrency_load = _measure(
+                members, store, high_concurrency_puts, options.seconds, log
+            )
+    return Cluster(
+        node_count, options.cores, idle_leader, idle_other, tuple(loads), high_concurrency_load
+    )
 
 
 @contextmanager
-def _running(groups: Sequence[CpuGroup], data_dir: Path | None) -> Iterator[Members]:
+def _running_nodes(groups: Sequence[CpuGroup], data_dir: Path | None) -> Iterator[BenchCluster]:
     """Run a node in each cgroup."""
     prefixes = [group.command_prefix for group in groups]
     if len(prefixes) > 1:
-        with running_members(len(prefixes), data_dir, SETTINGS, prefixes) as members:
+        with running_cluster(len(prefixes), data_dir, SETTINGS, prefixes) as members:
             yield members
         return
     folder = Path(tempfile.mkdtemp(prefix="rucket-node-", dir=data_dir))
-    with own_server(SETTINGS, directory=folder, command_prefix=prefixes[0]) as server:
-        yield Members(OwnServers([server]))
+    with local_server(SETTINGS, directory=folder, command_prefix=prefixes[0]) as server:
+        yield BenchCluster(LocalServers([server]))
 
 
 @contextmanager
-def _limited(groups: Sequence[CpuGroup], cores: float) -> Iterator[None]:
+def _cpu_limits(groups: Sequence[CpuGroup], cores: float) -> Iterator[None]:
     """Apply the CPU limits temporarily, so that setup and shutdown run at full speed."""
     try:
         for group in groups:
@@ -168,7 +174,7 @@ def _limited(groups: Sequence[CpuGroup], cores: float) -> Iterator[None]:
 
 
 def _measure(
-    members: Members,
+    members: BenchCluster,
     store: Store,
     workload: PutObjects | GetObjects,
     seconds: float,
@@ -184,34 +190,34 @@ def _measure(
 
 
 def _measure_once(
-    members: Members, store: Store, workload: PutObjects | GetObjects, seconds: float
+    members: BenchCluster, store: Store, workload: PutObjects | GetObjects, seconds: float
 ) -> Load:
     workload.stage(store).run(WARM_UP_S)
     staged = workload.stage(store)
     leader = _find_leader(members)
-    logged_before = members.logged(leader)
-    with yardstick_meanwhile() as yardsticks_s:
-        measured, used = _watched(members, lambda: staged.run(seconds))
-    batch_size = members.logged(leader).batch_size_since(logged_before)
+    wal_before = members.wal_totals(leader)
+    with background_calibration() as calibrations_s:
+        measured, usages = _measure_usage(members, lambda: staged.run(seconds))
+    batch_size = members.wal_totals(leader).batch_size_since(wal_before)
     staged.verify()
     if _find_leader(members) != leader:
         raise LoadError(f"{workload.name}: the leader changed during the measurement")
-    used_by_leader, used_by_other = _by_role(used, leader)
-    taken_s = [one for times in measured.latencies_s.values() for one in times]
+    leader_usage, follower_usage = _by_role(usages, leader)
+    latencies_s = [each for times in measured.latencies_s.values() for each in times]
     return Load(
         method="GET" if isinstance(workload, GetObjects) else "PUT",
         size_bytes=workload.size_bytes,
         per_second=measured.unit_count / measured.elapsed_s,
-        p50_ms=percentile(taken_s, 0.5) * 1000,
-        p99_ms=percentile(taken_s, 0.99) * 1000,
-        leader=used_by_leader,
-        other=used_by_other,
-        yardstick_s=yardsticks_s[0],
+        p50_ms=percentile(latencies_s, 0.5) * 1000,
+        p99_ms=percentile(latencies_s, 0.99) * 1000,
+        leader=leader_usage,
+        other=follower_usage,
+        yardstick_s=calibrations_s[0],
         batch_size=batch_size,
     )
 
 
-def _find_leader(members: Members) -> int:
+def _find_leader(members: BenchCluster) -> int:
     """Return the leader's node number. A single node counts as the leader."""
     found: list[int] = []
     if len(members.targets) == 1:
@@ -222,28 +228,28 @@ def _find_leader(members: Members) -> int:
             found.append(members.find(LEADER))
         return bool(found)
 
-    wait_until(is_known, timeout_s=LEADER_TIMEOUT_S, what="a leader")
+    wait_until(is_known, timeout_s=LEADER_TIMEOUT_S, description="a leader")
     return found[0]
 
 
-def _watched(members: Members, act: Callable[[], T]) -> tuple[T, list[Usage]]:
+def _measure_usage(members: BenchCluster, action: Callable[[], T]) -> tuple[T, list[Usage]]:
     """Call a function, and return its result and each node's resource usage per second."""
-    before, began_s = _used_by_each(members), time.monotonic()
-    result = act()
-    after, seconds = _used_by_each(members), time.monotonic() - began_s
+    before, began_s = _usage_by_node(members), time.monotonic()
+    result = action()
+    after, seconds = _usage_by_node(members), time.monotonic() - began_s
     return result, [
         Usage(*((new - old) / seconds for old, new in zip(*pair, strict=True)))
         for pair in zip(before, after, strict=True)
     ]
 
 
-def _used_by_each(members: Members) -> list[Usage]:
+def _usage_by_node(members: BenchCluster) -> list[Usage]:
     """Return each node's total resource usage since its processes started."""
-    return [_used_by(target.pids[0]) for target in members.targets]
+    return [_node_usage(target.pids[0]) for target in members.targets]
 
 
-def _used_by(supervisor_pid: int) -> Usage:
-    node_process_s = others_s = written_bytes = 0.0
+def _node_usage(supervisor_pid: int) -> Usage:
+    node_process_s = other_processes_s = written_bytes = 0.0
     node_pids = {process.pid for process in processes_of(supervisor_pid, Role.NODE)}
     for process in processes_of(supervisor_pid, Role.GROUP):
         try:
@@ -254,14 +260,14 @@ def _used_by(supervisor_pid: int) -> Usage:
         if process.pid in node_pids:
             node_process_s += times.user + times.system
         else:
-            others_s += times.user + times.system
-    return Usage(node_process_s, others_s, written_bytes)
+            other_processes_s += times.user + times.system
+    return Usage(node_process_s, other_processes_s, written_bytes)
 
 
-def _by_role(used: Sequence[Usage], leader: int) -> tuple[Usage, Usage]:
+def _by_role(usages: Sequence[Usage], leader: int) -> tuple[Usage, Usage]:
     """Return the leader's usage and the followers' mean usage. A single node counts as both."""
-    others = [one for number, one in enumerate(used) if number != leader] or used
-    return used[leader], Usage(*map(fmean, zip(*others, strict=True)))
+    followers = [each for number, each in enumerate(usages) if number != leader] or usages
+    return usages[leader], Usage(*map(fmean, zip(*followers, strict=True)))
 
 
 def _cores(text: str) -> float:
@@ -272,7 +278,7 @@ def _cores(text: str) -> float:
 
 
 def _node_count(text: str) -> int:
-    count = positive(text)
+    count = positive_int(text)
     if count == 2:
         raise argparse.ArgumentTypeError("a cluster needs at least 3 nodes")
     return count
@@ -297,13 +303,13 @@ def _parser() -> argparse.ArgumentParser:
     )
     parser.add_argument(
         "--connections",
-        type=positive,
+        type=positive_int,
         default=32,
         help="total number of connections to all nodes (%(default)s). The small-PUT workload "
-        f"is repeated with {CROWDING} times as many connections",
+        f"is repeated with {CONNECTION_MULTIPLIER} times as many connections",
     )
     parser.add_argument(
-        "--seconds", type=positive, default=5, help="duration of each workload (%(default)s)"
+        "--seconds", type=positive_int, default=5, help="duration of each workload (%(default)s)"
     )
     parser.add_argument(
         "--report",

@@ -31,7 +31,7 @@ the estimated cost of a batch.
 MB = 1_000_000
 COMMAND_BYTES = 500
 """The size of a PUT command, excluding the body."""
-IN_LOG_BYTES_MAX = 8 * 1024
+INLINE_MAX_BYTES = 8 * 1024
 """A body up to this size is inlined in its command, which is sent to all nodes."""
 
 
@@ -104,18 +104,20 @@ class Cluster:
         The result is zero if adding connections did not enlarge the batches enough to separate the
         cost of a batch from the cost of a command.
         """
-        few, many = self.loads[0], self.crowded
-        if many.batch_size < few.batch_size * BATCH_GROWTH_MIN:
+        low_load, high_load = self.loads[0], self.crowded
+        if high_load.batch_size < low_load.batch_size * BATCH_GROWTH_MIN:
             return Usage(0.0, 0.0, 0.0), Usage(0.0, 0.0, 0.0)
-        saved_batches = 1 / few.batch_size - 1 / many.batch_size
+        saved_batches = 1 / low_load.batch_size - 1 / high_load.batch_size
 
-        def per_batch(in_small: float, in_large: float) -> float:
-            found = (in_small - in_large) / saved_batches
-            return min(max(0.0, found), in_large * many.batch_size)
+        def per_batch(small_batch_cost: float, large_batch_cost: float) -> float:
+            found = (small_batch_cost - large_batch_cost) / saved_batches
+            return min(max(0.0, found), large_batch_cost * high_load.batch_size)
 
         leader, other = (
-            Usage(*map(per_batch, in_small, in_large))
-            for in_small, in_large in zip(self.costs(few), self.costs(many), strict=True)
+            Usage(*map(per_batch, small_batch_cost, large_batch_cost))
+            for small_batch_cost, large_batch_cost in zip(
+                self.costs(low_load), self.costs(high_load), strict=True
+            )
         )
         return leader, other
 
@@ -124,30 +126,36 @@ class Cluster:
         if load.method == "GET":
             return self.costs(load)
         leader, other = (
-            _cost(cost, Usage(*(one / load.batch_size for one in batch)), 1.0)
+            _cost(cost, Usage(*(value / load.batch_size for value in batch)), 1.0)
             for cost, batch in zip(self.costs(load), self.batch_costs(), strict=True)
         )
         return leader, other
 
 
-def at_one_speed(clusters: Sequence[Cluster]) -> list[Cluster]:
+def normalize_cpu_speed(clusters: Sequence[Cluster]) -> list[Cluster]:
     """Scale all rates to the highest machine speed that the calibration workload measured.
 
     A virtual machine may run at half speed for minutes while it shares cores with other guests.
     """
-    fastest_s = min(load.yardstick_s for one in clusters for load in (*one.loads, one.crowded))
+    fastest_s = min(
+        load.yardstick_s for cluster in clusters for load in (*cluster.loads, cluster.crowded)
+    )
 
     def adjusted(load: Load) -> Load:
         return replace(load, per_second=load.per_second * load.yardstick_s / fastest_s)
 
     return [
-        replace(one, loads=tuple(map(adjusted, one.loads)), crowded=adjusted(one.crowded))
-        for one in clusters
+        replace(
+            cluster, loads=tuple(map(adjusted, cluster.loads)), crowded=adjusted(cluster.crowded)
+        )
+        for cluster in clusters
     ]
 
 
 def _cost(used: Usage, idle: Usage, per_second: float) -> Usage:
-    found = (max(0.0, one - other) / per_second for one, other in zip(used, idle, strict=True))
+    found = (
+        max(0.0, total - baseline) / per_second for total, baseline in zip(used, idle, strict=True)
+    )
     return Usage(*found)
 
 
@@ -167,11 +175,11 @@ class Cost(NamedTuple):
     away: float = 0.0
     follower: float = 0.0
 
-    def at(self, node_count: int, *, leads: bool) -> float:
+    def at(self, node_count: int, *, is_leader: bool) -> float:
         """Return a node's cost per request in a cluster of `node_count` nodes."""
         remote_share = self.away * (1 - REPLICA_COUNT / node_count)
-        lead = self.follower * (node_count - 1) if leads else 0.0
-        return self.each + (self.divided + remote_share) / node_count + lead
+        leader_cost = self.follower * (node_count - 1) if is_leader else 0.0
+        return self.each + (self.divided + remote_share) / node_count + leader_cost
 
 
 class BatchCost(NamedTuple):
@@ -201,10 +209,12 @@ class Idle(NamedTuple):
 
 def fit_to_commands(points: Sequence[Point]) -> Cost:
     """Fit the cost of work that every node does, with an extra share for the leader."""
-    each, divided = _line([1 / one.node_count for one in points], [one.other for one in points])
+    each, divided = _fit_line(
+        [1 / point.node_count for point in points], [point.other for point in points]
+    )
     follower = linear_regression(
-        [one.node_count - 1 for one in points],
-        [one.leader - one.other for one in points],
+        [point.node_count - 1 for point in points],
+        [point.leader - point.other for point in points],
         proportional=True,
     ).slope
     return Cost(each=each, divided=divided, follower=max(0.0, follower))
@@ -212,14 +222,14 @@ def fit_to_commands(points: Sequence[Point]) -> Cost:
 
 def fit_to_requests(points: Sequence[Point]) -> Cost:
     """Fit the cost of work that falls on a few nodes, regardless of which is the leader."""
-    divided, remote_share = _line(
-        [1 - REPLICA_COUNT / one.node_count for one in points],
-        [one.leader + one.other * (one.node_count - 1) for one in points],
+    divided, remote_share = _fit_line(
+        [1 - REPLICA_COUNT / point.node_count for point in points],
+        [point.leader + point.other * (point.node_count - 1) for point in points],
     )
     return Cost(divided=divided, away=remote_share)
 
 
-def _line(x: Sequence[float], y: Sequence[float]) -> tuple[float, float]:
+def _fit_line(x: Sequence[float], y: Sequence[float]) -> tuple[float, float]:
     """Fit a line and return its intercept and slope, both constrained to be non-negative."""
     slope, intercept = linear_regression(x, y)
     if slope < 0:
@@ -282,26 +292,29 @@ class Model:
         """
         batch, size = self.batch, batch_size or self.batch.size
 
-        def total(command: Cost, per_batch: Cost, *, leads: bool) -> float:
+        def total(command: Cost, per_batch: Cost, *, is_leader: bool) -> float:
             return (
-                command.at(node_count, leads=leads) + per_batch.at(node_count, leads=leads) / size
+                command.at(node_count, is_leader=is_leader)
+                + per_batch.at(node_count, is_leader=is_leader) / size
             )
 
         found = {"network": machine.network_bytes_per_s / self._sent_bytes(node_count)}
-        if written := total(self.written, batch.written, leads=False):
+        if written := total(self.written, batch.written, is_leader=False):
             found["disks"] = machine.disk_bytes_per_s / written
-        for who, leads in (("leader", True), ("every node", False)):
-            if leads and not (self.node_process.follower or batch.node_process.follower):
+        for role, is_leader in (("leader", True), ("every node", False)):
+            if is_leader and not (self.node_process.follower or batch.node_process.follower):
                 continue
-            idle = [one.at(node_count) for one in (self.idle_leader if leads else self.idle_other)]
-            process = total(self.node_process, batch.node_process, leads=leads)
-            cores = process + total(self.others, batch.others, leads=leads)
+            idle = [
+                each.at(node_count) for each in (self.idle_leader if is_leader else self.idle_other)
+            ]
+            process = total(self.node_process, batch.node_process, is_leader=is_leader)
+            cores = process + total(self.others, batch.others, is_leader=is_leader)
             if process:
                 free = max(0.0, machine.process_cores - idle[0])
-                found[f"node process of {who}"] = free / process
-            found[f"cores of {who}"] = max(0.0, machine.cores - sum(idle)) / cores
+                found[f"node process of {role}"] = free / process
+            found[f"cores of {role}"] = max(0.0, machine.cores - sum(idle)) / cores
         return sorted(
-            (Limit(part, rate) for part, rate in found.items()), key=lambda one: one.per_second
+            (Limit(part, rate) for part, rate in found.items()), key=lambda each: each.per_second
         )
 
     def _sent_bytes(self, node_count: int) -> float:
@@ -309,25 +322,25 @@ class Model:
         remote_share = 1 - REPLICA_COUNT / node_count
         if self.method == "GET":
             return self.size_bytes * (1 + remote_share) / node_count
-        is_in_log = self.size_bytes <= IN_LOG_BYTES_MAX
-        command = COMMAND_BYTES + (self.size_bytes if is_in_log else 0)
-        copies = 0.0 if is_in_log else self.size_bytes * (REPLICA_COUNT - 1 + remote_share)
-        return command * (node_count - 1) + copies / node_count
+        is_inline = self.size_bytes <= INLINE_MAX_BYTES
+        command = COMMAND_BYTES + (self.size_bytes if is_inline else 0)
+        replica_bytes = 0.0 if is_inline else self.size_bytes * (REPLICA_COUNT - 1 + remote_share)
+        return command * (node_count - 1) + replica_bytes / node_count
 
 
 def fit(clusters: Sequence[Cluster]) -> list[Model]:
     """Fit a model for each request type. Requires at least two multi-node clusters."""
-    several = [one for one in clusters if one.node_count >= REPLICA_COUNT]
-    if len(several) < 2:
+    multi_node = [cluster for cluster in clusters if cluster.node_count >= REPLICA_COUNT]
+    if len(multi_node) < 2:
         return []
-    return [_fit_one(several, number) for number in range(len(several[0].loads))]
+    return [_fit_model(multi_node, number) for number in range(len(multi_node[0].loads))]
 
 
 def _fit_idle(clusters: Sequence[Cluster], used: Sequence[Usage]) -> tuple[Idle, Idle]:
-    others = [one.node_count - 1 for one in clusters]
+    peer_counts = [each.node_count - 1 for each in clusters]
     return (
-        Idle(*_line(others, [one.node_process_s for one in used])),
-        Idle(*_line(others, [one.others_s for one in used])),
+        Idle(*_fit_line(peer_counts, [each.node_process_s for each in used])),
+        Idle(*_fit_line(peer_counts, [each.others_s for each in used])),
     )
 
 
@@ -335,25 +348,27 @@ def _points(clusters: Sequence[Cluster], costs: Sequence[tuple[Usage, Usage]]) -
     """Return a series over the cluster sizes for each field of `Usage`."""
     return [
         [
-            Point(one.node_count, leader[part], other[part])
-            for one, (leader, other) in zip(clusters, costs, strict=True)
+            Point(cluster.node_count, leader[part], other[part])
+            for cluster, (leader, other) in zip(clusters, costs, strict=True)
         ]
         for part in range(len(Usage._fields))
     ]
 
 
 def _fit_batches(clusters: Sequence[Cluster]) -> BatchCost:
-    node_process, others, written = _points(clusters, [one.batch_costs() for one in clusters])
+    node_process, others, written = _points(
+        clusters, [cluster.batch_costs() for cluster in clusters]
+    )
     return BatchCost(
         node_process=fit_to_commands(node_process),
         others=fit_to_requests(others),
         written=fit_to_commands(written)._replace(follower=0.0),
-        size=fmean(one.crowded.batch_size for one in clusters),
+        size=fmean(cluster.crowded.batch_size for cluster in clusters),
     )
 
 
-def _fit_one(clusters: Sequence[Cluster], number: int) -> Model:
-    costs = [one.command_costs(one.loads[number]) for one in clusters]
+def _fit_model(clusters: Sequence[Cluster], number: int) -> Model:
+    costs = [cluster.command_costs(cluster.loads[number]) for cluster in clusters]
     node_process, others, written = _points(clusters, costs)
     load = clusters[0].loads[number]
     is_read = load.method == "GET"
@@ -363,7 +378,7 @@ def _fit_one(clusters: Sequence[Cluster], number: int) -> Model:
         node_process=(fit_to_requests if is_read else fit_to_commands)(node_process),
         others=fit_to_requests(others),
         written=Cost() if is_read else fit_to_commands(written)._replace(follower=0.0),
-        idle_leader=_fit_idle(clusters, [one.idle_leader for one in clusters]),
-        idle_other=_fit_idle(clusters, [one.idle_other for one in clusters]),
+        idle_leader=_fit_idle(clusters, [cluster.idle_leader for cluster in clusters]),
+        idle_other=_fit_idle(clusters, [cluster.idle_other for cluster in clusters]),
         batch=BatchCost() if is_read else _fit_batches(clusters),
     )

@@ -61,7 +61,9 @@ class GrowthReport:
 def write_report(report: GrowthReport, directory: Path) -> None:
     """Write `index.html` and `growth.json` into `directory`."""
     tables = {"batches": batch_table(report).rows, "forecast": forecast_table(report).rows}
-    text = json.dumps({"format_version": FORMAT_VERSION, **_plain(report), **tables}, indent=2)
+    text = json.dumps(
+        {"format_version": FORMAT_VERSION, **_to_json_data(report), **tables}, indent=2
+    )
     text += "\n"
     directory.mkdir(parents=True, exist_ok=True)
     (directory / "growth.json").write_text(text, encoding="utf-8")
@@ -104,28 +106,28 @@ def to_page(report: GrowthReport) -> Report:
         sections.append(Section("Larger clusters", (Text(MODEL), *_model_tables(report))))
     return Report(
         title="Cluster scaling",
-        verdict=Verdict(None, _sentence(report)),
+        verdict=Verdict(None, _summary(report)),
         about=Facts(facts),
         sections=tuple(sections),
     )
 
 
-def _plain(report: GrowthReport) -> dict[str, object]:
+def _to_json_data(report: GrowthReport) -> dict[str, object]:
     """Convert the report to JSON data, turning named tuples into objects."""
 
-    def named(value: object) -> object:
+    def convert(value: object) -> object:
         if isinstance(value, tuple) and hasattr(value, "_asdict"):
-            return named(value._asdict())
+            return convert(value._asdict())
         if isinstance(value, dict):
-            return {key: named(one) for key, one in value.items()}
+            return {key: convert(each) for key, each in value.items()}
         if isinstance(value, list | tuple):
-            return [named(one) for one in value]
+            return [convert(each) for each in value]
         return value
 
-    return {key: named(value) for key, value in asdict(report).items()}
+    return {key: convert(value) for key, value in asdict(report).items()}
 
 
-def _sentence(report: GrowthReport) -> str:
+def _summary(report: GrowthReport) -> str:
     first, last = report.clusters[0], report.clusters[-1]
     ratios = ", ".join(
         f"{_name(load)} {after.per_second / load.per_second:.1f}"
@@ -145,7 +147,7 @@ def measured_table(report: GrowthReport) -> Table:
     for number, first in enumerate(report.clusters[0].loads):
         for cluster in report.clusters:
             load = cluster.loads[number]
-            leader, other = cluster.costs(load)
+            leader, follower = cluster.costs(load)
             count, model = cluster.node_count, models.get(_name(first))
             expected = (
                 model.limits(count, Machine(cluster.cores), load.batch_size)[0].per_second
@@ -162,8 +164,8 @@ def measured_table(report: GrowthReport) -> Table:
                     round(load.p50_ms, 1),
                     round(load.p99_ms, 1),
                     round(leader.cpu_s * US),
-                    round(other.cpu_s * US) if count > 1 else None,
-                    round((leader.cpu_s + other.cpu_s * (count - 1)) * US),
+                    round(follower.cpu_s * US) if count > 1 else None,
+                    round((leader.cpu_s + follower.cpu_s * (count - 1)) * US),
                     round(100 * load.leader.cpu_s / cluster.cores),
                     round(100 * load.other.cpu_s / cluster.cores) if count > 1 else None,
                 )
@@ -192,18 +194,18 @@ def batch_table(report: GrowthReport) -> Table:
     """Build the table that splits the cost of a small PUT between its command and its batch."""
     rows: list[tuple[Cell, ...]] = []
     for cluster in report.clusters:
-        few, many = cluster.loads[0], cluster.crowded
+        low_load, high_load = cluster.loads[0], cluster.crowded
         on_leader = (
-            cluster.costs(few),
-            cluster.costs(many),
-            cluster.command_costs(many),
+            cluster.costs(low_load),
+            cluster.costs(high_load),
+            cluster.command_costs(high_load),
             cluster.batch_costs(),
         )
         rows.append(
             (
                 cluster.node_count,
-                round(few.batch_size, 1),
-                round(many.batch_size, 1),
+                round(low_load.batch_size, 1),
+                round(high_load.batch_size, 1),
                 *(round(leader.node_process_s * US) for leader, _ in on_leader),
             )
         )
@@ -229,11 +231,11 @@ def idle_table(report: GrowthReport) -> Table:
         ("nodes", "% of a core: leader", "follower"),
         tuple(
             (
-                one.node_count,
-                round(100 * one.idle_leader.cpu_s, 2),
-                round(100 * one.idle_other.cpu_s, 2) if one.node_count > 1 else None,
+                each.node_count,
+                round(100 * each.idle_leader.cpu_s, 2),
+                round(100 * each.idle_other.cpu_s, 2) if each.node_count > 1 else None,
             )
-            for one in report.clusters
+            for each in report.clusters
         ),
     )
 
@@ -269,15 +271,15 @@ def forecast_table(report: GrowthReport) -> Table:
     rows: list[tuple[Cell, ...]] = []
     for model in report.models:
         for count in LARGER_COUNTS:
-            first, then, *_ = model.limits(count, machine)
+            first, second, *_ = model.limits(count, machine)
             rows.append(
                 (
                     _name(model),
                     count,
                     round(first.per_second),
                     first.part,
-                    round(then.per_second),
-                    then.part,
+                    round(second.per_second),
+                    second.part,
                 )
             )
     disk, network = machine.disk_bytes_per_s / MB, machine.network_bytes_per_s / MB
@@ -290,7 +292,7 @@ def forecast_table(report: GrowthReport) -> Table:
 
 
 def _charts(report: GrowthReport) -> list[Chart]:
-    counts = tuple(float(one.node_count) for one in report.clusters)
+    counts = tuple(float(each.node_count) for each in report.clusters)
     found = []
     for method in ("PUT", "GET"):
         kinds = [
@@ -305,7 +307,7 @@ def _charts(report: GrowthReport) -> list[Chart]:
                     Series(
                         _name(report.clusters[0].loads[number]),
                         counts,
-                        tuple(one.loads[number].per_second for one in report.clusters),
+                        tuple(each.loads[number].per_second for each in report.clusters),
                     )
                     for number in kinds
                 ),
@@ -323,12 +325,12 @@ def _charts(report: GrowthReport) -> list[Chart]:
             "µs",
             tuple(
                 Series(
-                    f"{name}, {who}",
+                    f"{name}, {role_name}",
                     counts,
                     tuple(each[kind][role].cpu_s * US for each in costs),
                 )
                 for kind, name in enumerate(names)
-                for role, who in enumerate(("leader", "follower"))
+                for role, role_name in enumerate(("leader", "follower"))
             ),
         )
     )

@@ -36,7 +36,8 @@ class Request:
     has `ends_unit` set.
 
     Attributes:
-        other_status: An alternative acceptable status, for which the body size is not checked.
+        alternative_status: An alternative acceptable status, for which the body size is not
+            checked.
         body_suffix: The end of the body. Requests that differ only there can share `body`.
         retries_max: How often the request is sent again after a 503. Its latency includes all
             attempts.
@@ -50,7 +51,7 @@ class Request:
     keep_body: bool = False
     is_head: bool = False
     ends_unit: bool = True
-    other_status: int | None = None
+    alternative_status: int | None = None
     body_suffix: bytes = b""
     retries_max: int = 0
 
@@ -69,7 +70,7 @@ Script = Generator[Request, Response, None]
 
 
 @dataclass(frozen=True, slots=True)
-class Measured:
+class RunMeasurement:
     """The result of a run: the latencies by label, the bytes transferred and the elapsed time."""
 
     latencies_s: dict[str, list[float]]
@@ -82,7 +83,7 @@ class Measured:
         return sum(len(times) for times in self.latencies_s.values())
 
 
-def run_scripts(endpoint: Endpoint, scripts: Sequence[Script], seconds: float) -> Measured:
+def run_scripts(endpoint: Endpoint, scripts: Sequence[Script], seconds: float) -> RunMeasurement:
     """Run each script on a separate connection until it ends or `seconds` have passed.
 
     Requests that are in flight at the deadline are completed and counted.
@@ -105,7 +106,9 @@ def run_scripts(endpoint: Endpoint, scripts: Sequence[Script], seconds: float) -
             connection.close()
 
 
-def _loop(poller: select.epoll, connections: dict[int, "_Connection"], seconds: float) -> Measured:
+def _loop(
+    poller: select.epoll, connections: dict[int, "_Connection"], seconds: float
+) -> RunMeasurement:
     latencies: dict[str, list[float]] = {}
     clock = time.perf_counter
     started = clock()
@@ -137,7 +140,7 @@ def _loop(poller: select.epoll, connections: dict[int, "_Connection"], seconds: 
                 running -= 1
     elapsed = clock() - started
     moved = sum(connection.bytes_moved for connection in connections.values())
-    return Measured(latencies, moved, elapsed)
+    return RunMeasurement(latencies, moved, elapsed)
 
 
 class _Connection:
@@ -165,7 +168,7 @@ class _Connection:
         self._headers: dict[str, str] = {}
         self._size_left: int | None = None
         self._size = 0
-        self._kept: list[bytes] = []
+        self._body_chunks: list[bytes] = []
         self._chunks: bytes | None = None
 
     def close(self) -> None:
@@ -206,7 +209,7 @@ class _Connection:
 
     def proceed(self, poller: select.epoll, *, may_start_unit: bool) -> bool:
         """Pass the response to the script and send its next request. Returns False when done."""
-        response = Response(self._status, self._headers, self._size, b"".join(self._kept))
+        response = Response(self._status, self._headers, self._size, b"".join(self._body_chunks))
         ended = self.request.ends_unit
         self._reset()
         try:
@@ -224,7 +227,7 @@ class _Connection:
 
     def send_rest(self, poller: select.epoll) -> None:
         """Send as much of the current request as the socket accepts."""
-        self._push()
+        self._flush()
         if not self._unsent:
             poller.modify(self.fileno, select.EPOLLIN)
 
@@ -251,11 +254,11 @@ class _Connection:
     def _send(self, request: Request) -> None:
         self.request = request
         self.bytes_moved += len(request.body) + len(request.body_suffix)
-        pieces = (request.head, request.body, request.body_suffix)
-        self._unsent = [memoryview(piece) for piece in pieces if piece]
-        self._push()
+        buffers = (request.head, request.body, request.body_suffix)
+        self._unsent = [memoryview(buffer) for buffer in buffers if buffer]
+        self._flush()
 
-    def _push(self) -> None:
+    def _flush(self) -> None:
         while self._unsent:
             try:
                 sent = self._socket.sendmsg(self._unsent)
@@ -273,7 +276,7 @@ class _Connection:
                 raise LoadError(
                     f"{self._name}: the server accepted no data for {STALL_TIMEOUT_S} s"
                 )
-            self._push()
+            self._flush()
 
     def _read_head(self, data: memoryview) -> memoryview | None:
         """Parse the response headers once they are complete, and return the remaining bytes."""
@@ -312,24 +315,24 @@ class _Connection:
             if body is None:
                 return False
             self._size = len(body)
-            self._kept = [body]
+            self._body_chunks = [body]
             return self._complete()
         assert self._size_left is not None
         self._size_left -= len(data)
         self._size += len(data)
         if len(data) and (self.request.keep_body or self._status >= 300):
-            self._kept.append(bytes(data))
+            self._body_chunks.append(bytes(data))
         return self._size_left <= 0 and self._complete()
 
     def _complete(self) -> bool:
         if self._must_retry:
             return True
         request = self.request
-        is_other = self._status == request.other_status
-        if self._status != request.expected_status and not is_other:
-            excerpt = b"".join(self._kept)[:ERROR_EXCERPT_BYTES].decode(errors="replace")
+        is_alternative = self._status == request.alternative_status
+        if self._status != request.expected_status and not is_alternative:
+            excerpt = b"".join(self._body_chunks)[:ERROR_EXCERPT_BYTES].decode(errors="replace")
             raise LoadError(f"{self._name}: status {self._status}: {excerpt}")
-        if not is_other and request.expected_size not in (None, self._size):
+        if not is_alternative and request.expected_size not in (None, self._size):
             raise LoadError(
                 f"{self._name}: received {self._size} bytes, expected {request.expected_size}"
             )

@@ -15,7 +15,7 @@ from statistics import median
 from loadtests.bench.arguments import format_size
 from loadtests.bench.distinct_bodies import distinct_body
 from loadtests.bench.durable_writes import run_durable_writes
-from loadtests.bench.nginx import serving
+from loadtests.bench.nginx import running_nginx
 from loadtests.bench.processes import LOOPBACK
 from loadtests.bench.store import Store, object_key
 from loadtests.bench.workloads import PutObjects
@@ -47,7 +47,7 @@ class LimitSummary:
 
 
 @dataclass(frozen=True, slots=True)
-class Pair:
+class Comparison:
     """The measurement functions for the store and for the machine's limit.
 
     Each function runs for a given duration and returns a rate.
@@ -80,7 +80,7 @@ def measure_limits(
 
 
 def _measure(
-    pair: Pair, round_count: int, seconds: float, progress: Callable[[str], None]
+    pair: Comparison, round_count: int, seconds: float, progress: Callable[[str], None]
 ) -> LimitSummary:
     target_rates, limit_rates = [], []
     pair.run_target(min(1.0, seconds))
@@ -89,7 +89,10 @@ def _measure(
         progress(f"{pair.name} compared with {pair.limit}: round {number + 1}")
         target_rates.append(pair.run_target(seconds))
         limit_rates.append(pair.run_limit(seconds))
-    ratios = [ours / most for ours, most in zip(target_rates, limit_rates, strict=True)]
+    ratios = [
+        target_rate / limit_rate
+        for target_rate, limit_rate in zip(target_rates, limit_rates, strict=True)
+    ]
     return LimitSummary(
         name=pair.name,
         limit=pair.limit,
@@ -103,17 +106,17 @@ def _measure(
 
 
 @contextmanager
-def _pairs(store: Store, directory: Path) -> Iterator[list[Pair]]:
-    root, own, scripts = directory / "files", directory / "nginx", directory / "scripts"
-    for one in (root, own, scripts):
-        one.mkdir()
-    with serving(root, own) as port:
+def _pairs(store: Store, directory: Path) -> Iterator[list[Comparison]]:
+    root, nginx_dir, scripts = directory / "files", directory / "nginx", directory / "scripts"
+    for path in (root, nginx_dir, scripts):
+        path.mkdir()
+    with running_nginx(root, nginx_dir) as port:
         pairs = [_get_pair(store, size, wanted, port, directory) for size, wanted in GET_LIMITS]
         pairs += [_put_pair(store, size, wanted, directory) for size, wanted in PUT_LIMITS]
         yield pairs
 
 
-def _get_pair(store: Store, size: int, wanted: float, port: int, directory: Path) -> Pair:
+def _get_pair(store: Store, size: int, wanted: float, port: int, directory: Path) -> Comparison:
     """Use wrk to compare presigned GETs with nginx serving the same bytes from files."""
     prefix = f"limit/{size}"
     store.seed(prefix, OBJECT_COUNT, size)
@@ -137,10 +140,10 @@ def _get_pair(store: Store, size: int, wanted: float, port: int, directory: Path
         targets = [f"/{size}/{number}" for number in range(OBJECT_COUNT)]
         return run_wrk(LOOPBACK, port, targets, seconds, script).per_second
 
-    return Pair(f"presigned GET {format_size(size)}", "nginx", wanted, run_target, run_limit)
+    return Comparison(f"presigned GET {format_size(size)}", "nginx", wanted, run_target, run_limit)
 
 
-def _put_pair(store: Store, size: int, wanted: float, directory: Path) -> Pair:
+def _put_pair(store: Store, size: int, wanted: float, directory: Path) -> Comparison:
     """Compare durable PUTs with hashing, writing and syncing the same bytes directly.
 
     The bodies are unsigned, as SDKs send them over TLS, because the direct writes do not compute
@@ -151,7 +154,7 @@ def _put_pair(store: Store, size: int, wanted: float, directory: Path) -> Pair:
         measured = PutObjects(size, signs_bodies=False).stage(store).run(seconds)
         return measured.unit_count / measured.elapsed_s
 
-    return Pair(
+    return Comparison(
         name=f"durable PUT {format_size(size)}",
         limit="MD5, write, fdatasync",
         wanted=wanted,

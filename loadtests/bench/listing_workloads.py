@@ -12,8 +12,8 @@ from itertools import count
 
 from loadtests.bench.http_load import LoadError, Request, Script, run_scripts
 from loadtests.bench.signing import Signer
-from loadtests.bench.store import CONNECTION_COUNT, Store, once
-from loadtests.bench.workloads import Staged
+from loadtests.bench.store import CONNECTION_COUNT, Store, send_once
+from loadtests.bench.workloads import StagedRun
 from rucket_platform.clients.listings import keys_of
 
 LETTERS = "abcdefghijklmnopqrst"
@@ -21,7 +21,7 @@ FOLDERS_PER_LETTER = 50
 FOLDER_COUNT = len(LETTERS) * FOLDERS_PER_LETTER
 PAGE_COUNT = 1000
 SEED_SECONDS_MAX = 300.0
-FOLDERS_PER_SEEDING = 20
+FOLDERS_PER_BATCH = 20
 
 
 class Page(enum.Enum):
@@ -48,24 +48,24 @@ class ListPages:
 
     def prepare(self, store: Store) -> None:
         """Upload the objects, unless an earlier workload or run has already done so."""
-        put_listed(store, self.object_count)
+        upload_listing_objects(store, self.object_count)
 
-    def stage(self, store: Store) -> Staged:
+    def stage(self, store: Store) -> StagedRun:
         """Sign requests for pages across the key space. Each response's entry count is checked."""
         requests = list(self.requests(store))
-        shown = b"<Key>" if self.page is Page.KEYS else b"<CommonPrefixes>"
+        entry_tag = b"<Key>" if self.page is Page.KEYS else b"<CommonPrefixes>"
         expected = FOLDERS_PER_LETTER if self.page is Page.SOME_FOLDERS else PAGE_COUNT
 
         def script(first: int) -> Script:
             for number in count(first):
                 response = yield requests[number % len(requests)]
-                found = response.body.count(shown)
+                found = response.body.count(entry_tag)
                 if found != expected:
                     raise LoadError(
                         f"{store.name}: a listing page has {found} entries, expected {expected}"
                     )
 
-        return Staged(
+        return StagedRun(
             run=lambda seconds: run_scripts(
                 store.endpoint, [script(first) for first in range(CONNECTION_COUNT)], seconds
             ),
@@ -83,8 +83,10 @@ class ListPages:
                 yield _list(signer, store, {"prefix": prefix + letter, "delimiter": "/"})
         else:
             # At least a full page of keys follows each of these folders.
-            in_folder = self.object_count // FOLDER_COUNT
-            for folder in folders()[: FOLDER_COUNT - max(1, PAGE_COUNT // in_folder) + 1 : 50]:
+            keys_per_folder = self.object_count // FOLDER_COUNT
+            for folder in folders()[
+                : FOLDER_COUNT - max(1, PAGE_COUNT // keys_per_folder) + 1 : 50
+            ]:
                 yield _list(signer, store, {"prefix": prefix, "start-after": f"{prefix}{folder}"})
 
 
@@ -98,35 +100,35 @@ def folders() -> list[str]:
     return [f"{letter}{n:02d}" for letter in LETTERS for n in range(FOLDERS_PER_LETTER)]
 
 
-def put_listed(store: Store, object_count: int) -> None:
+def upload_listing_objects(store: Store, object_count: int) -> None:
     """Upload `object_count` one-byte objects evenly across the folders, unless they exist.
 
     Raises:
         LoadError: A PUT failed, or a batch took longer than `SEED_SECONDS_MAX`.
     """
     prefix = listed_prefix(object_count)
-    done = f"{prefix.rstrip('/')}.complete"
+    marker_key = f"{prefix.rstrip('/')}.complete"
     s3 = store.s3()
-    if any(keys_of(s3, Bucket=store.listed_bucket, Prefix=done)):
+    if any(keys_of(s3, Bucket=store.listing_bucket, Prefix=marker_key)):
         return
-    in_folder = object_count // FOLDER_COUNT
+    keys_per_folder = object_count // FOLDER_COUNT
     names = folders()
-    for start in range(0, FOLDER_COUNT, FOLDERS_PER_SEEDING):
+    for start in range(0, FOLDER_COUNT, FOLDERS_PER_BATCH):
         requests: list[Request] = []
-        for folder in names[start : start + FOLDERS_PER_SEEDING]:
+        for folder in names[start : start + FOLDERS_PER_BATCH]:
             requests += store.put_requests(
-                f"{prefix}{folder}", range(in_folder), 1, bucket=store.listed_bucket
+                f"{prefix}{folder}", range(keys_per_folder), 1, bucket=store.listing_bucket
             )
-        scripts = [once(requests[n::CONNECTION_COUNT]) for n in range(CONNECTION_COUNT)]
+        scripts = [send_once(requests[n::CONNECTION_COUNT]) for n in range(CONNECTION_COUNT)]
         measured = run_scripts(store.endpoint, scripts, SEED_SECONDS_MAX)
         if measured.unit_count != len(requests):
             raise LoadError(
                 f"{store.name}: uploading {len(requests)} keys took more than {SEED_SECONDS_MAX} s"
             )
-    s3.put_object(Bucket=store.listed_bucket, Key=done, Body=b"")
+    s3.put_object(Bucket=store.listing_bucket, Key=marker_key, Body=b"")
 
 
 def _list(signer: Signer, store: Store, query: dict[str, str]) -> Request:
     requested = {"list-type": "2", "max-keys": str(PAGE_COUNT), **query}
-    head = signer.head("GET", f"/{store.listed_bucket}", query=requested)
+    head = signer.head("GET", f"/{store.listing_bucket}", query=requested)
     return Request("LIST", head, keep_body=True)

@@ -18,9 +18,9 @@ import psutil
 
 from loadtests.bench.endpoints import Endpoint, EndpointError
 from loadtests.bench.http_load import LoadError
-from loadtests.bench.listing_workloads import put_listed
+from loadtests.bench.listing_workloads import upload_listing_objects
 from loadtests.bench.machine import commit
-from loadtests.bench.processes import ProcessTree, own_rucket
+from loadtests.bench.processes import ProcessTree, local_rucket
 from loadtests.bench.store import Store
 
 MIB = 1024 * 1024
@@ -30,7 +30,7 @@ IDLE_TIMEOUT_S = 300.0
 OPEN_TIMEOUT_S = 30.0
 PSS_MIB_MAX = 400.0
 FAILED = 1
-TOO_MUCH = 3
+LIMIT_EXCEEDED = 3
 
 
 @dataclass(frozen=True, slots=True)
@@ -66,7 +66,7 @@ def measure_memory(
     pid: int,
     object_count: int,
     connection_count: int,
-    say: Callable[[str], None],
+    log: Callable[[str], None],
 ) -> Memory:
     """Measure memory when the server is empty, filled, and holding idle connections.
 
@@ -78,13 +78,13 @@ def measure_memory(
     store.open()
     wait_idle(processes)
     empty = processes.pss_bytes()
-    say(f"uploading {object_count:,} objects")
-    put_listed(store, object_count)
-    say("waiting until the server is idle")
+    log(f"uploading {object_count:,} objects")
+    upload_listing_objects(store, object_count)
+    log("waiting until the server is idle")
     wait_idle(processes)
     filled = processes.pss_bytes()
     with ExitStack() as stack:
-        say(f"opening {connection_count:,} connections")
+        log(f"opening {connection_count:,} connections")
         for _ in range(connection_count):
             _open_connection(endpoint, stack)
         with_connections = processes.pss_bytes()
@@ -105,8 +105,8 @@ def wait_idle(processes: ProcessTree) -> None:
     Raises:
         EndpointError: The processes did not become idle in time.
     """
-    until = time.monotonic() + IDLE_TIMEOUT_S
-    while time.monotonic() < until:
+    deadline = time.monotonic() + IDLE_TIMEOUT_S
+    while time.monotonic() < deadline:
         before = processes.cpu_s()
         time.sleep(IDLE_POLL_S)
         if processes.cpu_s() - before < IDLE_CPU_SHARE * IDLE_POLL_S:
@@ -142,7 +142,7 @@ def main(arguments: Sequence[str]) -> int:
     if soft_limit < options.connections + 100:
         psutil.Process().rlimit(psutil.RLIMIT_NOFILE, (hard_limit, hard_limit))
     try:
-        with own_rucket(options.data_dir) as (endpoint, pid):
+        with local_rucket(options.data_dir) as (endpoint, pid):
             memory = measure_memory(
                 endpoint,
                 pid,
@@ -154,7 +154,7 @@ def main(arguments: Sequence[str]) -> int:
         print(error, file=sys.stderr)  # noqa: T201
         return FAILED
     print("\n".join([f"commit {commit()}", *memory.lines()]))  # noqa: T201
-    return TOO_MUCH if memory.filled > options.max_mib * MIB else 0
+    return LIMIT_EXCEEDED if memory.filled > options.max_mib * MIB else 0
 
 
 if __name__ == "__main__":

@@ -57,7 +57,7 @@ def nginx_program() -> str:
 
 
 @contextmanager
-def serving(root: Path, directory: Path) -> Iterator[int]:
+def running_nginx(root: Path, directory: Path) -> Iterator[int]:
     """Serve the files under `root` and yield the port. nginx keeps its state in `directory`.
 
     Raises:
@@ -89,8 +89,8 @@ def serving(root: Path, directory: Path) -> Iterator[int]:
 
 
 def _wait_ready(process: subprocess.Popen[bytes], port: int, log: Path) -> None:
-    until = time.monotonic() + READY_TIMEOUT_S
-    while time.monotonic() < until and process.poll() is None:
+    deadline = time.monotonic() + READY_TIMEOUT_S
+    while time.monotonic() < deadline and process.poll() is None:
         connection = HTTPConnection(LOOPBACK, port, timeout=2)
         try:
             connection.request("HEAD", "/")

@@ -46,25 +46,27 @@ class _Node:
     program: Path
     config: Path
 
-    def command(self, *words: str) -> list[str]:
-        return [str(self.program), "-c", str(self.config), *words]
+    def command(self, *arguments: str) -> list[str]:
+        return [str(self.program), "-c", str(self.config), *arguments]
 
-    def run(self, *words: str) -> str:
-        done = subprocess.run(
-            self.command(*words),
+    def run(self, *arguments: str) -> str:
+        result = subprocess.run(
+            self.command(*arguments),
             capture_output=True,
             text=True,
             env={},
             timeout=COMMAND_TIMEOUT_S,
             check=False,
         )
-        if done.returncode:
-            raise EndpointError(f"`garage {' '.join(words[:2])}` failed: {done.stderr.strip()}")
-        return done.stdout.strip()
+        if result.returncode:
+            raise EndpointError(
+                f"`garage {' '.join(arguments[:2])}` failed: {result.stderr.strip()}"
+            )
+        return result.stdout.strip()
 
-    def accepts(self, *words: str) -> bool:
+    def succeeds(self, *arguments: str) -> bool:
         try:
-            self.run(*words)
+            self.run(*arguments)
         except EndpointError:
             return False
         return True
@@ -101,13 +103,13 @@ def running_garage(
             nodes.append(node)
             server = peer_process(node.command("server"), home, {"RUST_LOG": "warn"})
             servers.append(stack.enter_context(server))
-        await_peer(name, servers, lambda: all(node.accepts("status") for node in nodes))
+        await_peer(name, servers, lambda: all(node.succeeds("status") for node in nodes))
         _apply_layout(nodes)
         key, secret = f"GK{secrets.token_hex(12)}", secrets.token_hex(32)
-        await_peer(name, servers, lambda: nodes[0].accepts("key", "import", "--yes", key, secret))
+        await_peer(name, servers, lambda: nodes[0].succeeds("key", "import", "--yes", key, secret))
         nodes[0].run("key", "allow", "--create-bucket", key)
-        each = [Endpoint(name, LOOPBACK, port, key, secret) for port in s3_ports]
-        await_peer(name, servers, lambda: all(map(_accepts_requests, each)))
+        node_endpoints = [Endpoint(name, LOOPBACK, port, key, secret) for port in s3_ports]
+        await_peer(name, servers, lambda: all(map(_accepts_requests, node_endpoints)))
         endpoint = Endpoint(name, LOOPBACK, s3_ports[0], key, secret, other_ports=s3_ports[1:])
         yield RunningPeer(endpoint, tuple(server.process.pid for server in servers))
 

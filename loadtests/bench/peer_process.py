@@ -94,6 +94,6 @@ def await_peer(name: str, servers: Sequence[PeerProcess], condition: Callable[[]
         return condition()
 
     try:
-        wait_until(is_ready, timeout_s=READY_TIMEOUT_S, what=f"{name} to become ready")
+        wait_until(is_ready, timeout_s=READY_TIMEOUT_S, description=f"{name} to become ready")
     except WaitTimeout as error:
         raise EndpointError(f"{error}. Its log ends with:\n{servers[0].log_tail()}") from error

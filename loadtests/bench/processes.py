@@ -45,7 +45,7 @@ class ProcessTree:
     def cpu_s(self) -> float:
         """Return the total user and system time, including processes that have exited."""
         total = 0.0
-        for process in self._members():
+        for process in self._processes():
             try:
                 times = process.cpu_times()
             except psutil.NoSuchProcess:
@@ -56,19 +56,21 @@ class ProcessTree:
     def pss_bytes(self) -> int:
         """Return the total proportional set size (PSS), which counts shared pages once."""
         total = 0
-        for process in self._members():
+        for process in self._processes():
             try:
                 total += process.memory_full_info().pss
             except psutil.NoSuchProcess:
                 continue
         return total
 
-    def _members(self) -> list[psutil.Process]:
-        return [member for root in self._roots for member in (root, *root.children(recursive=True))]
+    def _processes(self) -> list[psutil.Process]:
+        return [
+            process for root in self._roots for process in (root, *root.children(recursive=True))
+        ]
 
 
 @contextmanager
-def own_rucket(data_dir: Path | None) -> Iterator[tuple[Endpoint, int]]:
+def local_rucket(data_dir: Path | None) -> Iterator[tuple[Endpoint, int]]:
     """Start `rucket serve` with default settings on free ports, and yield its endpoint and PID.
 
     The data is stored in a new directory under `data_dir` (or the temporary directory), which is

@@ -20,22 +20,22 @@ from loadtests.bench.http_load import LoadError
 from loadtests.bench.machine import commit, describe_machine
 from loadtests.bench.regions_figures import CatchUp, Lag
 from loadtests.bench.regions_measures import (
-    Amount,
-    measure_catching_up,
-    measure_death,
+    WriteLimit,
+    measure_catch_up,
     measure_lag,
+    measure_region_failover,
 )
 from loadtests.bench.regions_minio import minio_pair
-from loadtests.bench.regions_pair import Pair, rucket_pair
+from loadtests.bench.regions_pair import RegionPair, rucket_pair
 from loadtests.bench.regions_report import RegionsReport, print_report, report_files
-from rucket_platform.command_line import ExitCode, positive, run_command
+from rucket_platform.command_line import ExitCode, positive_int, run_command
 from rucket_platform.reports.folder import check_folder, write_folder
 
 KIB = 1024
-AWAY_SIZES_BYTES = (KIB, KIB * KIB)
-AWAY_BYTES_MAX = 1024 * KIB * KIB
-AWAY_OBJECTS_MAX = 1_000_000
-AWAY_S = 60.0
+OUTAGE_SIZES_BYTES = (KIB, KIB * KIB)
+OUTAGE_MAX_BYTES = 1024 * KIB * KIB
+OUTAGE_OBJECTS_MAX = 1_000_000
+OUTAGE_S = 60.0
 FILE_WIDTH = 160
 DEFAULT_REPORT = Path("dist/regions")
 
@@ -48,27 +48,27 @@ def main(arguments: Sequence[str] | None = None) -> int:
 def _run(options: argparse.Namespace) -> int:
     messages = Console(stderr=True)
 
-    def say(text: str) -> None:
+    def log(text: str) -> None:
         messages.print(text, markup=False, highlight=False)
 
     if (options.minio is None) != (options.mc is None):
-        say(
+        log(
             "error: --minio and --mc must be used together, because mc sets up MinIO's site "
             "replication"
         )
         return ExitCode.UNJUDGED
     check_folder(options.report)
     try:
-        report = _bench(options, shlex.join(sys.argv[1:]), say)
+        report = _bench(options, shlex.join(sys.argv[1:]), log)
     except (EndpointError, LoadError) as error:
-        say(f"{error}\nNo report was written.")
+        log(f"{error}\nNo report was written.")
         return ExitCode.UNJUDGED
     console = Console()
     if not console.is_terminal:
         console.width = FILE_WIDTH
     print_report(report, console)
     write_folder(options.report, report_files(report))
-    say(f"report: {options.report / 'index.html'}")
+    log(f"report: {options.report / 'index.html'}")
     return ExitCode.PASSED
 
 
@@ -79,17 +79,17 @@ def _bench(
         options.data_dir.mkdir(parents=True, exist_ok=True)
     machine = describe_machine(options.data_dir or Path(tempfile.gettempdir()))
     with _folder(options) as folder, rucket_pair(folder) as pair:
-        lags = _lags(pair, options, report)
-        deaths = []
+        lags = _measure_lags(pair, options, report)
+        failovers = []
         for number in range(options.deaths):
             report(f"Rucket: killing a region, run {number + 1} of {options.deaths}")
             rate = options.death_rate
-            deaths.append(measure_death(pair, rate, options.calm, options.patience))
-        catch_ups = _catch_ups(pair, options, report)
+            failovers.append(measure_region_failover(pair, rate, options.calm, options.patience))
+        catch_ups = _measure_catch_ups(pair, options, report)
     if options.minio is not None:
         with _folder(options) as folder, minio_pair(folder, options.minio, options.mc) as pair:
-            lags += _lags(pair, options, report)
-            catch_ups += _catch_ups(pair, options, report)
+            lags += _measure_lags(pair, options, report)
+            catch_ups += _measure_catch_ups(pair, options, report)
     return RegionsReport(
         command=f"python -m loadtests.bench.regions {command}".rstrip(),
         date=datetime.now(UTC).strftime("%Y-%m-%d %H:%M UTC"),
@@ -97,7 +97,7 @@ def _bench(
         machine=machine,
         lags=lags,
         catch_ups=catch_ups,
-        deaths=deaths,
+        deaths=failovers,
     )
 
 
@@ -107,7 +107,9 @@ def _folder(options: argparse.Namespace) -> Iterator[Path]:
         yield Path(name)
 
 
-def _lags(pair: Pair, options: argparse.Namespace, report: Callable[[str], None]) -> list[Lag]:
+def _measure_lags(
+    pair: RegionPair, options: argparse.Namespace, report: Callable[[str], None]
+) -> list[Lag]:
     found = []
     for rate in options.rates:
         report(f"{pair.name}: {rate} writes per second for {options.seconds} s")
@@ -115,29 +117,29 @@ def _lags(pair: Pair, options: argparse.Namespace, report: Callable[[str], None]
     return found
 
 
-def _catch_ups(
-    pair: Pair, options: argparse.Namespace, report: Callable[[str], None]
+def _measure_catch_ups(
+    pair: RegionPair, options: argparse.Namespace, report: Callable[[str], None]
 ) -> list[CatchUp]:
     if options.away_objects is None:
-        written = Amount(AWAY_OBJECTS_MAX, AWAY_BYTES_MAX, AWAY_S)
+        write_limit = WriteLimit(OUTAGE_OBJECTS_MAX, OUTAGE_MAX_BYTES, OUTAGE_S)
     else:
-        written = Amount(options.away_objects, sys.maxsize, float("inf"))
+        write_limit = WriteLimit(options.away_objects, sys.maxsize, float("inf"))
     found = []
-    for size_bytes in AWAY_SIZES_BYTES:
+    for size_bytes in OUTAGE_SIZES_BYTES:
         report(f"{pair.name}: writing objects of {size_bytes // KIB} KiB while a region is down")
-        found.append(measure_catching_up(pair, size_bytes, written, options.patience))
+        found.append(measure_catch_up(pair, size_bytes, write_limit, options.patience))
     return found
 
 
 def _rates(text: str) -> tuple[int, ...]:
-    return tuple(positive(rate) for rate in text.split(","))
+    return tuple(positive_int(rate) for rate in text.split(","))
 
 
 def _object_count(text: str) -> int:
-    number = positive(text)
-    if number > AWAY_OBJECTS_MAX:
+    number = positive_int(text)
+    if number > OUTAGE_OBJECTS_MAX:
         raise argparse.ArgumentTypeError(
-            f"the number of objects must not exceed {AWAY_OBJECTS_MAX:,}"
+            f"the number of objects must not exceed {OUTAGE_OBJECTS_MAX:,}"
         )
     return number
 
@@ -154,22 +156,25 @@ def _parser() -> argparse.ArgumentParser:
     )
     parser.add_argument(
         "--seconds",
-        type=positive,
+        type=positive_int,
         default=30,
         help="how long to run each write rate, in seconds (%(default)s)",
     )
     parser.add_argument(
-        "--deaths", type=positive, default=3, help="number of times to kill a region (%(default)s)"
+        "--deaths",
+        type=positive_int,
+        default=3,
+        help="number of times to kill a region (%(default)s)",
     )
     parser.add_argument(
         "--death-rate",
-        type=positive,
+        type=positive_int,
         default=500,
         help="writes per second in the failover benchmark (%(default)s)",
     )
     parser.add_argument(
         "--calm",
-        type=positive,
+        type=positive_int,
         default=10,
         help="how long to run the load before a region is killed, in seconds (%(default)s)",
     )
@@ -182,7 +187,7 @@ def _parser() -> argparse.ArgumentParser:
     )
     parser.add_argument(
         "--patience",
-        type=positive,
+        type=positive_int,
         default=300,
         metavar="SECONDS",
         help="time after which a missing object counts as lost (%(default)s)",

@@ -22,7 +22,7 @@ FOREVER_S = 1e9
 PAGE_SIZE = 1000
 
 
-class Acknowledged(NamedTuple):
+class Acknowledgement(NamedTuple):
     """The acknowledgement of a write.
 
     Attributes:
@@ -43,7 +43,7 @@ class Writers:
 
     Args:
         stores: The same bucket in each region that the clients may use.
-        heard: Called with the object number and the time of each acknowledgement.
+        on_acknowledged: Called with the object number and the time of each acknowledgement.
 
     Attributes:
         acknowledged: The acknowledgements by object number.
@@ -56,17 +56,17 @@ class Writers:
         object_count: int,
         size_bytes: int,
         per_second: float,
-        heard: Callable[[int, float], None] | None = None,
+        on_acknowledged: Callable[[int, float], None] | None = None,
     ) -> None:
         numbers = range(object_count)
         self._stores = stores
         self._requests = [store.put_requests(prefix, numbers, size_bytes) for store in stores]
         self._per_second = per_second
-        self._heard = heard
+        self._on_acknowledged = on_acknowledged
         self._numbers = count()
         self._errors: list[Exception] = []
         self._is_stopping = False
-        self.acknowledged: dict[int, Acknowledged] = {}
+        self.acknowledged: dict[int, Acknowledgement] = {}
         self.started_s = 0.0
         self._threads = [
             threading.Thread(target=self._run, args=(client,), daemon=True)
@@ -86,7 +86,7 @@ class Writers:
         for thread in self._threads:
             thread.join()
 
-    def go_on(self, seconds: float) -> None:
+    def run_for(self, seconds: float) -> None:
         """Wait until the clients have run for `seconds` or have written all objects.
 
         Raises:
@@ -110,11 +110,11 @@ class Writers:
             ) from self._errors[0]
 
     def _run(self, client: int) -> None:
-        unanswered: list[int] = []
+        pending: list[int] = []
         error: Exception | None = None
         for region, store in enumerate(self._stores):
             try:
-                run_scripts(store.endpoint, [self._script(region, client, unanswered)], FOREVER_S)
+                run_scripts(store.endpoint, [self._script(region, client, pending)], FOREVER_S)
             except LoadError as failure:
                 error = failure
             else:
@@ -122,21 +122,21 @@ class Writers:
         if error is not None:
             self._errors.append(error)
 
-    def _script(self, region: int, client: int, unanswered: list[int]) -> Script:
+    def _script(self, region: int, client: int, pending: list[int]) -> Script:
         requests = self._requests[region]
         while not self._is_stopping:
-            if not unanswered:
-                unanswered.append(next(self._numbers))
-            number = unanswered[0]
+            if not pending:
+                pending.append(next(self._numbers))
+            number = pending[0]
             if number >= len(requests):
                 return
             _sleep_until(self.started_s + number / self._per_second)
             yield requests[number]
             now_s = time.monotonic()
-            self.acknowledged[number] = Acknowledged(now_s, region, client)
-            unanswered.clear()
-            if self._heard is not None:
-                self._heard(number, now_s)
+            self.acknowledged[number] = Acknowledgement(now_s, region, client)
+            pending.clear()
+            if self._on_acknowledged is not None:
+                self._on_acknowledged(number, now_s)
 
 
 class Readers:
@@ -152,7 +152,7 @@ class Readers:
 
     Attributes:
         arrived_s: The arrival times by object number.
-        wanted: The numbers of all objects that have been polled for.
+        expected: The numbers of all objects that have been polled for.
     """
 
     def __init__(
@@ -166,7 +166,7 @@ class Readers:
         self._due: PriorityQueue[tuple[float, int, float, Request | None]] = PriorityQueue()
         self._errors: list[Exception] = []
         self.arrived_s: dict[int, float] = {}
-        self.wanted: set[int] = set()
+        self.expected: set[int] = set()
         self._threads = [
             threading.Thread(target=self._run, daemon=True) for _ in range(READER_COUNT)
         ]
@@ -184,7 +184,7 @@ class Readers:
         for thread in self._threads:
             thread.join()
 
-    def look_for(self, number: int, since_s: float) -> None:
+    def poll_for(self, number: int, since_s: float) -> None:
         """Start polling for an object."""
         head = self._signer.head(
             "GET",
@@ -192,8 +192,8 @@ class Readers:
             headers=self._headers,
             body_sha256=EMPTY_SHA256,
         )
-        request = Request("GET", head, expected_size=self._size_bytes, other_status=404)
-        self.wanted.add(number)
+        request = Request("GET", head, expected_size=self._size_bytes, alternative_status=404)
+        self.expected.add(number)
         self._due.put((since_s, number, since_s, request))
 
     def await_all(self, timeout_s: float) -> None:
@@ -203,7 +203,7 @@ class Readers:
             LoadError: The region returned an error.
         """
         deadline_s = time.monotonic() + timeout_s
-        while len(self.arrived_s) < len(self.wanted) and time.monotonic() < deadline_s:
+        while len(self.arrived_s) < len(self.expected) and time.monotonic() < deadline_s:
             if self._errors:
                 raise LoadError(
                     f"a benchmark client failed to read: {self._errors[0]}"
@@ -231,39 +231,39 @@ class Readers:
                 self._due.put((now_s + max(POLL_PAUSE_S, pause_s), number, since_s, request))
 
 
-class Listing:
+class ArrivalTracker:
     """Lists a store to count the numbered objects that have arrived, up to the first gap."""
 
     def __init__(self, store: Store, prefix: str) -> None:
         self._s3 = store.s3()
         self._bucket = store.bucket
         self._prefix = prefix
-        self.whole_count = 0
+        self.contiguous_count = 0
 
     def check(self, object_count: int) -> int:
         """Resume the listing, and return the number of objects before the first gap."""
-        while self.whole_count < object_count:
-            last = object_key(self._prefix, self.whole_count - 1)
+        while self.contiguous_count < object_count:
+            last = object_key(self._prefix, self.contiguous_count - 1)
             listed = keys_of(
                 self._s3,
                 Bucket=self._bucket,
                 Prefix=f"{self._prefix}/",
-                StartAfter=last if self.whole_count else f"{self._prefix}/",
+                StartAfter=last if self.contiguous_count else f"{self._prefix}/",
                 MaxKeys=PAGE_SIZE,
             )
             keys = list(islice(listed, PAGE_SIZE))
-            before = self.whole_count
-            self.whole_count += whole_until(keys, self._prefix, self.whole_count)
-            if self.whole_count - before < PAGE_SIZE:
+            before = self.contiguous_count
+            self.contiguous_count += count_contiguous(keys, self._prefix, self.contiguous_count)
+            if self.contiguous_count - before < PAGE_SIZE:
                 break
-        return self.whole_count
+        return self.contiguous_count
 
 
-def whole_until(keys: Sequence[str], prefix: str, first: int) -> int:
+def count_contiguous(keys: Sequence[str], prefix: str, first: int) -> int:
     """Count the leading `keys` that are numbered consecutively from `first`."""
-    for place, key in enumerate(keys):
-        if key != object_key(prefix, first + place):
-            return place
+    for index, key in enumerate(keys):
+        if key != object_key(prefix, first + index):
+            return index
     return len(keys)
 
 
@@ -273,7 +273,7 @@ def list_numbers(store: Store, prefix: str) -> set[int]:
     return {int(key.rpartition("/")[2]) for key in keys}
 
 
-def _sleep_until(moment_s: float) -> None:
-    pause_s = moment_s - time.monotonic()
+def _sleep_until(at_s: float) -> None:
+    pause_s = at_s - time.monotonic()
     if pause_s > 0:
         time.sleep(pause_s)

@@ -6,7 +6,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 
 from loadtests.bench.figures import percentile
-from loadtests.bench.regions_clients import Acknowledged
+from loadtests.bench.regions_clients import Acknowledgement
 from loadtests.bench.regions_pair import Backlog
 
 MB = 1_000_000
@@ -34,16 +34,16 @@ class Lag:
     said_s: tuple[float, ...]
     others_cores: float
 
-    def at(self, share: float) -> float | None:
+    def percentile_s(self, share: float) -> float | None:
         """Return the lag at the given quantile, or None if too many objects never arrived."""
-        taken = [lag_s for _, lag_s in self.points]
-        found = percentile([*taken, *[float("inf")] * self.missing_count], share)
+        lags_s = [lag_s for _, lag_s in self.points]
+        found = percentile([*lags_s, *[float("inf")] * self.missing_count], share)
         return None if found == float("inf") else found
 
     @property
-    def is_as_aimed(self) -> bool:
+    def meets_goal(self) -> bool:
         """Whether the p99 lag is below `LAG_S_MAX`."""
-        p99_s = self.at(0.99)
+        p99_s = self.percentile_s(0.99)
         return p99_s is not None and p99_s < LAG_S_MAX
 
 
@@ -110,7 +110,7 @@ class RegionFailover:
 
 
 def lag_points(
-    acknowledged: Mapping[int, Acknowledged], arrived_s: Mapping[int, float], started_s: float
+    acknowledged: Mapping[int, Acknowledgement], arrived_s: Mapping[int, float], started_s: float
 ) -> tuple[tuple[float, float], ...]:
     """Return the acknowledgement time and the replication lag of each object that arrived."""
     return tuple(
@@ -119,13 +119,13 @@ def lag_points(
     )
 
 
-def rate(acknowledged: Mapping[int, Acknowledged], started_s: float) -> float:
+def rate(acknowledged: Mapping[int, Acknowledgement], started_s: float) -> float:
     """Return the acknowledged writes per second. `acknowledged` must not be empty."""
     return len(acknowledged) / (max(each.at_s for each in acknowledged.values()) - started_s)
 
 
-def lost_with(
-    region: int, acknowledged: Mapping[int, Acknowledged], there: set[int]
+def lost_writes(
+    region: int, acknowledged: Mapping[int, Acknowledgement], replicated: set[int]
 ) -> tuple[int, float]:
     """Return the number and the time span of the writes that were lost when a region crashed.
 
@@ -134,12 +134,12 @@ def lost_with(
     responded_s = {
         number: each.at_s for number, each in acknowledged.items() if each.region == region
     }
-    lost_s = [at_s for number, at_s in responded_s.items() if number not in there]
+    lost_s = [at_s for number, at_s in responded_s.items() if number not in replicated]
     return len(lost_s), max(responded_s.values()) - min(lost_s) if lost_s else 0.0
 
 
-def first_answers(
-    region: int, acknowledged: Mapping[int, Acknowledged], since_s: float
+def failover_times(
+    region: int, acknowledged: Mapping[int, Acknowledgement], since_s: float
 ) -> Sequence[float]:
     """Return each client's time from `since_s` to its first acknowledgement from `region`."""
     first: dict[int, float] = {}
@@ -149,8 +149,8 @@ def first_answers(
     return sorted(first.values())
 
 
-def by_tenths(
-    acknowledged: Mapping[int, Acknowledged], since_s: float
+def acknowledgement_timeline(
+    acknowledged: Mapping[int, Acknowledgement], since_s: float
 ) -> tuple[tuple[float, int, int], ...]:
     """Count each region's acknowledgements per tenth of a second, relative to `since_s`."""
     found = Counter(
@@ -163,10 +163,10 @@ def by_tenths(
     )
 
 
-def nothing_since(said: Sequence[tuple[float, Backlog]]) -> float | None:
+def backlog_empty_since(samples: Sequence[tuple[float, Backlog]]) -> float | None:
     """Return when the reported backlog last became empty, or None if it is not empty."""
     since_s = None
-    for at_s, backlog in reversed(said):
+    for at_s, backlog in reversed(samples):
         if backlog.record_count:
             break
         since_s = at_s

@@ -12,7 +12,7 @@ from pathlib import Path
 import httpx
 
 from loadtests.bench.endpoints import Endpoint, EndpointError
-from loadtests.bench.regions_pair import HOST, Backlog, Pair, share_bucket
+from loadtests.bench.regions_pair import HOST, Backlog, RegionPair, share_bucket
 from rucket_platform.command_line import interrupts_deferred
 from rucket_platform.substrates.ports import find_free
 from rucket_platform.wait import wait_until
@@ -99,7 +99,7 @@ class MinioServer:
         wait_until(
             self._is_ready,
             timeout_s=READY_TIMEOUT_S,
-            what=f"{self.endpoint.name} to become ready (see {log})",
+            description=f"{self.endpoint.name} to become ready (see {log})",
         )
 
     def _is_ready(self) -> bool:
@@ -150,7 +150,7 @@ def minio_server(
 
 
 @contextmanager
-def minio_pair(folder: Path, minio: Path, mc: Path) -> Iterator[Pair]:
+def minio_pair(folder: Path, minio: Path, mc: Path) -> Iterator[RegionPair]:
     """Run two replicating sites from an existing MinIO binary until the context exits.
 
     Args:
@@ -162,19 +162,21 @@ def minio_pair(folder: Path, minio: Path, mc: Path) -> Iterator[Pair]:
         EndpointError: Either binary could not be run or reported an error.
     """
     secret = secrets.token_hex(16)
-    one, two = (MinioServer(minio, folder / name, secret) for name in SITES)
+    first, second = (MinioServer(minio, folder / name, secret) for name in SITES)
     try:
-        one.start()
-        two.start()
-        _join(mc, folder, (one, two))
-        yield share_bucket("MinIO", (one, two), READ_HEADERS)
+        first.start()
+        second.start()
+        _enable_site_replication(mc, folder, (first, second))
+        yield share_bucket("MinIO", (first, second), READ_HEADERS)
     finally:
         with interrupts_deferred():
-            one.stop()
-            two.stop()
+            first.stop()
+            second.stop()
 
 
-def _join(mc: Path, folder: Path, sites: tuple[MinioServer, MinioServer]) -> None:
+def _enable_site_replication(
+    mc: Path, folder: Path, sites: tuple[MinioServer, MinioServer]
+) -> None:
     environment = {"PATH": os.defpath, "HOME": str(folder)}
     for name, site in zip(SITES, sites, strict=True):
         endpoint = site.endpoint
@@ -185,7 +187,7 @@ def _join(mc: Path, folder: Path, sites: tuple[MinioServer, MinioServer]) -> Non
     # A new site rejects this command for a moment after it reports ready.
     for _ in range(JOIN_TRIES):
         try:
-            done = subprocess.run(
+            result = subprocess.run(
                 [*command, "admin", "replicate", "add", *SITES],
                 capture_output=True,
                 text=True,
@@ -194,8 +196,8 @@ def _join(mc: Path, folder: Path, sites: tuple[MinioServer, MinioServer]) -> Non
             )
         except OSError as error:
             raise EndpointError(f"cannot run --mc {mc}: {error}") from error
-        if done.returncode == 0:
+        if result.returncode == 0:
             return
-        text = (done.stdout + done.stderr).strip()
+        text = (result.stdout + result.stderr).strip()
         time.sleep(1)
     raise EndpointError(f"cannot set up MinIO's site replication: {text}")

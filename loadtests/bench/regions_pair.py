@@ -16,7 +16,7 @@ from loadtests.bench.store import Store
 from rucket_platform.command_line import interrupts_deferred
 from rucket_platform.faults.processes import kill_group
 from rucket_platform.substrates.ports import find_free
-from rucket_platform.targets.own_server import OwnServer, new_root, plan_server
+from rucket_platform.targets.own_server import LocalServer, generate_root_credentials, plan_server
 from rucket_platform.wait import wait_until
 
 HOST = "127.0.0.1"
@@ -61,7 +61,7 @@ class Region(Protocol):
 
 
 @dataclass(frozen=True, slots=True)
-class Pair:
+class RegionPair:
     """Two running regions and a bucket that replicates between them.
 
     Attributes:
@@ -81,7 +81,7 @@ class Pair:
 
 def share_bucket(
     name: str, regions: tuple[Region, Region], read_headers: Mapping[str, str] | None = None
-) -> Pair:
+) -> RegionPair:
     """Create a bucket in the first region and wait until it reaches the second.
 
     Raises:
@@ -92,18 +92,18 @@ def share_bucket(
     first.open()
     second = Store(regions[1].endpoint, bucket=first.bucket)
 
-    def is_there() -> bool:
+    def bucket_exists() -> bool:
         with suppress(ClientError):
             second.s3().head_bucket(Bucket=second.bucket)
             return True
         return False
 
     wait_until(
-        is_there,
+        bucket_exists,
         timeout_s=BUCKET_TIMEOUT_S,
-        what=f"the bucket to appear in the second region of {name}",
+        description=f"the bucket to appear in the second region of {name}",
     )
-    return Pair(name, regions, (first, second), read_headers or {})
+    return RegionPair(name, regions, (first, second), read_headers or {})
 
 
 class RucketRegion:
@@ -113,9 +113,9 @@ class RucketRegion:
         servers: The servers of both regions. `number` selects this region's server.
     """
 
-    def __init__(self, servers: Sequence[OwnServer], number: int) -> None:
+    def __init__(self, servers: Sequence[LocalServer], number: int) -> None:
         self._server = servers[number]
-        self._other = servers[1 - number].plan.settings.s3_region
+        self._peer_region = servers[1 - number].plan.settings.s3_region
         self.pid = 0
 
     @property
@@ -139,10 +139,12 @@ class RucketRegion:
         """Read the other region's backlog from this server's metrics, if they are available."""
         port = self._server.plan.settings.metrics_port
         try:
-            text = httpx.get(f"http://{HOST}:{port}/metrics", timeout=TIMEOUT_S, trust_env=False)
+            response = httpx.get(
+                f"http://{HOST}:{port}/metrics", timeout=TIMEOUT_S, trust_env=False
+            )
         except httpx.HTTPError:
             return None
-        return read_backlog(text.text, self._other)
+        return read_backlog(response.text, self._peer_region)
 
 
 def read_backlog(metrics: str, region: str) -> Backlog | None:
@@ -157,24 +159,24 @@ def read_backlog(metrics: str, region: str) -> Backlog | None:
 
 
 @contextmanager
-def rucket_pair(folder: Path) -> Iterator[Pair]:
+def rucket_pair(folder: Path) -> Iterator[RegionPair]:
     """Run two replicating Rucket servers with default settings until the context exits."""
     ports = list(find_free(HOST, 3 * len(NAMES)))
-    root = new_root()
-    places = [f"{name}={HOST}:{ports.pop()}" for name in NAMES]
+    root = generate_root_credentials()
+    addresses = [f"{name}={HOST}:{ports.pop()}" for name in NAMES]
     secret = secrets.token_hex(SECRET_BYTES)
     servers = []
     for name in NAMES:
-        own = ports.pop(), ports.pop()
+        server_ports = ports.pop(), ports.pop()
         plan = plan_server(
             folder / name,
-            {"geo": {"regions": places, "secret": secret}},
+            {"geo": {"regions": addresses, "secret": secret}},
             name=name,
-            ports=own,
+            ports=server_ports,
             root=root,
         )
         settings = replace(plan.settings, s3_region=name)
-        servers.append(OwnServer(replace(plan, settings=settings)))
+        servers.append(LocalServer(replace(plan, settings=settings)))
     try:
         regions = RucketRegion(servers, 0), RucketRegion(servers, 1)
         for region in regions:

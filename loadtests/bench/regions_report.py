@@ -14,11 +14,11 @@ from rucket_platform.reports.content import (
     Block,
     Cell,
     Chart,
-    Drawing,
     Facts,
     Report,
     Section,
     Series,
+    SeriesStyle,
     Table,
     Text,
     Verdict,
@@ -40,7 +40,7 @@ CATCH_UP_METHOD = (
     "cross-check, the report shows when the other region's metric "
     "rucket_replication_backlog_records reached 0."
 )
-DEATH_METHOD = (
+FAILOVER_METHOD = (
     "All processes of a region are killed at once while clients write to it. Acknowledged writes "
     "that have not reached the other region are lost until the killed region returns: that is "
     "the RPO. The clients know both regions. The RTO is the time until the other region "
@@ -72,7 +72,7 @@ def report_files(report: RegionsReport) -> dict[str, str | bytes]:
 
 def print_report(report: RegionsReport, console: Console) -> None:
     """Print the results as tables."""
-    for table in (lag_table(report), catch_up_table(report), death_table(report)):
+    for table in (lag_table(report), catch_up_table(report), failover_table(report)):
         print_table(table, console)
 
 
@@ -95,20 +95,21 @@ def to_page(report: RegionsReport) -> Report:
                 (Text(CATCH_UP_METHOD), catch_up_table(report), *_catch_up_charts(report)),
             ),
             Section(
-                "Region failure", (Text(DEATH_METHOD), death_table(report), *_death_charts(report))
+                "Region failure",
+                (Text(FAILOVER_METHOD), failover_table(report), *_failover_charts(report)),
             ),
         ),
     )
 
 
 def _verdict(lags: Sequence[Lag]) -> Verdict:
-    own = [lag for lag in lags if lag.pair == lags[0].pair]
-    missed = [lag for lag in own if not lag.is_as_aimed]
-    rates = " and ".join(f"{lag.per_second:,.0f}" for lag in missed or own)
-    what = "above" if missed else "below"
+    rucket_lags = [lag for lag in lags if lag.pair == lags[0].pair]
+    missed = [lag for lag in rucket_lags if not lag.meets_goal]
+    rates = " and ".join(f"{lag.per_second:,.0f}" for lag in missed or rucket_lags)
+    relation = "above" if missed else "below"
     return Verdict(
         not missed,
-        f"With {rates} writes per second, the p99 replication lag is {what} {LAG_S_MAX:g} s.",
+        f"With {rates} writes per second, the p99 replication lag is {relation} {LAG_S_MAX:g} s.",
     )
 
 
@@ -133,8 +134,8 @@ def lag_table(report: RegionsReport) -> Table:
                 lag.pair,
                 lag.wanted_per_second,
                 round(lag.per_second),
-                _ms(lag.at(0.5)),
-                _ms(lag.at(0.99)),
+                _ms(lag.percentile_s(0.5)),
+                _ms(lag.percentile_s(0.99)),
                 lag.missing_count,
                 _ms(median(lag.said_s)) if lag.said_s else None,
                 _ms(max(lag.said_s)) if lag.said_s else None,
@@ -142,7 +143,7 @@ def lag_table(report: RegionsReport) -> Table:
             )
             for lag in report.lags
         ),
-        frozenset(number for number, lag in enumerate(report.lags) if not lag.is_as_aimed),
+        frozenset(number for number, lag in enumerate(report.lags) if not lag.meets_goal),
     )
 
 
@@ -164,24 +165,26 @@ def catch_up_table(report: RegionsReport) -> Table:
         ),
         tuple(
             (
-                one.pair,
-                one.size_bytes // KIB,
-                one.object_count,
-                round(one.written_in_s, 1),
-                round(one.ready_after_s, 1),
-                _rounded(one.whole_after_s),
-                _rounded(one.per_second),
-                None if one.mb_per_second is None else round(one.mb_per_second, 2),
-                _rounded(one.said_after_s),
-                round(one.others_cores, 1),
+                catch_up.pair,
+                catch_up.size_bytes // KIB,
+                catch_up.object_count,
+                round(catch_up.written_in_s, 1),
+                round(catch_up.ready_after_s, 1),
+                _rounded(catch_up.whole_after_s),
+                _rounded(catch_up.per_second),
+                None if catch_up.mb_per_second is None else round(catch_up.mb_per_second, 2),
+                _rounded(catch_up.said_after_s),
+                round(catch_up.others_cores, 1),
             )
-            for one in report.catch_ups
+            for catch_up in report.catch_ups
         ),
-        frozenset(n for n, one in enumerate(report.catch_ups) if one.whole_after_s is None),
+        frozenset(
+            n for n, catch_up in enumerate(report.catch_ups) if catch_up.whole_after_s is None
+        ),
     )
 
 
-def death_table(report: RegionsReport) -> Table:
+def failover_table(report: RegionsReport) -> Table:
     """Build the failover table, with a row for each crash."""
     return Table(
         "region failure under load",
@@ -196,15 +199,15 @@ def death_table(report: RegionsReport) -> Table:
         ),
         tuple(
             (
-                round(death.per_second),
-                death.lost_count,
-                _ms(death.lost_s),
-                None if death.said is None else death.said.record_count,
-                _ms(median(death.waits_s)),
-                _ms(max(death.waits_s)),
-                _rounded(death.back_after_s),
+                round(failover.per_second),
+                failover.lost_count,
+                _ms(failover.lost_s),
+                None if failover.said is None else failover.said.record_count,
+                _ms(median(failover.waits_s)),
+                _ms(max(failover.waits_s)),
+                _rounded(failover.back_after_s),
             )
-            for death in report.deaths
+            for failover in report.deaths
         ),
     )
 
@@ -228,7 +231,7 @@ def _lag_charts(lags: Sequence[Lag]) -> list[Block]:
                     f"{lag.pair}, {lag.per_second:,.0f} per second",
                     tuple(at_s for at_s, _ in lag.points),
                     tuple(lag_s * 1000 for _, lag_s in lag.points),
-                    Drawing.POINTS,
+                    SeriesStyle.POINTS,
                 )
                 for lag in lags
                 if lag.wanted_per_second == rate and lag.points
@@ -247,19 +250,19 @@ def _catch_up_charts(report: RegionsReport) -> list[Block]:
             "objects",
             tuple(
                 Series(
-                    one.pair,
-                    tuple(at_s for at_s, _ in one.points),
-                    tuple(float(there) for _, there in one.points),
+                    catch_up.pair,
+                    tuple(at_s for at_s, _ in catch_up.points),
+                    tuple(float(count) for _, count in catch_up.points),
                 )
-                for one in report.catch_ups
-                if one.size_bytes == size_bytes
+                for catch_up in report.catch_ups
+                if catch_up.size_bytes == size_bytes
             ),
         )
-        for size_bytes in dict.fromkeys(one.size_bytes for one in report.catch_ups)
+        for size_bytes in dict.fromkeys(catch_up.size_bytes for catch_up in report.catch_ups)
     ]
 
 
-def _death_charts(report: RegionsReport) -> list[Block]:
+def _failover_charts(report: RegionsReport) -> list[Block]:
     names = ("killed region", "surviving region")
     return [
         Chart(
@@ -269,14 +272,14 @@ def _death_charts(report: RegionsReport) -> list[Block]:
             tuple(
                 Series(
                     name,
-                    tuple(row[0] for row in death.answers),
-                    tuple(float(row[1 + region]) for row in death.answers),
-                    Drawing.STEPS,
+                    tuple(row[0] for row in failover.answers),
+                    tuple(float(row[1 + region]) for row in failover.answers),
+                    SeriesStyle.STEPS,
                 )
                 for region, name in enumerate(names)
             ),
             (Band("region killed", 0.0, 0.0),),
             height_px=220,
         )
-        for number, death in enumerate(report.deaths, 1)
+        for number, failover in enumerate(report.deaths, 1)
     ]

@@ -15,7 +15,7 @@ from loadtests.bench.gate import Cost, Verdict
 from loadtests.bench.limits import LimitSummary
 
 FORMAT_VERSION = 2
-NOTHING = "-"
+EMPTY_CELL = "-"
 
 COLUMNS = (
     "workload",
@@ -71,7 +71,7 @@ def to_markdown(report: Report) -> str:
         "",
         f"`{report.command}`",
         "",
-        f"Commit {report.commit}, {report.date}." + _caution(report),
+        f"Commit {report.commit}, {report.date}." + _quick_run_warning(report),
         "",
         "| machine | |",
         "|---|---|",
@@ -122,16 +122,18 @@ def _client_limit_lines(report: Report) -> list[str]:
         "Workloads that may be limited by the client's CPU (at least half of its maximum rate):",
         "",
     ]
-    for one in report.client_limits:
-        ratios = ", ".join(f"{most:.1f} over {peer}" for peer, most in one.ratios_max.items())
+    for limit in report.client_limits:
+        ratios = ", ".join(
+            f"{ratio_max:.1f} over {peer}" for peer, ratio_max in limit.ratios_max.items()
+        )
         lines.append(
-            f"- {one.workload}: the client uses {_number(one.client_cpu_us)} µs of CPU time per "
-            f"request, which allows at most {_number(one.per_second_max)} requests per second. "
-            f"The target reaches {one.reached:.0%} of that rate."
+            f"- {limit.workload}: the client uses {_number(limit.client_cpu_us)} µs of CPU "
+            f"time per request, which allows at most {_number(limit.per_second_max)} "
+            f"requests per second. The target reaches {limit.reached:.0%} of that rate."
             + (f" The highest possible speedup is {ratios}." if ratios else "")
             + (
-                f" The client spends this time in {'; '.join(one.functions)}."
-                if one.functions
+                f" The client spends this time in {'; '.join(limit.functions)}."
+                if limit.functions
                 else ""
             )
         )
@@ -140,23 +142,25 @@ def _client_limit_lines(report: Report) -> list[str]:
 
 def print_report(report: Report, console: Console) -> None:
     """Print the results as a table."""
-    shown = [number for number, name in enumerate(COLUMNS) if name not in NOT_ON_TERMINAL]
-    table = Table(title=f"{report.commit}, {report.date}.{_caution(report)}", box=box.SIMPLE_HEAD)
-    for number in shown:
+    visible_columns = [number for number, name in enumerate(COLUMNS) if name not in NOT_ON_TERMINAL]
+    table = Table(
+        title=f"{report.commit}, {report.date}.{_quick_run_warning(report)}", box=box.SIMPLE_HEAD
+    )
+    for number in visible_columns:
         table.add_column(COLUMNS[number], justify="left" if number < 2 else "right", no_wrap=True)
     previous = ""
     for row in rows(report):
         first = "" if row[0] == previous else row[0]
-        table.add_row(first, *(row[number] for number in shown[1:]))
+        table.add_row(first, *(row[number] for number in visible_columns[1:]))
         previous = row[0]
     console.print(table)
     if report.limits:
-        beside = Table(title="compared with the machine's limits", box=box.SIMPLE_HEAD)
+        limits_table = Table(title="compared with the machine's limits", box=box.SIMPLE_HEAD)
         for number, name in enumerate(LIMIT_COLUMNS):
-            beside.add_column(name, justify="left" if number < 2 else "right", no_wrap=True)
+            limits_table.add_column(name, justify="left" if number < 2 else "right", no_wrap=True)
         for limit in report.limits:
-            beside.add_row(*_limit_row(limit))
-        console.print(beside)
+            limits_table.add_row(*_limit_row(limit))
+        console.print(limits_table)
     for line in _client_limit_lines(report):
         console.print(line, markup=False, highlight=False)
 
@@ -181,14 +185,14 @@ def _row(summary: Summary, ratio: Ratio | None) -> tuple[str, ...]:
         _number(summary.server_cpu_us_per_unit),
         _number(summary.client_cpu_us_per_unit),
         _number(summary.server_pss_mib),
-        f"{ratio.median:.2f} ({ratio.low:.2f}..{ratio.high:.2f})" if ratio else NOTHING,
+        f"{ratio.median:.2f} ({ratio.low:.2f}..{ratio.high:.2f})" if ratio else EMPTY_CELL,
     )
 
 
 def _number(value: float | None) -> str:
     """Format a number with one decimal place, or with none if it is 100 or more."""
     if value is None:
-        return NOTHING
+        return EMPTY_CELL
     if value >= 100:
         return f"{value:,.0f}"
     return f"{value:.1f}"
@@ -198,5 +202,5 @@ def _markdown_row(cells: Sequence[str]) -> str:
     return f"| {' | '.join(cells)} |"
 
 
-def _caution(report: Report) -> str:
+def _quick_run_warning(report: Report) -> str:
     return " This was a quick run, so do not publish its figures." if report.quick else ""

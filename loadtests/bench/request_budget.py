@@ -19,11 +19,11 @@ from pathlib import Path
 
 from rich.console import Console
 
-from loadtests.bench.cluster_members import FOLLOWER, LEADER, Members
+from loadtests.bench.cluster_members import FOLLOWER, LEADER, BenchCluster
 from loadtests.bench.endpoints import Endpoint, EndpointError
 from loadtests.bench.http_load import LoadError, Request, Script, run_scripts
 from loadtests.bench.regions_minio import minio_server
-from loadtests.bench.request_limits import Limits, exceeded, read_limits, write_limits
+from loadtests.bench.request_limits import Limits, find_violations, read_limits, write_limits
 from loadtests.bench.store import Store, body_of
 from loadtests.bench.system_calls import (
     SENDING,
@@ -34,11 +34,11 @@ from loadtests.bench.system_calls import (
     read_calls,
 )
 from loadtests.bench.tables import print_table
-from rucket_platform.command_line import ExitCode, positive, run_command
+from rucket_platform.command_line import ExitCode, positive_int, run_command
 from rucket_platform.faults.processes import Role
-from rucket_platform.faults.processes import members as processes_of
+from rucket_platform.faults.processes import processes_with_role as processes_of
 from rucket_platform.reports.content import Table
-from rucket_platform.targets.own_cluster import Place, own_cluster
+from rucket_platform.targets.own_cluster import NodeLocation, local_cluster
 
 KIB = 1024
 SIZES_BYTES = {"1 KiB": KIB, "64 KiB": 64 * KIB, "1 MiB": KIB * KIB}
@@ -60,7 +60,7 @@ Budget = dict[str, dict[str, dict[str, int]]]
 
 
 @dataclass(frozen=True, slots=True)
-class Moment:
+class RequestStart:
     """The start time of a request. An empty `kind` marks the end of a series."""
 
     kind: str
@@ -78,7 +78,10 @@ def _run(options: argparse.Namespace) -> int:
         budget = measure(options.requests, options.data_dir)
         if options.minio is not None:
             peer = measure_minio(options.minio, options.requests, options.data_dir)
-            budget = {kind: {**own, PEER: peer[kind][ALL]} for kind, own in budget.items()}
+            budget = {
+                kind: {**rucket_costs, PEER: peer[kind][ALL]}
+                for kind, rucket_costs in budget.items()
+            }
     except (EndpointError, LoadError) as error:
         Console(stderr=True).print(error, markup=False, highlight=False)
         return ExitCode.UNJUDGED
@@ -91,10 +94,10 @@ def _run(options: argparse.Namespace) -> int:
         write_limits(options.write, totals(budget))
     if options.most is None:
         return ExitCode.PASSED
-    dearer = exceeded(totals(budget), read_limits(options.most), options.tolerance)
-    for line in dearer or ["No request exceeds its budget."]:
+    violations = find_violations(totals(budget), read_limits(options.most), options.tolerance)
+    for line in violations or ["No request exceeds its budget."]:
         console.print(line, markup=False, highlight=False)
-    return ExitCode.FAILED if dearer else ExitCode.PASSED
+    return ExitCode.FAILED if violations else ExitCode.PASSED
 
 
 def _table(kind: str, processes: Mapping[str, Mapping[str, int]]) -> Table:
@@ -115,20 +118,22 @@ def measure(request_count: int, data_dir: Path | None) -> Budget:
         raise EndpointError("strace isn't installed. Install it to count system calls.")
     with tempfile.TemporaryDirectory(prefix="rucket-budget-", dir=data_dir) as name:
         outputs = [Path(name) / f"calls-{number + 1}" for number in range(NODE_COUNT)]
-        places = [Place(output.with_suffix(".node"), _traced(output)) for output in outputs]
-        with own_cluster(places, {"server": {"workers": 1}}) as cluster:
-            members = Members(cluster)
+        locations = [
+            NodeLocation(output.with_suffix(".node"), _strace_prefix(output)) for output in outputs
+        ]
+        with local_cluster(locations, {"server": {"workers": 1}}) as cluster:
+            members = BenchCluster(cluster)
             queried, leader = members.find(FOLLOWER), members.find(LEADER)
             ports = [server.plan.settings.port for server in cluster.servers]
             endpoint = replace(members.endpoint(), port=ports[queried], other_ports=())
-            moments = _send_request(endpoint, request_count)
+            starts = _send_requests(endpoint, request_count)
             threads: dict[int, str] = {}
             third = next(iter(set(range(NODE_COUNT)) - {queried, leader}))
             for node, number in (("asked", queried), ("leader", leader), ("third", third)):
                 for role in (Role.GATEWAY, Role.NODE):
                     for process in processes_of(members.targets[number].pids[0], role):
                         threads |= dict.fromkeys(_threads(process.pid), f"{node}: {role}")
-        return count(_calls_in(outputs), moments, threads, endpoint.port)
+        return count(_calls_in(outputs), starts, threads, endpoint.port)
 
 
 def measure_minio(program: Path, request_count: int, data_dir: Path | None) -> Budget:
@@ -140,20 +145,22 @@ def measure_minio(program: Path, request_count: int, data_dir: Path | None) -> B
     """
     with tempfile.TemporaryDirectory(prefix="rucket-budget-", dir=data_dir) as name:
         output = Path(name) / "calls"
-        with minio_server(Path(name) / "minio", program, DRIVE_COUNT, _traced(output)) as server:
-            moments = _send_request(server.endpoint, request_count)
+        with minio_server(
+            Path(name) / "minio", program, DRIVE_COUNT, _strace_prefix(output)
+        ) as server:
+            starts = _send_requests(server.endpoint, request_count)
             threads = dict.fromkeys(_threads(server.pid), PEER)
-        return count(_calls_in([output]), moments, threads, server.endpoint.port)
+        return count(_calls_in([output]), starts, threads, server.endpoint.port)
 
 
-def _send_request(endpoint: Endpoint, request_count: int) -> list[Moment]:
+def _send_requests(endpoint: Endpoint, request_count: int) -> list[RequestStart]:
     """Warm up, then send all requests and return their start times."""
     store = Store(endpoint)
     store.open()
     run_scripts(endpoint, [_requests(store, WARM_UP_COUNT, [])], SECONDS_MAX)
-    moments: list[Moment] = []
-    run_scripts(endpoint, [_requests(store, request_count, moments)], SECONDS_MAX)
-    return moments
+    starts: list[RequestStart] = []
+    run_scripts(endpoint, [_requests(store, request_count, starts)], SECONDS_MAX)
+    return starts
 
 
 def _calls_in(outputs: Sequence[Path]) -> Iterator[SystemCall]:
@@ -170,7 +177,7 @@ def totals(budget: Budget) -> Limits:
     }
 
 
-def _traced(output: Path) -> tuple[str, ...]:
+def _strace_prefix(output: Path) -> tuple[str, ...]:
     """Return a command prefix that traces a server's system calls and keeps its process ID."""
     ignored = ",".join(sorted(WAITING))
     options = ("-D", "-f", "--seccomp-bpf", "-ttt", "-yy", "-s", "0", "-e", f"trace=!{ignored}")
@@ -181,38 +188,41 @@ def _threads(pid: int) -> list[int]:
     return [int(thread.name) for thread in Path(f"/proc/{pid}/task").iterdir()]
 
 
-def _requests(store: Store, request_count: int, moments: list[Moment]) -> Script:
-    """Yield the requests of each type in sequence, appending their start times to `moments`."""
+def _requests(store: Store, request_count: int, starts: list[RequestStart]) -> Script:
+    """Yield the requests of each type in sequence, appending their start times to `starts`."""
     signer = store.signer()
     for name, size_bytes in SIZES_BYTES.items():
         for method in METHODS:
             for number in range(request_count):
                 path, body = store.path(f"{size_bytes}/{number}"), body_of(number, size_bytes)
-                moments.append(Moment(f"{method} {name}", time.time()))
+                starts.append(RequestStart(f"{method} {name}", time.time()))
                 if method == "PUT":
                     head = signer.head(method, path, body_sha256=body.sha256, body_size=size_bytes)
                     yield Request(name, head, body.data)
                 else:
                     yield Request(name, signer.head(method, path), expected_size=size_bytes)
-            moments.append(Moment("", time.time()))
+            starts.append(RequestStart("", time.time()))
             time.sleep(SETTLING_S)
 
 
 def count(
-    calls: Iterable[SystemCall], moments: Sequence[Moment], threads: Mapping[int, str], port: int
+    calls: Iterable[SystemCall],
+    starts: Sequence[RequestStart],
+    threads: Mapping[int, str],
+    port: int,
 ) -> Budget:
     """Return the lower-quartile cost of each request type, per process and in total.
 
     Args:
         calls: The system calls of all threads.
-        moments: The request start times in order. Work that continues after the next request
+        starts: The request start times in order. Work that continues after the next request
             starts is attributed to that request.
         threads: The process name for each thread ID.
         port: The port that clients connect to.
     """
     processes = [*dict.fromkeys(threads.values()), ALL]
-    counts = [{process: Counter[str]() for process in processes} for _ in moments]
-    began_s = [moment.at_s for moment in moments]
+    counts = [{process: Counter[str]() for process in processes} for _ in starts]
+    began_s = [start.at_s for start in starts]
     for call in calls:
         number = bisect(began_s, call.at_s) - 1
         if number >= 0 and call.thread in threads:
@@ -220,11 +230,11 @@ def count(
             counts[number][threads[call.thread]].update(costs)
             counts[number][ALL].update(costs)
     budget: Budget = {}
-    for kind in dict.fromkeys(moment.kind for moment in moments if moment.kind):
-        some = [each for each, moment in zip(counts, moments, strict=True) if moment.kind == kind]
+    for kind in dict.fromkeys(start.kind for start in starts if start.kind):
+        matching = [each for each, start in zip(counts, starts, strict=True) if start.kind == kind]
         budget[kind] = {
             process: {
-                column: sorted(each[process][column] for each in some)[len(some) // 4]
+                column: sorted(each[process][column] for each in matching)[len(matching) // 4]
                 for column in COLUMNS
             }
             for process in processes
@@ -240,8 +250,8 @@ def _costs(call: SystemCall, port: int) -> dict[str, int]:
         SYNCS: int(call.name in SYNCING),
         WRITTEN: call.result if is_written else 0,
     }
-    way = call.way(port)
-    return found if way is None else found | {way: 1}
+    destination = call.destination(port)
+    return found if destination is None else found | {destination: 1}
 
 
 def _parser() -> argparse.ArgumentParser:
@@ -251,7 +261,7 @@ def _parser() -> argparse.ArgumentParser:
     parser.set_defaults(run=_run)
     parser.add_argument(
         "--requests",
-        type=positive,
+        type=positive_int,
         default=20,
         help="number of requests to send for each operation and object size (%(default)s)",
     )

@@ -11,13 +11,13 @@ Limits = dict[str, dict[str, float]]
 """Counts indexed by request type, then column."""
 
 
-def exceeded(found: Limits, limits: Limits, tolerance: float) -> list[str]:
+def find_violations(measured: Limits, limits: Limits, tolerance: float) -> list[str]:
     """Return a message for each count that exceeds its limit by more than the tolerance.
 
     An excess of 1 is always tolerated.
     """
     lines = []
-    for kind, columns in found.items():
+    for kind, columns in measured.items():
         for column, count in columns.items():
             limit = limits.get(kind, {}).get(column, 0.0)
             if count > max(limit * (1 + tolerance), limit + 1):
@@ -44,7 +44,7 @@ def read_limits(path: Path) -> Limits:
     return limits
 
 
-def write_limits(path: Path, found: Limits) -> None:
+def write_limits(path: Path, measured: Limits) -> None:
     """Store these counts as the new limits."""
-    document = {"format_version": FORMAT_VERSION, "requests": found}
+    document = {"format_version": FORMAT_VERSION, "requests": measured}
     path.write_text(json.dumps(document, indent=2) + "\n", encoding="utf-8")

@@ -14,12 +14,12 @@ from loadtests.bench.processes import ProcessTree
 from loadtests.bench.store import Store
 from loadtests.bench.workloads import (
     MIB,
+    ChunkedPuts,
     DeleteObjects,
     GetObjects,
     Mixed,
-    PutInChunks,
+    MultipartUploads,
     PutObjects,
-    UploadInParts,
     Workload,
 )
 
@@ -29,7 +29,7 @@ BOTO3_METHODS = ("PUT", "GET", "HEAD", "DELETE")
 
 
 @dataclass(frozen=True, slots=True)
-class Contestant:
+class StoreUnderTest:
     """A store under test and, if known, the processes whose CPU time is measured."""
 
     store: Store
@@ -46,19 +46,19 @@ def workloads(options: Options) -> list[Workload]:
     found += [
         GetObjects(1024, "HEAD"),
         DeleteObjects(options.deleted_count),
-        PutInChunks(MIB),
+        ChunkedPuts(MIB),
         DeleteObjects(2_000 if options.quick else 10_000, batch_count=WARP_BATCH_COUNT),
         Mixed(),
         GetObjects(LARGE_SIZE_BYTES),
-        UploadInParts(),
+        MultipartUploads(),
     ]
     found += [ListPages(count, page) for count in options.listed_counts for page in Page]
     only = options.only
-    return [one for one in found if only is None or only.search(one.name)]
+    return [workload for workload in found if only is None or only.search(workload.name)]
 
 
 def measure(
-    contestants: Sequence[Contestant],
+    targets: Sequence[StoreUnderTest],
     chosen: Sequence[Workload],
     options: Options,
     progress: Callable[[str], None],
@@ -70,27 +70,27 @@ def measure(
     """
     samples = []
     for workload in chosen:
-        for contestant in contestants:
-            progress(f"{workload.name}: preparing {contestant.store.name}")
-            workload.prepare(contestant.store)
+        for target in targets:
+            progress(f"{workload.name}: preparing {target.store.name}")
+            workload.prepare(target.store)
         for round_index in range(options.round_count):
-            turn = round_index % len(contestants)
-            for contestant in [*contestants[turn:], *contestants[:turn]]:
-                name = contestant.store.name
+            rotation = round_index % len(targets)
+            for target in [*targets[rotation:], *targets[:rotation]]:
+                name = target.store.name
                 progress(f"{workload.name}: round {round_index + 1}, {name}")
-                samples.append(_sample(contestant, workload, round_index, options))
+                samples.append(_sample(target, workload, round_index, options))
     return samples
 
 
 def _sample(
-    contestant: Contestant, workload: Workload, round_index: int, options: Options
+    target: StoreUnderTest, workload: Workload, round_index: int, options: Options
 ) -> Sample:
-    store, processes = contestant.store, contestant.processes
+    store, processes = target.store, target.processes
     workload.stage(store).run(options.warm_up_s)
     staged = workload.stage(store)
     server_before = processes.cpu_s() if processes else 0.0
     client_before = time.process_time()
-    with _no_collection():
+    with _gc_disabled():
         measured = staged.run(options.seconds)
     client_cpu_s = time.process_time() - client_before
     server_cpu_s = processes.cpu_s() - server_before if processes else None
@@ -110,7 +110,7 @@ def _sample(
 
 
 @contextmanager
-def _no_collection() -> Iterator[None]:
+def _gc_disabled() -> Iterator[None]:
     """Prevent pauses of Python's garbage collector from inflating the measured latencies."""
     gc.collect()
     gc.disable()

@@ -43,14 +43,14 @@ def bodies(size_bytes: int) -> tuple[Body, ...]:
     Object n uses body n modulo the pool size.
     """
     count = max(1, min(BODY_COUNT, BODIES_BYTES_MAX // size_bytes))
-    made = [random.Random(f"{size_bytes}/{n}").randbytes(size_bytes) for n in range(count)]
-    return tuple(Body(data, hashlib.sha256(data).hexdigest()) for data in made)
+    contents = [random.Random(f"{size_bytes}/{n}").randbytes(size_bytes) for n in range(count)]
+    return tuple(Body(data, hashlib.sha256(data).hexdigest()) for data in contents)
 
 
 def body_of(index: int, size_bytes: int) -> Body:
     """Return a body from the pool. Use `distinct_body` if a store may deduplicate."""
-    known = bodies(size_bytes)
-    return known[index % len(known)]
+    pool = bodies(size_bytes)
+    return pool[index % len(pool)]
 
 
 @dataclass(slots=True)
@@ -67,7 +67,7 @@ class Store:
     _run_count: int = 0
 
     @property
-    def listed_bucket(self) -> str:
+    def listing_bucket(self) -> str:
         """The bucket that holds the keys for listing workloads."""
         return self.kept_bucket or self.bucket
 
@@ -76,10 +76,10 @@ class Store:
         """The store's name in the report."""
         return self.endpoint.name
 
-    def new_prefix(self, word: str) -> str:
+    def new_prefix(self, label: str) -> str:
         """Return a key prefix that no earlier run has used."""
         self._run_count += 1
-        return f"{word}/{self._run_count:04d}"
+        return f"{label}/{self._run_count:04d}"
 
     def signer(self) -> Signer:
         """Return a signer whose signatures are valid for the next few minutes."""
@@ -111,9 +111,9 @@ class Store:
             EndpointError: The store is unreachable or rejects the credentials.
         """
         try:
-            made = self.s3().create_bucket(Bucket=self.bucket)
+            response = self.s3().create_bucket(Bucket=self.bucket)
             if self.kept_bucket is not None:
-                self._make_kept_bucket(self.kept_bucket)
+                self._ensure_kept_bucket(self.kept_bucket)
         except ClientError as error:
             code = error.response["Error"]["Code"]
             raise EndpointError(
@@ -122,9 +122,9 @@ class Store:
             ) from error
         except BotoCoreError as error:
             raise EndpointError(f"{self.name} at {self.endpoint.url}: {error}") from error
-        return str(made["ResponseMetadata"]["HTTPHeaders"].get("server", "unknown"))
+        return str(response["ResponseMetadata"]["HTTPHeaders"].get("server", "unknown"))
 
-    def _make_kept_bucket(self, name: str) -> None:
+    def _ensure_kept_bucket(self, name: str) -> None:
         s3 = self.s3()
         try:
             s3.create_bucket(Bucket=name)
@@ -171,7 +171,7 @@ class Store:
     ) -> list[Request]:
         """Return signed PUT requests for the numbered objects. Signing the bodies is optional."""
         signer = self.signer()
-        made = []
+        requests = []
         for index in indexes:
             key = object_key(prefix, index)
             body = distinct_body(key, size)
@@ -181,8 +181,8 @@ class Store:
                 body_sha256=body.sha256 if signs_bodies else UNSIGNED_PAYLOAD,
                 body_size=size,
             )
-            made.append(Request("PUT", head, body.shared, body_suffix=body.suffix))
-        return made
+            requests.append(Request("PUT", head, body.shared, body_suffix=body.suffix))
+        return requests
 
     def seed(self, prefix: str, count: int, size: int) -> None:
         """Upload `count` objects, numbered from 0, before timing starts.
@@ -191,7 +191,7 @@ class Store:
             LoadError: A PUT failed, or the upload took too long.
         """
         requests = self.put_requests(prefix, range(count), size)
-        scripts = [once(requests[n::CONNECTION_COUNT]) for n in range(CONNECTION_COUNT)]
+        scripts = [send_once(requests[n::CONNECTION_COUNT]) for n in range(CONNECTION_COUNT)]
         measured = run_scripts(self.endpoint, scripts, SEED_SECONDS_MAX)
         if measured.unit_count != count:
             raise LoadError(
@@ -229,7 +229,7 @@ def check_content(store_name: str, key: str, data: bytes, body: Body | DistinctB
         )
 
 
-def once(requests: Sequence[Request]) -> Script:
+def send_once(requests: Sequence[Request]) -> Script:
     """Return a script that sends each request once."""
     # `yield from` would forward the responses to an iterator that cannot receive them.
     for position in range(len(requests)):

@@ -56,7 +56,7 @@ class SystemCall:
     target: str
     result: int = 0
 
-    def way(self, client_port: int) -> Destination | None:
+    def destination(self, client_port: int) -> Destination | None:
         """Return the receiver if this call sends a message. Clients connect to `client_port`."""
         if self.name not in SENDING:
             return None

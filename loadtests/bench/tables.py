@@ -5,7 +5,7 @@ from rich.console import Console
 from rich.table import Table as Rows
 
 from rucket_platform.reports.content import Table
-from rucket_platform.reports.page import is_numeric, shown
+from rucket_platform.reports.page import format_cell, is_numeric
 
 
 def print_table(table: Table, console: Console) -> None:
@@ -14,5 +14,5 @@ def print_table(table: Table, console: Console) -> None:
     for number, column in enumerate(table.columns):
         rows.add_column(column, justify="right" if is_numeric(table, number) else "left")
     for row in table.rows:
-        rows.add_row(*map(shown, row))
+        rows.add_row(*map(format_cell, row))
     console.print(rows)

@@ -18,7 +18,7 @@ from typing_extensions import override
 
 from loadtests.bench.arguments import format_size
 from loadtests.bench.distinct_bodies import distinct_body
-from loadtests.bench.http_load import LoadError, Measured, Request, Script, run_scripts
+from loadtests.bench.http_load import LoadError, Request, RunMeasurement, Script, run_scripts
 from loadtests.bench.signing import Signer
 from loadtests.bench.store import CONNECTION_COUNT, Store, body_of, check_content, object_key
 from rucket_platform.clients.listings import keys_of
@@ -44,10 +44,10 @@ MIXED_STEPS = ("GET",) * 70 + ("PUT",) * 25 + ("DELETE",) * 5
 
 
 @dataclass(frozen=True, slots=True)
-class Staged:
+class StagedRun:
     """A prepared run. `run` takes the measurement, and `verify` checks the resulting objects."""
 
-    run: Callable[[float], Measured]
+    run: Callable[[float], RunMeasurement]
     verify: Callable[[], None]
 
 
@@ -61,7 +61,7 @@ class Workload(Protocol):
     def prepare(self, store: Store) -> None:
         """Upload the objects that all runs read. Called once for each store."""
 
-    def stage(self, store: Store) -> Staged:
+    def stage(self, store: Store) -> StagedRun:
         """Prepare a single run."""
 
 
@@ -81,7 +81,7 @@ class PutObjects:
     def prepare(self, store: Store) -> None:
         """Do nothing, because this workload needs no existing objects."""
 
-    def stage(self, store: Store) -> Staged:
+    def stage(self, store: Store) -> StagedRun:
         """Sign PUTs for a pool of unused keys. The run cycles through the pool."""
         prefix = store.new_prefix("put")
         pool = _pool_count(self.size_bytes, self._pool_bytes, PUT_POOL_COUNT_MAX)
@@ -95,9 +95,9 @@ class PutObjects:
                 yield requests[number % pool]
                 written.append(number % pool)
 
-        return Staged(
+        return StagedRun(
             run=lambda seconds: run_scripts(
-                store.endpoint, _each(script, self.connection_count), seconds
+                store.endpoint, _scripts_per_connection(script, self.connection_count), seconds
             ),
             verify=lambda: store.read_back(prefix, written, self.size_bytes),
         )
@@ -111,7 +111,7 @@ class PutObjects:
 
 
 @dataclass(frozen=True, slots=True)
-class PutInChunks(PutObjects):
+class ChunkedPuts(PutObjects):
     """Uploads objects with a signature for each 64 KiB chunk, as warp does over plain HTTP."""
 
     @property
@@ -152,7 +152,7 @@ class GetObjects:
         if self.size_bytes > VERIFIED_IN_RUN_BYTES_MAX:
             store.read_back(self._prefix, range(self._pool), self.size_bytes)
 
-    def stage(self, store: Store) -> Staged:
+    def stage(self, store: Store) -> StagedRun:
         """Sign a read for each object. A sample of the responses is verified during the run.
 
         Large objects are verified in `prepare` instead, because hashing them during the run would
@@ -170,11 +170,11 @@ class GetObjects:
                         store.name, key, response.body, distinct_body(key, self.size_bytes)
                     )
 
-        return Staged(
+        return StagedRun(
             run=lambda seconds: run_scripts(
-                store.endpoint, _each(script, self.connection_count), seconds
+                store.endpoint, _scripts_per_connection(script, self.connection_count), seconds
             ),
-            verify=_nothing,
+            verify=_skip_verification,
         )
 
     @property
@@ -213,7 +213,7 @@ class DeleteObjects:
     def prepare(self, store: Store) -> None:
         """Do nothing, because each run uploads its own objects."""
 
-    def stage(self, store: Store) -> Staged:
+    def stage(self, store: Store) -> StagedRun:
         """Upload the objects and sign the delete requests."""
         prefix = store.new_prefix("delete")
         store.seed(prefix, self.object_count, self.size_bytes)
@@ -232,19 +232,22 @@ class DeleteObjects:
         def verify() -> None:
             keys = keys_of(store.s3(), Bucket=store.bucket, Prefix=f"{prefix}/")
             found = len(list(islice(keys, 1000)))
-            left = min(1000, self.object_count - len(deleted))
-            if found != left:
+            expected = min(1000, self.object_count - len(deleted))
+            if found != expected:
                 raise LoadError(
-                    f"{store.name}: {found} keys remain after the deletions, expected {left}"
+                    f"{store.name}: {found} keys remain after the deletions, expected {expected}"
                 )
 
-        return Staged(
-            run=lambda seconds: run_scripts(store.endpoint, _each(script), seconds), verify=verify
+        return StagedRun(
+            run=lambda seconds: run_scripts(
+                store.endpoint, _scripts_per_connection(script), seconds
+            ),
+            verify=verify,
         )
 
 
 @dataclass(frozen=True, slots=True)
-class UploadInParts:
+class MultipartUploads:
     """Runs 64 MiB multipart uploads, each with the same eight sequential parts."""
 
     @property
@@ -256,7 +259,7 @@ class UploadInParts:
     def prepare(self, store: Store) -> None:
         """Do nothing, because this workload needs no existing objects."""
 
-    def stage(self, store: Store) -> Staged:
+    def stage(self, store: Store) -> StagedRun:
         """Generate the part bodies. Requests are signed during the run, as they need upload IDs."""
         body_of(0, PART_BYTES)
         written: list[str] = []
@@ -272,11 +275,14 @@ class UploadInParts:
             for key in written[:1]:
                 data = store.s3().get_object(Bucket=store.bucket, Key=key)["Body"].read()
                 for part in range(PART_COUNT):
-                    piece = data[part * PART_BYTES : (part + 1) * PART_BYTES]
-                    check_content(store.name, key, piece, body_of(part, PART_BYTES))
+                    part_data = data[part * PART_BYTES : (part + 1) * PART_BYTES]
+                    check_content(store.name, key, part_data, body_of(part, PART_BYTES))
 
-        return Staged(
-            run=lambda seconds: run_scripts(store.endpoint, _each(script), seconds), verify=verify
+        return StagedRun(
+            run=lambda seconds: run_scripts(
+                store.endpoint, _scripts_per_connection(script), seconds
+            ),
+            verify=verify,
         )
 
 
@@ -295,7 +301,7 @@ class Mixed:
         """Upload the objects for the GET requests."""
         store.seed("mixed", self._pool, self.size_bytes)
 
-    def stage(self, store: Store) -> Staged:
+    def stage(self, store: Store) -> StagedRun:
         """Sign all requests. Each connection sends them in a different, reproducible order."""
         prefix = store.new_prefix("mixed-put")
         pool = _pool_count(self.size_bytes, PUT_POOL_BYTES, PUT_POOL_COUNT_MAX)
@@ -307,23 +313,25 @@ class Mixed:
         ]
 
         def script(first: int) -> Script:
-            order = random.Random(first)
-            own: deque[int] = deque()
-            places = count(first, CONNECTION_COUNT)
+            rng = random.Random(first)
+            uploaded: deque[int] = deque()
+            indexes = count(first, CONNECTION_COUNT)
             while True:
-                step = order.choice(MIXED_STEPS)
+                step = rng.choice(MIXED_STEPS)
                 if step == "GET":
-                    yield gets[order.randrange(self._pool)]
-                elif step == "DELETE" and own:
-                    yield deletes[own.popleft()]
+                    yield gets[rng.randrange(self._pool)]
+                elif step == "DELETE" and uploaded:
+                    yield deletes[uploaded.popleft()]
                 else:
-                    place = next(places) % pool
-                    yield puts[place]
-                    own.append(place)
+                    index = next(indexes) % pool
+                    yield puts[index]
+                    uploaded.append(index)
 
-        return Staged(
-            run=lambda seconds: run_scripts(store.endpoint, _each(script), seconds),
-            verify=_nothing,
+        return StagedRun(
+            run=lambda seconds: run_scripts(
+                store.endpoint, _scripts_per_connection(script), seconds
+            ),
+            verify=_skip_verification,
         )
 
     @property
@@ -400,11 +408,11 @@ def _pool_count(size_bytes: int, pool_bytes: int, count_max: int) -> int:
     return max(CONNECTION_COUNT, min(count_max, pool_bytes // size_bytes))
 
 
-def _each(
+def _scripts_per_connection(
     script: Callable[[int], Script], connection_count: int = CONNECTION_COUNT
 ) -> list[Script]:
     return [script(first) for first in range(connection_count)]
 
 
-def _nothing() -> None:
+def _skip_verification() -> None:
     """Skip verification, because the responses were checked during the run."""

@@ -50,14 +50,14 @@ def run_wrk(host: str, port: int, targets: Sequence[str], seconds: float, script
     quoted = ", ".join(f'"{target}"' for target in targets)
     script.write_text(SCRIPT.format(targets=quoted), encoding="utf-8")
     command = ["wrk", "-t1", f"-c{CONNECTION_COUNT}", f"-d{max(1, round(seconds))}s", "--latency"]
-    done = subprocess.run(
+    result = subprocess.run(
         [*command, "-s", str(script), f"http://{host}:{port}"],
         capture_output=True,
         text=True,
         timeout=TIMEOUT_S + seconds,
         check=False,
     )
-    return read_output(done.stdout + done.stderr)
+    return read_output(result.stdout + result.stderr)
 
 
 def read_output(text: str) -> Rate:
@@ -66,9 +66,9 @@ def read_output(text: str) -> Rate:
     Raises:
         LoadError: wrk reported failed requests or no rate.
     """
-    for sign in ("Non-2xx", "Socket errors"):
-        if sign in text:
-            raise LoadError(f"wrk: {text[text.index(sign) :].splitlines()[0]}")
+    for marker in ("Non-2xx", "Socket errors"):
+        if marker in text:
+            raise LoadError(f"wrk: {text[text.index(marker) :].splitlines()[0]}")
     rate = re.search(r"Requests/sec:\s+([\d.]+)", text)
     p99 = re.search(r"99%\s+([\d.]+)(us|ms|s|m)\b", text)
     if rate is None or p99 is None or not float(rate[1]):

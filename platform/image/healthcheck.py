@@ -46,7 +46,7 @@ def main() -> int:
         with socket.create_connection((_LOOPBACK.get(host, host), int(port)), _TIMEOUT_S) as plain:
             connection = plain
             if uses_tls:
-                connection = _in_tls(plain)
+                connection = _wrap_tls(plain)
             connection.sendall(_REQUEST)
             status_line = connection.recv(64).split(b"\r\n", 1)[0]
     except (OSError, ValueError) as error:
@@ -56,7 +56,7 @@ def main() -> int:
     return 0 if status_line.split(b" ")[1:2] == [b"200"] else 1
 
 
-def _in_tls(plain: socket.socket) -> socket.socket:
+def _wrap_tls(plain: socket.socket) -> socket.socket:
     import ssl  # noqa: PLC0415 -- slow to import and rarely needed
 
     # Skip certificate verification, because this connection never leaves the container.

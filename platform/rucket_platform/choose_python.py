@@ -13,24 +13,24 @@ import sys
 import sysconfig
 
 SYSTEM_PYTHON = "/usr/bin/python3"
-_CAN_BE_USED = "import ensurepip, sys, venv; sys.exit(sys.version_info < (3, 11))"
+_USABILITY_CHECK = "import ensurepip, sys, venv; sys.exit(sys.version_info < (3, 11))"
 
 
-def choose_python(present: str, build_options: str, system: str = SYSTEM_PYTHON) -> str:
+def choose_python(current: str, build_options: str, system: str = SYSTEM_PYTHON) -> str:
     """Return the interpreter from which to create the virtual environment.
 
     Args:
-        present: The interpreter that was found by name.
-        build_options: The ``configure`` arguments that `present` was built with.
+        current: The interpreter that was found by name.
+        build_options: The ``configure`` arguments that `current` was built with.
         system: The distribution's interpreter.
     """
     if "--enable-optimizations" in build_options:
-        return present
+        return current
     try:
-        found = subprocess.run([system, "-c", _CAN_BE_USED], check=False, capture_output=True)
+        result = subprocess.run([system, "-c", _USABILITY_CHECK], check=False, capture_output=True)
     except OSError:
-        return present
-    return present if found.returncode else system
+        return current
+    return current if result.returncode else system
 
 
 if __name__ == "__main__":

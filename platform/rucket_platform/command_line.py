@@ -43,7 +43,7 @@ def run_command(parser: argparse.ArgumentParser, arguments: Sequence[str] | None
     The first SIGINT, SIGTERM or SIGHUP starts the cleanup. Further signals do not interrupt it.
     """
     options = parser.parse_args(arguments)
-    before = {number: signal.signal(number, _interrupt) for number in _SIGNALS}
+    previous_handlers = {number: signal.signal(number, _interrupt) for number in _SIGNALS}
     try:
         return ExitCode(options.run(options))
     except PlatformError as error:
@@ -63,7 +63,7 @@ def run_command(parser: argparse.ArgumentParser, arguments: Sequence[str] | None
         )
         return ExitCode.UNJUDGED
     finally:
-        for number, handler in before.items():
+        for number, handler in previous_handlers.items():
             signal.signal(number, handler)
 
 
@@ -73,22 +73,22 @@ def interrupts_deferred() -> Iterator[None]:
     if threading.current_thread() is not threading.main_thread():
         yield
         return
-    noted: list[int] = []
+    deferred: list[int] = []
 
-    def note(number: int, _: FrameType | None) -> None:
-        noted.append(number)
+    def defer(number: int, _: FrameType | None) -> None:
+        deferred.append(number)
 
-    before = {number: signal.signal(number, note) for number in _SIGNALS}
+    previous_handlers = {number: signal.signal(number, defer) for number in _SIGNALS}
     try:
         yield
     finally:
-        for number, handler in before.items():
+        for number, handler in previous_handlers.items():
             signal.signal(number, handler)
-        if noted:
-            signal.raise_signal(noted[0])
+        if deferred:
+            signal.raise_signal(deferred[0])
 
 
-def positive(text: str) -> int:
+def positive_int(text: str) -> int:
     """Parse an option value as a positive integer."""
     number = int(text)
     if number < 1:

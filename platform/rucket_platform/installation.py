@@ -13,10 +13,12 @@ _PROJECT_FILES = ("Pulumi.yaml", "Pulumi.yml")
 
 def scripts_directory() -> Path:
     """Return the directory that contains `rucket`, `rucketctl` and the provider executable."""
-    beside_python = Path(sys.executable).parent
-    of_user = Path(sysconfig.get_path("scripts", sysconfig.get_preferred_scheme("user")))
-    candidates = (beside_python, Path(sysconfig.get_path("scripts")), of_user)
-    return next((one for one in candidates if (one / "rucket").exists()), beside_python)
+    python_directory = Path(sys.executable).parent
+    user_scripts = Path(sysconfig.get_path("scripts", sysconfig.get_preferred_scheme("user")))
+    candidates = (python_directory, Path(sysconfig.get_path("scripts")), user_scripts)
+    return next(
+        (candidate for candidate in candidates if (candidate / "rucket").exists()), python_directory
+    )
 
 
 def server_command() -> tuple[str, ...]:
@@ -29,9 +31,9 @@ def shell_name(program: Path) -> str:
     found = shutil.which(program.name)
     if found is not None and Path(found).absolute() == program.absolute():
         return program.name
-    here = Path.cwd()
-    is_below = program.is_relative_to(here) and program.parent != here
-    return str(program.relative_to(here) if is_below else program)
+    cwd = Path.cwd()
+    is_below = program.is_relative_to(cwd) and program.parent != cwd
+    return str(program.relative_to(cwd) if is_below else program)
 
 
 def user_cache() -> Path:
@@ -46,7 +48,9 @@ def project_file(directory: Path) -> Path | None:
 
 def enclosing_project(start: Path) -> Path | None:
     """Return the nearest directory at or above `start` that is a Pulumi project."""
-    return next((one for one in (start, *start.parents) if project_file(one)), None)
+    return next(
+        (candidate for candidate in (start, *start.parents) if project_file(candidate)), None
+    )
 
 
 def is_checkout_project(project: Path) -> bool:
@@ -62,6 +66,6 @@ def default_state_directory(project: Path) -> Path:
 
 def state_directory() -> Path:
     """Return where the running Pulumi program keeps local files, in one subdirectory per stack."""
-    if named := os.environ.get("RUCKET_STATE_DIR"):
-        return Path(named).absolute()
+    if override := os.environ.get("RUCKET_STATE_DIR"):
+        return Path(override).absolute()
     return default_state_directory(enclosing_project(Path.cwd()) or Path.cwd())

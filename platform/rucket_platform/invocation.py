@@ -20,8 +20,8 @@ DEFAULT_STACK = "local"
 
 _MAKE = "make"
 _PROGRAM = "rucketctl"
-_WITHOUT_STACK = frozenset({"image", "tools", "init"})
-_PRINTING_SHELL_CODE = frozenset({"credentials", "env"})
+_STACKLESS_COMMANDS = frozenset({"image", "tools", "init"})
+_SHELL_OUTPUT_COMMANDS = frozenset({"credentials", "env"})
 
 
 def uses_make() -> bool:
@@ -39,16 +39,18 @@ def command(name: str, stack: str | None = None, **options: str) -> str:
     """
     launcher = _launcher()
     if launcher == _MAKE and name != "init":
-        chosen = {} if stack in {None, DEFAULT_STACK} else {"stack": str(stack)}
-        variables = [f"{key.upper()}={value}" for key, value in (chosen | options).items()]
-        silent = ["-s"] if name in _PRINTING_SHELL_CODE else []
+        stack_option = {} if stack in {None, DEFAULT_STACK} else {"stack": str(stack)}
+        variables = [f"{key.upper()}={value}" for key, value in (stack_option | options).items()]
+        silent = ["-s"] if name in _SHELL_OUTPUT_COMMANDS else []
         return shlex.join([_MAKE, *silent, name, *variables])
     if launcher == _MAKE or (launcher == PLAIN_PULUMI and name not in {"up", "preview"}):
         launcher = _PROGRAM
     # `rucketctl` records the stack as the user specified it, which may be a path or empty.
     selected = os.environ.get(STACK_VARIABLE, stack) if launcher != PLAIN_PULUMI else stack
-    chosen = {"stack": selected} if selected and name not in _WITHOUT_STACK else {}
-    flags = [word for key, value in (chosen | options).items() for word in (f"--{key}", value)]
+    stack_option = {"stack": selected} if selected and name not in _STACKLESS_COMMANDS else {}
+    flags = [
+        word for key, value in (stack_option | options).items() for word in (f"--{key}", value)
+    ]
     return shlex.join([launcher, name, *flags])
 
 

@@ -14,13 +14,13 @@ _FIRST_PAUSE_S = 0.02
 _LONGEST_PAUSE_S = 0.25
 
 
-def wait_until(condition: Callable[[], bool], *, timeout_s: float, what: str) -> None:
+def wait_until(condition: Callable[[], bool], *, timeout_s: float, description: str) -> None:
     """Return as soon as `condition` holds.
 
     Args:
         condition: The check to poll, at increasing intervals.
         timeout_s: The maximum time to wait.
-        what: Completes the error message "waited N s for …".
+        description: Completes the error message "waited N s for …".
 
     Raises:
         WaitTimeout: The condition was not met in time.
@@ -29,6 +29,6 @@ def wait_until(condition: Callable[[], bool], *, timeout_s: float, what: str) ->
     pause_s = _FIRST_PAUSE_S
     while not condition():
         if time.monotonic() >= deadline:
-            raise WaitTimeout(f"waited {timeout_s:g} s for {what}")
+            raise WaitTimeout(f"waited {timeout_s:g} s for {description}")
         time.sleep(pause_s)
         pause_s = min(pause_s * 1.5, _LONGEST_PAUSE_S)

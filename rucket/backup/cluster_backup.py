@@ -38,12 +38,12 @@ from rucket.service.geo.restoring import STREAM, Restore, RestoreSource
 from rucket.state.rows import applied_position, ordered, prefix_end
 from rucket.store.backup_manifest import MANIFEST_NAME
 from rucket.store.backups.blob_pieces import BackedUpBlobs
-from rucket.store.backups.creation import BackupPorts, complete_backups, make_backup
+from rucket.store.backups.creation import BackupPorts, complete_backups, create_cluster_backup
 from rucket.store.backups.directory_target import DirectoryTarget
 from rucket.store.backups.expiry import expire_backups
-from rucket.store.backups.manifest import ClusterBackup, name_at, read_backup, time_of
+from rucket.store.backups.manifest import ClusterBackup, backup_name_at, backup_time_ms, read_backup
 from rucket.store.backups.row_chunks import read_chunk
-from rucket.store.backups.verifying import damages_of
+from rucket.store.backups.verifying import find_backup_damage
 from rucket.store.checkpoints.files import read_checkpoint, write_checkpoint
 from rucket.store.index.sqlite_index import SqliteIndex, SqliteIndexReader
 from rucket.store.lease_files import WatermarkFile
@@ -88,7 +88,7 @@ class BackupResult:
 
 
 def open_target(
-    settings: BackupSettings, place: str, tasks: Tasks, data_dir: Path | None = None
+    settings: BackupSettings, location: str, tasks: Tasks, data_dir: Path | None = None
 ) -> BackupTarget:
     """Opens a backup target, which must be outside the data directory.
 
@@ -96,24 +96,24 @@ def open_target(
         ConfigurationError: connection settings are missing, or the location is unsuitable.
         DataDirectoryError: the target is on a disk that is not mounted.
     """
-    problem = settings.problem_with(place)
+    problem = settings.missing_setting_message(location)
     if problem:
         raise ConfigurationError(f"backup.{problem}")
-    if not place.startswith(S3_SCHEME):
-        path = Path(place).absolute()
+    if not location.startswith(S3_SCHEME):
+        path = Path(location).absolute()
         resolved = path.resolve()
         if data_dir is not None and data_dir.resolve() in (resolved, *resolved.parents):
             raise ConfigurationError(
-                f"{place} is inside the data directory: choose a backup target outside it"
+                f"{location} is inside the data directory: choose a backup target outside it"
             )
         if (path / MANIFEST_NAME).exists():
             raise ConfigurationError(
-                f"{place} contains a single-node backup: choose another directory"
+                f"{location} contains a single-node backup: choose another directory"
             )
         refuse_missing_mount(OsDisk(), "backup.target", str(path), os.path.realpath)
         return DirectoryTarget(OsDisk(), str(path))
     clock = SystemClock()
-    bucket, _, prefix = place.removeprefix(S3_SCHEME).partition("/")
+    bucket, _, prefix = location.removeprefix(S3_SCHEME).partition("/")
     prefix = prefix.strip("/")
     credentials = SigningCredentials(
         settings.access_key, settings.secret_key.get_secret_value(), settings.region
@@ -124,8 +124,8 @@ def open_target(
         tasks,
         clock,
     )
-    where = S3Location(bucket, f"{prefix}/" if prefix else "")
-    return S3BackupTarget(peer, where, SystemThreads(), SystemRandom(), time.sleep)
+    s3_location = S3Location(bucket, f"{prefix}/" if prefix else "")
+    return S3BackupTarget(peer, s3_location, SystemThreads(), SystemRandom(), time.sleep)
 
 
 def store_id_of(sealing_key: bytes) -> str:
@@ -135,7 +135,7 @@ def store_id_of(sealing_key: bytes) -> str:
 
 async def back_up_cluster(
     settings: Settings,
-    gateway: ServiceContext,
+    context: ServiceContext,
     tasks: Tasks,
     target: BackupTarget,
     keep: int,
@@ -147,45 +147,45 @@ async def back_up_cluster(
 
     Args:
         tasks: a dedicated thread pool, because the target may be slow.
-        skip_damaged: see `make_backup`.
-        trusts_target: see `make_backup`.
+        skip_damaged: see `create_cluster_backup`.
+        trusts_target: see `create_cluster_backup`.
 
     Raises:
         OperatingError: the backup failed. Existing backups are kept.
     """
     run = tasks.run_blocking
-    if gateway.cluster is not None:
-        await gateway.cluster.read_barrier()
+    if context.cluster is not None:
+        await context.cluster.read_barrier()
     index_path = settings.storage.directory.index
-    async with _locked(tasks, target), _garbage_held(settings, gateway):
-        with _scratch(settings) as scratch:
-            before = await run(complete_backups, target)
+    async with _locked(tasks, target), _hold_gc_watermark(settings, context):
+        with _scratch_directory(settings) as scratch:
+            existing_backups = await run(complete_backups, target)
             # Backup names must sort in creation order, even if a clock was wrong.
-            newest_ms = max(map(time_of, before), default=0)
-            created_ms = max(gateway.clock.wall_ms(), newest_ms + 1)
-            checkpoint = await run(_dump, index_path, scratch, bool(before))
-            sealing_key = gateway.settings.sealing_key
-            started = ClusterBackup(
-                name_at(created_ms),
+            newest_ms = max(map(backup_time_ms, existing_backups), default=0)
+            created_ms = max(context.clock.wall_ms(), newest_ms + 1)
+            checkpoint = await run(_dump_index, index_path, scratch, bool(existing_backups))
+            sealing_key = context.settings.sealing_key
+            initial_backup = ClusterBackup(
+                backup_name_at(created_ms),
                 created_ms,
                 store_id_of(sealing_key),
                 checkpoint.position,
                 (),
                 "" if settings.auth.sealing_key is not None else sealing_key.hex(),
             )
-            throttle = Throttle(gateway.clock, SystemThreads(), settings.backup.max_bytes_per_s)
-            backup, problems = await make_backup(
-                BackupPorts(target, tasks, gateway.blobs, throttle.wait_s),
-                started,
+            throttle = Throttle(context.clock, SystemThreads(), settings.backup.max_bytes_per_s)
+            backup, problems = await create_cluster_backup(
+                BackupPorts(target, tasks, context.blobs, throttle.wait_s),
+                initial_backup,
                 lambda: read_checkpoint(OsDisk(), checkpoint.path),
                 skip_damaged=skip_damaged,
                 trusts_target=trusts_target,
             )
-        expiry = await run(expire_backups, target, keep, [*before, backup.name])
+        expiry = await run(expire_backups, target, keep, [*existing_backups, backup.name])
         return BackupResult(backup, problems, expiry.removed, expiry.problem, expiry.damaged)
 
 
-def _dump(index_path: str, scratch: str, has_backups: bool) -> CheckpointFile:  # noqa: FBT001
+def _dump_index(index_path: str, scratch: str, has_backups: bool) -> CheckpointFile:  # noqa: FBT001
     """Writes all index rows to a checkpoint in `scratch`.
 
     Refuses if the store is being restored or may need a restore, because a new backup could cause
@@ -219,56 +219,59 @@ async def _locked(tasks: Tasks, target: BackupTarget) -> AsyncIterator[None]:
 
 
 @asynccontextmanager
-async def _garbage_held(settings: Settings, gateway: ServiceContext) -> AsyncIterator[None]:
+async def _hold_gc_watermark(settings: Settings, context: ServiceContext) -> AsyncIterator[None]:
     """Prevents all nodes from deleting currently referenced blobs while the context is open.
 
     To do so, this process publishes a garbage collection watermark.
     """
-    name = f"backup-{gateway.random.token_bytes(8).hex()}"
-    lease = WatermarkFile(OsDisk(), settings.storage.directory.leases, name)
-    with gateway.index.snapshot() as snapshot:
+    name = f"backup-{context.random.token_bytes(8).hex()}"
+    watermark_file = WatermarkFile(OsDisk(), settings.storage.directory.watermarks, name)
+    with context.index.snapshot() as snapshot:
         _, watermark_hlc = applied_position(snapshot)
 
-    async def publish_often() -> NoReturn:
+    async def publish_periodically() -> NoReturn:
         while True:
-            await gateway.tasks.sleep(_PUBLISH_INTERVAL_S)
+            await context.tasks.sleep(_PUBLISH_INTERVAL_S)
             with suppress(StorageFullError, DeviceError):  # the published value still holds
-                lease.publish(watermark_hlc)
+                watermark_file.publish(watermark_hlc)
 
-    lease.publish(watermark_hlc)
-    publishing = gateway.tasks.spawn(publish_often(), "backup watermark")
+    watermark_file.publish(watermark_hlc)
+    publish_task = context.tasks.spawn(publish_periodically(), "backup watermark")
     try:
         yield
     finally:
-        publishing.cancel()
-        lease.close()
+        publish_task.cancel()
+        watermark_file.close()
 
 
 @contextmanager
-def _scratch(settings: Settings) -> Iterator[str]:
+def _scratch_directory(settings: Settings) -> Iterator[str]:
     """Locks and yields an empty scratch directory for the rows of a backup or restore."""
     directory, disk = posixpath.join(str(settings.storage.data_dir), _SCRATCH), OsDisk()
     disk.make_directory(directory)
-    taken = BackupTargetError(
+    busy_error = BackupTargetError(
         "another backup or restore is running on this node: wait for it to finish"
     )
-    with locked_for_backup(directory, taken):
-        _empty(disk, directory)
+    with locked_for_backup(directory, busy_error):
+        _clear_directory(disk, directory)
         try:
             yield directory
         finally:
-            _empty(disk, directory)
+            _clear_directory(disk, directory)
 
 
 def clear_scratch(settings: Settings) -> None:
     """Removes the temporary files that a killed backup or restore has left on this node."""
     directory = posixpath.join(str(settings.storage.data_dir), _SCRATCH)
     if Path(directory).is_dir():
-        with suppress(BackupTargetError, DeviceError, StorageFullError), _scratch(settings):
+        with (
+            suppress(BackupTargetError, DeviceError, StorageFullError),
+            _scratch_directory(settings),
+        ):
             pass
 
 
-def _empty(disk: OsDisk, directory: str) -> None:
+def _clear_directory(disk: OsDisk, directory: str) -> None:
     for name in disk.list_directory(directory):
         if name != LOCK:
             with suppress(FileNotFoundError):
@@ -293,7 +296,7 @@ def choose_backup(target: BackupTarget, name: str) -> ClusterBackup:
 
 async def restore_cluster(
     settings: Settings,
-    gateway: ServiceContext,
+    context: ServiceContext,
     target: BackupTarget,
     backup: ClusterBackup,
     progress: Callable[[str, int, int | None], None],
@@ -304,25 +307,25 @@ async def restore_cluster(
         ConfigurationError: the store is not empty or lacks a key. Nothing was changed.
         OperatingError: a read or write failed. The restore can be run again.
     """
-    sealing_key = bytes.fromhex(backup.sealing_key) or gateway.settings.sealing_key
+    sealing_key = bytes.fromhex(backup.sealing_key) or context.settings.sealing_key
     if store_id_of(sealing_key) != backup.store:
         raise ConfigurationError(
             "the secret access keys in the backup are encrypted under another key: set "
             "auth.sealing_key to the sealing key of the original cluster"
         )
     with (
-        _scratch(settings) as scratch,
+        _scratch_directory(settings) as scratch,
         closing(SqliteIndex(posixpath.join(scratch, "rows.db"), OsDisk())) as index,
     ):
-        await gateway.tasks.run_blocking(_fill, index, target, backup, progress)
+        await context.tasks.run_blocking(_load_rows, index, target, backup, progress)
         source = RestoreSource(
             f"{backup.store}/{backup.name}", index, BackedUpBlobs(target), sealing_key
         )
-        restore = Restore(gateway, source, lambda count: progress("versions", count, None))
+        restore = Restore(context, source, lambda count: progress("versions", count, None))
         return await restore.run()
 
 
-def _fill(
+def _load_rows(
     index: SqliteIndex,
     target: BackupTarget,
     backup: ClusterBackup,
@@ -335,16 +338,16 @@ def _fill(
         progress("rows", done, len(backup.chunks))
 
 
-def verify_cluster_backup(place: str, target: BackupTarget, progress: Progress) -> VerifyReport:
+def verify_cluster_backup(location: str, target: BackupTarget, progress: Progress) -> VerifyReport:
     """Verifies all backups on a target and reports any corruption.
 
     Raises:
         ConfigurationError: the target has no complete backup.
     """
-    report = VerifyReport(place)
+    report = VerifyReport(location)
     names = complete_backups(target)
     if not names:
-        raise ConfigurationError(f"{place} has no complete backup")
+        raise ConfigurationError(f"{location} has no complete backup")
     seen: set[str] = set()
     for name in names:
         try:
@@ -357,10 +360,10 @@ def verify_cluster_backup(place: str, target: BackupTarget, progress: Progress) 
         if backup.missing_blobs:
             count = len(backup.missing_blobs)
             report.notes.append(f"backup {name} skipped {count} damaged blobs when it was created")
-        for what, reason in damages_of(target, backup, progress):
-            if what not in seen:
-                seen.add(what)
-                report.add(Area.BLOBS, f"backup {name}: {what}", reason)
+        for subject, reason in find_backup_damage(target, backup, progress):
+            if subject not in seen:
+                seen.add(subject)
+                report.add(Area.BLOBS, f"backup {name}: {subject}", reason)
     if report.problems:
         report.repairs.append(
             "Backup: delete the damaged files listed above, then run `rucket backup` to copy "

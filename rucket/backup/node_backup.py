@@ -24,15 +24,15 @@ from typing import TYPE_CHECKING, Final
 from rucket.backup.node_files import (
     DEVICES,
     FILES,
+    commit_small_files,
     list_small_files,
     read_backup_file,
     read_devices,
     read_node_files,
-    settle_small_files,
     write_devices,
     write_small_files,
 )
-from rucket.cluster.placement import has_only_share
+from rucket.cluster.placement import nodes_hold_subset
 from rucket.datadir.data_directory import DataDirectory
 from rucket.datadir.gc_lock import LOCK, GcLock, locked_for_backup
 from rucket.devices.node_devices import open_node_devices
@@ -78,7 +78,7 @@ _BACKUP_FILES: Final = frozenset(
     {MANIFEST_NAME, CHECKPOINTS, BLOBS, FILES, DEVICES, LOCK}
     | {name + ".new" for name in (MANIFEST_NAME, DEVICES)}
 )
-_PIECE_SIZE_BYTES: Final = 1024 * 1024
+_CHUNK_SIZE_BYTES: Final = 1024 * 1024
 _IDS_PER_LIST: Final = 1000
 
 
@@ -99,12 +99,12 @@ class BackupReport:
     problems: list[str] = field(default_factory=list)
 
 
-def blobs_of_backup(disk: Disk, directory: str) -> FileBlobs:
+def backup_blob_store(disk: Disk, directory: str) -> FileBlobs:
     """Returns the blob store inside a backup directory."""
     return FileBlobs(disk, posixpath.join(directory, BLOBS), 0, SystemRandom())
 
 
-def named_blobs(disk: Disk, checkpoint_path: str) -> Iterator[BlobId]:
+def referenced_blobs(disk: Disk, checkpoint_path: str) -> Iterator[BlobId]:
     """Yields the IDs of the blobs that a checkpoint references, in order."""
     for rows in read_checkpoint(disk, checkpoint_path):
         for table, key, _, _ in rows:
@@ -128,13 +128,13 @@ def copy_blob(reader: BlobReader, disk: Disk, target: FileBlobs, blob_id: BlobId
         disk.remove(path)  # an incomplete copy
     writer = FileBlobWriter(disk, path, blob_id, reader.size_bytes)
     try:
-        for offset in range(0, reader.size_bytes, _PIECE_SIZE_BYTES):
-            size_bytes = min(_PIECE_SIZE_BYTES, reader.size_bytes - offset)
+        for offset in range(0, reader.size_bytes, _CHUNK_SIZE_BYTES):
+            size_bytes = min(_CHUNK_SIZE_BYTES, reader.size_bytes - offset)
             try:
-                piece = reader.read(offset, size_bytes)
+                chunk = reader.read(offset, size_bytes)
             except DeviceError as error:
                 raise CorruptionError(f"blob {blob_id.hex()}", str(error)) from error
-            writer.write(piece)
+            writer.write(chunk)
         writer.finish()
     finally:
         writer.abort()
@@ -162,11 +162,11 @@ def back_up(
     except FileNotFoundError as error:
         raise ConfigurationError(f"no data directory found at {data_dir}") from error
     directory = str(target.absolute())
-    _refuse_foreign(target, data_dir)
+    _check_target_directory(target, data_dir)
     disk.make_directory(directory)
     _refuse_other_node(disk, directory, node_id)
-    taken = ConfigurationError(f"another backup is being written to {directory}")
-    with locked_for_backup(directory, taken), GcLock(source.garbage_gate).closed():
+    busy_error = ConfigurationError(f"another backup is being written to {directory}")
+    with locked_for_backup(directory, busy_error), GcLock(source.gc_lock).suspend_gc():
         created_ms = SystemClock().wall_ms()
         # Read the files before the rows. A key rotation that finishes during the backup unregisters
         # the old key, which the rows in this backup may still need.
@@ -174,10 +174,10 @@ def back_up(
         registry = read_devices(disk, str(data_dir))
         devices = open_node_devices(source)
         with closing(SqliteIndexReader(source.index)) as index:
-            backed_up = BackupSource(
+            backup_source = BackupSource(
                 node_id, created_ms, files, registry, index, devices.blobs, devices.is_forgotten
             )
-            return write_backup(disk, directory, backed_up, progress, skip_damaged=skip_damaged)
+            return write_backup(disk, directory, backup_source, progress, skip_damaged=skip_damaged)
 
 
 @dataclass(frozen=True, slots=True)
@@ -212,17 +212,17 @@ def write_backup(
     written, all files that it references are durable, including files left by an interrupted
     backup.
     """
-    settled = _settled_blobs(disk, directory)
+    durable_blobs = _durable_blobs(disk, directory)
     with source.index.snapshot() as snapshot:
-        _refuse_share(snapshot)
+        _refuse_partial_node(snapshot)
         checkpoint = write_checkpoint(disk, posixpath.join(directory, CHECKPOINTS), snapshot)
-    copying = _BlobCopier(disk, source, blobs_of_backup(disk, directory), settled, progress)
-    copying.copy_all(checkpoint)
-    if copying.problems and not skip_damaged:
+    copier = _BlobCopier(disk, source, backup_blob_store(disk, directory), durable_blobs, progress)
+    copier.copy_all(checkpoint)
+    if copier.problems and not skip_damaged:
         raise CorruptionError(
-            f"data in {len(copying.problems)} of the referenced blobs",
+            f"data in {len(copier.problems)} of the referenced blobs",
             "no backup was created. Pass --skip-damaged to omit the damaged blobs. First error: "
-            f"{copying.problems[0]}",
+            f"{copier.problems[0]}",
         )
     if source.devices is not None:
         write_devices(disk, directory, source.devices)
@@ -231,21 +231,21 @@ def write_backup(
         source.created_ms,
         checkpoint.position,
         posixpath.basename(checkpoint.path),
-        copying.count,
-        copying.size_bytes,
+        copier.count,
+        copier.size_bytes,
         write_small_files(disk, directory, source.files),
-        copying.missing,
+        copier.missing,
     )
-    retained = _confirm(disk, directory, manifest)
+    retained = _confirm_files(disk, directory, manifest)
     write_manifest(disk, directory, manifest)
     _confirm_manifest(disk, directory, manifest)
-    settle_small_files(disk, directory, source.files)
+    commit_small_files(disk, directory, source.files)
     _remove_replaced(disk, directory, manifest, retained)
-    forgotten_count = len(copying.missing) - len(copying.problems)
-    return BackupReport(manifest, copying.copied_count, forgotten_count, copying.problems)
+    forgotten_count = len(copier.missing) - len(copier.problems)
+    return BackupReport(manifest, copier.copied_count, forgotten_count, copier.problems)
 
 
-def _settled_blobs(disk: Disk, directory: str) -> Iterator[BlobId]:
+def _durable_blobs(disk: Disk, directory: str) -> Iterator[BlobId]:
     """Yields the blobs that the previous backup references, in order. These blobs are durable,
     whereas other blobs may have been left unsynced by an interrupted backup.
     """
@@ -256,7 +256,7 @@ def _settled_blobs(disk: Disk, directory: str) -> Iterator[BlobId]:
     missing = set(manifest.missing_blobs)
     path = posixpath.join(directory, CHECKPOINTS, posixpath.basename(manifest.checkpoint))
     with suppress(FileNotFoundError, CorruptionError, UnknownFormatError):
-        yield from (each for each in named_blobs(disk, path) if each.hex() not in missing)
+        yield from (each for each in referenced_blobs(disk, path) if each.hex() not in missing)
 
 
 @dataclass(slots=True)
@@ -266,9 +266,9 @@ class _BlobCopier:
     disk: Disk
     source: BackupSource
     target: FileBlobs
-    settled: Iterator[BlobId]
+    durable_blobs: Iterator[BlobId]
     progress: Progress
-    next_settled: BlobId | None = None
+    next_durable: BlobId | None = None
     count: int = 0
     copied_count: int = 0
     size_bytes: int = 0
@@ -276,9 +276,9 @@ class _BlobCopier:
     problems: list[str] = field(default_factory=list)
 
     def copy_all(self, checkpoint: CheckpointFile) -> None:
-        self.next_settled = next(self.settled, None)
-        for blob_id in named_blobs(self.disk, checkpoint.path):
-            size_bytes = self._size_there(blob_id)
+        self.next_durable = next(self.durable_blobs, None)
+        for blob_id in referenced_blobs(self.disk, checkpoint.path):
+            size_bytes = self._existing_size_bytes(blob_id)
             if size_bytes is None:
                 size_bytes = self._copy(blob_id)
             if size_bytes is not None:
@@ -286,7 +286,7 @@ class _BlobCopier:
                 self.size_bytes += size_bytes
             self.progress("blobs", self.count, None)
 
-    def _size_there(self, blob_id: BlobId) -> int | None:
+    def _existing_size_bytes(self, blob_id: BlobId) -> int | None:
         """Returns the size of a blob that is already in the backup, or None if it must be copied.
 
         An existing blob is synced unless it is known to be durable.
@@ -299,13 +299,13 @@ class _BlobCopier:
             size_bytes = reader.size_bytes
         finally:
             reader.close()
-        while self.next_settled is not None and self.next_settled < blob_id:
-            self.next_settled = next(self.settled, None)
-        if blob_id != self.next_settled:
-            self._settle(self.target.path(blob_id))
+        while self.next_durable is not None and self.next_durable < blob_id:
+            self.next_durable = next(self.durable_blobs, None)
+        if blob_id != self.next_durable:
+            self._sync_file(self.target.path(blob_id))
         return size_bytes
 
-    def _settle(self, path: str) -> None:
+    def _sync_file(self, path: str) -> None:
         """Syncs files that an interrupted backup may have left unsynced."""
         with closing(self.disk.open(path)) as file:
             file.sync_data()
@@ -319,39 +319,39 @@ class _BlobCopier:
                 self.missing.append(blob_id.hex())
             else:
                 is_lost = isinstance(error, DeviceUnavailableError)
-                self._miss(blob_id, str(error) if is_lost else "the blob is missing")
+                self._record_missing(blob_id, str(error) if is_lost else "the blob is missing")
             return None
         except (CorruptionError, DeviceError) as error:
-            self._miss(blob_id, str(error))
+            self._record_missing(blob_id, str(error))
             return None
         try:
             size_bytes = copy_blob(reader, self.disk, self.target, blob_id)
         except CorruptionError as error:
-            self._miss(blob_id, str(error))
+            self._record_missing(blob_id, str(error))
             return None
         finally:
             reader.close()
         self.copied_count += 1
         return size_bytes
 
-    def _miss(self, blob_id: BlobId, why: str) -> None:
+    def _record_missing(self, blob_id: BlobId, reason: str) -> None:
         self.missing.append(blob_id.hex())
-        self.problems.append(f"blob {blob_id.hex()}: {why}")
+        self.problems.append(f"blob {blob_id.hex()}: {reason}")
 
 
-def _refuse_foreign(target: Path, data_dir: Path) -> None:
+def _check_target_directory(target: Path, data_dir: Path) -> None:
     if target.resolve() == data_dir.resolve() or data_dir.resolve() in target.resolve().parents:
         raise ConfigurationError(
             f"{target} is inside the data directory: choose a backup directory outside it"
         )
     if target.exists():
         try:
-            foreign = {path.name for path in target.iterdir()} - _BACKUP_FILES
+            unexpected = {path.name for path in target.iterdir()} - _BACKUP_FILES
         except NotADirectoryError as error:
             raise ConfigurationError(f"{target} is not a directory") from error
-        if foreign:
+        if unexpected:
             raise ConfigurationError(
-                f"{target} contains {min(foreign)}, which is not part of a backup: choose an "
+                f"{target} contains {min(unexpected)}, which is not part of a backup: choose an "
                 "empty directory or a directory with an earlier backup"
             )
 
@@ -368,10 +368,10 @@ def _refuse_other_node(disk: Disk, directory: str, node_id: str) -> None:
         )
 
 
-def _refuse_share(snapshot: Snapshot) -> None:
+def _refuse_partial_node(snapshot: Snapshot) -> None:
     """Refuses to back up a node that stores only a subset of its cluster's blobs."""
     nodes = [node for node in cluster_nodes(snapshot) if node.state is not NodeState.GONE]
-    if has_only_share(len(nodes), agreed_placement(snapshot).choice):
+    if nodes_hold_subset(len(nodes), agreed_placement(snapshot).choice):
         raise ConfigurationError(
             f"this node stores only part of the data of its {len(nodes)}-node cluster, so you "
             "must back up the whole cluster. Run `rucket backup` with the configuration file "
@@ -379,20 +379,20 @@ def _refuse_share(snapshot: Snapshot) -> None:
         )
 
 
-def _confirm(disk: Disk, directory: str, manifest: BackupManifest) -> References:
+def _confirm_files(disk: Disk, directory: str, manifest: BackupManifest) -> References:
     """Confirms that every file that a manifest references exists, and returns those files."""
     checkpoint = posixpath.join(CHECKPOINTS, manifest.checkpoint)
     references = References({checkpoint, *(f"{FILES}/{name}" for name in manifest.files)})
-    blobs, missing = blobs_of_backup(disk, directory), set(manifest.missing_blobs)
+    blobs, missing = backup_blob_store(disk, directory), set(manifest.missing_blobs)
     try:
-        for name, check in manifest.files.items():
-            read_backup_file(disk, directory, name, check)
-        for blob_id in named_blobs(disk, posixpath.join(directory, checkpoint)):
+        for name, checksum in manifest.files.items():
+            read_backup_file(disk, directory, name, checksum)
+        for blob_id in referenced_blobs(disk, posixpath.join(directory, checkpoint)):
             references.blobs.add(blob_id)
             if blob_id.hex() not in missing:
                 blobs.open(blob_id).close()
     except (FileNotFoundError, CorruptionError) as error:
-        raise _lost(directory, str(error)) from error
+        raise _lost_file_error(directory, str(error)) from error
     return references
 
 
@@ -400,15 +400,15 @@ def _confirm_manifest(disk: Disk, directory: str, manifest: BackupManifest) -> N
     try:
         found = read_manifest(disk, directory)
     except (FileNotFoundError, CorruptionError) as error:
-        raise _lost(directory, str(error)) from error
+        raise _lost_file_error(directory, str(error)) from error
     if found != manifest:
-        raise _lost(directory, MANIFEST_NAME)
+        raise _lost_file_error(directory, MANIFEST_NAME)
 
 
-def _lost(directory: str, what: str) -> BackupTargetError:
+def _lost_file_error(directory: str, detail: str) -> BackupTargetError:
     return BackupTargetError(
         f"the backup failed: a file that was stored in {directory} is now missing or damaged "
-        f"({what}). Check the disk and any program that deletes files there, then run the backup "
+        f"({detail}). Check the disk and any program that deletes files there, then run the backup "
         "again."
     )
 
@@ -430,7 +430,7 @@ def _remove_replaced(
     names = [posixpath.join(CHECKPOINTS, name) for name in checkpoints]
     for name in (*list_small_files(disk, directory, manifest.files), *names):
         remove(name, References({name}))
-    blobs = blobs_of_backup(disk, directory)
+    blobs = backup_blob_store(disk, directory)
     after: BlobId | None = None
     with suppress(FileNotFoundError):
         while found := blobs.list_ids(after, _IDS_PER_LIST):

@@ -52,19 +52,19 @@ def write_devices(disk: Disk, directory: str, registry: bytes) -> None:
         replace_small_file(disk, posixpath.join(directory, DEVICES), registry)
 
 
-def read_backup_file(disk: Disk, directory: str, name: str, check: int) -> bytes:
-    """Reads a small file from a backup and verifies it against the checksum `check`.
+def read_backup_file(disk: Disk, directory: str, name: str, checksum: int) -> bytes:
+    """Reads a small file from a backup and verifies it against the checksum `checksum`.
 
     Raises:
         CorruptionError: the file is missing or corrupt.
     """
     path = posixpath.join(directory, FILES, name)
     found = _read(disk, path)
-    if found is not None and crc32c(found) == check:
+    if found is not None and crc32c(found) == checksum:
         return found
-    coming = _read(disk, _coming(path, check))
-    if coming is not None and crc32c(coming) == check:
-        return coming
+    staged = _read(disk, _staged_path(path, checksum))
+    if staged is not None and crc32c(staged) == checksum:
+        return staged
     raise CorruptionError(path, "the file is missing" if found is None else "checksum mismatch")
 
 
@@ -74,7 +74,7 @@ def write_small_files(disk: Disk, directory: str, files: Mapping[str, bytes]) ->
     Returns:
         The CRC of each file, by path.
     """
-    checks = {name: crc32c(data) for name, data in files.items()}
+    checksums = {name: crc32c(data) for name, data in files.items()}
     for name, data in files.items():
         path = posixpath.join(directory, FILES, name)
         disk.make_directory(posixpath.dirname(path))
@@ -82,14 +82,14 @@ def write_small_files(disk: Disk, directory: str, files: Mapping[str, bytes]) ->
         if found is None:
             replace_small_file(disk, path, data)
         elif found != data:
-            replace_small_file(disk, _coming(path, checks[name]), data)
+            replace_small_file(disk, _staged_path(path, checksums[name]), data)
         else:
             # An earlier backup may have been killed before it synced the directory entry.
             disk.sync_directory(posixpath.dirname(path))
-    return checks
+    return checksums
 
 
-def settle_small_files(disk: Disk, directory: str, files: Mapping[str, bytes]) -> None:
+def commit_small_files(disk: Disk, directory: str, files: Mapping[str, bytes]) -> None:
     """Writes the new content of each changed file to its regular path. Call this after the new
     manifest is in place.
     """
@@ -110,8 +110,8 @@ def list_small_files(disk: Disk, directory: str, names: Iterable[str]) -> list[s
     ]
 
 
-def _coming(path: str, check: int) -> str:
-    return f"{path}-{check:08x}"
+def _staged_path(path: str, checksum: int) -> str:
+    return f"{path}-{checksum:08x}"
 
 
 def _read(disk: Disk, path: str) -> bytes | None:

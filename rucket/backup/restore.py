@@ -12,7 +12,7 @@ import posixpath
 from contextlib import closing
 from typing import TYPE_CHECKING
 
-from rucket.backup.node_backup import CHECKPOINTS, blobs_of_backup, copy_blob, named_blobs
+from rucket.backup.node_backup import CHECKPOINTS, backup_blob_store, copy_blob, referenced_blobs
 from rucket.backup.node_files import DEVICES, IDENTITY, read_backup_file, read_devices
 from rucket.backup.restored_devices import RestoredDevices
 from rucket.datadir.access import LOCK_NAME, check_mounts, prepare_data_directory
@@ -25,14 +25,14 @@ from rucket.recovery.report import Area, VerifyReport
 from rucket.runtime.system import SystemRandom
 from rucket.state.notification_streams import skip_pending_notifications
 from rucket.state.rows import applied_position
-from rucket.state.rules.stream_rules import forget_stream
+from rucket.state.rules.stream_rules import delete_stream
 from rucket.store.backup_manifest import MANIFEST_NAME, BackupManifest, read_manifest
 from rucket.store.blobs.device_records import DEVICE_REGISTRY
 from rucket.store.checkpoints.files import describe_checkpoint, verify_checkpoint, write_checkpoint
 from rucket.store.index.sqlite_index import SqliteIndex
 from rucket.store.rebuilding import load_checkpoint
 from rucket.store.small_documents import replace_small_file
-from rucket.store.wal.repair import begin_log
+from rucket.store.wal.repair import create_empty_log
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -124,8 +124,8 @@ def _restore(
     verify_checkpoint(disk, checkpoint.path)
     devices.prepare()
     missing = set(manifest.missing_blobs)
-    stored = blobs_of_backup(disk, str(source))
-    for done, blob_id in enumerate(named_blobs(disk, checkpoint.path), start=1):
+    stored = backup_blob_store(disk, str(source))
+    for done, blob_id in enumerate(referenced_blobs(disk, checkpoint.path), start=1):
         if blob_id.hex() not in missing:
             _restore_blob(disk, stored, devices.blobs_for(blob_id), blob_id)
         progress("blobs", done, manifest.blob_count + len(missing))
@@ -134,13 +134,13 @@ def _restore(
     with closing(SqliteIndex(directory.index, disk)) as index:
         load_checkpoint(index, disk, checkpoint, progress)
         with index.transaction() as transaction:
-            forget_stream(EVENTS, transaction)  # the log records for pending events are gone
+            delete_stream(EVENTS, transaction)  # the log records for pending events are gone
             skip_pending_notifications(transaction)
         index.sync()
         with index.snapshot() as snapshot:
             write_checkpoint(disk, directory.checkpoints, snapshot)
             position, _ = applied_position(snapshot)
-    begin_log(disk, directory.log, position + 1, 1, SystemRandom())
+    create_empty_log(disk, directory.log, position + 1, 1, SystemRandom())
 
 
 def _checkpoint_path(source: Path, manifest: BackupManifest) -> str:
@@ -190,7 +190,7 @@ def verify_backup(source: Path, progress: Progress, disk: Disk | None = None) ->
     path = _checkpoint_path(source, manifest)
     try:
         verify_checkpoint(disk, path)
-        blob_ids = list(named_blobs(disk, path))
+        blob_ids = list(referenced_blobs(disk, path))
     except FileNotFoundError:
         report.add(Area.CHECKPOINTS, manifest.checkpoint, "the file is missing")
         return report
@@ -215,21 +215,21 @@ def verify_backup(source: Path, progress: Progress, disk: Disk | None = None) ->
 def _verify_blobs(
     disk: Disk,
     source: Path,
-    wanted: tuple[BackupManifest, list[BlobId]],
+    expected: tuple[BackupManifest, list[BlobId]],
     report: VerifyReport,
     progress: Progress,
 ) -> None:
-    manifest, blob_ids = wanted
+    manifest, blob_ids = expected
     missing = set(manifest.missing_blobs)
-    blobs = blobs_of_backup(disk, str(source))
+    blobs = backup_blob_store(disk, str(source))
     for done, blob_id in enumerate(blob_ids, start=1):
-        what = f"blob {blob_id.hex()}"
+        subject = f"blob {blob_id.hex()}"
         try:
             if blob_id.hex() not in missing:
                 with closing(blobs.open(blob_id)) as reader:
                     verify_blob(reader, 0, reader.size_bytes)
         except FileNotFoundError:
-            report.add(Area.BLOBS, what, "the blob is missing")
+            report.add(Area.BLOBS, subject, "the blob is missing")
         except (CorruptionError, UnknownFormatError) as error:
-            report.add(Area.BLOBS, what, str(error))
+            report.add(Area.BLOBS, subject, str(error))
         progress("blobs", done, len(blob_ids))

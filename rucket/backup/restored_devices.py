@@ -19,8 +19,8 @@ from typing import TYPE_CHECKING, Final
 
 from rucket.model.errors import ConfigurationError
 from rucket.runtime.system import SystemRandom
-from rucket.store.blobs.blob_ids import birth_of
-from rucket.store.blobs.device_preparation import FILE_SYSTEMS_OWN
+from rucket.store.blobs.blob_ids import blob_origin
+from rucket.store.blobs.device_preparation import FILE_SYSTEM_ENTRIES
 from rucket.store.blobs.device_records import (
     DEVICE_IDENTITY,
     DEVICE_REGISTRY,
@@ -63,13 +63,13 @@ class RestoredDevices:
         configured: Sequence[str],
     ) -> None:
         self._disk = disk
-        self._places = directory.devices
+        self._layout = directory.devices
         self._node_id = node_id
-        known = () if registry is None else DEVICE_REGISTRY.decode(registry, self._places.registry)
+        known = () if registry is None else DEVICE_REGISTRY.decode(registry, self._layout.registry)
         self._known = known
-        self._paths = {0: self._places.default_device}
+        self._paths = {0: self._layout.default_device}
         for device in known:
-            path = posixpath.join(self._places.root, device.path)
+            path = posixpath.join(self._layout.root, device.path)
             is_removed = device.use is DeviceUse.REMOVED  # another device may now use its path
             if path in configured and path not in self._paths.values() and not is_removed:
                 self._paths[device.number] = path
@@ -84,7 +84,7 @@ class RestoredDevices:
         """
         for path in self._paths.values():
             try:
-                names = set(self._disk.list_directory(path)) - FILE_SYSTEMS_OWN
+                names = set(self._disk.list_directory(path)) - FILE_SYSTEM_ENTRIES
             except FileNotFoundError:
                 continue
             if names and _RESTORING not in names:
@@ -109,8 +109,8 @@ class RestoredDevices:
 
     def blobs_for(self, blob_id: BlobId) -> FileBlobs:
         """Returns the blob store of the device that a blob should be restored to."""
-        birth = birth_of(blob_id)
-        number = 0 if birth is None else birth.device_number
+        origin = blob_origin(blob_id)
+        number = 0 if origin is None else origin.device_number
         return self._blobs.get(number, self._blobs[0])
 
     def register(self) -> None:
@@ -131,13 +131,13 @@ class RestoredDevices:
             device_id = _new_id()
             identity = DeviceIdentity(self._node_id, device_id, number)
             DEVICE_IDENTITY.write(self._disk, posixpath.join(path, IDENTITY_NAME), identity)
-            relative = path.removeprefix(self._places.root + "/")
+            relative = path.removeprefix(self._layout.root + "/")
             devices.append(KnownDevice(number, device_id, relative))
             if number:
                 self._disk.remove(posixpath.join(path, _RESTORING))
                 self._disk.sync_directory(path)
         devices.sort(key=lambda device: device.number)
-        DEVICE_REGISTRY.write(self._disk, self._places.registry, tuple(devices))
+        DEVICE_REGISTRY.write(self._disk, self._layout.registry, tuple(devices))
 
 
 def _new_id() -> str:

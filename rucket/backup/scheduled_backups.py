@@ -13,7 +13,7 @@ from rucket.model.errors import BackupTargetError
 from rucket.observe.job_metrics import BackupMetrics
 from rucket.runtime.asyncio_tasks import AsyncioTasks
 from rucket.store.backups.creation import complete_backups
-from rucket.store.backups.manifest import time_of
+from rucket.store.backups.manifest import backup_time_ms
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -37,55 +37,55 @@ class ConfiguredBackups(Backups):
     """
 
     def __init__(
-        self, settings: Settings, gateway: ServiceContext, tasks: Tasks, metrics: BackupMetrics
+        self, settings: Settings, context: ServiceContext, tasks: Tasks, metrics: BackupMetrics
     ) -> None:
         self._settings = settings
-        self._gateway = gateway
+        self._context = context
         self._tasks = tasks
         self._metrics = metrics
         self._target: BackupTarget | None = None
 
     async def newest_ms(self) -> int | None:
         """See `Backups.newest_ms`."""
-        with self._losing_no_file():
+        with self._translate_missing_file():
             names = await self._tasks.run_blocking(complete_backups, self._open_target())
         if not names:
             return None
-        newest_ms = max(map(time_of, names))
+        newest_ms = max(map(backup_time_ms, names))
         self._metrics.seen(newest_ms)
         return newest_ms
 
-    async def make(self) -> None:
-        """See `Backups.make`."""
-        chosen = self._settings.backup
-        with self._losing_no_file():
-            made = await back_up_cluster(
+    async def create(self) -> None:
+        """See `Backups.create`."""
+        backup_settings = self._settings.backup
+        with self._translate_missing_file():
+            result = await back_up_cluster(
                 self._settings,
-                self._gateway,
+                self._context,
                 self._tasks,
                 self._open_target(),
-                chosen.keep,
-                skip_damaged=chosen.skip_damaged,
+                backup_settings.keep,
+                skip_damaged=backup_settings.skip_damaged,
             )
-        backup = made.backup
+        backup = result.backup
         self._metrics.seen(backup.created_ms)
         self._metrics.copied(backup.blob_bytes)
         _logger.info("backup %s: %d blobs were copied", backup.name, backup.blob_count)
-        if made.problems:
+        if result.problems:
             _logger.error(
                 "backup %s skipped %d unreadable blobs: run `rucket verify`",
                 backup.name,
-                len(made.problems),
+                len(result.problems),
             )
-        for name in made.damaged:
+        for name in result.damaged:
             _logger.warning(
                 "older backup %s cannot be restored, because index rows are missing", name
             )
-        if made.expiry_problem:
-            _logger.warning("cannot delete older backups: %s", made.expiry_problem)
+        if result.expiry_problem:
+            _logger.warning("cannot delete older backups: %s", result.expiry_problem)
 
     @contextmanager
-    def _losing_no_file(self) -> Iterator[None]:
+    def _translate_missing_file(self) -> Iterator[None]:
         try:
             yield
         except FileNotFoundError as error:
@@ -95,15 +95,17 @@ class ConfiguredBackups(Backups):
 
     def _open_target(self) -> BackupTarget:
         """Opens the target. A directory is checked on every call, because it may be unmounted."""
-        chosen = self._settings.backup
-        if self._target is None or not chosen.target.startswith(S3_SCHEME):
+        backup_settings = self._settings.backup
+        if self._target is None or not backup_settings.target.startswith(S3_SCHEME):
             data_dir = self._settings.storage.data_dir
-            self._target = open_target(chosen, chosen.target, self._tasks, data_dir)
+            self._target = open_target(
+                backup_settings, backup_settings.target, self._tasks, data_dir
+            )
         return self._target
 
 
-def backup_job(settings: Settings, gateway: ServiceContext) -> Job:
+def backup_job(settings: Settings, context: ServiceContext) -> Job:
     """Builds the job that creates scheduled backups."""
     metrics = BackupMetrics(settings.backup.interval_s)
-    backups = ConfiguredBackups(settings, gateway, AsyncioTasks(_THREAD_COUNT), metrics)
-    return BackupSchedule(backups, gateway.clock, metrics, settings.backup.interval_s).job()
+    backups = ConfiguredBackups(settings, context, AsyncioTasks(_THREAD_COUNT), metrics)
+    return BackupSchedule(backups, context.clock, metrics, settings.backup.interval_s).job()

@@ -9,7 +9,7 @@ import typer
 
 from rucket.backup.node_backup import back_up
 from rucket.backup.restore import is_backup
-from rucket.cli.cluster_backups import has_cluster_backups, make
+from rucket.cli.cluster_backups import create_backup, has_cluster_backups
 from rucket.cli.progress_bars import ProgressBars
 from rucket.cli.server_options import DataDirOption, SettingsFileOption
 from rucket.config.sources import load_settings
@@ -79,23 +79,25 @@ def backup(
     """Create a backup while the server is running."""
     settings = load_settings(config, {"storage": {"data_dir": data_dir}})
     configure_logging("warning", pretty=True, process="backup")
-    place = target or settings.backup.target
-    if not place:
+    location = target or settings.backup.target
+    if not location:
         raise ConfigurationError(
             "no backup target was specified: pass a directory or s3://BUCKET, or set backup.target"
         )
     if (
-        place == settings.backup.target
+        location == settings.backup.target
         or keep is not None
-        or has_cluster_backups(place)
-        or (settings.cluster.is_on and not is_backup(Path(place)))
+        or has_cluster_backups(location)
+        or (settings.cluster.is_enabled and not is_backup(Path(location)))
     ):
-        made = make(settings, place, keep, skip_damaged=skip_damaged, trusts_target=not recheck)
-        _print_result(place, made)
+        result = create_backup(
+            settings, location, keep, skip_damaged=skip_damaged, trusts_target=not recheck
+        )
+        _print_result(location, result)
         return
     with ProgressBars() as bars:
         report = back_up(
-            settings.storage.data_dir, Path(place), bars.show, skip_damaged=skip_damaged
+            settings.storage.data_dir, Path(location), bars.show, skip_damaged=skip_damaged
         )
     manifest = report.manifest
     typer.echo(
@@ -112,17 +114,17 @@ def backup(
         typer.echo(f"LEFT OUT  {problem}")
 
 
-def _print_result(place: str, made: BackupResult) -> None:
-    backup = made.backup
+def _print_result(location: str, result: BackupResult) -> None:
+    backup = result.backup
     typer.echo(
-        f"{place} now contains backup {backup.name}. This run copied {backup.blob_count} blobs "
+        f"{location} now contains backup {backup.name}. This run copied {backup.blob_count} blobs "
         f"({backup.blob_bytes} bytes)"
     )
-    for name in made.expired:
+    for name in result.expired:
         typer.echo(f"removed backup {name}")
-    for name in made.damaged:
+    for name in result.damaged:
         typer.echo(f"older backup {name} cannot be restored, because index rows are missing")
-    if made.expiry_problem:
-        typer.echo(f"cannot delete older backups: {made.expiry_problem}")
-    for blob_id, reason in made.problems.items():
+    if result.expiry_problem:
+        typer.echo(f"cannot delete older backups: {result.expiry_problem}")
+    for blob_id, reason in result.problems.items():
         typer.echo(f"LEFT OUT  blob {blob_id}: {reason}")

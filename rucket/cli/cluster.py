@@ -9,7 +9,7 @@ from typing import Annotated, Any, Final, TypeAlias
 import typer
 
 from rucket.cli import cluster_safety
-from rucket.cli.admin.client import CLUSTER_PREFIX, SURVEY_TIMEOUT_S
+from rucket.cli.admin.client import CLUSTER_PREFIX, FULL_SCAN_TIMEOUT_S
 from rucket.cli.admin.options import (
     Column,
     ConfigOption,
@@ -17,7 +17,7 @@ from rucket.cli.admin.options import (
     Format,
     FormatOption,
     connect,
-    end_with_json,
+    exit_if_json,
     print_fields,
     print_json,
     print_table,
@@ -25,7 +25,7 @@ from rucket.cli.admin.options import (
 from rucket.cli.command_group import command_group
 from rucket.cli.server_options import ConfirmedOption
 from rucket.model.errors import ConfigurationError
-from rucket.recovery.leave_cluster import keep_blobs_alone, leave_cluster
+from rucket.recovery.leave_cluster import keep_only_blobs, leave_cluster
 
 app = command_group(
     "cluster",
@@ -101,7 +101,7 @@ def status(
     Only the leader knows how many log entries each node is behind, so query the leader for that.
     """
     response = connect(endpoint, config).request("GET", "status", prefix=CLUSTER_PREFIX)
-    end_with_json(response, output)
+    exit_if_json(response, output)
     fields = {
         "asked": response["node"],
         "leader": response["leader"] or _NO_LEADER,
@@ -111,7 +111,7 @@ def status(
         "ready": "yes" if response["is_ready"] else "no",
         "reason": response.get("trouble", ""),
         "out": ", ".join(response.get("out", ())),
-        "maintenance": ", ".join(map(_announced, response.get("maintenance", {}).items())),
+        "maintenance": ", ".join(map(_format_maintenance, response.get("maintenance", {}).items())),
     }
     print_fields(fields)
     typer.echo()
@@ -119,7 +119,7 @@ def status(
         "node": "name",
         "role": "role",
         "behind": "behind_entries",
-        "clock": _clock,
+        "clock": _format_clock_offset,
     }
     print_table(response["members"], columns)
 
@@ -135,7 +135,7 @@ def list_nodes(
     Only the leader knows how many log entries each node is behind, so query the leader for that.
     """
     response = connect(endpoint, config).request("GET", "nodes", prefix=CLUSTER_PREFIX)
-    end_with_json(response, output)
+    exit_if_json(response, output)
     columns: dict[str, Column] = {
         "node": "name",
         "address": "address",
@@ -144,7 +144,9 @@ def list_nodes(
         "health": "health",
         "behind": "behind_entries",
         "location": "location",
-        "missing": lambda node: _missing(node["work"], is_counting=node.get("is_counting", False)),
+        "missing": lambda node: _format_missing(
+            node["work"], is_counting=node.get("is_counting", False)
+        ),
         "surplus": lambda node: node["work"][2] if node["work"] else _UNKNOWN,
     }
     print_table(response["nodes"], columns)
@@ -218,7 +220,7 @@ def remove_node(
         name,
         prefix=CLUSTER_PREFIX,
         query=query,
-        timeout_s=SURVEY_TIMEOUT_S if is_lost else None,
+        timeout_s=FULL_SCAN_TIMEOUT_S if is_lost else None,
     )
     _print_change(
         response,
@@ -264,15 +266,17 @@ def maintenance(
         raise ConfigurationError(
             "pass either the length of the maintenance window (--for 2h) or --end"
         )
-    body = {"duration_s": 0 if is_over else _seconds(duration)}
+    body = {"duration_s": 0 if is_over else _parse_duration_s(duration)}
     response = connect(endpoint, config).request(
         "POST", "nodes", name, "maintenance", body=body, prefix=CLUSTER_PREFIX
     )
-    end_with_json(response, output)
+    exit_if_json(response, output)
     if is_over:
         typer.echo(f"{name} is no longer in maintenance")
     else:
-        typer.echo(f"in maintenance: {_announced((name, response['maintenance_until_ms']))}")
+        typer.echo(
+            f"in maintenance: {_format_maintenance((name, response['maintenance_until_ms']))}"
+        )
 
 
 @app.command("finish-upgrade", epilog=_FINISH_EPILOG)
@@ -295,7 +299,7 @@ def finish_upgrade(
     """
     method = "GET" if dry_run else "POST"
     response = connect(endpoint, config).request(method, "upgrade", prefix=CLUSTER_PREFIX)
-    end_with_json(response, output)
+    exit_if_json(response, output)
     if response["is_finished"]:
         typer.echo(f"the upgrade is finalized; cluster version {response['cluster_version']}")
     else:
@@ -323,7 +327,7 @@ def locate(
         query["version_id"] = version_id
     client = connect(endpoint, config)
     response = client.request("GET", "objects", prefix=CLUSTER_PREFIX, query=query)
-    end_with_json(response, output)
+    exit_if_json(response, output)
     if response["is_inline"]:
         typer.echo("the object is stored inline with the metadata, on all nodes")
         return
@@ -337,9 +341,9 @@ def locate(
     print_table(
         [{**blob, **holder} for blob in response["blobs"] for holder in blob["holders"]], columns
     )
-    left_count = response["blob_count"] - len(response["blobs"])
-    if left_count:
-        typer.echo(f"and {left_count:,} more blobs", err=True)
+    remaining_count = response["blob_count"] - len(response["blobs"])
+    if remaining_count:
+        typer.echo(f"and {remaining_count:,} more blobs", err=True)
 
 
 @app.command(epilog=_REBALANCE_EPILOG)
@@ -363,16 +367,16 @@ def rebalance(
     else:
         body = {"paused": is_paused}
         response = client.request("POST", "rebalance", body=body, prefix=CLUSTER_PREFIX)
-    end_with_json(response, output)
+    exit_if_json(response, output)
     print_fields({"moving": "paused" if response["is_paused"] else "active"})
     typer.echo()
     rows = [
-        {title: f"{count:,}" for title, count in zip(_BACKLOG, work, strict=True)}
+        {title: f"{count:,}" for title, count in zip(_BACKLOG, backlog, strict=True)}
         | {
             "node": name,
-            "missing": _missing(work, is_counting=name in response.get("counting", ())),
+            "missing": _format_missing(backlog, is_counting=name in response.get("counting", ())),
         }
-        for name, work in response["nodes"].items()
+        for name, backlog in response["nodes"].items()
     ]
     print_table(rows, {title: title for title in ("node", *_BACKLOG)})
 
@@ -394,18 +398,18 @@ def recover(
     of the other nodes, but never start them with it again. To rebuild the cluster, give those nodes
     new data directories and restore the cluster settings on all nodes.
     """
-    leaving = leave_cluster(data_dir, is_confirmed=is_confirmed)
+    recovery = leave_cluster(data_dir, is_confirmed=is_confirmed)
     fields = {
-        "cluster": ", ".join(leaving.members),
-        "commands": f"{leaving.command_count:,}",
-        "including": f"{leaving.added_count:,} that may never have been acknowledged",
+        "cluster": ", ".join(recovery.members),
+        "commands": f"{recovery.command_count:,}",
+        "including": f"{recovery.added_count:,} that may never have been acknowledged",
     }
     print_fields(fields)
     if not is_confirmed:
         typer.echo("nothing was changed: pass --yes to proceed")
         raise typer.Exit(1)
-    typer.echo(f"done; the node's Raft log is kept in {leaving.journal}")
-    if leaving.has_only_share:
+    typer.echo(f"done; the node's Raft log is kept in {recovery.journal}")
+    if recovery.has_only_share:
         typer.echo(
             "This node has only its share of the objects. To recover the remaining objects, run "
             "`rucket cluster keep-blobs` on the other surviving nodes, and then start all nodes "
@@ -429,24 +433,24 @@ def keep_blobs(
     In a cluster of more than three nodes, the node on which you ran `recover` lacks some blobs. Run
     this command on the other surviving nodes. They then join as new nodes and keep their blobs.
     """
-    kept = keep_blobs_alone(data_dir, is_confirmed=is_confirmed)
+    archive_path = keep_only_blobs(data_dir, is_confirmed=is_confirmed)
     if not is_confirmed:
         typer.echo("nothing was changed: pass --yes to proceed")
         raise typer.Exit(1)
-    typer.echo(f"done; the node's other files are kept in {kept}")
+    typer.echo(f"done; the node's other files are kept in {archive_path}")
 
 
-def _missing(work: list[int] | None, *, is_counting: bool) -> str:
+def _format_missing(backlog: list[int] | None, *, is_counting: bool) -> str:
     """Formats the number of missing blobs.
 
     While counting is in progress, the number is shown as a lower bound, or as unknown if it is 0.
     """
-    if work is None or (is_counting and not work[0]):
+    if backlog is None or (is_counting and not backlog[0]):
         return _UNKNOWN
-    return f"{work[0]}+" if is_counting else str(work[0])
+    return f"{backlog[0]}+" if is_counting else str(backlog[0])
 
 
-def _seconds(text: str) -> int:
+def _parse_duration_s(text: str) -> int:
     """Converts a duration such as ``2h`` to seconds."""
     number, unit = text[:-1], text[-1:]
     if unit not in _SECONDS or not (number.isascii() and number.isdecimal() and int(number)):
@@ -456,13 +460,13 @@ def _seconds(text: str) -> int:
     return int(number) * _SECONDS[unit]
 
 
-def _announced(maintenance: tuple[str, int]) -> str:
+def _format_maintenance(maintenance: tuple[str, int]) -> str:
     name, until_ms = maintenance
     until = datetime.fromtimestamp(until_ms / 1000, UTC)
     return f"{name} until {until.isoformat(sep=' ', timespec='minutes')}"
 
 
-def _print_change(response: dict[str, Any], done: str, output: Format) -> None:
+def _print_change(response: dict[str, Any], outcome: str, output: Format) -> None:
     if output is Format.JSON:
         print_json(response)
         return
@@ -470,9 +474,9 @@ def _print_change(response: dict[str, Any], done: str, output: Format) -> None:
     if response["is_planned"]:
         typer.echo(f"nothing was changed; {share} would move")
     else:
-        typer.echo(f"{response['name']} {done}; {share} will move")
+        typer.echo(f"{response['name']} {outcome}; {share} will move")
 
 
-def _clock(member: dict[str, Any]) -> str:
+def _format_clock_offset(member: dict[str, Any]) -> str:
     clock_ms = member.get("clock_ms")
     return "" if clock_ms is None else f"{clock_ms / 1000:+.1f} s"

@@ -15,7 +15,7 @@ from rucket.backup.cluster_backup import (
     verify_cluster_backup,
 )
 from rucket.cli.progress_bars import ProgressBars
-from rucket.config.backup import S3_SCHEME, check_place
+from rucket.config.backup import S3_SCHEME, check_backup_location
 from rucket.daemon.wiring.store_access import access_store
 from rucket.model.errors import ConfigurationError
 from rucket.runtime.asyncio_tasks import AsyncioTasks
@@ -29,64 +29,70 @@ if TYPE_CHECKING:
     from rucket.store.backups.manifest import ClusterBackup
 
 
-def has_cluster_backups(place: str) -> bool:
+def has_cluster_backups(location: str) -> bool:
     """Whether a location contains whole-store backups. Always true for an S3 URL, because S3
     targets support only that kind of backup.
     """
-    return place.startswith(S3_SCHEME) or any(
-        (Path(place) / name).is_dir() for name in (COMPLETE, UNFINISHED)
+    return location.startswith(S3_SCHEME) or any(
+        (Path(location) / name).is_dir() for name in (COMPLETE, UNFINISHED)
     )
 
 
-def _absolute(place: str) -> str:
+def _absolute(location: str) -> str:
     try:
-        return check_place(place if place.startswith(S3_SCHEME) else str(Path(place).absolute()))
+        return check_backup_location(
+            location if location.startswith(S3_SCHEME) else str(Path(location).absolute())
+        )
     except ValueError as error:
-        raise ConfigurationError(f"{place}: {error}") from error
+        raise ConfigurationError(f"{location}: {error}") from error
 
 
-def make(
-    settings: Settings, place: str, keep: int | None, *, skip_damaged: bool, trusts_target: bool
+def create_backup(
+    settings: Settings, location: str, keep: int | None, *, skip_damaged: bool, trusts_target: bool
 ) -> BackupResult:
     """Creates a backup of the whole store."""
 
     async def run() -> BackupResult:
-        async with access_store(settings) as (known, gateway):
-            data_dir = known.storage.data_dir
+        async with access_store(settings) as (store_settings, gateway):
+            data_dir = store_settings.storage.data_dir
             return await back_up_cluster(
-                known,
+                store_settings,
                 gateway,
                 gateway.tasks,
-                open_target(known.backup, _absolute(place), gateway.tasks, data_dir),
-                known.backup.keep if keep is None else keep,
-                skip_damaged=skip_damaged or known.backup.skip_damaged,
+                open_target(store_settings.backup, _absolute(location), gateway.tasks, data_dir),
+                store_settings.backup.keep if keep is None else keep,
+                skip_damaged=skip_damaged or store_settings.backup.skip_damaged,
                 trusts_target=trusts_target,
             )
 
     return asyncio.run(run())
 
 
-def restore(settings: Settings, place: str, name: str) -> tuple[ClusterBackup, RestoreReport]:
+def restore(settings: Settings, location: str, name: str) -> tuple[ClusterBackup, RestoreReport]:
     """Restores a backup into the store that is running on this machine."""
 
     async def run() -> tuple[ClusterBackup, RestoreReport]:
-        async with access_store(settings) as (known, gateway):
-            data_dir = known.storage.data_dir
-            target = open_target(known.backup, _absolute(place), gateway.tasks, data_dir)
+        async with access_store(settings) as (store_settings, gateway):
+            data_dir = store_settings.storage.data_dir
+            target = open_target(
+                store_settings.backup, _absolute(location), gateway.tasks, data_dir
+            )
             backup = await gateway.tasks.run_blocking(choose_backup, target, name)
             with ProgressBars() as bars:
-                return backup, await restore_cluster(known, gateway, target, backup, bars.show)
+                return backup, await restore_cluster(
+                    store_settings, gateway, target, backup, bars.show
+                )
 
     return asyncio.run(run())
 
 
-def verify(settings: Settings, place: str) -> VerifyReport:
-    """Reads and verifies all backups at `place`."""
+def verify(settings: Settings, location: str) -> VerifyReport:
+    """Reads and verifies all backups at `location`."""
 
     async def run() -> VerifyReport:
         with closing(AsyncioTasks(1)) as tasks:
-            target = open_target(settings.backup, _absolute(place), tasks)
+            target = open_target(settings.backup, _absolute(location), tasks)
             with ProgressBars() as bars:
-                return await tasks.run_blocking(verify_cluster_backup, place, target, bars.show)
+                return await tasks.run_blocking(verify_cluster_backup, location, target, bars.show)
 
     return asyncio.run(run())

@@ -6,7 +6,7 @@ from typing import Annotated, Any, Final, TypeAlias
 
 import typer
 
-from rucket.cli.admin.client import CLUSTER_PREFIX, SURVEY_TIMEOUT_S
+from rucket.cli.admin.client import CLUSTER_PREFIX, FULL_SCAN_TIMEOUT_S
 from rucket.cli.admin.options import (
     Column,
     ConfigOption,
@@ -48,7 +48,7 @@ def ok_to_stop(
         "ok-to-stop",
         prefix=CLUSTER_PREFIX,
         query={"nodes": ",".join(names)},
-        timeout_s=SURVEY_TIMEOUT_S,
+        timeout_s=FULL_SCAN_TIMEOUT_S,
     )
     _print_verdict(response, "OK to stop", output)
 
@@ -78,7 +78,7 @@ def safe_to_destroy(
         "safe-to-destroy",
         prefix=CLUSTER_PREFIX,
         query={"nodes": ",".join(names), "strict": str(is_strict).lower()},
-        timeout_s=SURVEY_TIMEOUT_S,
+        timeout_s=FULL_SCAN_TIMEOUT_S,
     )
     _print_verdict(response, "safe to destroy", output)
 
@@ -101,10 +101,10 @@ def lost_objects(
             "lost-objects",
             prefix=CLUSTER_PREFIX,
             query={"after": after},
-            timeout_s=SURVEY_TIMEOUT_S,
+            timeout_s=FULL_SCAN_TIMEOUT_S,
         )
-        for each in page["objects"]:  # A multipart object can appear on several pages.
-            found.setdefault((each["bucket"], _describe(each), each["version_id"]), each)
+        for entry in page["objects"]:  # A multipart object can appear on several pages.
+            found.setdefault((entry["bucket"], _describe(entry), entry["version_id"]), entry)
         if not (after := page["next"]):
             break
     objects = [found[name] for name in sorted(found)]
@@ -141,13 +141,13 @@ def _columns() -> dict[str, Column]:
     }
 
 
-def _describe(each: dict[str, Any]) -> str:
-    if each["upload_id"]:
-        return f"(part {each['part_number']} of upload {each['upload_id']})"
-    key: str = each["key"]
+def _describe(entry: dict[str, Any]) -> str:
+    if entry["upload_id"]:
+        return f"(part {entry['part_number']} of upload {entry['upload_id']})"
+    key: str = entry["key"]
     return key if key.isprintable() else repr(key)
 
 
-def _state(each: dict[str, Any]) -> str:
-    down = ", ".join(each["unreachable"])
+def _state(entry: dict[str, Any]) -> str:
+    down = ", ".join(entry["unreachable"])
     return f"unavailable (down: {down})" if down else "lost"

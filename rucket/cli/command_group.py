@@ -25,12 +25,12 @@ class CommandGroup(TyperGroup):
 
 
 def command_group(
-    name: str, about: str, *, epilog: str | None = None, has_completion: bool = False
+    name: str, description: str, *, epilog: str | None = None, has_completion: bool = False
 ) -> typer.Typer:
     """Creates a command group that shows its help when it is run without a subcommand."""
     group = typer.Typer(
         name=name,
-        help=about,
+        help=description,
         epilog=epilog,
         cls=CommandGroup,
         no_args_is_help=True,

@@ -14,11 +14,11 @@ from rucket.cli.admin.options import (
     Format,
     FormatOption,
     connect,
-    end_with_json,
-    given,
+    exit_if_json,
     print_fields,
     print_json,
     print_table,
+    without_none,
 )
 from rucket.cli.command_group import command_group
 from rucket.cli.server_options import ConfirmedOption
@@ -64,7 +64,7 @@ def status(
     Query each region separately to see its outgoing replication.
     """
     response = connect(endpoint, config).request("GET", "status", prefix=PREFIX)
-    end_with_json(response, output)
+    exit_if_json(response, output)
     region = response["region"]
     joined = (
         "yes"
@@ -85,10 +85,10 @@ def status(
         columns: dict[str, Column] = {
             "to region": "name",
             "state": "state",
-            "lag": lambda other: f"{other['lag_s']:.1f} s",
-            "changes waiting": lambda other: f"{other['waiting_records']:,}",
-            "bytes": lambda other: f"{other['waiting_bytes']:,}",
-            "sent": lambda other: f"{other['sent_objects']:,}",
+            "lag": lambda peer: f"{peer['lag_s']:.1f} s",
+            "changes waiting": lambda peer: f"{peer['waiting_records']:,}",
+            "bytes": lambda peer: f"{peer['waiting_bytes']:,}",
+            "sent": lambda peer: f"{peer['sent_objects']:,}",
         }
         print_table(response["regions"], columns)
     for region in response["regions"]:
@@ -111,7 +111,7 @@ def join(
     """
     body = {"dry_run": not is_confirmed}
     response = connect(endpoint, config).request("POST", "join", body=body, prefix=PREFIX)
-    end_with_json(response, output)
+    exit_if_json(response, output)
     fields = {
         "region": response["region"],
         "buckets": ", ".join(response["buckets"]) or "none",
@@ -146,8 +146,8 @@ def conflicts(
         if not after:
             break
     if output is Format.JSON:
-        named = {what: response.get(what, []) for what in ("buckets", "users")}
-        print_json({"versions": versions, **named})
+        renames = {kind: response.get(kind, []) for kind in ("buckets", "users")}
+        print_json({"versions": versions, **renames})
         return
     for renamed in response["buckets"]:
         typer.echo(
@@ -216,12 +216,12 @@ def bucket(
 ) -> None:
     """Show or change a bucket's home region, consistency level and read routing."""
     client = connect(endpoint, config)
-    change = given(home_region=home, consistency=consistency, reads=reads)
+    change = without_none(home_region=home, consistency=consistency, reads=reads)
     if change:
         response = client.request("PUT", "buckets", name, body=change, prefix=PREFIX)
     else:
         response = client.request("GET", "buckets", name, prefix=PREFIX)
-    end_with_json(response, output)
+    exit_if_json(response, output)
     names = ("bucket", "home region", "consistency", "reads")
     print_fields({name: response[name.replace(" ", "_")] for name in names})
 

@@ -80,7 +80,7 @@ def import_settings(
             "and set RUCKET_ACCESS_KEY and RUCKET_SECRET_KEY to its root user's credentials"
         ) from error
 
-    def announce(item: Item) -> None:
+    def print_item(item: Item) -> None:
         if output is Format.TEXT:
             typer.echo(
                 _printable(f"{_label(item.status, dry_run=dry_run):<12}  {item.kind} {item.name}")
@@ -88,7 +88,7 @@ def import_settings(
             for note in item.notes:
                 typer.echo(_printable(f"{'':<16}{note}"))
 
-    report = Report(announce)
+    report = Report(print_item)
     if identities is not None:
         IdentityImport(identities, destination, report, root_user, SystemClock().wall_ms()).run()
     if buckets:

@@ -15,7 +15,7 @@ from rucket.cli.login_cache import LoginCache, LoginOptions, SavedLogin, Tempora
 from rucket.cli.login_flow import LoginFlow
 from rucket.config.endpoints import read_server_url
 from rucket.model.errors import ConfigurationError, OperatingError
-from rucket.net.issuer_client import is_protected_url
+from rucket.net.issuer_client import is_secure_url
 from rucket.ports.issuers import IssuerError
 from rucket.runtime.system import SystemClock
 
@@ -105,8 +105,8 @@ def login(
         "ca_file": ca_file and str(ca_file.absolute()),
         "client_secret_file": client_secret_file and str(client_secret_file.absolute()),
     }
-    given = {name: value for name, value in options.items() if value is not None}
-    if credential_process + logout + bool(given) > 1:
+    overrides = {name: value for name, value in options.items() if value is not None}
+    if credential_process + logout + bool(overrides) > 1:
         raise ConfigurationError(
             "--credential-process and --logout use the saved options, and cannot be combined "
             "with any option except --profile"
@@ -120,7 +120,7 @@ def login(
             saved = cache.read().options
             # A client secret or a role that was saved for one issuer is not meant for another.
             base = saved if issuer in {None, saved.issuer} else LoginOptions()
-            _sign_in(cache, msgspec.structs.replace(base, **given))
+            _sign_in(cache, msgspec.structs.replace(base, **overrides))
     except IssuerError as error:
         raise OperatingError(str(error)) from error
 
@@ -148,7 +148,7 @@ def _sign_in(cache: LoginCache, options: LoginOptions) -> None:
 def _check(options: LoginOptions) -> None:
     if not (options.issuer and options.client_id and options.endpoint):
         raise ConfigurationError("the first sign-in needs --issuer, --client-id and --endpoint")
-    if not is_protected_url(options.issuer):
+    if not is_secure_url(options.issuer):
         raise ConfigurationError(
             "--issuer must be an https URL, unless the issuer runs on this machine"
         )
@@ -156,7 +156,7 @@ def _check(options: LoginOptions) -> None:
         read_server_url(options.endpoint, "expected a URL such as https://s3.example.com")
     except ValueError as error:
         raise ConfigurationError(f"--endpoint: {error}") from error
-    if not is_protected_url(options.endpoint):
+    if not is_secure_url(options.endpoint):
         typer.echo(
             f"Warning: {options.endpoint} does not use TLS, so others on the network can read your "
             "token and credentials.",

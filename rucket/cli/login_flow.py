@@ -66,7 +66,7 @@ class LoginFlow:
     def _discovery(self) -> dict[str, Any]:
         return self._client.discover()
 
-    def sign_in(self, show: Callable[[str, str], None]) -> IssuerTokens:
+    def sign_in(self, show_code: Callable[[str, str], None]) -> IssuerTokens:
         """Shows a URL and a code, and waits until the user has confirmed the code in a browser."""
         supported = self._discovery.get("scopes_supported")
         offered = [each for each in _OPTIONAL_SCOPES if each in _as_list(supported)]
@@ -74,7 +74,9 @@ class LoginFlow:
         device = self._post("device_authorization_endpoint", scope=scope)
         device_code = _field(device, "device_code")
         url = device.get("verification_uri_complete") or device.get("verification_url")
-        show(_printable(url or _field(device, "verification_uri")), _field(device, "user_code"))
+        show_code(
+            _printable(url or _field(device, "verification_uri")), _field(device, "user_code")
+        )
         interval_s = _seconds(device.get("interval"), _POLL_INTERVAL_S)
         deadline_s = self._clock.monotonic_s() + _seconds(device.get("expires_in"), 600)
         while self._clock.monotonic_s() < deadline_s:
@@ -120,8 +122,8 @@ class LoginFlow:
             "RoleArn": options.role_arn,
             "DurationSeconds": str(options.duration_s or ""),
         }
-        given = {name: value for name, value in form.items() if value}
-        status, body = self._client.post(options.endpoint, given)
+        parameters = {name: value for name, value in form.items() if value}
+        status, body = self._client.post(options.endpoint, parameters)
         elements = re.findall(r"<(\w+)>([^<]*)</", body.decode(errors="replace"))
         found = {name: unescape(text) for name, text in elements}
         if "Code" in found:

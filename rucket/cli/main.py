@@ -104,8 +104,8 @@ app = typer.Typer(
 )
 
 
-def _print_version(is_wanted: bool) -> None:  # noqa: FBT001 -- a CLI flag
-    if is_wanted:
+def _print_version(is_requested: bool) -> None:  # noqa: FBT001 -- a CLI flag
+    if is_requested:
         _load(_COMMANDS["version"]).version()
         raise typer.Exit
 
@@ -123,7 +123,7 @@ def rucket(
     """The root command, which holds the global options."""
 
 
-def without_minio_program(arguments: list[str]) -> list[str]:
+def translate_minio_arguments(arguments: list[str]) -> list[str]:
     """Converts ``minio [OPTION...] server ...`` to the arguments of ``rucket server``.
 
     Containers are commonly started with that command.
@@ -148,7 +148,7 @@ def without_minio_program(arguments: list[str]) -> list[str]:
 def main() -> None:
     """Runs the command line and exits the process."""
     try:
-        app(without_minio_program(sys.argv[1:]), prog_name="rucket")
+        app(translate_minio_arguments(sys.argv[1:]), prog_name="rucket")
     except ConfigurationError as error:
         _fail(error, _EXIT_CONFIGURATION_ERROR)
     except (RucketError, OSError) as error:

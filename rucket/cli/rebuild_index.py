@@ -11,7 +11,7 @@ from rucket.cli.progress_bars import ProgressBars
 from rucket.cli.server_options import DataDirOption, SettingsFileOption
 from rucket.config.sources import load_settings
 from rucket.observe.log import configure_logging
-from rucket.recovery.rebuild_index import RebuildChoice, rebuild_index
+from rucket.recovery.rebuild_index import RebuildOptions, rebuild_index
 
 app = typer.Typer(add_completion=False, rich_markup_mode=None)
 
@@ -61,14 +61,19 @@ def rebuild(
     configure_logging("warning", pretty=True, process="rebuild-index")
     if checkpoint is not None and from_log:
         raise typer.BadParameter("--from-checkpoint and --from-log cannot be combined")
-    choice = RebuildChoice(checkpoint, from_log, accept_loss)
+    choice = RebuildOptions(checkpoint, from_log, accept_loss)
     with ProgressBars() as bars:
         rebuilt = rebuild_index(settings.storage.data_dir, choice, bars.show)
-    begin = rebuilt.checkpoint_position
-    source = f"the checkpoint at record {begin} and the log" if begin else "the log"
+    checkpoint_position = rebuilt.checkpoint_position
+    source = (
+        f"the checkpoint at record {checkpoint_position} and the log"
+        if checkpoint_position
+        else "the log"
+    )
     typer.echo(f"rebuilt the index from {source}, up to record {rebuilt.position}")
     if rebuilt.old_position is not None and rebuilt.old_position > rebuilt.position:
-        given_up = f"{rebuilt.position + 1} to {rebuilt.old_position}"
+        lost_range = f"{rebuilt.position + 1} to {rebuilt.old_position}"
         typer.echo(
-            f"LOST records {given_up}: the old index contained them, but the rebuilt index does not"
+            f"LOST records {lost_range}: the old index contained them, but the rebuilt index "
+            "does not"
         )

@@ -65,10 +65,10 @@ def _print(acceptance: AcceptResult) -> None:
         typer.echo("the log has no segments")
     else:
         typer.echo(f"the log ends with record {acceptance.log_last}")
-    if acceptance.given_up_last:
+    if acceptance.last_discarded:
         first = acceptance.position + 1
         typer.echo(
-            f"LOST records {first} to {acceptance.given_up_last}: these acknowledged writes are "
+            f"LOST records {first} to {acceptance.last_discarded}: these acknowledged writes are "
             "not in the index, and damage to the log prevents replaying them. Run `rucket "
             "inspect log` to see which records are still readable"
         )

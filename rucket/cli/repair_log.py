@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Annotated, Final
 
 import typer
 
-from rucket.cli.inspection.values import one_line, printable, time_of
+from rucket.cli.inspection.values import printable, time_of, to_json_line
 from rucket.cli.server_options import ConfirmedOption, SettingsFileOption
 from rucket.config.sources import load_settings
 from rucket.disk.os_disk import OsDisk
@@ -20,7 +20,7 @@ from rucket.state.commands import MalformedCommandError, decode_command
 if TYPE_CHECKING:
     from rucket.ports.log import LogEntry
     from rucket.recovery.log_repair import LogRepair
-    from rucket.store.wal.repair import Salvage
+    from rucket.store.wal.repair import SalvagePlan
 
 HELP: Final = """Repair a log in which acknowledged records are unreadable.
 
@@ -33,8 +33,8 @@ Nothing is changed without --yes. Exit codes: 0 if the log is intact or was repa
 needs a repair, 2 if the directory is unusable.
 """
 
-_EXIT_TO_REPAIR: Final = 1
-_GIVEN_UP_SHOWN_MAX: Final = 1000
+_EXIT_NEEDS_REPAIR: Final = 1
+_DISCARDED_SHOWN_MAX: Final = 1000
 
 
 def repair_log(
@@ -67,12 +67,12 @@ def repair_log(
         _print(repair, repair.salvage)
         if not is_confirmed:
             typer.echo("nothing was changed: pass --yes to proceed")
-            raise typer.Exit(_EXIT_TO_REPAIR)
+            raise typer.Exit(_EXIT_NEEDS_REPAIR)
         repairer.execute(repair)
         typer.echo(f"done; the old segments are in {repair.replaced}")
 
 
-def _print(repair: LogRepair, salvage: Salvage) -> None:
+def _print(repair: LogRepair, salvage: SalvagePlan) -> None:
     for segment, detail in repair.problems:
         typer.echo(f"PROBLEM   {segment}: {detail}")
     if repair.applied is None:
@@ -89,21 +89,22 @@ def _print(repair: LogRepair, salvage: Salvage) -> None:
         typer.echo(f"no records are kept, and the new log begins with record {first}")
     for begin, end in salvage.lost:
         typer.echo(f"LOST      records {begin} to {end}: unreadable")
-    for entry in repair.given_up[:_GIVEN_UP_SHOWN_MAX]:
-        typer.echo(f"LOST      record {_described(entry)}")
-    if len(repair.given_up) > _GIVEN_UP_SHOWN_MAX:
-        more = len(repair.given_up) - _GIVEN_UP_SHOWN_MAX
+    for entry in repair.discarded[:_DISCARDED_SHOWN_MAX]:
+        typer.echo(f"LOST      record {_describe(entry)}")
+    if len(repair.discarded) > _DISCARDED_SHOWN_MAX:
+        remaining_count = len(repair.discarded) - _DISCARDED_SHOWN_MAX
         typer.echo(
-            f"LOST      {more} more records, up to record {repair.given_up[-1].sequence_number}"
+            f"LOST      {remaining_count} more records, up to record "
+            f"{repair.discarded[-1].sequence_number}"
         )
-    if not salvage.lost and not repair.given_up and repair.applied is not None:
+    if not salvage.lost and not repair.discarded and repair.applied is not None:
         typer.echo("          the index already contains every record that the repair discards")
 
 
-def _described(entry: LogEntry) -> str:
+def _describe(entry: LogEntry) -> str:
     try:
         command = decode_command(entry.payload)
-        name, fields = type(command).__name__, one_line(printable(command))
+        name, fields = type(command).__name__, to_json_line(printable(command))
     except (MalformedCommandError, UnknownFormatError) as error:
         name, fields = "(not a command)", str(error)
     return f"{entry.sequence_number}  {time_of(entry.hlc)}  {name}  {fields}"

@@ -69,11 +69,11 @@ def restore(
         _print_restored(*restore_cluster_backup(settings, source, backup))
         return
     configured = load_settings(config, {}).storage
-    is_beside = (
+    is_other_directory = (
         "data_dir" in configured.model_fields_set
         and configured.data_dir != settings.storage.data_dir
     )
-    devices = () if is_beside else settings.storage.devices
+    devices = () if is_other_directory else settings.storage.devices
     configure_logging("warning", pretty=True, process="restore")
     with ProgressBars() as bars:
         manifest = restore_backup(

@@ -155,15 +155,15 @@ def start_or_check(settings: Settings, *, check: bool) -> None:
     if check:
         configure_logging("warning", pretty=True, process="check")
         is_running = check_start(settings)
-        where = (
+        state = (
             f"a server {'is running' if is_running else 'can start'} on {settings.storage.data_dir}"
         )
-        typer.echo(f"the settings are valid; {where}")
+        typer.echo(f"the settings are valid; {state}")
         return
-    raise typer.Exit(run_server(settings, lambda: _handshake(settings)))
+    raise typer.Exit(run_server(settings, lambda: _print_banner(settings)))
 
 
-def _handshake(settings: Settings) -> None:
+def _print_banner(settings: Settings) -> None:
     """Prints the startup banner with the endpoints and suggested next commands."""
     if settings.logging.format != "pretty":
         return

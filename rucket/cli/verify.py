@@ -76,9 +76,9 @@ def verify(
     settings = load_settings(config, {"storage": {"data_dir": verified}})
     configure_logging("warning", pretty=True, process="verify")
     key = settings.auth.sealing_key_bytes
-    place = str(settings.storage.data_dir) if backup is None else backup
-    if has_cluster_backups(place):
-        _finish(verify_cluster_backups(settings, place), output)
+    location = str(settings.storage.data_dir) if backup is None else backup
+    if has_cluster_backups(location):
+        _finish(verify_cluster_backups(settings, location), output)
     with ProgressBars() as bars:
         if is_backup(settings.storage.data_dir):
             report = verify_backup(settings.storage.data_dir, bars.show)

@@ -30,7 +30,7 @@ FILL_MARGIN: Final = 0.05
 the rebuilt data from reaching the limit immediately.
 """
 
-_WAITED_FOR_LEVELS: Final = LEVELS[: LEVELS.index("zone") + 1]
+_TEMPORARY_OUTAGE_LEVELS: Final = LEVELS[: LEVELS.index("zone") + 1]
 """The failure domain levels at which a complete outage is assumed to be temporary."""
 
 
@@ -39,7 +39,7 @@ class OutChange(NamedTuple):
 
     name: str
     is_out: bool
-    why: str
+    reason: str
 
 
 class DownNodeTracker:
@@ -53,38 +53,40 @@ class DownNodeTracker:
     def __init__(self, out_after_s: float, fill_max: float) -> None:
         self._out_after_s = out_after_s
         self._fill_max = fill_max
-        self._since_s: dict[str, float] = {}
+        self._down_since_s: dict[str, float] = {}
 
-    def see(self, away: Collection[str], now_s: float) -> None:
+    def update(self, down_nodes: Collection[str], now_s: float) -> None:
         """Records the nodes that are currently down."""
-        self._since_s = {name: self._since_s.get(name, now_s) for name in away}
+        self._down_since_s = {name: self._down_since_s.get(name, now_s) for name in down_nodes}
 
-    def defer_awaited(self, nodes: Sequence[ClusterNode], now_s: float, now_ms: int) -> None:
+    def extend_grace_periods(self, nodes: Sequence[ClusterNode], now_s: float, now_ms: int) -> None:
         """Restarts the timers of nodes whose whole zone is down, or that are in maintenance.
 
         Each such node gets a full grace period when the reason to wait for it ends. The nodes of a
         returning zone never start at the same moment.
         """
-        members = _placed(nodes)
-        for node in members:
-            is_awaited = node.maintenance_until_ms > now_ms or self._is_domain_down(node, members)
-            if is_awaited and node.name in self._since_s:
-                self._since_s[node.name] = now_s
+        placed_nodes = _nodes_in_placement(nodes)
+        for node in placed_nodes:
+            is_expected_back = node.maintenance_until_ms > now_ms or self._is_domain_down(
+                node, placed_nodes
+            )
+            if is_expected_back and node.name in self._down_since_s:
+                self._down_since_s[node.name] = now_s
 
-    def forget(self) -> None:
+    def reset(self) -> None:
         """Clears all timers, because this node is isolated and cannot observe the other nodes."""
-        self._since_s = {}
+        self._down_since_s = {}
 
-    def concern(self, nodes: Sequence[ClusterNode], now_s: float) -> bool:
+    def needs_attention(self, nodes: Sequence[ClusterNode], now_s: float) -> bool:
         """Returns whether any node is marked out, or has been down long enough to be marked out."""
         return any(node.is_out for node in nodes) or any(
-            now_s - since_s >= self._out_after_s for since_s in self._since_s.values()
+            now_s - since_s >= self._out_after_s for since_s in self._down_since_s.values()
         )
 
     def next_change(
         self,
         nodes: Sequence[ClusterNode],
-        copy_count: int,
+        replica_count: int,
         fill: float | None,
         now_s: float,
         now_ms: int,
@@ -93,37 +95,39 @@ class DownNodeTracker:
         """Returns the next change of a node's state, or None if no change is due.
 
         Args:
-            copy_count: The number of replicas per blob. At least this many nodes must remain.
+            replica_count: The number of replicas per blob. At least this many nodes must remain.
             fill: The fill level of the reachable nodes, from 0 to 1, or None if unknown.
-            now_s: The current time on the clock that is passed to `see`.
+            now_s: The current time on the clock that is passed to `update`.
             now_ms: The current Unix time in milliseconds.
             is_confirmed: Returns whether other nodes agree that a node is down.
         """
-        members = _placed(nodes)
-        for node in members:
-            if node.is_out and (reason := self._reason_for_marking(node, fill, now_ms)):
-                return OutChange(node.name, is_out=False, why=reason)
-        counted = [node for node in members if not node.is_out]
+        placed_nodes = _nodes_in_placement(nodes)
+        for node in placed_nodes:
+            if node.is_out and (reason := self._reason_to_mark_in(node, fill, now_ms)):
+                return OutChange(node.name, is_out=False, reason=reason)
+        active_nodes = [node for node in placed_nodes if not node.is_out]
         has_free_space = fill is not None and fill <= self._fill_max - FILL_MARGIN
-        if len(counted) <= copy_count or not has_free_space:
+        if len(active_nodes) <= replica_count or not has_free_space:
             return None
         due = [
             node
-            for node in counted
-            if now_s - self._since_s.get(node.name, now_s) >= self._out_after_s
+            for node in active_nodes
+            if now_s - self._down_since_s.get(node.name, now_s) >= self._out_after_s
             and node.maintenance_until_ms <= now_ms
-            and not self._is_domain_down(node, members)
+            and not self._is_domain_down(node, placed_nodes)
             and is_confirmed(node.name)
         ]
         if not due:
             return None
-        first = min(due, key=lambda node: (self._since_s[node.name], node.name))
-        reason = f"it has been unavailable for {now_s - self._since_s[first.name]:.0f} s"
-        return OutChange(first.name, is_out=True, why=reason)
+        longest_down = min(due, key=lambda node: (self._down_since_s[node.name], node.name))
+        reason = (
+            f"it has been unavailable for {now_s - self._down_since_s[longest_down.name]:.0f} s"
+        )
+        return OutChange(longest_down.name, is_out=True, reason=reason)
 
-    def _reason_for_marking(self, node: ClusterNode, fill: float | None, now_ms: int) -> str:
+    def _reason_to_mark_in(self, node: ClusterNode, fill: float | None, now_ms: int) -> str:
         """Returns why a node that is marked out should be marked in again, or an empty string."""
-        if node.name not in self._since_s:
+        if node.name not in self._down_since_s:
             return "it is back"
         if node.maintenance_until_ms > now_ms:
             return "maintenance was announced"
@@ -131,21 +135,25 @@ class DownNodeTracker:
             return f"the other nodes are {fill:.0%} full and have stopped rebuilding its replicas"
         return ""
 
-    def _is_domain_down(self, node: ClusterNode, members: Sequence[ClusterNode]) -> bool:
+    def _is_domain_down(self, node: ClusterNode, placed_nodes: Sequence[ClusterNode]) -> bool:
         """Returns whether all nodes in this node's zone or region are down.
 
         A zone or region with only one node does not count.
         """
-        for level in _WAITED_FOR_LEVELS:
-            place = _place_of(node, level)
-            there = [each.name for each in members if place and _place_of(each, level) == place]
-            if len(there) > 1 and all(name in self._since_s for name in there):
+        for level in _TEMPORARY_OUTAGE_LEVELS:
+            domain = _failure_domain(node, level)
+            domain_nodes = [
+                each.name
+                for each in placed_nodes
+                if domain and _failure_domain(each, level) == domain
+            ]
+            if len(domain_nodes) > 1 and all(name in self._down_since_s for name in domain_nodes):
                 return True
         return False
 
 
 def is_confirmed_down(
-    name: str, reports: Mapping[str, NodeReport | None], voices: Collection[str]
+    name: str, reports: Mapping[str, NodeReport | None], reachable: Collection[str]
 ) -> bool:
     """Returns whether a majority of the live nodes agrees with the leader that a node is down.
 
@@ -154,21 +162,21 @@ def is_confirmed_down(
     Args:
         reports: The reports of the other nodes that responded. A node of an earlier release has no
             report, and is assumed to agree.
-        voices: The nodes that the leader reaches by either port, including the leader.
+        reachable: The nodes that the leader reaches by either port, including the leader.
     """
     agreeing = [
         peer
         for peer, report in reports.items()
         if peer != name and (report is None or name in report.down)
     ]
-    return 2 * (1 + len(agreeing)) > len({*voices, *reports} - {name})
+    return 2 * (1 + len(agreeing)) > len({*reachable, *reports} - {name})
 
 
-def _placed(nodes: Sequence[ClusterNode]) -> list[ClusterNode]:
+def _nodes_in_placement(nodes: Sequence[ClusterNode]) -> list[ClusterNode]:
     return [node for node in nodes if node.state is NodeState.MEMBER and node.weight > 0]
 
 
-def _place_of(node: ClusterNode, level: str) -> tuple[str, ...]:
+def _failure_domain(node: ClusterNode, level: str) -> tuple[str, ...]:
     """Returns the node's location down to `level`, or an empty tuple if that level is not set."""
     location = parse_location(node.location)
     if level not in location:

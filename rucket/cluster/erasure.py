@@ -64,21 +64,21 @@ def parse_profile(text: str) -> Profile:
     return Profile(*counts)
 
 
-def profile_for(wanted: Profile, node_count: int) -> Profile | None:
+def profile_for(preferred: Profile, node_count: int) -> Profile | None:
     """Returns the closest profile to the preferred one that fits the given number of nodes.
 
     The nodes are assumed to fail independently.
 
     Returns None if erasure coding would save no space over replication.
     """
-    data_count = min(wanted.data_count, node_count - _COUNT_MIN)
+    data_count = min(preferred.data_count, node_count - _COUNT_MIN)
     if data_count < _COUNT_MIN:
         return None
-    return Profile(data_count, min(wanted.parity_count, node_count - data_count))
+    return Profile(data_count, min(preferred.parity_count, node_count - data_count))
 
 
-def profile_within(
-    wanted: Profile, node_count: int, copy_count: int, largest_share: Callable[[int], int]
+def profile_for_domains(
+    preferred: Profile, node_count: int, replica_count: int, largest_share: Callable[[int], int]
 ) -> Profile | None:
     """Returns the best profile for a cluster in which a whole failure domain can fail.
 
@@ -86,32 +86,32 @@ def profile_within(
     one. Returns None if no profile is suitable.
 
     Args:
-        wanted: The preferred profile.
-        copy_count: The number of replicas of a replicated blob.
+        preferred: The preferred profile.
+        replica_count: The number of replicas of a replicated blob.
         largest_share: Returns how many of a given number of holders may fail together.
     """
-    parity_count_min = min(wanted.parity_count, max(_COUNT_MIN, copy_count - 1))
+    parity_count_min = min(preferred.parity_count, max(_COUNT_MIN, replica_count - 1))
 
-    def is_cheap(profile: Profile) -> bool:
+    def is_space_efficient(profile: Profile) -> bool:
         count, data_count = profile.fragment_count, profile.data_count
         return (
-            count < copy_count * data_count
-            or count * wanted.data_count <= wanted.fragment_count * data_count
+            count < replica_count * data_count
+            or count * preferred.data_count <= preferred.fragment_count * data_count
         )
 
     found = [
         profile
-        for data_count in range(_COUNT_MIN, wanted.data_count + 1)
-        for parity_count in range(parity_count_min, wanted.parity_count + 1)
+        for data_count in range(_COUNT_MIN, preferred.data_count + 1)
+        for parity_count in range(parity_count_min, preferred.parity_count + 1)
         for profile in [Profile(data_count, parity_count)]
         if profile.fragment_count <= node_count
         and largest_share(profile.fragment_count) <= parity_count
-        and is_cheap(profile)
+        and is_space_efficient(profile)
     ]
     return max(found, default=None)
 
 
-class Piece(NamedTuple):
+class PieceHeader(NamedTuple):
     """The header of a piece.
 
     Attributes:
@@ -141,8 +141,8 @@ class Coder:
 
     def last_piece(self, fragment_size_bytes: int) -> tuple[int, int]:
         """Returns the offset and the size of the last piece of a fragment."""
-        whole = self.piece_size_bytes(STRIPE_SIZE_BYTES)
-        offset = (fragment_size_bytes - 1) // whole * whole
+        full_size_bytes = self.piece_size_bytes(STRIPE_SIZE_BYTES)
+        offset = (fragment_size_bytes - 1) // full_size_bytes * full_size_bytes
         return offset, fragment_size_bytes - offset
 
     def blob_size_bytes(self, fragment_size_bytes: int, last_header: bytes) -> int:
@@ -152,7 +152,7 @@ class Coder:
             CorruptionError: The data is not a valid fragment.
         """
         offset, size_bytes = self.last_piece(fragment_size_bytes)
-        stripe_size_bytes = self.look_at(last_header).stripe_size_bytes
+        stripe_size_bytes = self.parse_header(last_header).stripe_size_bytes
         if self.piece_size_bytes(stripe_size_bytes) != size_bytes:
             raise CorruptionError(
                 "a fragment", f"the last piece has an unexpected size of {size_bytes} bytes"
@@ -166,7 +166,7 @@ class Coder:
         pieces: list[bytes] = self._driver.encode(stripe)
         return pieces
 
-    def look_at(self, header: bytes) -> Piece:
+    def parse_header(self, header: bytes) -> PieceHeader:
         """Parses the header of a piece.
 
         Raises:
@@ -176,7 +176,7 @@ class Coder:
             fields = self._driver.get_metadata(bytes(header[:HEADER_SIZE_BYTES]), 1)
         except ECDriverError as error:
             raise CorruptionError("a fragment", "the fragment header is invalid") from error
-        return Piece(fields["index"], fields["orig_data_size"])
+        return PieceHeader(fields["index"], fields["orig_data_size"])
 
     def decode(self, pieces: Sequence[bytes]) -> bytes:
         """Decodes a stripe from enough distinct pieces.

@@ -12,7 +12,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from rucket.cluster.blobs.census import full_spare, take_census
+from rucket.cluster.blobs.census import full_spare_count, take_census
 from rucket.cluster.erasure import Profile
 from rucket.cluster.members import holders_of
 from rucket.store.blobs.blob_ids import BlobKind, coding_of
@@ -30,11 +30,11 @@ class FitOfBlobs:
     """Implements `LayoutCheck` of `rucket.jobs.reencoding`.
 
     Args:
-        own: The local blob store.
+        local: The local blob store.
     """
 
-    def __init__(self, own: ReplicaStore, members: Members) -> None:
-        self._own = own
+    def __init__(self, local: ReplicaStore, members: Members) -> None:
+        self._local = local
         self._members = members
 
     @property
@@ -50,19 +50,19 @@ class FitOfBlobs:
     def is_too_wide(self, blob_id: bytes) -> bool:
         """See `LayoutCheck.is_too_wide`."""
         coding, members = coding_of(blob_id), self._members
-        if coding is None or members.map.matches(Profile(*coding)):
+        if coding is None or members.map.can_place(Profile(*coding)):
             return False
-        fits_again = members.full_map.matches(Profile(*coding))
-        wanted = min(TOLERATED_LOSSES, members.map.policy.copy_count - 1)
-        if not fits_again or len(members.map.nodes) - coding[0] < wanted:
+        fits_full_cluster = members.full_map.can_place(Profile(*coding))
+        spare_count_min = min(TOLERATED_LOSSES, members.map.policy.replica_count - 1)
+        if not fits_full_cluster or len(members.map.nodes) - coding[0] < spare_count_min:
             return True
         return (members.map.domain_spare_count(Profile(*coding)) or 0) < 0
 
     def is_as_safe(self, blob_id: BlobId, other_id: BlobId) -> bool:
         """See `LayoutCheck.is_as_safe`."""
         members = self._members
-        new, old = take_census(self._own, members, [blob_id, other_id])
+        new, old = take_census(self._local, members, [blob_id, other_id])
         # A holder that did not respond probably still has its part of the old blob.
         unconfirmed = old.unreachable.intersection(holders_of(members.map, other_id))
-        target = full_spare(blob_id, members.map.policy.copy_count)
+        target = full_spare_count(blob_id, members.map.policy.replica_count)
         return new.spare_count >= min(old.spare_count + len(unconfirmed), target)

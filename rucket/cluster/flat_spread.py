@@ -61,29 +61,29 @@ class FlatSpread:
         When a node is lost, the fragments on the other nodes do not move.
         """
         holders = [""] * count
-        taken: set[str] = set()
+        assigned: set[str] = set()
         domains: set[str] = set()
-        open_numbers = list(range(count)) if self._nodes else []
+        unassigned_numbers = list(range(count)) if self._nodes else []
         draws = [(sip_hash(node.name.encode(), group), node) for node in self._nodes]
         for attempt in range(_TRIES_MAX):
             # Only the later attempts may take a second node from a failure domain.
             may_share = attempt >= _TRIES_MAX // 2 or self.domain_count < count
-            for number in tuple(open_numbers):
+            for number in tuple(unassigned_numbers):
                 draw = number * _TRIES_MAX + attempt
                 best = max(
                     draws, key=lambda each: straw_length(mixed(each[0], draw), each[1].weight)
                 )[1]
-                if best.name in taken:
+                if best.name in assigned:
                     continue
                 if self._domains[best.name] in domains and not may_share:
                     continue
-                taken.add(best.name)
+                assigned.add(best.name)
                 domains.add(self._domains[best.name])
                 holders[number] = best.name
-                open_numbers.remove(number)
-            if not open_numbers:
+                unassigned_numbers.remove(number)
+            if not unassigned_numbers:
                 break
-        left = [each.name for each in self._nodes if each.name not in taken]
-        for number, name in zip(open_numbers, left, strict=False):
+        unused_nodes = [each.name for each in self._nodes if each.name not in assigned]
+        for number, name in zip(unassigned_numbers, unused_nodes, strict=False):
             holders[number] = name
         return holders

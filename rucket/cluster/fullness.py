@@ -21,7 +21,7 @@ reserved space, which takes at most one eighth of each device.
 """
 
 
-def is_full_alone(devices: Callable[[], Sequence[DeviceView]], members: Members) -> bool:
+def is_in_full_minority(devices: Callable[[], Sequence[DeviceView]], members: Members) -> bool:
     """Returns whether this node is full while a majority of the nodes has free space. Blocks.
 
     The condition can hold only for a minority of the nodes. A cluster that is completely full
@@ -30,17 +30,17 @@ def is_full_alone(devices: Callable[[], Sequence[DeviceView]], members: Members)
     serving = [device for device in devices() if device.state == DeviceState.OK]
     if not serving or not all(map(_is_full, serving)):
         return False
-    others = members.others
-    return 2 * sum(map(_has_free_space, others)) > len(others) + 1
+    peers = members.peers
+    return 2 * sum(map(_has_free_space, peers)) > len(peers) + 1
 
 
 def _is_full(device: DeviceView) -> bool:
     return device.free_bytes < 2 * reserve_bytes(device.used_bytes + device.free_bytes)
 
 
-def _has_free_space(member: BlobPeer) -> bool:
+def _has_free_space(peer: BlobPeer) -> bool:
     try:
-        usage = member.room()
+        usage = peer.disk_usage()
     except OperatingError:
         return False
     return usage.used_bytes < FILL_MAX * usage.size_bytes

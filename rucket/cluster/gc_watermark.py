@@ -70,31 +70,35 @@ def node_watermark(
 
 
 def cluster_watermark(
-    own: Callable[[], int | None], members: Members, clock: Clock, silence_s_max: float
+    local_watermark: Callable[[], int | None],
+    members: Members,
+    clock: Clock,
+    unreachable_s_max: float,
 ) -> Callable[[], int | None]:
     """Returns a function that computes the lowest watermark of all nodes.
 
     The function blocks for at most the time that a node may take to respond.
 
     Args:
-        own: Returns the lowest watermark of this node's processes.
-        silence_s_max: A node that has not responded for this long is ignored.
+        local_watermark: Returns the lowest watermark of this node's processes.
+        unreachable_s_max: A node that has not responded for this long is ignored.
     """
     seen: dict[BlobPeer, _ReportedWatermark] = {}
 
     def lowest_watermark_hlc() -> int | None:
         now_s = clock.monotonic_s()
-        known = {each: seen.get(each) or _ReportedWatermark(each, now_s) for each in members.others}
+        known = {each: seen.get(each) or _ReportedWatermark(each, now_s) for each in members.peers}
         seen.clear()
         seen.update(known)
         out = {node.name for node in members.full_map.nodes}
         out -= {node.name for node in members.map.nodes}
         watermarks = [
-            each.request(clock, 0.0 if member.name in out else silence_s_max)
-            for member, each in known.items()
+            each.request(clock, 0.0 if peer.name in out else unreachable_s_max)
+            for peer, each in known.items()
         ]
         return min(
-            (watermark for watermark in [own(), *watermarks] if watermark is not None), default=None
+            (watermark for watermark in [local_watermark(), *watermarks] if watermark is not None),
+            default=None,
         )
 
     return lowest_watermark_hlc
@@ -103,30 +107,30 @@ def cluster_watermark(
 class _ReportedWatermark:
     """The last watermark that a node reported, and the time of the report."""
 
-    def __init__(self, member: BlobPeer, now_s: float) -> None:
-        self._member = member
+    def __init__(self, peer: BlobPeer, now_s: float) -> None:
+        self._peer = peer
         self._responded_s = now_s
         self._watermark_hlc = 0
-        self._is_reported = False
+        self._has_warned = False
 
-    def request(self, clock: Clock, silence_s_max: float) -> int | None:
+    def request(self, clock: Clock, unreachable_s_max: float) -> int | None:
         """Returns the node's watermark, or None if the node has no readers or is ignored."""
         try:
-            watermark_hlc = self._member.watermark_hlc()
+            watermark_hlc = self._peer.watermark_hlc()
         except DeviceError:
-            if clock.monotonic_s() - self._responded_s < silence_s_max:
+            if clock.monotonic_s() - self._responded_s < unreachable_s_max:
                 return self._watermark_hlc
-            if not self._is_reported:
-                self._is_reported = True
+            if not self._has_warned:
+                self._has_warned = True
                 _logger.warning(
                     "node %s has been unreachable for %.0f s. Garbage collection no longer waits "
                     "for it, so long-running reads on it may fail",
-                    self._member.name,
+                    self._peer.name,
                     clock.monotonic_s() - self._responded_s,
                 )
             return None
         self._responded_s = clock.monotonic_s()
-        self._is_reported = False
+        self._has_warned = False
         if watermark_hlc == NO_READERS:
             return None  # Not cached, because the node may recover and serve reads at any time.
         self._watermark_hlc = watermark_hlc

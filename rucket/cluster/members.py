@@ -12,7 +12,7 @@ import msgspec
 
 from rucket.cluster.placement import GROUP_COUNT, ClusterMap, Policy, Rule
 from rucket.model.records import NodeState
-from rucket.state.cluster_version import OLDEST
+from rucket.state.cluster_version import OLDEST_CLUSTER_VERSION
 from rucket.store.blobs.blob_ids import coding_of
 
 if TYPE_CHECKING:
@@ -31,10 +31,12 @@ The grace period lets uploads in flight succeed. They are committed before the n
 blobs to move, which happens `rucket.cluster.blobs.surplus_removal.SETTLED_S` after the change.
 """
 
-FOLLOWED_MAPS_MAX: Final = 16
+QUEUED_MAPS_MAX: Final = 16
 
 
-def counted_nodes(nodes: Iterable[ClusterNode], *, with_out: bool = False) -> list[ClusterNode]:
+def placement_nodes(
+    nodes: Iterable[ClusterNode], *, include_out: bool = False
+) -> list[ClusterNode]:
     """Returns the nodes that take part in placement, by default omitting nodes that are marked out.
 
     The fields that do not affect a `ClusterMap` are reset.
@@ -42,7 +44,7 @@ def counted_nodes(nodes: Iterable[ClusterNode], *, with_out: bool = False) -> li
     return [
         msgspec.structs.replace(node, is_out=False, maintenance_until_ms=0)
         for node in nodes
-        if with_out or not node.is_out
+        if include_out or not node.is_out
     ]
 
 
@@ -65,30 +67,30 @@ class Members:
         clock: Measures `LEAVING_GRACE_S`. Without a clock, there is no grace period.
 
     Attributes:
-        others: The clients of all other nodes that have not been removed.
+        peers: The clients of all other nodes that have not been removed.
         full_map: The placement that would apply if no node were out.
-        is_moving: Whether rebalancing is enabled, which moves fully redundant blobs to their
-            holders.
+        is_rebalancing_enabled: Whether rebalancing is enabled, which moves fully redundant blobs to
+            their holders.
         cluster_version: The active cluster version, which determines the requests that all peers
             support. The value may lag behind the index.
     """
 
     def __init__(
         self,
-        own: str,
+        local_name: str,
         connect: Callable[[ClusterNode], BlobPeer],
         rule: Rule = Rule.REPLICATED,
         clock: Clock | None = None,
     ) -> None:
-        self.own = own
+        self.local_name = local_name
         self.map = ClusterMap(())
-        self.others: tuple[BlobPeer, ...] = ()
+        self.peers: tuple[BlobPeer, ...] = ()
         self.full_map = self.map
-        self.is_moving = True
-        self.cluster_version = OLDEST
-        self._followers: list[deque[ClusterMap]] = []
+        self.is_rebalancing_enabled = True
+        self.cluster_version = OLDEST_CLUSTER_VERSION
+        self._subscribers: list[deque[ClusterMap]] = []
         self._connect = connect
-        self._first_policy = Policy(rule)
+        self._initial_policy = Policy(rule)
         self._nodes: dict[str, ClusterNode] = {}
         self._by_name: dict[str, BlobPeer] = {}
         self._clock = clock
@@ -106,38 +108,38 @@ class Members:
             The clients that are no longer used, which the caller must close.
         """
         known = {node.name: node for node in nodes}
-        policy = policy or self._first_policy
+        policy = policy or self._initial_policy
         if known == self._nodes and policy == self.map.policy:
             return []
         by_name: dict[str, BlobPeer] = {}
         for name, node in sorted(known.items()):
-            if name == self.own:
+            if name == self.local_name:
                 continue
-            before = self._nodes.get(name)
-            is_same = before is not None and before.address == node.address
+            previous = self._nodes.get(name)
+            is_same = previous is not None and previous.address == node.address
             by_name[name] = self._by_name[name] if is_same else self._connect(node)
         unused = [each for name, each in self._by_name.items() if by_name.get(name) is not each]
         self._nodes, self._by_name = known, by_name
-        self.others = tuple(by_name.values())
-        self._note_leaving(known)
-        self.full_map = ClusterMap(counted_nodes(known.values(), with_out=True), policy)
-        cluster_map = ClusterMap(counted_nodes(known.values()), policy)
+        self.peers = tuple(by_name.values())
+        self._record_leaving(known)
+        self.full_map = ClusterMap(placement_nodes(known.values(), include_out=True), policy)
+        cluster_map = ClusterMap(placement_nodes(known.values()), policy)
         if cluster_map != self.map:
             self.map = cluster_map
-            for queue in self._followers:
+            for queue in self._subscribers:
                 queue.append(cluster_map)
         return unused
 
-    def follow_maps(self) -> deque[ClusterMap]:
+    def subscribe_to_maps(self) -> deque[ClusterMap]:
         """Returns a queue that receives every later placement, including short-lived placements.
 
         A full queue may have dropped its oldest entries.
         """
-        queue: deque[ClusterMap] = deque(maxlen=FOLLOWED_MAPS_MAX)
-        self._followers.append(queue)
+        queue: deque[ClusterMap] = deque(maxlen=QUEUED_MAPS_MAX)
+        self._subscribers.append(queue)
         return queue
 
-    def _note_leaving(self, known: dict[str, ClusterNode]) -> None:
+    def _record_leaving(self, known: dict[str, ClusterNode]) -> None:
         if self._clock is not None:
             new_until_s = self._clock.monotonic_s() + LEAVING_GRACE_S
             until_s = self._counted_until_s | dict.fromkeys(self._staying, new_until_s)
@@ -174,7 +176,7 @@ class Members:
         """
         return frozenset(name for name, node in self._nodes.items() if node.is_out)
 
-    def of(self, names: Iterable[str]) -> list[BlobPeer]:
+    def peers_named(self, names: Iterable[str]) -> list[BlobPeer]:
         """Returns the clients of the named nodes in order, omitting this node and removed nodes."""
         by_name = self._by_name
         return [by_name[name] for name in names if name in by_name]
@@ -184,20 +186,20 @@ class Members:
 
         Healthy nodes come first. Among equally healthy nodes, the blob's holders come first.
         """
-        is_copied = coding_of(blob_id) is None
-        first = self.map.ranked(blob_id) if is_copied else holders_of(self.map, blob_id)
-        likely = self.of(first)
-        others = likely + [each for each in self.others if each not in likely]
-        return sorted(others, key=lambda member: member.is_unwell)
+        is_replicated = coding_of(blob_id) is None
+        preferred = self.map.ranked(blob_id) if is_replicated else holders_of(self.map, blob_id)
+        likely = self.peers_named(preferred)
+        peers = likely + [each for each in self.peers if each not in likely]
+        return sorted(peers, key=lambda peer: peer.is_unhealthy)
 
-    def keeps_group(self, group: int) -> bool:
+    def should_hold_group(self, group: int) -> bool:
         """Returns whether this node should hold replicas of a placement group."""
-        return self.own in self.map.holders_in(group)
+        return self.local_name in self.map.holders_in(group)
 
-    def keeps_token(self, token: bytes) -> bool:
+    def should_hold_token(self, token: bytes) -> bool:
         """Returns whether this node should hold blobs whose IDs contain the given random bytes."""
-        return self.keeps_group(int.from_bytes(token[:2], "big") % GROUP_COUNT)
+        return self.should_hold_group(int.from_bytes(token[:2], "big") % GROUP_COUNT)
 
-    def is_kept_here(self, blob_id: BlobId) -> bool:
+    def should_hold_blob(self, blob_id: BlobId) -> bool:
         """Returns whether this node should hold a replica or a fragment of a blob."""
-        return self.own in holders_of(self.map, blob_id)
+        return self.local_name in holders_of(self.map, blob_id)

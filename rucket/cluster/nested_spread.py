@@ -82,7 +82,10 @@ class NestedSpread:
         domains = sorted(
             rows, key=lambda domain: straw_of(group, domain, weights[domain]), reverse=True
         )
-        return [path[-1] for path in _interleave([_deal(rows[each], 1) for each in domains])]
+        return [
+            path[-1]
+            for path in _interleave([_interleave_by_domain(rows[each], 1) for each in domains])
+        ]
 
     def assign(self, group: int, count: int) -> Sequence[str]:
         """Returns a node for each of `count` fragments, spread as evenly as possible.
@@ -114,11 +117,13 @@ def _split(paths: Sequence[Sequence[str]], depth: int) -> dict[str, list[Sequenc
     return rows
 
 
-def _deal(paths: Sequence[Sequence[str]], depth: int) -> Sequence[Sequence[str]]:
+def _interleave_by_domain(paths: Sequence[Sequence[str]], depth: int) -> Sequence[Sequence[str]]:
     """Interleaves the paths by failure domain, at `depth` and all deeper levels."""
     if len(paths) == 1 or depth == len(paths[0]):
         return paths
-    return _interleave([_deal(row, depth + 1) for row in _split(paths, depth).values()])
+    return _interleave(
+        [_interleave_by_domain(row, depth + 1) for row in _split(paths, depth).values()]
+    )
 
 
 def _interleave(rows: Sequence[Sequence[Sequence[str]]]) -> list[Sequence[str]]:
@@ -144,39 +149,39 @@ def _assign(
         _assign_one_each(nodes, depth, numbers, holders)
         return
     seeds = {child: sip_hash(child.encode(), group) for child in children}
-    given: dict[str, list[int]] = {child: [] for child in children}
+    assignments: dict[str, list[int]] = {child: [] for child in children}
     for number in numbers:
-        free = [child for child in children if len(given[child]) < capacity[child]]
+        free = [child for child in children if len(assignments[child]) < capacity[child]]
         if not free:
             break
         # Ignore the weights, so that each domain gets its share and adding a node to one domain
         # moves no data in the other domains.
-        given[max(free, key=lambda child: mixed(seeds[child], number))].append(number)
-    for child, taken in given.items():
-        if taken:
-            _assign(group, children[child], depth + 1, taken, holders)
+        assignments[max(free, key=lambda child: mixed(seeds[child], number))].append(number)
+    for child, child_numbers in assignments.items():
+        if child_numbers:
+            _assign(group, children[child], depth + 1, child_numbers, holders)
 
 
 def _assign_one_each(
     nodes: Sequence[_Node], depth: int, numbers: Sequence[int], holders: list[str]
 ) -> None:
     """Assigns at most one fragment to each failure domain, as in CRUSH's "indep" mode."""
-    taken: set[str] = set()
-    open_numbers = list(numbers)
+    used_domains: set[str] = set()
+    unassigned_numbers = list(numbers)
     for attempt in range(_TRIES_MAX):
-        for number in tuple(open_numbers):
+        for number in tuple(unassigned_numbers):
             draw = number * _TRIES_MAX + attempt
             best = max(nodes, key=lambda node: node.draw(draw))
-            if best.path[depth] not in taken:
-                taken.add(best.path[depth])
+            if best.path[depth] not in used_domains:
+                used_domains.add(best.path[depth])
                 holders[number] = best.name
-                open_numbers.remove(number)
-        if not open_numbers:
+                unassigned_numbers.remove(number)
+        if not unassigned_numbers:
             return
     for node in nodes:
-        if open_numbers and node.path[depth] not in taken:
-            taken.add(node.path[depth])
-            holders[open_numbers.pop(0)] = node.name
+        if unassigned_numbers and node.path[depth] not in used_domains:
+            used_domains.add(node.path[depth])
+            holders[unassigned_numbers.pop(0)] = node.name
 
 
 @lru_cache(maxsize=1024)
@@ -186,9 +191,9 @@ def _shares(sizes: tuple[int, ...], count: int) -> Sequence[int]:
     The remainder goes to the first positions.
     """
     shares = [0] * len(sizes)
-    left = min(count, sum(sizes))
-    while left:
-        for place in [each for each, size in enumerate(sizes) if shares[each] < size][:left]:
-            shares[place] += 1
-            left -= 1
+    remaining = min(count, sum(sizes))
+    while remaining:
+        for index in [each for each, size in enumerate(sizes) if shares[each] < size][:remaining]:
+            shares[index] += 1
+            remaining -= 1
     return shares

@@ -23,7 +23,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 import msgspec
 
-from rucket.cluster.erasure import profile_for, profile_within
+from rucket.cluster.erasure import profile_for, profile_for_domains
 from rucket.cluster.flat_spread import FlatSpread
 from rucket.cluster.nested_spread import NestedSpread
 from rucket.model.crc32c import crc32c
@@ -37,11 +37,11 @@ if TYPE_CHECKING:
     from rucket.model.records import ClusterNode, PlacementChoice
 
 GROUP_COUNT: Final = 4096
-COPY_COUNT: Final = 3
-COPY_COUNT_MIN: Final = 2
-COPY_COUNT_MAX: Final = 5
+DEFAULT_REPLICA_COUNT: Final = 3
+REPLICA_COUNT_MIN: Final = 2
+REPLICA_COUNT_MAX: Final = 5
 
-_PLACE: Final = re.compile(r"[A-Za-z0-9._-]{1,64}")
+_DOMAIN_NAME: Final = re.compile(r"[A-Za-z0-9._-]{1,64}")
 _RANDOM_BYTE: Final = 2  # The first random byte of an ID (`rucket.store.blobs.blob_ids`).
 
 
@@ -76,14 +76,14 @@ class Policy(NamedTuple):
     """The placement settings that all nodes of a cluster must share.
 
     Attributes:
-        copy_count: The number of replicas of each replicated blob.
+        replica_count: The number of replicas of each replicated blob.
         is_nested: Whether replicas are spread over all levels from the level of `rule` downward.
             Until the cluster has agreed on a policy, this is False and only the level of `rule` is
             used.
     """
 
     rule: Rule = Rule.REPLICATED
-    copy_count: int = COPY_COUNT
+    replica_count: int = DEFAULT_REPLICA_COUNT
     is_nested: bool = False
 
 
@@ -95,7 +95,7 @@ def parse_location(text: str) -> dict[str, str]:
     """
     parts = dict(part.strip().partition("=")[::2] for part in text.split(",") if part.strip())
     if not parts.keys() <= set(LEVELS) or not all(
-        _PLACE.fullmatch(each) for each in parts.values()
+        _DOMAIN_NAME.fullmatch(each) for each in parts.values()
     ):
         raise ValueError(
             f"{text!r} is not a valid location. Use comma-separated LEVEL=NAME pairs, such as "
@@ -104,10 +104,10 @@ def parse_location(text: str) -> dict[str, str]:
     return {level: parts[level] for level in LEVELS if level in parts}
 
 
-FIRST_POLICY: Final = Policy()
+INITIAL_POLICY: Final = Policy()
 
 
-def has_only_share(node_count: int, choice: PlacementChoice | None) -> bool:
+def nodes_hold_subset(node_count: int, choice: PlacementChoice | None) -> bool:
     """Returns whether each node of a cluster of this size holds only a subset of the blobs.
 
     That is the case if there are fewer replicas than nodes, or if blobs are erasure-coded.
@@ -115,7 +115,9 @@ def has_only_share(node_count: int, choice: PlacementChoice | None) -> bool:
     Args:
         choice: The placement that the cluster has agreed on, or None.
     """
-    return node_count > (COPY_COUNT if choice is None else min(COPY_COUNT, choice.copy_count))
+    return node_count > (
+        DEFAULT_REPLICA_COUNT if choice is None else min(DEFAULT_REPLICA_COUNT, choice.copy_count)
+    )
 
 
 def agreed_policy(choice: PlacementChoice | None) -> Policy | None:
@@ -130,7 +132,7 @@ class ClusterMap:
         nodes: The nodes of the cluster. Leaving nodes are assigned nothing.
     """
 
-    def __init__(self, nodes: Iterable[ClusterNode], policy: Policy = FIRST_POLICY) -> None:
+    def __init__(self, nodes: Iterable[ClusterNode], policy: Policy = INITIAL_POLICY) -> None:
         self.nodes = tuple(
             sorted(
                 (each for each in nodes if each.state is NodeState.MEMBER and each.weight > 0),
@@ -180,21 +182,21 @@ class ClusterMap:
 
     def holders_in(self, group: int) -> Sequence[str]:
         """Returns the nodes that should hold the replicas of a placement group."""
-        return self._ranked(group)[: self.policy.copy_count]
+        return self._ranked(group)[: self.policy.replica_count]
 
     # --- Fragments
 
-    def profile_for(self, wanted: Profile) -> Profile | None:
-        """Returns the profile closest to `wanted` that survives the loss of a failure domain.
+    def profile_for(self, preferred: Profile) -> Profile | None:
+        """Returns the profile closest to `preferred` that survives the loss of a failure domain.
 
         Returns None if erasure coding would save no space over replication.
         """
         if isinstance(self._spread, FlatSpread):
-            return profile_for(wanted, self._spread.domain_count)
-        copy_count, largest_share = self.policy.copy_count, self._spread.largest_share
-        return profile_within(wanted, len(self.nodes), copy_count, largest_share)
+            return profile_for(preferred, self._spread.domain_count)
+        replica_count, largest_share = self.policy.replica_count, self._spread.largest_share
+        return profile_for_domains(preferred, len(self.nodes), replica_count, largest_share)
 
-    def matches(self, profile: Profile) -> bool:
+    def can_place(self, profile: Profile) -> bool:
         """Returns whether the cluster can place blobs that have the given erasure coding profile.
 
         Each fragment needs its own node, and the blob must survive the loss of any failure domain.
@@ -236,11 +238,11 @@ def _flat_domain(node: ClusterNode, rule: Rule) -> str:
     If the node's location omits that level, the node forms a failure domain of its own.
     """
     location = parse_location(node.location)
-    wanted = rule.value.removesuffix("-aware")
-    if wanted not in location:
+    rule_level = rule.value.removesuffix("-aware")
+    if rule_level not in location:
         return f"{node.name}\0"
-    parts = itertools.takewhile(lambda level: level != wanted, LEVELS)
-    return "/".join(location.get(level, "") for level in (*parts, wanted))
+    parts = itertools.takewhile(lambda level: level != rule_level, LEVELS)
+    return "/".join(location.get(level, "") for level in (*parts, rule_level))
 
 
 def failure_domains(node: ClusterNode, rule: Rule) -> Sequence[str]:
@@ -252,8 +254,8 @@ def failure_domains(node: ClusterNode, rule: Rule) -> Sequence[str]:
     level = "host" if rule is Rule.REPLICATED else rule.value.removesuffix("-aware")
     domains = []
     for depth in range(LEVELS.index(level), len(LEVELS)):
-        named = next((each for each in LEVELS[depth:] if each in location), None)
-        parts = LEVELS[: LEVELS.index(named) + 1] if named else ()
+        specified_level = next((each for each in LEVELS[depth:] if each in location), None)
+        parts = LEVELS[: LEVELS.index(specified_level) + 1] if specified_level else ()
         path = "/".join(location.get(each, "") for each in parts)
         domains.append(path or f"{node.name}\0")
     return domains

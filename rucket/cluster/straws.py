@@ -17,9 +17,9 @@ _WORD: Final = struct.Struct("<Q")
 _FINAL_ROUNDS: Final = 3
 
 
-def straw_length(drawn: int, weight: float) -> float:
+def straw_length(hash_value: int, weight: float) -> float:
     """Returns the straw length for a hash value below 2**64."""
-    return math.log((drawn + 1) / 2**64) / weight
+    return math.log((hash_value + 1) / 2**64) / weight
 
 
 def mixed(seed: int, number: int) -> int:

@@ -17,25 +17,25 @@ if TYPE_CHECKING:
 
 S3_SCHEME: Final = "s3://"
 
-_S3_PLACE: Final = re.compile(r"s3://[a-z0-9][a-z0-9.-]{1,61}[a-z0-9](/[A-Za-z0-9._/-]{0,500})?")
+_S3_LOCATION: Final = re.compile(r"s3://[a-z0-9][a-z0-9.-]{1,61}[a-z0-9](/[A-Za-z0-9._/-]{0,500})?")
 _PRINTABLE: Final = re.compile(r"[\x21-\x7e]*")
 
 
-def check_place(place: str) -> str:
+def check_backup_location(location: str) -> str:
     """Validates and returns a backup target: an absolute path or an ``s3://`` URL.
 
     Raises:
         ValueError: the target has neither form.
     """
-    if place.startswith(S3_SCHEME):
-        if _S3_PLACE.fullmatch(place) is None or "//" in place.removeprefix(S3_SCHEME):
+    if location.startswith(S3_SCHEME):
+        if _S3_LOCATION.fullmatch(location) is None or "//" in location.removeprefix(S3_SCHEME):
             raise ValueError(
                 "invalid backup target: expected s3://BUCKET/PREFIX, where the prefix contains "
                 "only A-Z a-z 0-9 . _ - /"
             )
-    elif place and not place.startswith("/"):
+    elif location and not location.startswith("/"):
         raise ValueError("invalid backup target: expected an absolute path or s3://BUCKET/PREFIX")
-    return place
+    return location
 
 
 def _url(url: str) -> str:
@@ -61,7 +61,7 @@ class BackupSettings(Section):
         timeout_s: timeout for connecting to the remote store and for each response.
     """
 
-    target: Annotated[str, AfterValidator(check_place)] = ""
+    target: Annotated[str, AfterValidator(check_backup_location)] = ""
     interval_s: float = Field(default=24 * 60 * 60.0, ge=1, le=366 * 24 * 60 * 60)
     keep: int = Field(default=7, ge=1, le=1000)
     max_bytes_per_s: int = Field(default=0, ge=0, le=1 << 40)
@@ -77,14 +77,14 @@ class BackupSettings(Section):
     def _check_store(self) -> Self:
         if _PRINTABLE.fullmatch(self.secret_key.get_secret_value()) is None:
             raise ValueError("secret_key must consist of ASCII characters without whitespace")
-        problem = self.problem_with(self.target)
+        problem = self.missing_setting_message(self.target)
         if problem:
             raise ValueError(problem)
         return self
 
-    def problem_with(self, place: str) -> str:
-        """Returns a message about a missing setting that `place` needs, or an empty string."""
-        if not place.startswith(S3_SCHEME):
+    def missing_setting_message(self, location: str) -> str:
+        """Returns a message about a missing setting that `location` needs, or an empty string."""
+        if not location.startswith(S3_SCHEME):
             return ""
         given = {
             "url": self.url,
@@ -92,7 +92,7 @@ class BackupSettings(Section):
             "secret_key": self.secret_key.get_secret_value(),
         }
         missing = [name for name, value in given.items() if not value]
-        return f"{missing[0]} is missing, but is required to reach {place}" if missing else ""
+        return f"{missing[0]} is missing, but is required to reach {location}" if missing else ""
 
     def tls(self) -> ssl.SSLContext | None:
         """Returns the TLS context for the remote store, or None for plain HTTP.

@@ -78,11 +78,11 @@ def _renamed(value: Any, kind: msgspec.inspect.Type, path: str) -> Any:
         for field in kind.fields
     }
     renamed = {}
-    for key, below in value.items():
-        place = f"{path}.{key}".removeprefix(".")
+    for key, child in value.items():
+        key_path = f"{path}.{key}".removeprefix(".")
         if key not in fields:
-            raise ValueError(f"the key {place} is unknown. Use one of {', '.join(fields)}")
-        renamed[fields[key].encode_name] = _renamed(below, fields[key].type, place)
+            raise ValueError(f"the key {key_path} is unknown. Use one of {', '.join(fields)}")
+        renamed[fields[key].encode_name] = _renamed(child, fields[key].type, key_path)
     for key, field in fields.items():
         if field.required and key not in value:
             raise ValueError(f"the key {f'{path}.{key}'.removeprefix('.')} is missing")

@@ -8,12 +8,12 @@ from typing import Annotated, Final, Self
 
 from pydantic import AfterValidator, Field, field_validator, model_validator
 
-from rucket.cluster.blobs.replicated_blobs import Level, Redundancy
+from rucket.cluster.blobs.replicated_blobs import DurabilityLevel, Redundancy
 from rucket.cluster.erasure import parse_profile
 from rucket.cluster.placement import (
-    COPY_COUNT,
-    COPY_COUNT_MAX,
-    COPY_COUNT_MIN,
+    DEFAULT_REPLICA_COUNT,
+    REPLICA_COUNT_MAX,
+    REPLICA_COUNT_MIN,
     Rule,
     parse_location,
 )
@@ -30,7 +30,7 @@ from rucket.model.bind_address import (
     BindAddress,
     parse_bind_address,
     parse_member_address,
-    share_a_port,
+    ports_collide,
 )
 from rucket.model.storage_classes import ARCHIVE_CLASSES, STORAGE_CLASSES
 from rucket.net.metadata_addresses import is_metadata_address
@@ -134,16 +134,16 @@ class ClusterSettings(Section):
     location: Annotated[str, AfterValidator(_location)] = ""
     weight: float = Field(default=1.0, gt=0, le=1000)
     placement: Rule = Rule.REPLICATED
-    copies: int = Field(default=COPY_COUNT, ge=COPY_COUNT_MIN, le=COPY_COUNT_MAX)
-    level: Level = Level.REPLICATED
-    levels: dict[str, Level] = Field(default_factory=dict)
+    copies: int = Field(default=DEFAULT_REPLICA_COUNT, ge=REPLICA_COUNT_MIN, le=REPLICA_COUNT_MAX)
+    level: DurabilityLevel = DurabilityLevel.REPLICATED
+    levels: dict[str, DurabilityLevel] = Field(default_factory=dict)
     fragments: Annotated[str, AfterValidator(_fragments)] = "8+4"
     fragments_from_bytes: int = Field(default=1024 * 1024, ge=64 * 1024, le=1 << 40)
     local_reads: bool = False
 
     @field_validator("levels")
     @classmethod
-    def _check_levels(cls, levels: dict[str, Level]) -> dict[str, Level]:
+    def _check_levels(cls, levels: dict[str, DurabilityLevel]) -> dict[str, DurabilityLevel]:
         known = STORAGE_CLASSES | ARCHIVE_CLASSES
         if unknown := sorted(levels.keys() - known):
             raise ValueError(
@@ -201,7 +201,7 @@ class ClusterSettings(Section):
         if len(set(names)) < len(names):
             raise ValueError("two entries in `peers` have the same name")
         for (first, address), (second, other) in combinations(self.members.items(), 2):
-            if share_a_port(address, other):
+            if ports_collide(address, other):
                 raise ValueError(
                     f"node {first} at {address} and node {second} at {other} would use the same "
                     "port, because each node uses two consecutive ports"
@@ -223,7 +223,7 @@ class ClusterSettings(Section):
         return self
 
     @property
-    def is_on(self) -> bool:
+    def is_enabled(self) -> bool:
         """Whether this server is a node of a cluster."""
         return bool(self.peers or self.discover)
 
@@ -250,12 +250,12 @@ class ClusterSettings(Section):
         return parse_bind_address(self.bind) if self.bind else self.members[self.node_id]
 
     @property
-    def copies_bind_address(self) -> BindAddress:
+    def blob_bind_address(self) -> BindAddress:
         """The address on which this node listens for blob traffic."""
-        return copies_address(self.bind_address)
+        return blob_address(self.bind_address)
 
 
-def copies_address(address: BindAddress) -> BindAddress:
+def blob_address(address: BindAddress) -> BindAddress:
     """Returns the blob address that corresponds to a node's metadata address."""
     return BindAddress(address.host, address.port + 1)
 

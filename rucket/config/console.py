@@ -53,7 +53,7 @@ class ConsoleOidcSettings(Section):
             raise ValueError("scopes must include openid")
         return self
 
-    def audience_at(self, issuer_url: str) -> str:
+    def audience_for(self, issuer_url: str) -> str:
         """Returns the console's client ID at an issuer, or an empty string if it has none."""
         return self.client_id if issuer_url == self.issuer else ""
 
@@ -98,8 +98,8 @@ class ConsoleSettings(Section):
         """Returns the address that the console listens on."""
         if self.bind:
             return parse_bind_address(self.bind)
-        above = s3_address.port + PORT_OFFSET
-        port = above if above <= PORT_MAX else s3_address.port - PORT_OFFSET
+        offset_port = s3_address.port + PORT_OFFSET
+        port = offset_port if offset_port <= PORT_MAX else s3_address.port - PORT_OFFSET
         return BindAddress(s3_address.host, port)
 
 

@@ -40,7 +40,7 @@ from rucket.service.declarations.plan import (
 )
 from rucket.service.identity.iam_validation import identity_document
 from rucket.service.identity.principals import BUILT_IN_PREFIX
-from rucket.service.identity.user_administration import NewAccessKey, check_text
+from rucket.service.identity.user_administration import NewAccessKey, check_field
 from rucket.service.notifications.configuring import check_rules
 from rucket.state.iam.quotas import MANAGED_SIZE_MAX
 from rucket.wire.s3.protocol.server_side_encryption import BUCKET_CONFIGURATION
@@ -55,7 +55,7 @@ if TYPE_CHECKING:
     from rucket.config.settings import Settings
 
 
-class _Place:
+class _Location:
     """The position of a declaration in the settings, for error messages."""
 
     def __init__(self, table: str, number: int, name: str) -> None:
@@ -78,36 +78,35 @@ def read_declarations(settings: Settings) -> Declarations:
         ConfigurationError: A declaration is invalid, or a file cannot be read.
     """
     declare = settings.declare
-    buckets = _places("buckets", [each.name for each in declare.buckets])
-    policies = _places("policies", [each.name for each in declare.policies])
-    groups = _places("groups", [each.name for each in declare.groups])
-    users = _places("users", [each.name for each in declare.users])
+    buckets = _locations("buckets", [each.name for each in declare.buckets])
+    policies = _locations("policies", [each.name for each in declare.policies])
+    groups = _locations("groups", [each.name for each in declare.groups])
+    users = _locations("users", [each.name for each in declare.users])
     policy_names = {each.name.lower() for each in declare.policies}
-    for place, group in zip(groups, declare.groups, strict=True):
-        _check_policy_names(place, group.policies, policy_names)
-    for place, user in zip(users, declare.users, strict=True):
-        _check_policy_names(place, user.policies, policy_names)
-    taken_keys = {user.access_key_id for user in settings.auth.configured_users()}
+    for location, group in zip(groups, declare.groups, strict=True):
+        _check_policy_names(location, group.policies, policy_names)
+    for location, user in zip(users, declare.users, strict=True):
+        _check_policy_names(location, user.policies, policy_names)
+    used_keys = {user.access_key_id for user in settings.auth.configured_users()}
     return Declarations(
         tuple(_bucket(*pair, settings) for pair in zip(buckets, declare.buckets, strict=True)),
         tuple(map(_policy, policies, declare.policies)),
         tuple(
-            DeclaredGroup(each.name, _resolved(each.policies, settings)) for each in declare.groups
+            DeclaredGroup(each.name, _resolve_policy_names(each.policies, settings))
+            for each in declare.groups
         ),
-        tuple(
-            _user(*pair, settings, taken_keys) for pair in zip(users, declare.users, strict=True)
-        ),
+        tuple(_user(*pair, settings, used_keys) for pair in zip(users, declare.users, strict=True)),
     )
 
 
-def _places(table: str, names: Sequence[str]) -> list[_Place]:
-    places = [_Place(table, number, name) for number, name in enumerate(names)]
-    first: dict[str, int] = {}
+def _locations(table: str, names: Sequence[str]) -> list[_Location]:
+    locations = [_Location(table, number, name) for number, name in enumerate(names)]
+    first_index: dict[str, int] = {}
     for number, name in enumerate(names):
-        with places[number].checking("name"):
-            if (other := first.setdefault(name.lower(), number)) != number:
+        with locations[number].checking("name"):
+            if (other := first_index.setdefault(name.lower(), number)) != number:
                 raise ValueError(f"declare.{table}[{other}] has the same name. Remove one of them")
-    return places
+    return locations
 
 
 def _read_json(path: Path) -> dict[str, Any]:
@@ -121,29 +120,29 @@ def _read_json(path: Path) -> dict[str, Any]:
 
 
 # --- Buckets
-def _bucket(place: _Place, bucket: BucketDeclaration, settings: Settings) -> DeclaredBucket:
+def _bucket(location: _Location, bucket: BucketDeclaration, settings: Settings) -> DeclaredBucket:
     documents: dict[str, bytes] = {}
     is_public = False
-    with place.checking("policy_file" if bucket.policy_file else "policy"):
+    with location.checking("policy_file" if bucket.policy_file else "policy"):
         if (policy := _bucket_policy(bucket)) is not None:
             is_public = check_policy(policy, bucket.name).is_public
             documents[kinds.POLICY] = policy
     if bucket.object_lock:
         documents[kinds.OBJECT_LOCK] = _object_lock(bucket)
     if bucket.lifecycle is not None:
-        with place.checking("lifecycle"):
+        with location.checking("lifecycle"):
             documents[kinds.LIFECYCLE] = _lifecycle(bucket.lifecycle, settings)
     if bucket.cors is not None:
-        with place.checking("cors"):
+        with location.checking("cors"):
             documents[kinds.CORS] = _cors(bucket.cors)
     if bucket.tags:
-        with place.checking("tags"):
+        with location.checking("tags"):
             documents[kinds.TAGGING] = _tagging(bucket.tags)
     if bucket.encryption is not None:
-        with place.checking("encryption"):
+        with location.checking("encryption"):
             documents[BUCKET_CONFIGURATION] = _encryption(bucket, settings)
     if bucket.notifications:
-        with place.checking("notifications"):
+        with location.checking("notifications"):
             documents[NOTIFICATION] = _notifications(bucket, settings)
     quota = BucketQuota(max_bytes=bucket.quota_bytes, max_objects=bucket.quota_objects)
     if quota != BucketQuota():
@@ -172,22 +171,26 @@ def _object_lock(bucket: BucketDeclaration) -> bytes:
 
 
 def _lifecycle(document: dict[str, Any], settings: Settings) -> bytes:
-    offered = {*STORAGE_CLASSES, *settings.storage.archive_classes}
+    available_classes = {*STORAGE_CLASSES, *settings.storage.archive_classes}
     rules = []
-    for number, written in enumerate(from_cli_format(document, kinds.LifecycleConfiguration).rule):
+    for number, declared_rule in enumerate(
+        from_cli_format(document, kinds.LifecycleConfiguration).rule
+    ):
         # All nodes must store the same document, so the ID is not random.
-        rule = msgspec.structs.replace(written, id=written.id or f"declared-{number + 1}")
+        rule = msgspec.structs.replace(
+            declared_rule, id=declared_rule.id or f"declared-{number + 1}"
+        )
         if rule.filter is None and rule.prefix is None:
             raise ValueError(f"Rules[{number}] has no Filter. Use an empty Filter for all objects")
         classes = {each.storage_class for each in rule.transition}
         classes |= {each.storage_class for each in rule.noncurrent_version_transition}
-        if unknown := classes - offered:
+        if unknown := classes - available_classes:
             raise ValueError(
                 f"Rules[{number}]: this server has no storage class {min(unknown)}. Use one of "
-                f"{', '.join(sorted(offered))}"
+                f"{', '.join(sorted(available_classes))}"
             )
         try:
-            rules.append(checks.check_lifecycle_rule(offered.__contains__, rule))
+            rules.append(checks.check_lifecycle_rule(available_classes.__contains__, rule))
         except S3Error as error:
             reason = error.message or "give each action exactly one valid Days or Date value"
             raise ValueError(f"Rules[{number}]: {reason}") from None
@@ -253,11 +256,12 @@ def _notifications(bucket: BucketDeclaration, settings: Settings) -> bytes:
     targets = [each.target for each in settings.notifications.targets]
     rules = []
     for rule in bucket.notifications:
-        named = [each for each in targets if rule.target in (each.name, each.id, each.arn)]
-        if len(named) != 1:
+        matches = [each for each in targets if rule.target in (each.name, each.id, each.arn)]
+        if len(matches) != 1:
             raise ValueError(
-                f"the target {rule.target!r} is {'ambiguous' if named else 'unknown'}. The targets "
-                f"in [notifications] are: {', '.join(each.id for each in targets) or 'none'}"
+                f"the target {rule.target!r} is {'ambiguous' if matches else 'unknown'}. The "
+                "targets in [notifications] are: "
+                f"{', '.join(each.id for each in targets) or 'none'}"
             )
         if unknown := [name for name in rule.events if name not in EVENT_NAMES]:
             raise ValueError(
@@ -266,21 +270,23 @@ def _notifications(bucket: BucketDeclaration, settings: Settings) -> bytes:
         affixes = (("prefix", rule.prefix), ("suffix", rule.suffix))
         filters = tuple(FilterRule(name=name, value=value) for name, value in affixes if value)
         key_filter = NotificationFilter(KeyFilter(filters)) if filters else None
-        rules.append(QueueConfiguration(queue=named[0].arn, event=rule.events, filter=key_filter))
-    wanted = NotificationConfiguration(queue_configuration=tuple(rules))
-    return encode_configuration(check_rules(wanted, targets))
+        rules.append(QueueConfiguration(queue=matches[0].arn, event=rule.events, filter=key_filter))
+    configuration = NotificationConfiguration(queue_configuration=tuple(rules))
+    return encode_configuration(check_rules(configuration, targets))
 
 
 # --- Identities
-def _policy(place: _Place, policy: PolicyDeclaration) -> DeclaredPolicy:
+def _policy(location: _Location, policy: PolicyDeclaration) -> DeclaredPolicy:
     file = policy.document_file
-    with place.checking("document_file" if file else "document"):
+    with location.checking("document_file" if file else "document"):
         text = json_bytes(_read_json(file) if file else policy.document or {}).decode()
         return DeclaredPolicy(policy.name, identity_document(text, MANAGED_SIZE_MAX))
 
 
-def _check_policy_names(place: _Place, names: Sequence[str], declared: Collection[str]) -> None:
-    with place.checking("policies"):
+def _check_policy_names(
+    location: _Location, names: Sequence[str], declared: Collection[str]
+) -> None:
+    with location.checking("policies"):
         for name in names:
             is_built_in = name in MANAGED_POLICIES or BUILT_IN_PREFIX + name in MANAGED_POLICIES
             if not is_built_in and name.lower() not in declared:
@@ -291,7 +297,7 @@ def _check_policy_names(place: _Place, names: Sequence[str], declared: Collectio
                 )
 
 
-def _resolved(names: Sequence[str], settings: Settings) -> tuple[str, ...]:
+def _resolve_policy_names(names: Sequence[str], settings: Settings) -> tuple[str, ...]:
     """Replaces the names of built-in policies with their ARNs. Otherwise, anyone who may create a
     policy with such a name could have it attached at the next start.
     """
@@ -303,22 +309,22 @@ def _resolved(names: Sequence[str], settings: Settings) -> tuple[str, ...]:
 
 
 def _user(
-    place: _Place, user: UserDeclaration, settings: Settings, taken_keys: set[str]
+    location: _Location, user: UserDeclaration, settings: Settings, used_keys: set[str]
 ) -> DeclaredUser:
-    with place.checking("name"):
+    with location.checking("name"):
         if user.name.lower() == settings.auth.configured_users()[0].name:
             raise ValueError("this name is reserved for the root user. Choose another name")
     groups = {group.name.lower() for group in settings.declare.groups}
-    with place.checking("groups"):
+    with location.checking("groups"):
         if unknown := [name for name in user.groups if name.lower() not in groups]:
             raise ValueError(f"there is no group named {unknown[0]!r}. Add it to declare.groups")
-    policies = _resolved(user.policies, settings)
-    return DeclaredUser(user.name, _key(place, user, taken_keys), policies, user.groups)
+    policies = _resolve_policy_names(user.policies, settings)
+    return DeclaredUser(user.name, _key(location, user, used_keys), policies, user.groups)
 
 
-def _key(place: _Place, user: UserDeclaration, taken_keys: set[str]) -> NewAccessKey | None:
+def _key(location: _Location, user: UserDeclaration, used_keys: set[str]) -> NewAccessKey | None:
     """Returns the user's key. Messages omit both values, because they are sometimes swapped."""
-    with place.checking("secret_key_file" if user.secret_key_file else "secret_key"):
+    with location.checking("secret_key_file" if user.secret_key_file else "secret_key"):
         if user.secret_key_file is not None:
             secret = read_text(user.secret_key_file).rstrip("\n")
         elif user.secret_key is not None:
@@ -327,20 +333,20 @@ def _key(place: _Place, user: UserDeclaration, taken_keys: set[str]) -> NewAcces
             return None
         advice = "8 to 128 printable ASCII characters, without a space at either end"
         _check_key_part("secret_access_key", secret, f"a secret key must have {advice}")
-    with place.checking("access_key_file" if user.access_key_file else "access_key"):
+    with location.checking("access_key_file" if user.access_key_file else "access_key"):
         key_id = user.name if user.access_key is None else user.access_key
         if user.access_key_file is not None:
             key_id = read_text(user.access_key_file).rstrip("\n")
         advice = "3 to 128 characters from A-Z a-z 0-9 _ . - (the default is the user's name)"
         _check_key_part("access_key_id", key_id, f"an access key must have {advice}")
-        if key_id in taken_keys:
+        if key_id in used_keys:
             raise ValueError("another user in the settings has this access key. Choose another key")
-    taken_keys.add(key_id)
+    used_keys.add(key_id)
     return NewAccessKey(key_id, secret)
 
 
 def _check_key_part(field: str, text: str, message: str) -> None:
     try:
-        check_text(field, text)
+        check_field(field, text)
     except InvalidArgument:
         raise ValueError(message) from None

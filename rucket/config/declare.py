@@ -73,7 +73,7 @@ Document = Annotated[dict[str, Any], BeforeValidator(_from_json)]
 """A JSON object, written as a table or as a string."""
 
 
-def _refuse_together(section: Section, *names: str) -> None:
+def _check_mutually_exclusive(section: Section, *names: str) -> None:
     given = [name for name in names if getattr(section, name) not in (None, "none")]
     if len(given) > 1:
         raise ValueError(f"{given[0]} and {given[1]} cannot be combined. Remove one of them")
@@ -142,7 +142,7 @@ class BucketDeclaration(Section):
 
     @model_validator(mode="after")
     def _check(self) -> Self:
-        _refuse_together(self, "anonymous", "policy", "policy_file")
+        _check_mutually_exclusive(self, "anonymous", "policy", "policy_file")
         if (self.retention_mode is None) != (self.retention_days is None):
             raise ValueError("set both retention_mode and retention_days, or neither")
         if self.retention_mode is not None and not self.object_lock:
@@ -169,7 +169,7 @@ class PolicyDeclaration(Section):
 
     @model_validator(mode="after")
     def _check(self) -> Self:
-        _refuse_together(self, "document", "document_file")
+        _check_mutually_exclusive(self, "document", "document_file")
         if self.document is None and self.document_file is None:
             raise ValueError("the policy has no content. Set document or document_file")
         return self
@@ -210,8 +210,8 @@ class UserDeclaration(Section):
 
     @model_validator(mode="after")
     def _check(self) -> Self:
-        _refuse_together(self, "access_key", "access_key_file")
-        _refuse_together(self, "secret_key", "secret_key_file")
+        _check_mutually_exclusive(self, "access_key", "access_key_file")
+        _check_mutually_exclusive(self, "secret_key", "secret_key_file")
         has_access_key = self.access_key is not None or self.access_key_file is not None
         if has_access_key and self.secret_key is None and self.secret_key_file is None:
             raise ValueError("the access key has no secret. Set secret_key or secret_key_file")

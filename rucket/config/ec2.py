@@ -22,7 +22,7 @@ _URL_ADVICE: Final = (
     "expected a URL such as https://ec2.eu-central-1.amazonaws.com, without a user name or "
     "query. A cloud metadata service is not allowed"
 )
-_NO_BODY: Final = hashlib.sha256(b"").hexdigest()
+_EMPTY_BODY_SHA256: Final = hashlib.sha256(b"").hexdigest()
 
 
 class Ec2Settings(Section):
@@ -72,7 +72,7 @@ class Ec2Settings(Section):
             )
         return self
 
-    def question(self, tag: str, value: str) -> Ec2Query:
+    def build_query(self, tag: str, value: str) -> Ec2Query:
         """Builds the query for the instances that have a tag.
 
         Raises:
@@ -90,6 +90,6 @@ class Ec2Settings(Section):
 
         def sign(host: str, path: str, query: str) -> dict[str, str]:
             request = SignedRequest("GET", path.encode(), query.encode(), {"host": host})
-            return sign_headers(request, credentials, SystemClock().wall_ms(), _NO_BODY)
+            return sign_headers(request, credentials, SystemClock().wall_ms(), _EMPTY_BODY_SHA256)
 
         return sign

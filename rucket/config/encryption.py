@@ -29,7 +29,7 @@ KEY_FILE_SIZE_BYTES_MAX: Final = 64 * 1024
 _MASTER_KEY: Final = re.compile(r"[0-9a-fA-F]{64}")
 _KMS_KEY_NAME: Final = re.compile(r"[A-Za-z0-9_/-]{1,256}")
 # Group read access is allowed, because Kubernetes mounts secrets that way with fsGroup.
-_OTHERS: Final = stat.S_IWGRP | stat.S_IXGRP | stat.S_IRWXO
+_FORBIDDEN_MODE_BITS: Final = stat.S_IWGRP | stat.S_IXGRP | stat.S_IRWXO
 
 
 class EncryptionSettings(Section):
@@ -80,12 +80,12 @@ class EncryptionSettings(Section):
     @field_validator("master_key")
     @classmethod
     def _check_master_key(cls, key: SecretStr | None) -> SecretStr | None:
-        return None if key is None else _checked(key)
+        return None if key is None else _validate_master_key(key)
 
     @field_validator("previous_keys")
     @classmethod
     def _check_previous_keys(cls, keys: tuple[SecretStr, ...]) -> tuple[SecretStr, ...]:
-        return tuple(_checked(key) for key in keys)
+        return tuple(_validate_master_key(key) for key in keys)
 
     @model_validator(mode="after")
     def _check(self) -> Self:
@@ -125,8 +125,8 @@ class EncryptionSettings(Section):
 
     def key_service(self, random: Random) -> KeyService | None:
         """Returns the KMS for SSE-KMS, or None if none is configured."""
-        named = (key.get_secret_value().rpartition(":") for key in self.kms_keys)
-        keys = {name: bytes.fromhex(digits) for name, _, digits in named}
+        entries = (key.get_secret_value().rpartition(":") for key in self.kms_keys)
+        keys = {name: bytes.fromhex(digits) for name, _, digits in entries}
         vault = self.vault.key_service()
         if vault is not None:
             return KeyServices([vault, NamedKeys(keys, random)])
@@ -144,7 +144,7 @@ class EncryptionSettings(Section):
         )
 
 
-def _checked(key: SecretStr) -> SecretStr:
+def _validate_master_key(key: SecretStr) -> SecretStr:
     if _MASTER_KEY.fullmatch(key.get_secret_value()) is None:
         raise ValueError(
             "a master key must be 64 hexadecimal digits. Generate a key with `openssl rand -hex 32`"
@@ -162,7 +162,7 @@ def _read_key_file(path: Path) -> list[str]:
         mode = path.stat().st_mode
     except (ConfigurationError, OSError) as error:
         raise ConfigurationError(f"storage.encryption.key_file: {error}") from error
-    if mode & _OTHERS:
+    if mode & _FORBIDDEN_MODE_BITS:
         raise ConfigurationError(
             f"storage.encryption.key_file: {path} has mode {stat.S_IMODE(mode):04o}, which is "
             "too permissive. Only the file's owner may have write access, and only the owner "

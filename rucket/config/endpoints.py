@@ -23,10 +23,10 @@ def read_url(url: str, advice: str) -> SplitResult:
     """
     try:
         parts = urlsplit(url)
-        is_good = parts.scheme in {"http", "https"} and bool(parts.hostname) and parts.port != 0
+        is_valid = parts.scheme in {"http", "https"} and bool(parts.hostname) and parts.port != 0
     except ValueError as error:
         raise ValueError("the value is not a valid URL") from error
-    if not is_good or not url.isascii() or not url.isprintable() or " " in url:
+    if not is_valid or not url.isascii() or not url.isprintable() or " " in url:
         raise ValueError(advice)
     return parts
 
@@ -57,8 +57,8 @@ def tls_for(url: str, ca_file: Path | None, setting: str) -> ssl.SSLContext | No
         raise ConfigurationError(f"{setting} {ca_file}: {error}") from error
 
 
-def read_secret_file(file: Path, setting: str, what: str) -> str:
-    """Reads a file that contains only a secret. `what` names the secret in error messages.
+def read_secret_file(file: Path, setting: str, description: str) -> str:
+    """Reads a file that contains only a secret. `description` names the secret in error messages.
 
     Raises:
         ConfigurationError: the file is unreadable or does not contain a valid secret.
@@ -68,5 +68,5 @@ def read_secret_file(file: Path, setting: str, what: str) -> str:
     except ConfigurationError as error:
         raise ConfigurationError(f"{setting}: {error}") from error
     if not secret or not secret.isascii() or not secret.isprintable():
-        raise ConfigurationError(f"{setting}: {file} does not contain a valid {what}")
+        raise ConfigurationError(f"{setting}: {file} does not contain a valid {description}")
     return secret

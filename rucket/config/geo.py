@@ -68,12 +68,12 @@ class GeoSettings(Section):
             )
         if len(self.addresses) > REGION_COUNT_MAX:
             raise ValueError(f"`regions` may list at most {REGION_COUNT_MAX} regions")
-        if len({place.partition("=")[2] for place in self.regions}) < len(self.regions):
+        if len({entry.partition("=")[2] for entry in self.regions}) < len(self.regions):
             raise ValueError("two entries in `regions` have the same address")
         return self
 
     @property
-    def is_on(self) -> bool:
+    def is_enabled(self) -> bool:
         """Whether multi-region replication is configured."""
         return bool(self.regions)
 
@@ -86,21 +86,23 @@ class GeoSettings(Section):
             found.setdefault(name, []).append(parse_bind_address(address))
         return found
 
-    def bind_address(self, own_region: str) -> BindAddress:
+    def bind_address(self, local_region: str) -> BindAddress:
         """Returns the address on which this node listens for other regions."""
-        return parse_bind_address(self.bind) if self.bind else self.addresses[own_region][0]
+        return parse_bind_address(self.bind) if self.bind else self.addresses[local_region][0]
 
-    def problem(self, own_region: str) -> str:
-        """Returns why the settings are invalid for a server in `own_region`, or an empty string."""
-        if not self.is_on:
+    def problem(self, local_region: str) -> str:
+        """Returns why the settings are invalid in `local_region`, or an empty string."""
+        if not self.is_enabled:
             return ""
-        own = self.addresses.get(own_region)
-        if own is None:
+        local_addresses = self.addresses.get(local_region)
+        if local_addresses is None:
             names = ", ".join(self.addresses)
-            return f"server.region is {own_region!r}, but must be a name from geo.regions: {names}"
-        if len(own) > 1 and not self.bind:
             return (
-                f"geo.bind is missing: region {own_region} has {len(own)} nodes, so geo.bind "
-                "must be set to this node's address"
+                f"server.region is {local_region!r}, but must be a name from geo.regions: {names}"
+            )
+        if len(local_addresses) > 1 and not self.bind:
+            return (
+                f"geo.bind is missing: region {local_region} has {len(local_addresses)} nodes, "
+                "so geo.bind must be set to this node's address"
             )
         return ""

@@ -40,7 +40,7 @@ _OFF: Final = frozenset({"off", "false", "no", "0", "disabled"})
 _SECRETS_DIRECTORY: Final = Path("/run/secrets")
 _ROOT_CERTS_DIRECTORY: Final = "/root/.minio"
 _BITNAMI_DATA: Final = Path("/bitnami/minio/data")
-_OWN_DIRECTORY: Final = re.compile(
+_RESERVED_DIRECTORY: Final = re.compile(
     r"blobs|checkpoints|index|keys|quarantine|run|seed|state|wal|wal-repaired|wal-replaced"
     r"|consensus|(consensus-)?damaged-.*"
 )
@@ -73,7 +73,7 @@ _WEBHOOK_SETTINGS: Final = {
     "client_key": "CLIENT_KEY",
 }
 
-_REFUSED: Final = (
+_UNSUPPORTED_VARIABLES: Final = (
     (
         re.compile(r"MINIO_(KMS|KES|SSE)(_.*)?|MINIO_.*ENCRYPT.*"),
         "encryption",
@@ -214,7 +214,7 @@ def _read_file(variable: str, path: Path) -> str:
 
 def _refuse_unsupported(variables: _Variables) -> None:
     values = variables.values
-    for pattern, subject, replacement in _REFUSED:
+    for pattern, subject, replacement in _UNSUPPORTED_VARIABLES:
         names = [
             n for n in sorted(values) if pattern.fullmatch(n) and values[n].lower() not in _OFF
         ]
@@ -229,10 +229,10 @@ def _refuse_unsupported(variables: _Variables) -> None:
             "the variable, and keep the root password secret"
         )
     if values.get("MINIO_DISTRIBUTED_MODE_ENABLED", "no").lower() not in _OFF:
-        raise _distributed("MINIO_DISTRIBUTED_MODE_ENABLED")
+        raise _distributed_mode_error("MINIO_DISTRIBUTED_MODE_ENABLED")
 
 
-def _distributed(cause: str) -> ConfigurationError:
+def _distributed_mode_error(cause: str) -> ConfigurationError:
     return ConfigurationError(
         f"{cause} describes a distributed MinIO deployment, but this command starts only a single "
         "server. To run a Rucket cluster, start each node with `rucket serve --peers`. See "
@@ -246,20 +246,20 @@ def _directories(command: MinioCommand, variables: _Variables) -> list[Path]:
     if not words:
         words = variables.first("MINIO_VOLUMES", "MINIO_DATA_DIR")[1].split()
     if any("://" in word for word in words):
-        raise _distributed("A URL in place of a directory")
+        raise _distributed_mode_error("A URL in place of a directory")
     if not words and any(map(os.path.ismount, (_BITNAMI_DATA, *_BITNAMI_DATA.parents[:-1]))):
         words = [str(_BITNAMI_DATA)]
-    names = [name for word in words for name in _expanded(word)]
+    names = [name for word in words for name in _expand_ranges(word)]
     return list(dict.fromkeys(Path(name).absolute() for name in names))
 
 
-def _expanded(word: str) -> list[str]:
+def _expand_ranges(word: str) -> list[str]:
     """Expands each range such as ``{1...4}``. A leading zero sets the width of the numbers."""
     found = _RANGE.search(word)
     if found is None and not re.search(r"\{.*\.\..*\}", word):
         return [word]
     numbers = range(int(found[1]), int(found[2]) + 1) if found else range(0)
-    tails = _expanded(word[found.end() :]) if found else []
+    tails = _expand_ranges(word[found.end() :]) if found else []
     if found is None or not 0 < len(numbers) * len(tails) <= _DIRECTORY_COUNT_MAX:
         raise ConfigurationError(
             f"{word} contains an invalid range. Use three dots, as in /data{{1...4}}. The limit "
@@ -476,12 +476,12 @@ def _load(sources: list[tuple[str, Values]]) -> Settings:
         )
     settings = load_settings(None, {"metrics": {"enabled": False}}, sources)
     api_port = settings.server.bind_address.port
-    taken = {_CONSOLE_PORT, api_port}
+    used_ports = {_CONSOLE_PORT, api_port}
     if settings.console.enabled:
-        taken.add(settings.console_address.port)
-    if settings.metrics.port is None or settings.metrics.port in taken:
+        used_ports.add(settings.console_address.port)
+    if settings.metrics.port is None or settings.metrics.port in used_ports:
         candidates = (api_port + step for step in (2, 3, 4, -2, -3, -4))
-        port = next(each for each in candidates if each not in taken and each <= PORT_MAX)
+        port = next(each for each in candidates if each not in used_ports and each <= PORT_MAX)
         sources = [*sources, ("MinIO's defaults", {"metrics": {"port": port}})]
     return load_settings(None, {}, sources)
 
@@ -525,7 +525,7 @@ def _directory_buckets(settings: Settings, warnings: list[str]) -> Iterator[Buck
     devices.append(Path(settings.backup.target))
     for path in sorted(data_dir.iterdir()) if data_dir.is_dir() else ():
         is_in_use = any(each.is_relative_to(path.absolute()) for each in devices)
-        if is_in_use or _OWN_DIRECTORY.fullmatch(path.name) or not path.is_dir():
+        if is_in_use or _RESERVED_DIRECTORY.fullmatch(path.name) or not path.is_dir():
             continue
         try:
             bucket = BucketDeclaration(name=path.name)

@@ -51,10 +51,10 @@ def _amqp_url(secret: SecretStr) -> SecretStr:
         )
         try:
             parts = urlsplit(url)
-            is_good = parts.scheme in {"amqp", "amqps"} and parts.hostname and parts.port != 0
+            is_valid = parts.scheme in {"amqp", "amqps"} and parts.hostname and parts.port != 0
         except ValueError:
             raise ValueError(advice) from None
-        if not is_good or parts.query or parts.fragment or "@" in parts.path:
+        if not is_valid or parts.query or parts.fragment or "@" in parts.path:
             raise ValueError(advice)
         _check_host(parts.hostname or "")
     return secret
@@ -120,7 +120,7 @@ class TargetSettings(Section):
         return NotificationTarget(self.name, self.TYPE, frozenset(self.users))
 
     @property
-    def place(self) -> str:
+    def error_prefix(self) -> str:
         """Identifies this target's table in error messages."""
         return f"notifications.{self.TYPE}: {self.name}"
 
@@ -133,8 +133,9 @@ class TargetSettings(Section):
         if not uses_tls:
             if self.ca_file or self.client_cert:
                 raise ConfigurationError(
-                    f"{self.place}: ca_file or client_cert is set, but the connection does not "
-                    "use TLS. Use an https:// or amqps:// URL, or set tls = true for Kafka"
+                    f"{self.error_prefix}: ca_file or client_cert is set, but the connection "
+                    "does not use TLS. Use an https:// or amqps:// URL, or set tls = true for "
+                    "Kafka"
                 )
             return None
         setting = f"ca_file {self.ca_file}"
@@ -145,7 +146,9 @@ class TargetSettings(Section):
                 # Without a password, OpenSSL would prompt for one if the key is encrypted.
                 context.load_cert_chain(self.client_cert, self.client_key, password="")
         except OSError as error:
-            raise ConfigurationError(f"{self.place}: cannot load {setting}: {error}") from error
+            raise ConfigurationError(
+                f"{self.error_prefix}: cannot load {setting}: {error}"
+            ) from error
         return context
 
     def read_secret(self, setting: str) -> str:
@@ -159,13 +162,13 @@ class TargetSettings(Section):
         if file is None:
             secret: SecretStr = values[setting]
             return secret.get_secret_value()
-        place = f"{self.place}: {setting}_file"
-        text = read_secret_file(file, place, setting)
+        prefix = f"{self.error_prefix}: {setting}_file"
+        text = read_secret_file(file, prefix, setting)
         if setting == "url":
             try:
                 (_amqp_url if self.TYPE == "amqp" else _webhook_url)(SecretStr(text))
             except ValueError as error:
-                raise ConfigurationError(f"{place}: {error}") from None
+                raise ConfigurationError(f"{prefix}: {error}") from None
         return text
 
 

@@ -9,7 +9,7 @@ from pydantic import Field, field_validator
 
 from rucket.config.endpoints import read_secret_file, read_server_url, read_url, tls_for
 from rucket.config.section import Section
-from rucket.net.issuer_client import HttpKeySource, IssuerClient, is_protected_url
+from rucket.net.issuer_client import HttpKeySource, IssuerClient, is_secure_url
 from rucket.ports.issuers import Issuer
 
 _URL_ADVICE: Final = (
@@ -57,14 +57,14 @@ class IssuerSettings(Section):
     @classmethod
     def _check_url(cls, url: str) -> str:
         read_server_url(url, _URL_ADVICE)
-        if not is_protected_url(url):
+        if not is_secure_url(url):
             raise ValueError(_URL_ADVICE)
         return url
 
     @field_validator("jwks_url")
     @classmethod
     def _check_jwks_url(cls, url: str) -> str:
-        if url and (read_url(url, _URL_ADVICE).username is not None or not is_protected_url(url)):
+        if url and (read_url(url, _URL_ADVICE).username is not None or not is_secure_url(url)):
             raise ValueError(_URL_ADVICE)
         return url
 

@@ -7,7 +7,7 @@ from typing import Annotated, Any, Final
 
 from pydantic import AfterValidator, BaseModel, ConfigDict, SecretStr, model_validator
 
-from rucket.config.units import amount
+from rucket.config.units import parse_quantity
 from rucket.model.bind_address import parse_bind_address
 from rucket.net.member_identity import NO_PEER_KEY
 
@@ -26,10 +26,10 @@ class Section(BaseModel):
 
     @model_validator(mode="before")
     @classmethod
-    def _read_units(cls, values: Any) -> Any:
+    def _parse_units(cls, values: Any) -> Any:
         if not isinstance(values, Mapping):
             return values
-        return {name: amount(str(name), value) for name, value in values.items()}
+        return {name: parse_quantity(str(name), value) for name, value in values.items()}
 
 
 def _check_length(secret: SecretStr) -> SecretStr:
@@ -67,9 +67,9 @@ PeerKeys = Annotated[tuple[SecretStr, ...], AfterValidator(_check_peer_keys)]
 NO_PEER_KEYS: Final = (SecretStr(NO_PEER_KEY),)
 
 
-def _read_address(text: str) -> str:
+def _parse_address(text: str) -> str:
     return str(parse_bind_address(text)) if text else ""
 
 
-OptionalAddress = Annotated[str, AfterValidator(_read_address)]
+OptionalAddress = Annotated[str, AfterValidator(_parse_address)]
 """A host and port, or an empty string if unset."""

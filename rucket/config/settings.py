@@ -366,7 +366,7 @@ class AuthSettings(Section):
     @model_validator(mode="after")
     def _check_users(self) -> Self:
         users = self.configured_users()
-        for what, values in (
+        for field_name, values in (
             ("name", [user.name for user in users]),
             ("access_key", [user.access_key_id for user in users]),
             ("canonical_id", [user.canonical_id for user in users]),
@@ -375,8 +375,8 @@ class AuthSettings(Section):
             repeated = sorted({value for value in values if values.count(value) > 1})
             if repeated:
                 raise ValueError(
-                    f"two users have the {what} {repeated[0]!r}. Each user, including the root "
-                    f"user ({ROOT_USER_NAME!r}), needs a different {what}"
+                    f"two users have the {field_name} {repeated[0]!r}. Each user, including the "
+                    f"root user ({ROOT_USER_NAME!r}), needs a different {field_name}"
                 )
         return self
 
@@ -514,10 +514,10 @@ class Settings(BaseSettings):
                 "auth.secret_key is the publicly known default. Set auth.access_key and "
                 "auth.secret_key, or bind the console to 127.0.0.1"
             )
-        taken = {"server.bind": self.server.bind_address}
+        used_addresses = {"server.bind": self.server.bind_address}
         if self.metrics.enabled:
-            taken["metrics.port"] = self.metrics_address
-        for name, other in taken.items():
+            used_addresses["metrics.port"] = self.metrics_address
+        for name, other in used_addresses.items():
             if address.overlaps(other):
                 raise ValueError(f"console.bind and {name} both use port {address.port}")
         oidc = self.console.oidc
@@ -531,7 +531,7 @@ class Settings(BaseSettings):
 
     @model_validator(mode="after")
     def _check_cluster(self) -> Self:
-        if not self.cluster.is_on:
+        if not self.cluster.is_enabled:
             return self
         if not self.storage.sync.is_always:
             raise ValueError("storage.sync is not supported in a cluster: remove the setting")
@@ -542,16 +542,16 @@ class Settings(BaseSettings):
         problem = self.geo.problem(self.server.region)
         if problem:
             raise ValueError(problem)
-        if not self.geo.is_on:
+        if not self.geo.is_enabled:
             return self
         region = self.server.region
         address = self.geo.bind_address(region)
-        taken = {"server.bind": self.server.bind_address}
+        used_addresses = {"server.bind": self.server.bind_address}
         if self.metrics.enabled:
-            taken["metrics.port"] = self.metrics_address
+            used_addresses["metrics.port"] = self.metrics_address
         if self.console.enabled:
-            taken["console.bind"] = self.console_address
-        for name, other in taken.items():
+            used_addresses["console.bind"] = self.console_address
+        for name, other in used_addresses.items():
             if address.overlaps(other):
                 raise ValueError(
                     f"{name} conflicts with the geo.regions entry for region {region}, because "

@@ -27,8 +27,8 @@ from rucket.config.settings import (
     Settings,
 )
 from rucket.config.text_files import parse_toml, read_text
-from rucket.config.toml_lines import line_of, says
-from rucket.config.units import advice_for
+from rucket.config.toml_lines import has_value_at, line_of
+from rucket.config.units import syntax_hint
 from rucket.model.errors import ConfigurationError
 
 if TYPE_CHECKING:
@@ -54,7 +54,7 @@ class _Source:
     values: Values
     text: str = ""
 
-    def place(self, path: Sequence[str]) -> str:
+    def location(self, path: Sequence[str]) -> str:
         """Describes the location of the setting at `path` for an error message."""
         line = line_of(self.text, path) if self.text else None
         return self.name if line is None else f"{self.name}, line {line}"
@@ -99,7 +99,7 @@ def find_settings_file() -> Path | None:
     Raises:
         PermissionError: the directory of the system-wide settings file is not accessible.
     """
-    return next(filter(_is_there, SETTINGS_FILES), None)
+    return next(filter(_file_exists, SETTINGS_FILES), None)
 
 
 def _read_file(file: Path | None) -> _Source:
@@ -111,7 +111,7 @@ def _read_file(file: Path | None) -> _Source:
     return _Source(str(file), parse_toml(text, file), text)
 
 
-def _is_there(file: Path) -> bool:
+def _file_exists(file: Path) -> bool:
     try:
         return file.is_file()
     except PermissionError as error:
@@ -127,7 +127,7 @@ def _read_environment() -> list[_Source]:
     """Returns a source for each environment variable. A variable that sets a whole section comes
     before the variables that set individual fields of that section.
     """
-    library = EnvSettingsSource(Settings)
+    env_source = EnvSettingsSource(Settings)
     sources = []
     for variable in sorted(os.environ):
         if not variable.upper().startswith(ENVIRONMENT_PREFIX):  # case-insensitive, like pydantic
@@ -135,24 +135,24 @@ def _read_environment() -> list[_Source]:
         name = f"the environment variable {variable}"
         path = variable[len(ENVIRONMENT_PREFIX) :].lower().split(ENVIRONMENT_DELIMITER)
         _refuse_unknown(_Source(name, {}), path)
-        library.env_vars = {variable.lower(): os.environ[variable]}
+        env_source.env_vars = {variable.lower(): os.environ[variable]}
         try:
-            values = library()
+            values = env_source()
         except SettingsError:
             raise ConfigurationError(
                 f"{name}: {'.'.join(path)}: the value cannot be parsed. Lists must be written as "
                 "JSON"
             ) from None
-        sources.append(_Source(name, _without_line_ends(values)))
+        sources.append(_Source(name, _strip_newlines(values)))
     return sources
 
 
-def _without_line_ends(value: Any) -> Any:
+def _strip_newlines(value: Any) -> Any:
     """Strips trailing newlines, which secrets often have when they are mounted from files."""
     if isinstance(value, str):
         return value.rstrip("\r\n")
     if isinstance(value, Mapping):
-        return {name: _without_line_ends(below) for name, below in value.items()}
+        return {name: _strip_newlines(child) for name, child in value.items()}
     return value
 
 
@@ -160,19 +160,19 @@ def _merge(into: dict[str, Any], values: Values) -> None:
     """Merges `values` into `into`. Tables are merged recursively, and other values are replaced."""
     for name, value in values.items():
         if isinstance(value, Mapping):
-            below = into.setdefault(name, {})
-            if isinstance(below, dict):
-                _merge(below, value)
+            child = into.setdefault(name, {})
+            if isinstance(child, dict):
+                _merge(child, value)
             else:
                 into[name] = value
         elif value is not None:
             into[name] = value
 
 
-def _paths(values: Values, above: tuple[str, ...] = ()) -> Iterator[tuple[str, ...]]:
+def _paths(values: Values, prefix: tuple[str, ...] = ()) -> Iterator[tuple[str, ...]]:
     """Yields the path of every key. A table precedes its keys."""
     for name, value in values.items():
-        path = (*above, name)
+        path = (*prefix, name)
         yield path
         if ".".join(path) in _OPEN_TABLES:
             continue
@@ -184,12 +184,12 @@ def _paths(values: Values, above: tuple[str, ...] = ()) -> Iterator[tuple[str, .
                     yield from _paths(item, path)
 
 
-def _known_keys(model: type[BaseModel], above: str = "") -> Iterator[str]:
+def _known_keys(model: type[BaseModel], prefix: str = "") -> Iterator[str]:
     """Yields all dotted keys, such as ``storage.wal.segment_size_bytes`` and
     ``auth.users.name``.
     """
     for name, field in model.model_fields.items():
-        key = above + name
+        key = prefix + name
         yield key
         for kind in (field.annotation, *get_args(field.annotation)):
             if isinstance(kind, type) and issubclass(kind, BaseModel):
@@ -204,10 +204,10 @@ validate these keys.
 
 
 _KEY: Final = re.compile(r"[a-z_]+(?:\.[a-z_]+)*")
-_NO_NUMBER: Final = frozenset(
+_NUMBER_ERROR_TYPES: Final = frozenset(
     {"int_parsing", "int_type", "int_from_float", "float_parsing", "float_type"}
 )
-_PLACES_MAX: Final = 2
+_LOCATIONS_MAX: Final = 2
 
 
 def _refuse_unknown(source: _Source, path: Sequence[str]) -> None:
@@ -215,19 +215,19 @@ def _refuse_unknown(source: _Source, path: Sequence[str]) -> None:
     key = ".".join(path)
     if key in _KNOWN_KEYS:
         return
-    nearest = _nearest(path)
+    nearest = _closest_key(path)
     hint = f"; did you mean {nearest}?" if nearest else ""
-    raise ConfigurationError(f"{source.place(path)}: there is no setting {key}{hint}")
+    raise ConfigurationError(f"{source.location(path)}: there is no setting {key}{hint}")
 
 
-def _nearest(path: Sequence[str]) -> str | None:
+def _closest_key(path: Sequence[str]) -> str | None:
     """Returns the most similar known key, preferring keys in the same section."""
     section, field = ".".join(path[:-1]), path[-1]
     siblings = {
         key.rpartition(".")[2]: key for key in _KNOWN_KEYS if key.rpartition(".")[0] == section
     }
-    namesakes = {key.rpartition(".")[2]: key for key in sorted(_KNOWN_KEYS)}
-    for candidates in (siblings, namesakes):
+    keys_by_field = {key.rpartition(".")[2]: key for key in sorted(_KNOWN_KEYS)}
+    for candidates in (siblings, keys_by_field):
         found = difflib.get_close_matches(field, candidates, n=1, cutoff=0.6)
         if found:
             return candidates[found[0]]
@@ -245,39 +245,43 @@ def _describe(details: ErrorDetails, sources: Sequence[_Source]) -> str:
         message = "expected a table, not a single value"
     else:
         message = details["msg"].removeprefix("Value error, ")
-    if details["type"] in _NO_NUMBER and (advice := advice_for(path[-1])):
+    if details["type"] in _NUMBER_ERROR_TYPES and (advice := syntax_hint(path[-1])):
         message = advice
     key = "".join(f"[{part}]" if part.isdecimal() else f".{part}" for part in path)
-    places = _places(path, message, sources)
-    return ": ".join(filter(None, (" and ".join(places), key.removeprefix("."), message)))
+    locations = _locations(path, message, sources)
+    return ": ".join(filter(None, (" and ".join(locations), key.removeprefix("."), message)))
 
 
-def _places(path: Sequence[str], message: str, sources: Sequence[_Source]) -> list[str]:
+def _locations(path: Sequence[str], message: str, sources: Sequence[_Source]) -> list[str]:
     """Returns the source locations for an error message.
 
     For conflicting settings, these are the locations of all settings that the message names.
     Otherwise, the result is the location of the value at `path` or of the list that contains it.
     """
     section = [part for part in path if not part.isdecimal()]
-    named: list[list[str]] = []
+    mentioned_paths: list[list[str]] = []
     if not section or _is_section(section):
         words = [word.split(".") for word in _KEY.findall(message)]
-        named += [word for word in words if ".".join(word) in _KNOWN_KEYS]
-        named += [[*path, *word] for word in words if ".".join([*section, *word]) in _KNOWN_KEYS]
-    places = []
-    for wanted in named:
-        source = next((each for each in reversed(sources) if says(each.values, wanted)), None)
-        if source is not None and source.place(wanted) not in places:
-            places.append(source.place(wanted))
+        mentioned_paths += [word for word in words if ".".join(word) in _KNOWN_KEYS]
+        mentioned_paths += [
+            [*path, *word] for word in words if ".".join([*section, *word]) in _KNOWN_KEYS
+        ]
+    locations = []
+    for key_path in mentioned_paths:
+        source = next(
+            (each for each in reversed(sources) if has_value_at(each.values, key_path)), None
+        )
+        if source is not None and source.location(key_path) not in locations:
+            locations.append(source.location(key_path))
     for length in range(len(path), 0, -1):
-        if places:
+        if locations:
             break
-        places += [
-            source.place(path[:length])
+        locations += [
+            source.location(path[:length])
             for source in reversed(sources)
-            if says(source.values, path[:length])
+            if has_value_at(source.values, path[:length])
         ][:1]
-    return places[:_PLACES_MAX]
+    return locations[:_LOCATIONS_MAX]
 
 
 def _is_section(path: Sequence[str]) -> bool:

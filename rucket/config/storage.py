@@ -244,20 +244,20 @@ class StorageSettings(Section):
         return DataDirectory(str(self.data_dir), OsDisk())
 
     @property
-    def finishes_upgrades(self) -> bool:
+    def finalizes_upgrades(self) -> bool:
         """Whether upgrades are finalized automatically."""
         return self.finish_upgrades == "auto"
 
     @property
     def archive_classes(self) -> frozenset[str]:
         """The available archive classes, which are the classes that have a writable device."""
-        named = {
+        listed_classes = {
             name
             for device in self.devices
             if device.weight > 0 and not device.draining
             for name in device.storage_classes
         }
-        return ARCHIVE_CLASSES & named
+        return ARCHIVE_CLASSES & listed_classes
 
     @model_validator(mode="after")
     def _check_devices(self) -> Self:

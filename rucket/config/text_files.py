@@ -20,11 +20,11 @@ if TYPE_CHECKING:
     from pathlib import Path
 
 TEXT_SIZE_BYTES_MAX: Final = 16 * 1024 * 1024
-_PIECE_SIZE_BYTES: Final = 1024 * 1024
+_CHUNK_SIZE_BYTES: Final = 1024 * 1024
 
 _ERROR_LINE: Final = re.compile(r"\(at line (\d+), ")
 # Characters that word processors and web pages substitute for quotes, spaces and hyphens.
-_TYPESET: Final = re.compile("[\u00a0\u200b\u2010-\u201f\ufeff]")
+_TYPOGRAPHIC_CHARACTER: Final = re.compile("[\u00a0\u200b\u2010-\u201f\ufeff]")
 
 
 def read_text(path: Path, *, size_bytes_max: int = TEXT_SIZE_BYTES_MAX) -> str:
@@ -37,8 +37,8 @@ def read_text(path: Path, *, size_bytes_max: int = TEXT_SIZE_BYTES_MAX) -> str:
     try:
         with path.open("rb") as file:
             # Read in chunks, because a single read would allocate the maximum size.
-            while len(content) <= size_bytes_max and (piece := file.read(_PIECE_SIZE_BYTES)):
-                content += piece
+            while len(content) <= size_bytes_max and (chunk := file.read(_CHUNK_SIZE_BYTES)):
+                content += chunk
     except OSError as error:
         raise ConfigurationError(f"{path} can't be read: {error.strerror}") from error
     if len(content) > size_bytes_max:
@@ -72,9 +72,11 @@ def parse_toml(text: str, path: Path) -> dict[str, Any]:
 
 def _hint(text: str, message: str) -> str:
     """Returns a hint if the failing line contains a typographic character that TOML rejects."""
-    place = _ERROR_LINE.search(message)
-    typeset = place and _TYPESET.search(text.split("\n")[int(place[1]) - 1])
-    if not typeset:
+    line_match = _ERROR_LINE.search(message)
+    character_match = line_match and _TYPOGRAPHIC_CHARACTER.search(
+        text.split("\n")[int(line_match[1]) - 1]
+    )
+    if not character_match:
         return ""
-    name = unicodedata.name(typeset[0], "BYTE ORDER MARK").lower()
+    name = unicodedata.name(character_match[0], "BYTE ORDER MARK").lower()
     return f'. This line contains a {name}: use plain quotes ("), spaces and hyphens'

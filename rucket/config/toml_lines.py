@@ -25,33 +25,33 @@ def line_of(text: str, path: Sequence[str]) -> int | None:
     lines = text.split("\n")
     if len(lines) > LINES_MAX:
         return None
-    begin = 0
+    start = 0
     for count in range(1, len(lines) + 1):
         try:
             values = tomllib.loads("\n".join(lines[:count]))
         except (ValueError, RecursionError):
             continue  # in the middle of a value
-        if says(values, path):
-            return begin + 1
-        begin = count
+        if has_value_at(values, path):
+            return start + 1
+        start = count
     return None
 
 
-def says(values: Any, path: Sequence[str]) -> bool:
+def has_value_at(values: Any, path: Sequence[str]) -> bool:
     """Whether a value is set at `path`. A table that contains only None values counts as unset."""
     if not path:
-        return _is_set_here(values)
-    name, *below = path
+        return _is_set(values)
+    name, *rest = path
     if isinstance(values, Mapping):
-        return name in values and says(values[name], below)
+        return name in values and has_value_at(values[name], rest)
     if isinstance(values, Sequence) and not isinstance(values, str | bytes):
         if name.isdecimal():
-            return int(name) < len(values) and says(values[int(name)], below)
-        return any(says(value, path) for value in values)
+            return int(name) < len(values) and has_value_at(values[int(name)], rest)
+        return any(has_value_at(value, path) for value in values)
     return False
 
 
-def _is_set_here(value: Any) -> bool:
+def _is_set(value: Any) -> bool:
     if isinstance(value, Mapping):
-        return not value or any(map(_is_set_here, value.values()))
+        return not value or any(map(_is_set, value.values()))
     return value is not None

@@ -16,7 +16,7 @@ from rucket.runtime.context_tasks import ContextTasks
 
 _PATH: Final = "/v1/traces"
 _HEADER: Final = re.compile(r"([!#$%&'*+.^_`|~0-9A-Za-z-]+): *([!-~](?:[ -~]*[!-~])?)")
-_OWN_HEADERS: Final = frozenset(
+_RESERVED_HEADERS: Final = frozenset(
     {"connection", "content-encoding", "content-length", "content-type", "host"}
     | {"transfer-encoding"}
 )
@@ -63,20 +63,20 @@ class TracingSettings(Section):
                 raise ValueError(
                     "a header must have the form NAME: VALUE and contain only printable ASCII"
                 )
-            if found[1].lower() in _OWN_HEADERS:
+            if found[1].lower() in _RESERVED_HEADERS:
                 raise ValueError(
                     f"{found[1]} is set by the server itself, so this header cannot be configured"
                 )
         return headers
 
     @property
-    def is_on(self) -> bool:
+    def is_enabled(self) -> bool:
         """Whether requests are traced."""
         return bool(self.url)
 
-    def make_tasks(self, thread_count: int, waiting_count_max: float = math.inf) -> AsyncioTasks:
+    def create_tasks(self, thread_count: int, waiting_count_max: float = math.inf) -> AsyncioTasks:
         """Creates a `Tasks` implementation that propagates spans if tracing is enabled."""
-        kind = ContextTasks if self.is_on else AsyncioTasks
+        kind = ContextTasks if self.is_enabled else AsyncioTasks
         return kind(thread_count, waiting_count_max)
 
     def header_values(self) -> dict[str, str]:

@@ -44,10 +44,10 @@ def unit_of(setting: str) -> str:
     Args:
         setting: the last component of the setting's name.
     """
-    return next((unit for ends, unit, _ in _UNITS if ends.search(setting)), "")
+    return next((unit for suffix, unit, _ in _UNITS if suffix.search(setting)), "")
 
 
-def advice_for(setting: str) -> str:
+def syntax_hint(setting: str) -> str:
     """Returns a syntax hint for a size or duration setting, or an empty string for other
     settings.
     """
@@ -55,19 +55,19 @@ def advice_for(setting: str) -> str:
     return _SIZE_ADVICE if unit == "bytes" else _DURATION_ADVICE.format(unit) if unit else ""
 
 
-def amount(setting: str, value: object) -> object:
+def parse_quantity(setting: str, value: object) -> object:
     """Converts a size or duration string to a number. Returns any other value unchanged."""
     unit = unit_of(setting)
     if not unit or not isinstance(value, str):
         return value
-    number = _bytes_in(value) if unit == "bytes" else _seconds_in(value)
+    number = _parse_bytes(value) if unit == "bytes" else _parse_seconds(value)
     if number is None:
         return value
     number /= next(size for _, name, size in _UNITS if name == unit)
     return int(number) if number == number.to_integral_value() else float(number)
 
 
-def _bytes_in(text: str) -> Decimal | None:
+def _parse_bytes(text: str) -> Decimal | None:
     found = _SIZE.fullmatch(text)
     if found is None or found[2].lower() not in _BYTES:
         return None
@@ -75,7 +75,7 @@ def _bytes_in(text: str) -> Decimal | None:
     return number
 
 
-def _seconds_in(text: str) -> Decimal | None:
+def _parse_seconds(text: str) -> Decimal | None:
     if _DURATION.fullmatch(text) is None:
         return None
     spans = [(Decimal(number), unit.lower()) for number, unit in _SPAN.findall(text)]

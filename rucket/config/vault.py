@@ -51,7 +51,7 @@ class VaultSettings(Section):
     def _check_url(cls, url: str) -> str:
         if url:
             parts = read_server_url(url, _URL_ADVICE)
-            if parts.scheme == "http" and not _is_here(parts.hostname or ""):
+            if parts.scheme == "http" and not _is_loopback(parts.hostname or ""):
                 raise ValueError(_URL_ADVICE)
         return url
 
@@ -108,7 +108,7 @@ class VaultSettings(Section):
         return read_secret_file(self.token_file, setting, "token")
 
 
-def _is_here(host: str) -> bool:
+def _is_loopback(host: str) -> bool:
     try:
         return host == "localhost" or ipaddress.ip_address(host).is_loopback
     except ValueError:

@@ -66,13 +66,13 @@ class ApiError(Exception):
         self.details = details or {}
 
     @property
-    def has_ended_session(self) -> bool:
+    def is_session_ended(self) -> bool:
         """Whether the user must sign in again."""
         return self.code in _SESSION_ENDED
 
 
 @dataclass(frozen=True)
-class Reply:
+class ApiResponse:
     """A complete response."""
 
     status: int
@@ -128,17 +128,17 @@ class Api:
         query: Mapping[str, object] | None = None,
         headers: Mapping[str, str] | None = None,
         body: bytes = b"",
-    ) -> Reply:
+    ) -> ApiResponse:
         """Sends an S3 request and reads the whole response."""
         if body:
             digest = hashlib.md5(body, usedforsecurity=False).digest()
             headers = {"content-md5": base64.b64encode(digest).decode(), **(headers or {})}
         stream = await self.open(method, bucket, key, query=query, headers=headers, body=body)
-        reply = await _read(stream)
+        response = await _read(stream)
         # A slow copy or completion reports its failure after it has sent the status 200.
-        if method in {"POST", "PUT"} and b"<Error" in reply.body and reply.xml.tag == "Error":
-            raise _error_of(replace(reply, status=HTTPStatus.INTERNAL_SERVER_ERROR))
-        return reply
+        if method in {"POST", "PUT"} and b"<Error" in response.body and response.xml.tag == "Error":
+            raise _parse_error(replace(response, status=HTTPStatus.INTERNAL_SERVER_ERROR))
+        return response
 
     async def open(
         self,
@@ -190,12 +190,18 @@ class Api:
         for stream in list(self._streams):
             await stream.close()
 
-    async def _call(self, service: str, action: str, given: Mapping[str, object]) -> ET.Element:
-        form = [("Action", action), ("Version", _VERSIONS[service]), *_flattened("", given)]
+    async def _call(
+        self, service: str, action: str, parameters: Mapping[str, object]
+    ) -> ET.Element:
+        form = [
+            ("Action", action),
+            ("Version", _VERSIONS[service]),
+            *_flatten_parameters("", parameters),
+        ]
         headers = {"content-type": "application/x-www-form-urlencoded"}
         body = urlencode(form, quote_via=quote, errors="replace").encode()
-        reply = await _read(await self._send(service, "POST", "/", None, headers, body))
-        return reply.xml[0]
+        response = await _read(await self._send(service, "POST", "/", None, headers, body))
+        return response.xml[0]
 
     async def _send(
         self,
@@ -208,25 +214,29 @@ class Api:
         length: int = 0,
     ) -> Stream:
         raw_path = quote(path, errors="replace").encode()
-        pairs = list(_flattened("", query or {}))
+        pairs = list(_flatten_parameters("", query or {}))
         raw_query = urlencode(pairs, quote_via=quote, errors="replace").encode()
-        sent = {"host": _HOST, "x-rucket-explain": "true"}
-        sent |= {name.lower(): _header_value(name, text) for name, text in (headers or {}).items()}
+        request_headers = {"host": _HOST, "x-rucket-explain": "true"}
+        request_headers |= {
+            name.lower(): _header_value(name, text) for name, text in (headers or {}).items()
+        }
         if isinstance(body, bytes):
             length, payload_hash = len(body), hashlib.sha256(body).hexdigest()
         else:
             payload_hash = PayloadKind.UNSIGNED.value
         if length or method in {"POST", "PUT"}:
-            sent["content-length"] = str(length)
+            request_headers["content-length"] = str(length)
         if self._credentials is not None:
-            sent |= sign_headers(
-                SignedRequest(method, raw_path, raw_query, sent),
+            request_headers |= sign_headers(
+                SignedRequest(method, raw_path, raw_query, request_headers),
                 replace(self._credentials, service=service),
                 self._options.clock.wall_ms(),
                 payload_hash,
             )
         browser = self._scope
-        encoded = [(name.encode(), text.encode("latin-1")) for name, text in sent.items()]
+        encoded = [
+            (name.encode(), text.encode("latin-1")) for name, text in request_headers.items()
+        ]
         scope: Scope = {
             "type": "http",
             "asgi": browser["asgi"],
@@ -245,14 +255,14 @@ class Api:
         stream = Stream(self._options.api, scope, body)
         self._streams.add(stream)
         stream.task.add_done_callback(lambda _: self._streams.discard(stream))
-        await stream.begin()
+        await stream.wait_for_headers()
         if stream.status >= HTTPStatus.BAD_REQUEST:
-            raise _error_of(await _read(stream))
+            raise _parse_error(await _read(stream))
         return stream
 
 
-async def _read(stream: Stream) -> Reply:
-    return Reply(stream.status, stream.headers, await stream.read())
+async def _read(stream: Stream) -> ApiResponse:
+    return ApiResponse(stream.status, stream.headers, await stream.read())
 
 
 def _header_value(name: str, text: str) -> str:
@@ -270,33 +280,33 @@ def _header_value(name: str, text: str) -> str:
     return text.strip(" \t").encode(errors="replace").decode("latin-1")
 
 
-def _flattened(name: str, value: object) -> Iterator[tuple[str, str]]:
+def _flatten_parameters(name: str, value: object) -> Iterator[tuple[str, str]]:
     """Yields the parameters of the AWS query protocol for a value. None yields nothing."""
     if isinstance(value, Mapping):
         for key, item in value.items():
-            yield from _flattened(f"{name}.{key}" if name else key, item)
+            yield from _flatten_parameters(f"{name}.{key}" if name else key, item)
     elif isinstance(value, list | tuple):
         for number, item in enumerate(value, 1):
-            yield from _flattened(f"{name}.member.{number}", item)
+            yield from _flatten_parameters(f"{name}.member.{number}", item)
     elif value is not None:
         yield name, str(value).lower() if isinstance(value, bool) else str(value)
 
 
-def _error_of(reply: Reply) -> ApiError:
-    status = HTTPStatus(reply.status)
+def _parse_error(response: ApiResponse) -> ApiError:
+    status = HTTPStatus(response.status)
     code, message = status.phrase.replace(" ", ""), f"{status.phrase}."
     details: dict[str, str] = {}
     with suppress(ET.ParseError, msgspec.DecodeError, KeyError):
-        if reply.body.startswith(b"{"):
-            details = {name.title(): str(text) for name, text in reply.json["error"].items()}
+        if response.body.startswith(b"{"):
+            details = {name.title(): str(text) for name, text in response.json["error"].items()}
         else:
-            details = {each.tag: each.text for each in reply.xml.iter() if each.text}
-    denial = reply.headers.get("x-rucket-denial")
+            details = {each.tag: each.text for each in response.xml.iter() if each.text}
+    denial = response.headers.get("x-rucket-denial")
     return ApiError(
-        reply.status,
+        response.status,
         details.get("Code", code),
         details.get("Message", message),
         msgspec.json.decode(denial)["message"] if denial else "",
-        reply.headers.get("x-amz-request-id", ""),
+        response.headers.get("x-amz-request-id", ""),
         details,
     )

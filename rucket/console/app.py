@@ -20,7 +20,7 @@ from rucket.console.page import FormError, Page
 from rucket.console.responses import ResponseSender
 from rucket.console.sections import get
 from rucket.console.site import Site
-from rucket.ports.asgi import IS_ONE_TOO_MANY, ClientGoneError
+from rucket.ports.asgi import IS_OVER_CONNECTION_LIMIT, ClientGoneError
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -32,7 +32,9 @@ if TYPE_CHECKING:
     from rucket.ports.asgi import Receive, Scope, Send
 
 _SAFE_METHODS: Final = frozenset({"GET", "HEAD"})
-_FAILED: Final = "The console could not complete this request. The server's log has the details."
+_INTERNAL_ERROR_MESSAGE: Final = (
+    "The console could not complete this request. The server's log has the details."
+)
 
 _logger = logging.getLogger(__name__)
 
@@ -62,7 +64,7 @@ class Console:
         if f"{scope['path']}/".startswith(f"{self._site.prefix}/"):
             scope["path"] = scope["path"].removeprefix(self._site.prefix) or "/"
         sender = ResponseSender(scope, send)
-        receive = sender.watching(receive)
+        receive = sender.wrap_receive(receive)
         with suppress(ClientDisconnect, ClientGoneError):
             match, matched = self._assets.matches(scope)
             if match is Match.FULL:
@@ -92,17 +94,19 @@ async def _respond(page: Page, route: PageRoute | None) -> Response:
     except FormError as error:
         return error_response(page, ApiError(HTTPStatus.BAD_REQUEST, "InvalidInput", str(error)))
     except ApiError as error:
-        return sign_in_again(page) if error.has_ended_session else error_response(page, error)
+        return sign_in_again(page) if error.is_session_ended else error_response(page, error)
     except ClientDisconnect:
         raise
     except Exception:
         _logger.exception("the console failed to serve %s", route.path if route else "a request")
-        failure = ApiError(HTTPStatus.INTERNAL_SERVER_ERROR, "InternalError", _FAILED)
+        failure = ApiError(
+            HTTPStatus.INTERNAL_SERVER_ERROR, "InternalError", _INTERNAL_ERROR_MESSAGE
+        )
         return error_response(page, failure)
 
 
 async def _handle(page: Page, route: PageRoute | None) -> Response:
-    if page.request.scope.get(IS_ONE_TOO_MANY):
+    if page.request.scope.get(IS_OVER_CONNECTION_LIMIT):
         message = "The console has too many connections. Try again in a moment."
         response = error_response(
             page, ApiError(HTTPStatus.SERVICE_UNAVAILABLE, "SlowDown", message)

@@ -25,8 +25,8 @@ async def require_token(page: Page, expected: str | None) -> None:
     """
     headers = page.request.headers
     if expected and headers.get("sec-fetch-site", "same-origin") == "same-origin":
-        given = headers.get("x-csrf-token") or (await page.form()).get("csrf", "")
-        if hmac.compare_digest(_unmasked(given), expected.encode()):
+        submitted = headers.get("x-csrf-token") or (await page.form()).get("csrf", "")
+        if hmac.compare_digest(_unmask_token(submitted), expected.encode()):
             return
     raise ApiError(
         HTTPStatus.FORBIDDEN,
@@ -35,8 +35,8 @@ async def require_token(page: Page, expected: str | None) -> None:
     )
 
 
-def _unmasked(text: str) -> bytes:
-    """Reverses `Page.masked`."""
+def _unmask_token(text: str) -> bytes:
+    """Reverses `Page.mask_token`."""
     try:
         raw = base64.urlsafe_b64decode(text)
         half = len(raw) // 2

@@ -32,10 +32,10 @@ def format_duration(duration_s: float | None) -> str:
         return _UNKNOWN
     if 0 < duration_s < 1:
         return f"{format_number(duration_s * 1000)} ms"
-    left = max(0, round(duration_s))
+    remaining_s = max(0, round(duration_s))
     parts: list[str] = []
     for unit_s, name in _TIME_UNITS:
-        count, left = divmod(left, unit_s)
+        count, remaining_s = divmod(remaining_s, unit_s)
         if count or parts:
             parts.append(f"{count} {name}" if count else "")
     return " ".join(parts[:2]).strip() or "0 s"
@@ -46,10 +46,10 @@ def format_plural(count: int, singular: str, plural: str = "") -> str:
     return f"{format_number(count)} {singular if count == 1 else plural or singular + 's'}"
 
 
-def to_datetime(moment: str | float | datetime) -> datetime:
+def to_datetime(timestamp: str | float | datetime) -> datetime:
     """Converts an ISO 8601 timestamp, or milliseconds since the epoch, to UTC."""
-    if isinstance(moment, str):
-        moment = datetime.fromisoformat(moment)
-    if isinstance(moment, datetime):
-        return moment.astimezone(UTC)
-    return datetime.fromtimestamp(moment / 1000, UTC)
+    if isinstance(timestamp, str):
+        timestamp = datetime.fromisoformat(timestamp)
+    if isinstance(timestamp, datetime):
+        return timestamp.astimezone(UTC)
+    return datetime.fromtimestamp(timestamp / 1000, UTC)

@@ -23,8 +23,9 @@ class Stream:
     """A response whose body has not been read yet. The request starts immediately.
 
     Attributes:
-        status: the HTTP status, which is known after `begin`.
-        headers: the response headers with lowercase names, which are known after `begin`.
+        status: the HTTP status, which is known after `wait_for_headers`.
+        headers: the response headers with lowercase names, which are known after
+            `wait_for_headers`.
         task: the task that runs the application.
     """
 
@@ -35,14 +36,14 @@ class Stream:
         self.headers: dict[str, str] = {}
         self._body = body if isinstance(body, bytes) else aiter(body)
         self._is_body_sent = False
-        self._piece: bytes | None = None
+        self._chunk: bytes | None = None
         self._is_complete = False
         self._is_closed = False
         self._changed = asyncio.Event()
         self.task = asyncio.ensure_future(application(scope, self._receive, self._send))
         self.task.add_done_callback(lambda _: self._notify())
 
-    async def begin(self) -> None:
+    async def wait_for_headers(self) -> None:
         """Waits for the status and the headers.
 
         Raises:
@@ -52,13 +53,13 @@ class Stream:
             await self._wait_for_application()
 
     async def __aiter__(self) -> AsyncIterator[bytes]:
-        while self._piece is not None or not self._is_complete:
-            if self._piece is None:
+        while self._chunk is not None or not self._is_complete:
+            if self._chunk is None:
                 await self._wait_for_application()
                 continue
-            piece, self._piece = self._piece, None
+            chunk, self._chunk = self._chunk, None
             self._notify()
-            yield piece
+            yield chunk
 
     async def read(self) -> bytes:
         """Returns the whole body.
@@ -66,7 +67,7 @@ class Stream:
         Raises:
             BrokenResponseError: the body is incomplete.
         """
-        return b"".join([piece async for piece in self])
+        return b"".join([chunk async for chunk in self])
 
     async def close(self) -> None:
         """Discards the rest of the response and waits for the application.
@@ -98,14 +99,14 @@ class Stream:
             self._is_body_sent = True
             return {"type": "http.request", "body": self._body, "more_body": False}
         try:
-            piece = await anext(self._body, None)
+            chunk = await anext(self._body, None)
         except (ClientDisconnect, OSError):
             return {"type": "http.disconnect"}
-        self._is_body_sent = piece is None
-        return {"type": "http.request", "body": piece or b"", "more_body": piece is not None}
+        self._is_body_sent = chunk is None
+        return {"type": "http.request", "body": chunk or b"", "more_body": chunk is not None}
 
     async def _send(self, message: Message) -> None:
-        while self._piece is not None and not self._is_closed:
+        while self._chunk is not None and not self._is_closed:
             await self._changed.wait()
         if self._is_closed:
             raise ClientGoneError("the browser has disconnected")
@@ -116,6 +117,6 @@ class Stream:
                 for name, value in message["headers"]
             }
         if "body" in message:
-            self._piece = bytes(message["body"]) or None
+            self._chunk = bytes(message["body"]) or None
             self._is_complete = not message.get("more_body", False)
         self._notify()

@@ -28,7 +28,7 @@ class NavItem:
     for_operators: bool = False
 
 
-def grouped(items: Sequence[NavItem], *, is_operator: bool) -> dict[str, list[NavItem]]:
+def group_items(items: Sequence[NavItem], *, is_operator: bool) -> dict[str, list[NavItem]]:
     """Returns the entries that a user sees, by their headings."""
     groups: dict[str, list[NavItem]] = {}
     for item in sorted(items, key=lambda item: (_GROUPS.index(item.group), item.order)):

@@ -18,7 +18,7 @@ from starlette.responses import Response
 from rucket.console.api import Api
 from rucket.console.assets import accepts_gzip
 from rucket.console.formatting import format_bytes
-from rucket.console.navigation import current_item, grouped
+from rucket.console.navigation import current_item, group_items
 from rucket.console.session import Session
 from rucket.wire.sigv4.signer import SigningCredentials
 
@@ -40,7 +40,7 @@ _SIGNED_OUT_BODY_SIZE_BYTES_MAX: Final = 16 * 1024
 
 _BODY_TIMEOUT_S: Final = 60.0
 _FIELDS_MAX: Final = 10_000
-_COMPRESSED_FROM_BYTES: Final = 1024
+_COMPRESSION_THRESHOLD_BYTES: Final = 1024
 _TOAST_COOKIE: Final = "toast"
 _TOAST_LENGTH_MAX: Final = 250
 _TOAST_LIFETIME_S: Final = 60
@@ -110,7 +110,7 @@ class Page:
     @property
     def navigation(self) -> dict[str, list[NavItem]]:
         """The entries of the sidebar, by their headings."""
-        return grouped(self.site.navigation, is_operator=self.user.is_operator)
+        return group_items(self.site.navigation, is_operator=self.user.is_operator)
 
     @property
     def current_item(self) -> NavItem | None:
@@ -136,9 +136,9 @@ class Page:
     @cached_property
     def csrf_token(self) -> str:
         """The session's CSRF token, for use in this response."""
-        return "" if self.session is None else self.masked(self.session.csrf_token)
+        return "" if self.session is None else self.mask_token(self.session.csrf_token)
 
-    def masked(self, token: str) -> str:
+    def mask_token(self, token: str) -> str:
         """Encodes a token differently for each response. The size of a compressed page could
         otherwise reveal the token (BREACH). `rucket.console.csrf` reverses this encoding.
         """
@@ -153,8 +153,8 @@ class Page:
 
     def url(self, path: str, /, **query: object) -> str:
         """Returns the URL of a console path. Parameters that are None or empty are omitted."""
-        given = {name: value for name, value in query.items() if value not in (None, "")}
-        encoded = urlencode(given, doseq=True, quote_via=quote, safe="/", errors="replace")
+        parameters = {name: value for name, value in query.items() if value not in (None, "")}
+        encoded = urlencode(parameters, doseq=True, quote_via=quote, safe="/", errors="replace")
         return self.site.prefix + quote(path, errors="replace") + (f"?{encoded}" if encoded else "")
 
     def static(self, name: str) -> str:
@@ -190,11 +190,11 @@ class Page:
     ) -> Response:
         """Responds with a page or a fragment."""
         cookies = self.site.cookies
-        waiting = None if self.is_htmx else cookies.read(self.request, _TOAST_COOKIE, str)
-        self.toast = toast or waiting or ""
+        pending_toast = None if self.is_htmx else cookies.read(self.request, _TOAST_COOKIE, str)
+        self.toast = toast or pending_toast or ""
         html = self.site.templates.render(self, template, context)
         response = self._respond(html.encode(errors="replace"), status, "text/html")
-        if waiting:
+        if pending_toast:
             cookies.clear(self.request, response, _TOAST_COOKIE)
         if toast and self.is_htmx:
             response.headers["x-rucket-toast"] = json.dumps(toast[:_TOAST_LENGTH_MAX])
@@ -217,7 +217,7 @@ class Page:
 
     def _respond(self, body: bytes, status: int, content_type: str) -> Response:
         headers = {}
-        if len(body) >= _COMPRESSED_FROM_BYTES and accepts_gzip(self.request):
+        if len(body) >= _COMPRESSION_THRESHOLD_BYTES and accepts_gzip(self.request):
             body, headers["content-encoding"] = gzip.compress(body, 5, mtime=0), "gzip"
         return Response(body, status, headers, content_type)
 
@@ -227,8 +227,8 @@ class Page:
             limit = BODY_SIZE_BYTES_MAX if self.session else _SIGNED_OUT_BODY_SIZE_BYTES_MAX
             try:
                 async with asyncio.timeout(_BODY_TIMEOUT_S):
-                    async for piece in self.request.stream():
-                        body += piece
+                    async for chunk in self.request.stream():
+                        body += chunk
                         if len(body) > limit:
                             size = format_bytes(limit)
                             raise FormError(f"The form is larger than {size}. Shorten it.")

@@ -20,7 +20,7 @@ _DEFAULT_HEADERS: Final = {
 }
 _CHUNKED: Final = (b"transfer-encoding", b"chunked")
 _CLOSE: Final = (b"connection", b"close")
-_WITHOUT_BODY: Final = frozenset({HTTPStatus.NO_CONTENT, HTTPStatus.NOT_MODIFIED})
+_STATUSES_WITHOUT_BODY: Final = frozenset({HTTPStatus.NO_CONTENT, HTTPStatus.NOT_MODIFIED})
 
 
 class ResponseSender:
@@ -39,20 +39,20 @@ class ResponseSender:
             for name, value in scope["headers"]
         )
 
-    def watching(self, receive: Receive) -> Receive:
+    def wrap_receive(self, receive: Receive) -> Receive:
         """Wraps `receive` to record whether the request's body has been read.
 
         The HTTP server closes a connection that has unread input. The response must announce this,
         or the client would send its next request to the closed connection.
         """
 
-        async def watched() -> Message:
+        async def tracking_receive() -> Message:
             message = await receive()
             if not message.get("more_body"):
                 self._has_unread_body = False
             return message
 
-        return watched
+        return tracking_receive
 
     async def __call__(self, message: Message) -> None:
         """Sends one ASGI message."""
@@ -70,7 +70,7 @@ class ResponseSender:
         headers = list(message["headers"])
         names = {name for name, _ in headers}
         headers += [pair for pair in _DEFAULT_HEADERS.items() if pair[0] not in names]
-        if b"content-length" not in names and message["status"] not in _WITHOUT_BODY:
+        if b"content-length" not in names and message["status"] not in _STATUSES_WITHOUT_BODY:
             self._is_chunked = self._scope["http_version"] != "1.0"
             headers.append(_CHUNKED if self._is_chunked else _CLOSE)
         if self._has_unread_body and _CLOSE not in headers:

@@ -31,10 +31,10 @@ _WRONG_KEY: Final = "The access key or the secret key is wrong, or the key is no
 _logger = logging.getLogger(__name__)
 
 
-def return_url(page: Page, wanted: str) -> str:
+def return_url(page: Page, requested_url: str) -> str:
     """Returns the page to show after signing in, which is always a page of the console."""
-    is_own = _LOCAL_URL.fullmatch(wanted) and wanted.startswith(page.url("/"))
-    return wanted if is_own else page.url("/")
+    is_console_url = _LOCAL_URL.fullmatch(requested_url) and requested_url.startswith(page.url("/"))
+    return requested_url if is_console_url else page.url("/")
 
 
 def sign_in_form(
@@ -46,7 +46,7 @@ def sign_in_form(
     response = page.render(
         "sign_in.html",
         status,
-        token=page.masked(token),
+        token=page.mask_token(token),
         next_url=return_url(page, next_url),
         problem=problem,
         access_key=access_key,
@@ -55,23 +55,23 @@ def sign_in_form(
     return response
 
 
-def start_session(page: Page, result: Element, next_url: str, web_name: str = "") -> Response:
+def start_session(page: Page, result: Element, next_url: str, federated_name: str = "") -> Response:
     """Stores the credentials of an STS response in the session cookie.
 
     Args:
-        web_name: the name of a user who has signed in through OpenID Connect.
+        federated_name: the name of a user who has signed in through OpenID Connect.
     """
     arn = result.findtext(".//Arn", "")
     account_id = arn.split(":")[4]
     expiry = datetime.fromisoformat(result.findtext("Credentials/Expiration", ""))
     lifetime_s = min(int(expiry.timestamp()) - page.now_ms // 1000, LIFETIME_S_MAX)
     user = User(
-        name=web_name or result.findtext("UserName", ""),
+        name=federated_name or result.findtext("UserName", ""),
         arn=arn,
         account_id=account_id,
         is_root=arn == f"arn:aws:iam::{account_id}:root",
         is_operator=account_id == page.site.options.operator_account_id(),
-        is_federated=bool(web_name),
+        is_federated=bool(federated_name),
         expires_ms=page.now_ms + lifetime_s * 1000,
     )
     session = Session(
@@ -141,7 +141,7 @@ async def _sign_out(page: Page) -> Response:
     try:
         await page.api.sts("SignOut")
     except ApiError as error:
-        if not error.has_ended_session:
+        if not error.is_session_ended:
             _logger.warning("a console session could not be revoked at sign-out: %s", error)
             toast = (
                 "You have signed out of this browser. The server could not revoke the session, so "

@@ -95,7 +95,7 @@ async def _finish(page: Page) -> Response:
         id_token = await _redeem(page, client, attempt)
         claims = _checked_claims(id_token, client, attempt)
         name = (claims.preferred_username or claims.email or claims.sub)[:_NAME_LENGTH_MAX]
-        result = await _assume(page, client, id_token, name)
+        result = await _assume_role(page, client, id_token, name)
         response = start_session(page, result, attempt.next_url, name)
     except IssuerError as error:
         response = _issuer_failed(page, attempt.next_url, error)
@@ -109,10 +109,10 @@ async def _finish(page: Page) -> Response:
 async def _redeem(page: Page, client: SingleSignOn, attempt: _Attempt) -> str:
     query = page.query
     if query.get("iss", client.issuer) != client.issuer:
-        raise _refused("The sign-in response came from an unexpected identity provider.")
+        raise _sign_in_error("The sign-in response came from an unexpected identity provider.")
     if "error" in query or not query.get("code"):
         reason = query.get("error_description") or query.get("error") or "no code was returned"
-        raise _refused(f"The identity provider refused the sign-in: {reason[:300]}")
+        raise _sign_in_error(f"The identity provider refused the sign-in: {reason[:300]}")
     form = {
         "grant_type": "authorization_code",
         "code": query["code"],
@@ -132,11 +132,11 @@ def _checked_claims(id_token: str, client: SingleSignOn, attempt: _Attempt) -> _
     audiences = [claims.aud] if isinstance(claims.aud, str) else claims.aud
     is_for_console = claims.iss == client.issuer and client.client_id in audiences
     if not is_for_console or not _is_equal(claims.nonce, attempt.nonce):
-        raise _refused("The identity provider returned a token for another sign-in.")
+        raise _sign_in_error("The identity provider returned a token for another sign-in.")
     return claims
 
 
-async def _assume(page: Page, client: SingleSignOn, id_token: str, name: str) -> Element:
+async def _assume_role(page: Page, client: SingleSignOn, id_token: str, name: str) -> Element:
     """Requests the longest session that the issuer's settings and the role allow."""
     duration_s = LIFETIME_S_MAX
     while True:
@@ -168,11 +168,11 @@ def _redirect_uri(page: Page) -> str:
     return base + _CALLBACK_PATH
 
 
-def _is_equal(given: str, expected: str) -> bool:
-    return hmac.compare_digest(given.encode(errors="replace"), expected.encode())
+def _is_equal(actual: str, expected: str) -> bool:
+    return hmac.compare_digest(actual.encode(errors="replace"), expected.encode())
 
 
-def _refused(reason: str) -> ApiError:
+def _sign_in_error(reason: str) -> ApiError:
     return ApiError(HTTPStatus.FORBIDDEN, "SignInFailed", reason)
 
 

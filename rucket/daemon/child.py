@@ -21,7 +21,7 @@ from rucket.config.settings import Settings
 from rucket.daemon.handshake import READY, REFUSED, STOP_SIGNAL, ExitCode, exit_code_of
 from rucket.daemon.process_control import name_process
 from rucket.model.errors import OperatingError
-from rucket.observe.log import get_logger, name_log_lines
+from rucket.observe.log import get_logger, set_process_name
 from rucket.observe.metric_files import join_metric_files
 from rucket.runtime.asyncio_tasks import EssentialTaskFailed
 from rucket.store.index.row_versions import RowVersions
@@ -50,7 +50,7 @@ class ChildSpec:
         module: the module that contains ``main``.
         name: the name of the process slot, which a replacement process reuses. It is the role,
             followed by a number if the role has several processes.
-        row_stamps: the shared memory through which the node announces changed index rows.
+        row_versions: the shared memory through which the node announces changed index rows.
         metrics_directory: the directory for metric files. If empty, they stay in memory.
     """
 
@@ -58,11 +58,11 @@ class ChildSpec:
     role: str
     name: str
     settings: Settings
-    row_stamps: RowVersions
+    row_versions: RowVersions
     metrics_directory: str
 
 
-def run_child(order: ChildSpec, to_supervisor: int) -> ExitCode:
+def run_child(spec: ChildSpec, supervisor_pipe: int) -> ExitCode:
     """Runs a role in a newly forked process.
 
     `main` runs on uvloop. It calls `notify_ready()` once it is operational and returns soon after
@@ -73,15 +73,15 @@ def run_child(order: ChildSpec, to_supervisor: int) -> ExitCode:
     Returns:
         The exit code of the process.
     """
-    _leave_standard_streams()
-    name_process(order.name)
-    name_log_lines(order.name)
-    join_metric_files(order.metrics_directory, order.name, order.role)
-    main: ChildMain = importlib.import_module(order.module).main
+    _redirect_standard_streams()
+    name_process(spec.name)
+    set_process_name(spec.name)
+    join_metric_files(spec.metrics_directory, spec.name, spec.role)
+    main: ChildMain = importlib.import_module(spec.module).main
     try:
         with asyncio.Runner(loop_factory=uvloop.new_event_loop) as runner:
             try:
-                runner.run(_with_stop_signal(order, main, to_supervisor))
+                runner.run(_with_stop_signal(spec, main, supervisor_pipe))
             except EssentialTaskFailed:
                 # Exit immediately, because an orderly shutdown could wait for the task that failed.
                 os._exit(ExitCode.OPERATING_ERROR)
@@ -89,35 +89,35 @@ def run_child(order: ChildSpec, to_supervisor: int) -> ExitCode:
         code = exit_code_of(error)
         _log.critical(str(error), kind=type(error).__name__)
         if code is not ExitCode.OPERATING_ERROR:
-            _notify(to_supervisor, REFUSED + b" ".join(str(error).encode().split()))
+            _notify(supervisor_pipe, REFUSED + b" ".join(str(error).encode().split()))
         return code
     except Exception:  # noqa: BLE001 -- the top-level handler of the process
         _log.critical("the process is exiting because of an unexpected error", exc_info=True)
         return ExitCode.OPERATING_ERROR
-    _log.debug("ended", pid=os.getpid(), role=order.role)
+    _log.debug("ended", pid=os.getpid(), role=spec.role)
     return ExitCode.DRAINED
 
 
-async def _with_stop_signal(order: ChildSpec, main: ChildMain, to_supervisor: int) -> None:
+async def _with_stop_signal(spec: ChildSpec, main: ChildMain, supervisor_pipe: int) -> None:
     stop = StopSignal()
     loop = asyncio.get_running_loop()
     loop.add_signal_handler(STOP_SIGNAL, stop.set)
-    loop.add_signal_handler(signal.SIGTERM, _ignore if order.role == LAST_ROLE else stop.set)
-    await main(order.settings, order.row_stamps, stop, lambda: _notify(to_supervisor, READY))
+    loop.add_signal_handler(signal.SIGTERM, _ignore_sigterm if spec.role == LAST_ROLE else stop.set)
+    await main(spec.settings, spec.row_versions, stop, lambda: _notify(supervisor_pipe, READY))
 
 
-def _ignore() -> None:
+def _ignore_sigterm() -> None:
     _log.debug("ignored SIGTERM: the supervisor stops this process last")
 
 
-def _leave_standard_streams() -> None:
+def _redirect_standard_streams() -> None:
     """Redirects standard input from /dev/null and standard output to the log."""
-    nothing = os.open(os.devnull, os.O_RDONLY)
-    os.dup2(nothing, 0)
-    os.close(nothing)
+    null_descriptor = os.open(os.devnull, os.O_RDONLY)
+    os.dup2(null_descriptor, 0)
+    os.close(null_descriptor)
     os.dup2(2, 1)
 
 
-def _notify(to_supervisor: int, line: bytes) -> None:
+def _notify(supervisor_pipe: int, line: bytes) -> None:
     with contextlib.suppress(BrokenPipeError):  # the supervisor died, and SIGKILL will follow
-        os.write(to_supervisor, line + b"\n")
+        os.write(supervisor_pipe, line + b"\n")

@@ -36,7 +36,7 @@ _logger = logging.getLogger(__name__)
 
 
 async def main(
-    settings: Settings, row_stamps: RowVersions, stop: StopSignal, notify_ready: NotifyReady
+    settings: Settings, row_versions: RowVersions, stop: StopSignal, notify_ready: NotifyReady
 ) -> None:
     """Serves the console until the stop signal is set."""
     os.nice(_NICENESS)
@@ -47,7 +47,7 @@ async def main(
             "name or port.",
             settings.server.public_url,
         )
-    await gateway.main(settings, row_stamps, stop, notify_ready, partial(_build, settings))
+    await gateway.main(settings, row_versions, stop, notify_ready, partial(_build, settings))
 
 
 def _build(settings: Settings, context: ServiceContext, api: Application) -> Application:

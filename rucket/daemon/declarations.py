@@ -40,14 +40,14 @@ class StartupDeclarations:
         self._state = mmap.mmap(-1, 1)
         self._state[0] = _APPLIED if declarations == Declarations() else _PENDING
 
-    def allow_readiness(self) -> bool:
+    def allows_readiness(self) -> bool:
         """Returns whether the declarations have been applied, or must wait for an upgrade or for
         another region.
         """
         return self._state[0] != _PENDING
 
     async def apply(
-        self, gateway: ServiceContext, connect_regions: Callable[[], Mapping[str, RegionClient]]
+        self, context: ServiceContext, connect_regions: Callable[[], Mapping[str, RegionClient]]
     ) -> None:
         """Applies the declarations unless they were already applied since the server started."""
         if self._state[0] == _APPLIED:
@@ -58,24 +58,24 @@ class StartupDeclarations:
 
         with ExitStack() as stack:
             regions = [stack.enter_context(closing(each)) for each in connect_regions().values()]
-            await apply_at_startup(gateway, self._declarations, regions, release)
+            await apply_at_startup(context, self._declarations, regions, release)
         self._state[0] = _APPLIED
 
     async def delay_listening(
-        self, settings: Settings, gateway: ServiceContext, stop: StopSignal
+        self, settings: Settings, context: ServiceContext, stop: StopSignal
     ) -> None:
         """Keeps a single server from accepting connections until the declarations are applied.
 
         Most Compose files wait for liveness or for an open port, and not for readiness. A server
         with peers does not wait, because applying the declarations may require the peers.
         """
-        if settings.cluster.is_on or settings.geo.is_on:
+        if settings.cluster.is_enabled or settings.geo.is_enabled:
             return
-        deadline_s = gateway.clock.monotonic_s() + _LISTEN_DELAY_S_MAX
-        while not (self.allow_readiness() or stop.is_set()):
-            if gateway.clock.monotonic_s() >= deadline_s:
+        deadline_s = context.clock.monotonic_s() + _LISTEN_DELAY_S_MAX
+        while not (self.allows_readiness() or stop.is_set()):
+            if context.clock.monotonic_s() >= deadline_s:
                 return
-            await gateway.tasks.sleep(_POLL_INTERVAL_S)
+            await context.tasks.sleep(_POLL_INTERVAL_S)
 
 
 DECLARATIONS: Final = StartupDeclarations()

@@ -14,20 +14,25 @@ from rucket.daemon.declarations import DECLARATIONS
 from rucket.daemon.membership.cluster_nodes import follow_nodes
 from rucket.daemon.telemetry.request_recorder import RequestRecorder
 from rucket.daemon.telemetry.request_tracing import build_request_tracing
-from rucket.daemon.tls_certificate import renew_certificate, wait_for_certificate
+from rucket.daemon.tls_certificate import wait_for_certificate, watch_certificate
 from rucket.daemon.wiring.audit import build_request_queues
-from rucket.daemon.wiring.build import build_bucket_logs, build_gateway, build_lease, build_leases
-from rucket.daemon.wiring.listeners import refuse_head
+from rucket.daemon.wiring.build import (
+    build_bucket_logs,
+    build_gateway,
+    build_watermark_file,
+    build_watermark_reader,
+)
+from rucket.daemon.wiring.listeners import malformed_request_response
 from rucket.daemon.wiring.regions import serve_regions
-from rucket.daemon.wiring.replicas import serve_copies
+from rucket.daemon.wiring.replicas import serve_replicas
 from rucket.devices.node_devices import watch_devices
 from rucket.jobs.compaction import close_removed_segments
 from rucket.net.http.limits import HttpLimits
 from rucket.net.http.server import HttpServer
-from rucket.observe.device_metrics import HangingDevices
+from rucket.observe.device_metrics import UnresponsiveDeviceMetrics
 from rucket.service.gc_watermark import publish_watermark, publish_watermark_periodically
 from rucket.service.identity.key_use import KeyUseRecorder
-from rucket.store.blobs.deferred_sync import sync_in_time
+from rucket.store.blobs.deferred_sync import run_sync_timer
 from rucket.wire.app import make_app
 from rucket.wire.s3.request_audit import RequestAudit
 
@@ -40,12 +45,12 @@ if TYPE_CHECKING:
     from rucket.service.gateway import ServiceContext
     from rucket.store.index.row_versions import RowVersions
 
-_LAST_DELIVERY_S = 1.0
+_FINAL_FLUSH_TIMEOUT_S = 1.0
 
 
 async def main(
     settings: Settings,
-    row_stamps: RowVersions,
+    row_versions: RowVersions,
     stop: StopSignal,
     notify_ready: NotifyReady,
     build_console: Callable[[ServiceContext, Application], Application] | None = None,
@@ -60,69 +65,71 @@ async def main(
     certificate = await wait_for_certificate(settings.server, stop)
     if stop.is_set():
         return
-    parts = build_gateway(settings, row_stamps)
+    parts = build_gateway(settings, row_versions)
     parts.commits.start()
     recorder = RequestRecorder(
-        parts.gateway.clock,
+        parts.context.clock,
         log_requests=settings.logging.log_requests,
         pretty=settings.logging.format == "pretty",
-        bucket_logs=build_bucket_logs(settings, parts.gateway),
+        bucket_logs=build_bucket_logs(settings, parts.context),
     )
     spawn = parts.tasks.spawn_essential
     background = [
         spawn(recorder.run(parts.tasks), "request-recorder"),
-        spawn(watch_devices(parts.tasks, parts.devices, HangingDevices()), "devices"),
+        spawn(watch_devices(parts.tasks, parts.devices, UnresponsiveDeviceMetrics()), "devices"),
         *(
             spawn(close_removed_segments(parts.tasks, number, blobs), "removed-segments")
             for number, blobs in parts.devices.by_number.items()
         ),
         *(
-            spawn(sync_in_time(parts.tasks, number, late), "late-sync")
-            for number, late in parts.devices.late_syncs().items()
+            spawn(run_sync_timer(parts.tasks, number, deferred_sync), "late-sync")
+            for number, deferred_sync in parts.devices.deferred_syncs().items()
         ),
     ]
-    key_uses = parts.gateway.singleton(KeyUseRecorder)
+    key_uses = parts.context.singleton(KeyUseRecorder)
     background.append(spawn(key_uses.run(), "key-uses"))
     queues = build_request_queues(settings)
-    audit = RequestAudit(parts.gateway, queues, settings.audit.requests) if queues else None
+    audit = RequestAudit(parts.context, queues, settings.audit.requests) if queues else None
     background += [spawn(queue.run(), "audit-requests") for queue in queues]
-    tracing = build_request_tracing(settings, parts.gateway)
+    tracing = build_request_tracing(settings, parts.context)
     if tracing is None:
-        application = make_app(parts.gateway, recorder, audit=audit)
+        application = make_app(parts.context, recorder, audit=audit)
     else:
         observer = tracing.observe(recorder)
-        application = tracing.trace_clients(make_app(parts.gateway, observer, audit=audit))
+        application = tracing.trace_clients(make_app(parts.context, observer, audit=audit))
         # Not essential, because requests can be served without tracing.
-        background.append(parts.tasks.spawn(tracing.delivery.run(), "traces"))
+        background.append(parts.tasks.spawn(tracing.exporter.run(), "traces"))
     server = HttpServer(
-        application if build_console is None else build_console(parts.gateway, application),
-        refuse_head,
+        application if build_console is None else build_console(parts.context, application),
+        malformed_request_response,
         _limits(settings.server),
-        parts.gateway.clock,
-        parts.gateway.upload_memory,
+        parts.context.clock,
+        parts.context.upload_memory,
     )
-    lease = build_lease(settings)
+    watermark_file = build_watermark_file(settings)
     # Publish the watermark before the first request, to protect the blobs that the request reads.
-    await publish_watermark(parts.gateway, lease)
-    background.append(spawn(publish_watermark_periodically(parts.gateway, lease), "read-floor"))
-    copies = None
+    await publish_watermark(parts.context, watermark_file)
+    background.append(
+        spawn(publish_watermark_periodically(parts.context, watermark_file), "read-floor")
+    )
+    blob_server = None
     if parts.cluster is not None:
         cluster = parts.cluster
-        following = follow_nodes(parts.tasks, parts.index, cluster.settings, cluster.update)
-        background.append(spawn(following, "cluster-nodes"))
+        node_watcher = follow_nodes(parts.tasks, parts.index, cluster.settings, cluster.update)
+        background.append(spawn(node_watcher, "cluster-nodes"))
     if parts.cluster is not None and build_console is None:
-        copies = await serve_copies(
+        blob_server = await serve_replicas(
             settings,
             parts.devices.blobs,
-            build_leases(settings),
+            build_watermark_reader(settings),
             parts.cluster.identity.server,
             tracing,
-            parts.gateway,
+            parts.context,
         )
-    regions = None
-    if settings.geo.is_on and build_console is None:
-        regions = await serve_regions(settings, parts.gateway, application, tracing)
-    await DECLARATIONS.delay_listening(settings, parts.gateway, stop)
+    region_server = None
+    if settings.geo.is_enabled and build_console is None:
+        region_server = await serve_regions(settings, parts.context, application, tracing)
+    await DECLARATIONS.delay_listening(settings, parts.context, stop)
     address = settings.server.bind_address if build_console is None else settings.console_address
     await server.listen(
         address.host,
@@ -131,31 +138,31 @@ async def main(
         tuple(map(ip_network, settings.server.proxy_networks)),
     )
     if certificate is not None:
-        renewal = renew_certificate(certificate, server, parts.tasks)
+        renewal = watch_certificate(certificate, server, parts.tasks)
         background.append(spawn(renewal, "certificate"))
     notify_ready()
     await stop.wait()
     await server.stop(settings.server.gateway_drain_timeout_s)
-    if regions is not None:
-        await regions.stop(settings.server.gateway_drain_timeout_s)
-    if copies is not None:
-        await copies.stop(settings.server.gateway_drain_timeout_s)
+    if region_server is not None:
+        await region_server.stop(settings.server.gateway_drain_timeout_s)
+    if blob_server is not None:
+        await blob_server.stop(settings.server.gateway_drain_timeout_s)
     for task in background:
         task.cancel()
     for queue in queues:
-        await queue.close(_LAST_DELIVERY_S)
-    await key_uses.close(_LAST_DELIVERY_S)
-    for other in parts.gateway.distant.values():
-        other.close()
+        await queue.close(_FINAL_FLUSH_TIMEOUT_S)
+    await key_uses.close(_FINAL_FLUSH_TIMEOUT_S)
+    for region_client in parts.context.peer_regions.values():
+        region_client.close()
     if parts.cluster is not None:
         await parts.tasks.run_blocking(parts.cluster.close)
     await parts.tasks.run_blocking(parts.devices.close)
     recorder.close()
     parts.commits.close()
     parts.index.close()
-    lease.close()
+    watermark_file.close()
     if tracing is not None:  # last, because it may block
-        await tracing.delivery.close()
+        await tracing.exporter.close()
 
 
 def _limits(settings: ServerSettings) -> HttpLimits:

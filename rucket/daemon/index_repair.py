@@ -22,13 +22,13 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 from rucket.daemon.metadata_recovery import SET_ASIDE_MAX, can_build_index
-from rucket.datadir.damaged_metadata import note_damage, set_aside_before
+from rucket.datadir.damaged_metadata import list_set_aside, record_damage
 from rucket.model.errors import CorruptionError, OperatingError
 from rucket.ports.cluster import UNREACHABLE
-from rucket.recovery.rebuild_index import RebuildChoice, rebuild_locked_index
+from rucket.recovery.rebuild_index import RebuildOptions, rebuild_locked_index
 from rucket.recovery.verify import no_progress
 from rucket.store.checkpoints.files import list_checkpoints
-from rucket.store.rebuilding import is_reached
+from rucket.store.rebuilding import is_replayable_from
 from rucket.store.small_documents import DocumentFormat
 from rucket.store.wal.reader import log_extent
 
@@ -42,7 +42,7 @@ if TYPE_CHECKING:
     from rucket.ports.tasks import Tasks
 
 INDEX_REPAIR_FORMAT_VERSION: Final = 1
-POLL_S: Final = 1.0
+POLL_INTERVAL_S: Final = 1.0
 STAGGER_S_MAX: Final = 5.0
 """Maximum random delay before a restart. The delay prevents several damaged nodes from restarting
 at the same time.
@@ -52,7 +52,7 @@ SOURCE_RETRY_S: Final = 600.0
 write-ahead log.
 """
 
-_MANUAL: Final = "See “Automatic repair of the index” in integrity.md"
+_MANUAL_HINT: Final = "See “Automatic repair of the index” in integrity.md"
 
 _logger = logging.getLogger(__name__)
 
@@ -96,7 +96,7 @@ class IndexRepair:
 
     # --- the scrubber
     @property
-    def awaits_check(self) -> bool:
+    def needs_check(self) -> bool:
         """Whether the index has been rebuilt and has not been checked since."""
         return self.state is RepairState.REBUILT
 
@@ -112,7 +112,7 @@ class IndexRepair:
         if is_repeated:
             return (
                 "an automatic rebuild did not repair the index and will not be attempted again. "
-                f"{_MANUAL}"
+                f"{_MANUAL_HINT}"
             )
         return "the index will be rebuilt automatically"
 
@@ -138,40 +138,40 @@ class IndexRepair:
         """
         reported = ""
         while self.state is not RepairState.REQUESTED:
-            await tasks.sleep(POLL_S)
+            await tasks.sleep(POLL_INTERVAL_S)
             if self.state is not RepairState.FOUND:
                 continue
             try:
-                obstacle = await tasks.run_blocking(self._obstacle_on_disk)
+                blocker = await tasks.run_blocking(self._local_blocker)
                 pause_s = SOURCE_RETRY_S
-                if not obstacle and view is not None:
+                if not blocker and view is not None:
                     await tasks.sleep(random.uniform(0.0, STAGGER_S_MAX))
-                    obstacle, pause_s = _obstacle_in_cluster(await view()), 0.0
-                if not obstacle and self.state is RepairState.FOUND:
+                    blocker, pause_s = _cluster_blocker(await view()), 0.0
+                if not blocker and self.state is RepairState.FOUND:
                     await tasks.run_blocking(self._store, RepairState.REQUESTED)
             except OperatingError as error:
-                obstacle, pause_s = str(error), STAGGER_S_MAX
-            if obstacle:
-                if obstacle != reported:
-                    _logger.error("The damaged index cannot be rebuilt yet: %s", obstacle)
-                reported = obstacle
+                blocker, pause_s = str(error), STAGGER_S_MAX
+            if blocker:
+                if blocker != reported:
+                    _logger.error("The damaged index cannot be rebuilt yet: %s", blocker)
+                reported = blocker
                 await tasks.sleep(pause_s)
 
-    def _obstacle_on_disk(self) -> str:
+    def _local_blocker(self) -> str:
         size_bytes = Path(self._directory.index).stat().st_size
         if self._disk.free_bytes(posixpath.dirname(self._directory.index)) < size_bytes:
             return f"the rebuild needs {size_bytes} bytes of free space in {self._directory.root}"
-        if self._can_be_refilled() or can_build_index(self._directory, self._disk):
+        if self._can_restore_from_peers() or can_build_index(self._directory, self._disk):
             return ""
-        return f"the write-ahead log or the checkpoints are damaged too. {_MANUAL}"
+        return f"the write-ahead log or the checkpoints are damaged too. {_MANUAL_HINT}"
 
-    def _can_be_refilled(self) -> bool:
+    def _can_restore_from_peers(self) -> bool:
         """Whether this node's metadata can be replaced with a copy from its peers.
 
         The replacement sets metadata aside twice, and both times count toward `SET_ASIDE_MAX`.
         """
-        kept_count = len(set_aside_before(self._directory, self._disk))
-        return self._is_member and kept_count + 2 <= SET_ASIDE_MAX
+        set_aside_count = len(list_set_aside(self._directory, self._disk))
+        return self._is_member and set_aside_count + 2 <= SET_ASIDE_MAX
 
     def raise_if_requested(self) -> None:
         """If a rebuild is requested, ends the maintenance process with an error that makes the
@@ -199,13 +199,13 @@ class IndexRepair:
         try:
             position = self._rebuild()
         except OperatingError as error:
-            if isinstance(error, CorruptionError) and self._can_be_refilled():
+            if isinstance(error, CorruptionError) and self._can_restore_from_peers():
                 _logger.warning(
                     "This node's metadata must be restored from the other nodes: %s", error
                 )
-                note_damage(self._directory, self._disk, has_log=False)
+                record_damage(self._directory, self._disk, includes_log=False)
             else:
-                _logger.error("The index cannot be rebuilt: %s. %s", error, _MANUAL)  # noqa: TRY400
+                _logger.error("The index cannot be rebuilt: %s. %s", error, _MANUAL_HINT)  # noqa: TRY400
         else:
             _logger.warning("The index has been rebuilt up to record %d.", position)
         return True
@@ -225,12 +225,12 @@ class IndexRepair:
         """
         directory, disk = self._directory, self._disk
         log = log_extent(disk, directory.log)
-        choices = [RebuildChoice(from_log_alone=True)]
+        choices = [RebuildOptions(from_log_only=True)]
         if log is not None:
             choices += [
-                RebuildChoice(Path(checkpoint.path))
+                RebuildOptions(Path(checkpoint.path))
                 for checkpoint in list_checkpoints(disk, directory.checkpoints)
-                if is_reached(checkpoint, log)
+                if is_replayable_from(checkpoint, log)
             ]
         for choice in choices[:-1]:
             with suppress(CorruptionError):
@@ -238,9 +238,9 @@ class IndexRepair:
         return rebuild_locked_index(directory, choices[-1], no_progress).position
 
 
-def _obstacle_in_cluster(view: ClusterView) -> str:
+def _cluster_blocker(view: ClusterView) -> str:
     voters = [member for member in view.members if member.is_voter]
-    others = [each for each in voters if each.name != view.node and each.role != UNREACHABLE]
-    if view.leader and len(others) * 2 > len(voters):
+    other_voters = [each for each in voters if each.name != view.node and each.role != UNREACHABLE]
+    if view.leader and len(other_voters) * 2 > len(voters):
         return ""
     return "the cluster has no quorum without this node. Start the voters that are down"

@@ -22,7 +22,7 @@ from rucket.daemon.declarations import DECLARATIONS
 from rucket.daemon.index_repair import IndexRepair
 from rucket.daemon.membership.cluster_nodes import follow_nodes, publish_node_settings, read_cluster
 from rucket.daemon.membership.discovery import DiscoveredCluster, follow_members
-from rucket.daemon.membership.failure_detection import OwnState, mark_nodes_out
+from rucket.daemon.membership.failure_detection import LocalState, mark_nodes_out
 from rucket.daemon.membership.index_freshness import IndexFreshness
 from rucket.daemon.telemetry.span_export import trace_background_work
 from rucket.daemon.wiring.audit import build_audit_deliveries
@@ -30,18 +30,22 @@ from rucket.daemon.wiring.bucket_replication import build_replication
 from rucket.daemon.wiring.build import (
     build_compactions,
     build_events,
-    build_leases,
     build_log_delivery,
     build_maintenance,
     build_rotation,
     build_scrubber,
+    build_watermark_reader,
 )
 from rucket.daemon.wiring.checkpoints import build_checkpoints
 from rucket.daemon.wiring.job_resources import JobResources
 from rucket.daemon.wiring.monitoring import build_metric_sources, build_monitor
 from rucket.daemon.wiring.notifications import build_notification_jobs
 from rucket.daemon.wiring.regions import build_streams, connect_regions
-from rucket.daemon.wiring.replicas import build_absent_count, build_replica_repair, free_space_of
+from rucket.daemon.wiring.replicas import (
+    build_missing_replica_counter,
+    build_replica_repair,
+    total_disk_usage,
+)
 from rucket.datadir.gc_lock import GcLock
 from rucket.datadir.run_files import jobs_file
 from rucket.devices.node_devices import DeviceWatch
@@ -54,7 +58,7 @@ from rucket.jobs.lifecycle import LifecyclePass
 from rucket.jobs.missed_deletions import MissedDeletions
 from rucket.jobs.reencoding import ReencodeJob
 from rucket.jobs.runner import RateLimitedErrorReporter, Runner, RunnerPorts
-from rucket.jobs.stream_backlog import SILENCE_S
+from rucket.jobs.stream_backlog import REPORT_TIMEOUT_S
 from rucket.jobs.throttle import Throttle
 from rucket.model.errors import OperatingError
 from rucket.observe.device_metrics import DeviceMetrics
@@ -85,48 +89,54 @@ _logger = logging.getLogger(__name__)
 
 
 async def main(
-    settings: Settings, row_stamps: RowVersions, stop: StopSignal, notify_ready: NotifyReady
+    settings: Settings, row_versions: RowVersions, stop: StopSignal, notify_ready: NotifyReady
 ) -> None:
     """Runs the jobs of this node until the stop signal is set."""
     os.umask(0o077)
-    parts = build_maintenance(settings, row_stamps)
-    gateway, cluster, spawn = parts.gateway, parts.cluster, parts.tasks.spawn_essential
+    parts = build_maintenance(settings, row_versions)
+    gateway, cluster, spawn = parts.context, parts.cluster, parts.tasks.spawn_essential
     parts.commits.start()
     clear_scratch(settings)
     resources = JobResources(settings.storage.directory)
-    resources.keep(parts.index)
+    resources.register(parts.index)
     if cluster is not None:
-        resources.keep(cluster)
+        resources.register(cluster)
     if settings.metrics.enabled:
-        resources.keep(_serve_metrics(settings))
+        resources.register(_serve_metrics(settings))
     throttle = Throttle(SystemClock(), SystemThreads(), settings.jobs.max_bytes_per_s)
     traces = trace_background_work(settings, gateway)
     replication, backlogs = build_replication(settings, gateway, resources)
     streams = build_streams(settings, gateway, resources)
     backlogs += [each.backlog for each in streams]
-    current_index = IndexFreshness(gateway, partial(_refresh_nodes, parts))
-    own, copies = parts.devices.blobs, None
+    index_freshness = IndexFreshness(gateway, partial(_refresh_nodes, parts))
+    local_blobs, replica_repair = parts.devices.blobs, None
     if cluster is not None:
-        copies = build_replica_repair(
-            settings, own, cluster.members, parts.tasks, throttle, current_index, resources
+        replica_repair = build_replica_repair(
+            settings,
+            local_blobs,
+            cluster.members,
+            parts.tasks,
+            throttle,
+            index_freshness,
+            resources,
         )
 
     jobs = [
-        _garbage(settings, parts),
+        _build_garbage_job(settings, parts),
         orphans_job(gateway),
         *build_compactions(settings, parts, throttle, resources),
         build_checkpoints(settings, parts.commits, throttle, resources),
-        _lifecycle(settings, parts, streams),
+        _build_lifecycle_job(settings, parts, streams),
         build_log_delivery(settings, gateway).job(),
         *replication,
     ]
     index_repair = IndexRepair(settings.storage.directory, OsDisk(), is_member=cluster is not None)
     if settings.storage.scrub.enabled:
-        replace = None if copies is None else copies.repairer.replace
+        replace = None if replica_repair is None else replica_repair.repairer.queue_repair
         members = None if cluster is None else cluster.members
-        absent = None if copies is None else copies.repairer.suspect
+        report_missing = None if replica_repair is None else replica_repair.repairer.queue_check
         scrubber = build_scrubber(
-            settings, gateway, replace, throttle, resources, index_repair, members, absent
+            settings, gateway, replace, throttle, resources, index_repair, members, report_missing
         )
         jobs.append(scrubber.job())
     jobs.append(build_events(settings, parts, resources))
@@ -139,24 +149,30 @@ async def main(
     if settings.backup.target:
         jobs.append(backup_job(settings, gateway))
     tasks: list[asyncio.Task[None]] = []
-    if cluster is not None and copies is not None:
+    if cluster is not None and replica_repair is not None:
         members = cluster.members
         jobs += [
-            *copies.jobs,
-            build_absent_count(own, members, parts.tasks, copies.metrics, resources),
-            _re_encoding(settings, parts, members, copies.metrics, throttle),
+            *replica_repair.jobs,
+            build_missing_replica_counter(
+                local_blobs, members, parts.tasks, replica_repair.metrics, resources
+            ),
+            _build_reencode_job(settings, parts, members, replica_repair.metrics, throttle),
         ]
-        missed = MissedDeletions(
-            gateway, resources.open_log(), lambda: members.others, current_index
+        missed_deletions = MissedDeletions(
+            gateway, resources.open_log(), lambda: members.peers, index_freshness
         )
-        jobs.append(missed.job())
-        following = follow_nodes(parts.tasks, parts.index, cluster.settings, cluster.update)
-        description = publish_node_settings(gateway, parts.index, cluster.settings, copies.excess)
+        jobs.append(missed_deletions.job())
+        node_watcher = follow_nodes(parts.tasks, parts.index, cluster.settings, cluster.update)
+        settings_publisher = publish_node_settings(
+            gateway, parts.index, cluster.settings, replica_repair.surplus_remover
+        )
         tasks += [
-            spawn(current_index.watch(), "current-index"),
-            spawn(following, "cluster-nodes"),
-            spawn(description, "description"),
-            spawn(_mark_failed_nodes(settings, parts, members, copies.metrics), "nodes-out"),
+            spawn(index_freshness.watch(), "current-index"),
+            spawn(node_watcher, "cluster-nodes"),
+            spawn(settings_publisher, "description"),
+            spawn(
+                _mark_failed_nodes(settings, parts, members, replica_repair.metrics), "nodes-out"
+            ),
         ]
     if streams:
         jobs.append(history_job(gateway, round(settings.geo.conflict_days * _DAY_MS)))
@@ -178,9 +194,9 @@ async def main(
         spawn(runner.follow_switches(), "job-switches"),
         spawn(DECLARATIONS.apply(gateway, partial(connect_regions, settings)), "declarations"),
         spawn(_stop_for_index_repair(parts, index_repair, stop), "index-repair"),
-        spawn(watch_garbage(gateway, GarbageMetrics(), current_index), "garbage-age"),
+        spawn(watch_garbage(gateway, GarbageMetrics(), index_freshness), "garbage-age"),
         spawn(_publish_jobs(settings, parts, runner), "job-status"),
-        spawn(build_monitor(settings, gateway, resources, current_index).run(), "monitor"),
+        spawn(build_monitor(settings, gateway, resources, index_freshness).run(), "monitor"),
         *(
             spawn(close_removed_segments(parts.tasks, number, blobs), "removed-segments")
             for number, blobs in parts.devices.by_number.items()
@@ -209,27 +225,31 @@ async def main(
 # --- jobs
 
 
-def _garbage(settings: Settings, parts: GatewayParts) -> Job:
+def _build_garbage_job(settings: Settings, parts: GatewayParts) -> Job:
     """Builds the garbage collection job, which is suspended during backups."""
-    gate = GcLock(settings.storage.directory.garbage_gate)
-    lowest_watermark_hlc: Callable[[], int | None] = build_leases(settings).lowest_watermark_hlc
+    gc_lock = GcLock(settings.storage.directory.gc_lock)
+    lowest_watermark_hlc: Callable[[], int | None] = build_watermark_reader(
+        settings
+    ).lowest_watermark_hlc
     if parts.cluster is not None:
         # The limit also applies to a node that cannot be marked out, as in a three-node cluster.
-        silence_s_max = min(settings.storage.garbage.reader_lease_s, settings.cluster.out_after_s)
+        unreachable_s_max = min(
+            settings.storage.garbage.reader_lease_s, settings.cluster.out_after_s
+        )
         members = parts.cluster.members
         lowest_watermark_hlc = cluster_watermark(
-            lowest_watermark_hlc, members, SystemClock(), silence_s_max
+            lowest_watermark_hlc, members, SystemClock(), unreachable_s_max
         )
-    collector = GarbageCollector(parts.gateway, lowest_watermark_hlc)
+    collector = GarbageCollector(parts.context, lowest_watermark_hlc)
 
     async def collect() -> int:
-        with gate.passed() as is_open:
+        with gc_lock.try_lock_for_gc() as is_open:
             return await collector.step() if is_open else 0
 
     return garbage_job(collect)
 
 
-def _re_encoding(
+def _build_reencode_job(
     settings: Settings,
     parts: GatewayParts,
     members: Members,
@@ -237,26 +257,28 @@ def _re_encoding(
     throttle: Throttle,
 ) -> Job:
     """Builds the job that re-encodes blobs with too many or too few fragments for the cluster."""
-    cluster, gateway = settings.cluster, parts.gateway
-    fit = FitOfBlobs(parts.devices.blobs, members)
+    cluster, gateway = settings.cluster, parts.context
+    layout_check = FitOfBlobs(parts.devices.blobs, members)
     widening = WideningPolicy(
         members, cluster.redundancy, gateway.clock, cluster.out_after_s, _local_usage(settings)
     )
     rate = cluster.repair_max_bytes_per_s
-    return ReencodeJob(gateway, fit, metrics, rate, throttle, widening=widening).job()
+    return ReencodeJob(gateway, layout_check, metrics, rate, throttle, widening=widening).job()
 
 
-def _lifecycle(settings: Settings, parts: GatewayParts, streams: Sequence[StreamParts]) -> Job:
+def _build_lifecycle_job(
+    settings: Settings, parts: GatewayParts, streams: Sequence[StreamParts]
+) -> Job:
     """Builds the job that applies bucket lifecycle rules."""
-    others = {each.region: each.stream for each in streams}
-    chosen = settings.storage.lifecycle
-    look = LifecyclePass(
-        parts.gateway,
+    streams_by_region = {each.region: each.stream for each in streams}
+    lifecycle_settings = settings.storage.lifecycle
+    lifecycle_pass = LifecyclePass(
+        parts.context,
         LifecycleMetrics(),
-        round(chosen.day_s * 1000),
-        lambda region: others[region].replicated,
+        round(lifecycle_settings.day_s * 1000),
+        lambda region: streams_by_region[region].replicated,
     )
-    return look.job(chosen.interval_s)
+    return lifecycle_pass.job(lifecycle_settings.interval_s)
 
 
 # --- job and cluster monitors
@@ -265,9 +287,9 @@ def _lifecycle(settings: Settings, parts: GatewayParts, streams: Sequence[Stream
 async def _stop_for_index_repair(
     parts: GatewayParts, repair: IndexRepair, stop: StopSignal
 ) -> None:
-    cluster = parts.gateway.cluster
+    cluster = parts.context.cluster
     view = None if parts.cluster is None or cluster is None else cluster.view
-    await repair.request_when_safe(parts.tasks, parts.gateway.random, view)
+    await repair.request_when_safe(parts.tasks, parts.context.random, view)
     stop.set()
 
 
@@ -287,24 +309,24 @@ def _refresh_nodes(parts: GatewayParts) -> None:
 async def _mark_failed_nodes(
     settings: Settings, parts: GatewayParts, members: Members, metrics: RepairMetrics
 ) -> None:
-    absences = DownNodeTracker(settings.cluster.out_after_s, settings.cluster.repair_fill_max)
-    own = OwnState(_local_usage(settings), parts.devices.blobs.accepts_copies, metrics)
-    await mark_nodes_out(parts.gateway, parts.index, members, absences, own)
+    down_nodes = DownNodeTracker(settings.cluster.out_after_s, settings.cluster.repair_fill_max)
+    local_state = LocalState(_local_usage(settings), parts.devices.blobs.accepts_replicas, metrics)
+    await mark_nodes_out(parts.context, parts.index, members, down_nodes, local_state)
 
 
 def _local_usage(settings: Settings) -> Callable[[], DiskUsage]:
-    return partial(free_space_of, DeviceWatch(str(settings.storage.data_dir)))
+    return partial(total_disk_usage, DeviceWatch(str(settings.storage.data_dir)))
 
 
 async def _watch_backlog(parts: GatewayParts, backlog: BacklogWatch) -> NoReturn:
     """Keeps the metrics of a stream's backlog current, even while the stream waits."""
-    problem = RateLimitedErrorReporter("backlog", parts.gateway.clock)
+    error_reporter = RateLimitedErrorReporter("backlog", parts.context.clock)
     while True:
         try:
             await backlog.check()
         except OperatingError as error:
-            problem.report(error)
-        await parts.tasks.sleep(SILENCE_S)
+            error_reporter.report(error)
+        await parts.tasks.sleep(REPORT_TIMEOUT_S)
 
 
 def _serve_metrics(settings: Settings) -> MetricsServer:

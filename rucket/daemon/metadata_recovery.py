@@ -11,12 +11,12 @@ import logging
 from contextlib import suppress
 from typing import TYPE_CHECKING, Final
 
-from rucket.cluster.consensus.journal import Journal
+from rucket.cluster.consensus.journal import RaftLog
 from rucket.cluster.consensus.messages import Handshake, decode_envelopes, encode_envelope
 from rucket.cluster.log.consensus_state import ConsensusState
 from rucket.cluster.log.links import node_of
 from rucket.daemon.wiring.replicated_log import addresses_of, connect_members
-from rucket.datadir.damaged_metadata import note_damage, set_aside_before
+from rucket.datadir.damaged_metadata import list_set_aside, record_damage
 from rucket.disk.os_disk import OsDisk
 from rucket.model.errors import CorruptionError
 from rucket.ports.transport import ConnectionLostError
@@ -53,36 +53,36 @@ async def await_metadata_source(
     without a request if this node is not in a cluster or is stopping.
     """
     disk, directory = OsDisk(), settings.storage.directory
-    journal = _read_journal(disk, directory.journal)
+    journal = _read_journal(disk, directory.raft_log)
     if journal is None:
         return
-    kept = set_aside_before(directory, disk)
-    if len(kept) >= SET_ASIDE_MAX:
+    earlier_attempts = list_set_aside(directory, disk)
+    if len(earlier_attempts) >= SET_ASIDE_MAX:
         _logger.error(
             "the metadata of this node has been damaged %d times, so automatic recovery has "
             "stopped. Replace the node's disk. If the disk is not the cause and you do not "
             "need the damaged files, you can instead remove %s",
-            len(kept) + 1,
-            ", ".join(kept),
+            len(earlier_attempts) + 1,
+            ", ".join(earlier_attempts),
         )
         return
-    is_tried = ["index"] in kept.values()
-    if not is_tried and await asyncio.to_thread(can_build_index, directory, disk):
+    has_tried_rebuild = ["index"] in earlier_attempts.values()
+    if not has_tried_rebuild and await asyncio.to_thread(can_build_index, directory, disk):
         _logger.error(
             "%s. No manual repair is needed: the index will be set aside and rebuilt from this "
             "node's log",
             damage,
         )
-        note_damage(directory, disk, has_log=False)
+        record_damage(directory, disk, includes_log=False)
         return
-    looking = asyncio.ensure_future(_await_majority(settings, damage, journal))
-    stopping = asyncio.ensure_future(stop.wait())
-    await asyncio.wait({looking, stopping}, return_when=asyncio.FIRST_COMPLETED)
-    stopping.cancel()
-    if looking.done():
-        looking.result()
-        note_damage(directory, disk, has_log=True)
-    looking.cancel()
+    majority_task = asyncio.ensure_future(_await_majority(settings, damage, journal))
+    stop_task = asyncio.ensure_future(stop.wait())
+    await asyncio.wait({majority_task, stop_task}, return_when=asyncio.FIRST_COMPLETED)
+    stop_task.cancel()
+    if majority_task.done():
+        majority_task.result()
+        record_damage(directory, disk, includes_log=True)
+    majority_task.cancel()
 
 
 def can_build_index(directory: DataDirectory, disk: Disk) -> bool:
@@ -92,9 +92,9 @@ def can_build_index(directory: DataDirectory, disk: Disk) -> bool:
     return bool(log.segment_count) and can_be_rebuilt(log, checkpoints)
 
 
-def _read_journal(disk: Disk, directory: str) -> Journal | None:
+def _read_journal(disk: Disk, directory: str) -> RaftLog | None:
     """Returns the readable part of the Raft log, or None if the node was never in a cluster."""
-    journal = Journal()
+    journal = RaftLog()
     entries = (
         entry
         for reading in read_segments(disk, directory)
@@ -105,40 +105,40 @@ def _read_journal(disk: Disk, directory: str) -> Journal | None:
     try:
         journal.load(entries)
     except CorruptionError:
-        journal, is_damaged = Journal(), True
-    memory = ConsensusState(disk, directory)
-    memory.load()
-    had_data = is_damaged or memory.had_data or journal.members_at(journal.last_index)
+        journal, is_damaged = RaftLog(), True
+    consensus_state = ConsensusState(disk, directory)
+    consensus_state.load()
+    had_data = is_damaged or consensus_state.had_data or journal.members_at(journal.last_index)
     return journal if had_data else None
 
 
 async def _await_majority(
-    settings: Settings, damage: DamagedMetadataError, journal: Journal
+    settings: Settings, damage: DamagedMetadataError, journal: RaftLog
 ) -> None:
-    known = max(journal.commit_index, journal.first_index)
-    last = journal.sequence_number_at(min(known, journal.last_index))
+    committed_index = max(journal.commit_index, journal.first_index)
+    last_sequence_number = journal.sequence_number_at(min(committed_index, journal.last_index))
     addresses = addresses_of(settings.cluster)
     transport = connect_members(
         settings.cluster, addresses, SystemClock(), settings.storage.directory
     )
-    own = settings.cluster.node_id
-    others = sorted(settings.cluster.members.keys() - {own})
+    local_name = settings.cluster.node_id
+    peers = sorted(settings.cluster.members.keys() - {local_name})
     # This handshake has no incarnation number and no Raft log, so no peer relies on this node.
-    handshake = Handshake(f"{own}/", (), max(1, last), had_data=True)
-    text = ""
+    handshake = Handshake(f"{local_name}/", (), max(1, last_sequence_number), had_data=True)
+    reported = ""
     while True:
-        requested = (_handshake_of(transport, name, handshake) for name in others)
-        handshakes = [each for each in await asyncio.gather(*requested) if each is not None]
-        voters, whole = whole_voters(handshakes, last)
-        if len(whole) * 2 > len(voters):
+        requests = (_exchange_handshake(transport, name, handshake) for name in peers)
+        handshakes = [each for each in await asyncio.gather(*requests) if each is not None]
+        voters, intact = intact_voters(handshakes, last_sequence_number)
+        if len(intact) * 2 > len(voters):
             _logger.error(
                 "%s. No manual repair is needed: the log and index will be set aside and "
                 "restored from the other nodes. Blobs are kept",
                 damage,
             )
             return
-        there = ", ".join(sorted(map(node_of, whole))) or "none"
-        if text != (text := there):
+        running_nodes = ", ".join(sorted(map(node_of, intact))) or "none"
+        if reported != (reported := running_nodes):
             _logger.error(
                 "%s. Nothing was changed. This node is waiting to restore its metadata from the "
                 "cluster. The restore requires a majority of the voters to be running with "
@@ -146,17 +146,19 @@ async def _await_majority(
                 "damaged or permanently lost, run `rucket verify` on each node and repair the "
                 "node with the most data",
                 damage,
-                there,
+                running_nodes,
             )
         await asyncio.sleep(_POLL_INTERVAL_S)
 
 
-async def _handshake_of(transport: MemberTransport, node: str, own: Handshake) -> Handshake | None:
+async def _exchange_handshake(
+    transport: MemberTransport, node: str, local_handshake: Handshake
+) -> Handshake | None:
     """Returns a peer's handshake message, or None if the peer does not respond."""
     with suppress(ConnectionLostError, TimeoutError):
         connection = await transport.connect(node)
         try:
-            connection.send(encode_envelope((0, own)))
+            connection.send(encode_envelope((0, local_handshake)))
             messages = await asyncio.wait_for(connection.receive(), _HANDSHAKE_S_MAX)
             (_, message), *_ = decode_envelopes(messages)
             return message if isinstance(message, Handshake) else None
@@ -165,18 +167,20 @@ async def _handshake_of(transport: MemberTransport, node: str, own: Handshake) -
     return None
 
 
-def whole_voters(handshakes: Iterable[Handshake], last: int) -> tuple[Collection[str], set[str]]:
+def intact_voters(
+    handshakes: Iterable[Handshake], last_sequence_number: int
+) -> tuple[Collection[str], set[str]]:
     """Returns the cluster's voters, and the subset of voters whose logs have reached the sequence
-    number `last`.
+    number `last_sequence_number`.
 
     Both results come from the peers' handshake messages. The most up-to-date peer determines who
     the voters are.
     """
-    with_region = sorted(
+    with_membership = sorted(
         (each for each in handshakes if each.members), key=lambda each: each.sequence_number
     )
-    if not with_region:
+    if not with_membership:
         return (), set()
-    voters = with_region[-1].members
-    whole = {each.name for each in with_region if each.sequence_number >= last}
-    return voters, whole.intersection(voters)
+    voters = with_membership[-1].members
+    intact = {each.name for each in with_membership if each.sequence_number >= last_sequence_number}
+    return voters, intact.intersection(voters)

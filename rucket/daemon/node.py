@@ -14,24 +14,28 @@ from typing import TYPE_CHECKING, Final, NoReturn
 
 from rucket.cluster.log.outage_reports import report_outages
 from rucket.daemon.membership.cluster_nodes import follow_nodes
-from rucket.daemon.membership.version_upgrade import KnownVersions, raise_alone, raise_in_cluster
+from rucket.daemon.membership.version_upgrade import (
+    KnownVersions,
+    raise_standalone_version,
+    raise_version_in_cluster,
+)
 from rucket.daemon.metadata_recovery import await_metadata_source
 from rucket.daemon.user_conversion import finish_user_conversion
 from rucket.daemon.wiring.build import NodeParts, build_node
 from rucket.datadir.damaged_metadata import (
     DamagedMetadataError,
-    finding_damage,
-    finding_damaged_index,
+    classify_index_damage,
+    classify_metadata_damage,
 )
 from rucket.disk.os_disk import OsDisk
 from rucket.model.errors import OperatingError
 from rucket.observe.cluster_metrics import QuorumMetrics
 from rucket.observe.upgrade_metrics import UpgradeMetrics
-from rucket.recovery.full_recovery import check_fully
+from rucket.recovery.full_recovery import run_full_check
 from rucket.runtime.system import SystemRandom
-from rucket.state.cluster_version import NEWEST, cluster_version
+from rucket.state.cluster_version import NEWEST_CLUSTER_VERSION, cluster_version
 from rucket.store.index.sqlite_index import SqliteIndexReader
-from rucket.store.index_flushing import flush_often, try_flush
+from rucket.store.index_flushing import run_index_flusher, try_flush
 from rucket.store.reserve import watch_reserve
 from rucket.store.sync_strategy import SyncMode
 
@@ -43,8 +47,8 @@ if TYPE_CHECKING:
     from rucket.ports.tasks import Tasks
     from rucket.store.index.row_versions import RowVersions
 
-_HAND_OVER_ATTEMPTS_MAX: Final = 20
-_HAND_OVER_INTERVAL_S: Final = 0.05
+_TRANSFER_ATTEMPTS_MAX: Final = 20
+_TRANSFER_INTERVAL_S: Final = 0.05
 _QUORUM_INTERVAL_S: Final = 1.0
 _UPGRADE_INTERVAL_S: Final = 1.0
 
@@ -52,12 +56,12 @@ _logger = logging.getLogger(__name__)
 
 
 async def main(
-    settings: Settings, row_stamps: RowVersions, stop: StopSignal, notify_ready: NotifyReady
+    settings: Settings, row_versions: RowVersions, stop: StopSignal, notify_ready: NotifyReady
 ) -> None:
     """Serves the gateways until the stop signal is set."""
     os.umask(0o077)
     try:
-        await _serve(settings, row_stamps, stop, notify_ready)
+        await _serve(settings, row_versions, stop, notify_ready)
     except DamagedMetadataError as error:
         await await_metadata_source(settings, error, stop)
         if not stop.is_set():
@@ -65,9 +69,9 @@ async def main(
 
 
 async def _serve(
-    settings: Settings, row_stamps: RowVersions, stop: StopSignal, notify_ready: NotifyReady
+    settings: Settings, row_versions: RowVersions, stop: StopSignal, notify_ready: NotifyReady
 ) -> None:
-    node = build_node(settings, row_stamps)
+    node = build_node(settings, row_versions)
     try:
         replayed = await node.tasks.run_blocking(_open, node, settings)
         _logger.info(
@@ -75,23 +79,23 @@ async def _serve(
             node.store.applied_sequence_number,
             replayed,
         )
-        _warn_of_losses(settings)
-        running = asyncio.ensure_future(_run(node, settings))
+        _warn_of_weak_durability(settings)
+        run_task = asyncio.ensure_future(_run(node, settings))
         if node.member is None:
-            await _raise_version(node, running)
+            await _raise_version(node, run_task)
         listener = await node.server.listen(node.directory.node_socket)
         notify_ready()
-        stopping = asyncio.ensure_future(stop.wait())
-        await asyncio.wait({running, stopping}, return_when=asyncio.FIRST_COMPLETED)
-        stopping.cancel()
+        stop_task = asyncio.ensure_future(stop.wait())
+        await asyncio.wait({run_task, stop_task}, return_when=asyncio.FIRST_COMPLETED)
+        stop_task.cancel()
         listener.close()
-        if running.done():
-            with finding_damaged_index(node.directory.index, is_member=node.member is not None):
-                await running
+        if run_task.done():
+            with classify_index_damage(node.directory.index, is_member=node.member is not None):
+                await run_task
         if node.member is not None:
-            await _hand_over(node.member.log)
-        running.cancel()
-        await asyncio.gather(running, return_exceptions=True)
+            await _transfer_leadership(node.member.log)
+        run_task.cancel()
+        await asyncio.gather(run_task, return_exceptions=True)
         await try_flush(node.store)
     finally:
         node.tasks.close()
@@ -101,34 +105,36 @@ async def _serve(
         node.log.close()
 
 
-async def _raise_version(node: NodeParts, running: asyncio.Future[None]) -> None:
+async def _raise_version(node: NodeParts, run_task: asyncio.Future[None]) -> None:
     """Raises the cluster version before serving, so that this release's rules apply from the first
     request. If the disk is full, the next start tries again.
     """
     version = node.directory.read_identity().announced_version
-    raising = asyncio.ensure_future(raise_alone(node.store, node.index, SystemRandom(), version))
-    await asyncio.wait({running, raising}, return_when=asyncio.FIRST_COMPLETED)
-    if not raising.done():
-        raising.cancel()
+    raise_task = asyncio.ensure_future(
+        raise_standalone_version(node.store, node.index, SystemRandom(), version)
+    )
+    await asyncio.wait({run_task, raise_task}, return_when=asyncio.FIRST_COMPLETED)
+    if not raise_task.done():
+        raise_task.cancel()
         return  # the node has failed, and the caller reports the error
     try:
-        await raising
+        await raise_task
     except OperatingError as error:
         _logger.warning("cannot raise the cluster version until the next start: %s", error)
 
 
-async def _hand_over(log: ReplicatedLog) -> None:
+async def _transfer_leadership(log: ReplicatedLog) -> None:
     """Transfers leadership before this node stops, which saves the cluster an election timeout.
     Gives up quickly, because the remaining nodes can still hold an election.
     """
-    for _ in range(_HAND_OVER_ATTEMPTS_MAX):
-        if not log.leads:
+    for _ in range(_TRANSFER_ATTEMPTS_MAX):
+        if not log.is_leader:
             return
-        log.hand_over()
-        await asyncio.sleep(_HAND_OVER_INTERVAL_S)
+        log.transfer_leadership()
+        await asyncio.sleep(_TRANSFER_INTERVAL_S)
 
 
-def _warn_of_losses(settings: Settings) -> None:
+def _warn_of_weak_durability(settings: Settings) -> None:
     sync = settings.storage.sync
     strategy = sync.strategy(sync.metadata)
     if not strategy.is_always:
@@ -153,7 +159,7 @@ def _warn_of_losses(settings: Settings) -> None:
 async def _measure_quorum(tasks: Tasks, log: ReplicatedLog) -> NoReturn:
     metrics = QuorumMetrics()
     while True:
-        metrics.see(log.view())
+        metrics.update(log.view())
         await tasks.sleep(_QUORUM_INTERVAL_S)
 
 
@@ -162,8 +168,8 @@ async def _measure_upgrade(tasks: Tasks, index: IndexReader) -> None:
     metrics = UpgradeMetrics()
     while True:
         with index.snapshot() as snapshot:
-            is_finished = cluster_version(snapshot) >= NEWEST
-        metrics.see(is_finished=is_finished)
+            is_finished = cluster_version(snapshot) >= NEWEST_CLUSTER_VERSION
+        metrics.update(is_finished=is_finished)
         if is_finished:
             return
         await tasks.sleep(_UPGRADE_INTERVAL_S)
@@ -172,7 +178,7 @@ async def _measure_upgrade(tasks: Tasks, index: IndexReader) -> None:
 async def _run(node: NodeParts, settings: Settings) -> None:
     jobs = [
         node.store.run(),
-        flush_often(node.store, node.tasks),
+        run_index_flusher(node.store, node.tasks),
         watch_reserve(node.reserve, node.tasks),
         _measure_upgrade(node.tasks, SqliteIndexReader(node.directory.index)),
         finish_user_conversion(
@@ -180,7 +186,7 @@ async def _run(node: NodeParts, settings: Settings) -> None:
             node.store,
             SqliteIndexReader(node.directory.index),
             SystemRandom(),
-            leads=lambda: node.member is None or node.member.log.leads,
+            is_leader=lambda: node.member is None or node.member.log.is_leader,
         ),
     ]
     if node.member is not None:
@@ -194,13 +200,15 @@ async def _run(node: NodeParts, settings: Settings) -> None:
         jobs.append(_measure_quorum(node.tasks, member.log))
         version = node.directory.read_identity().announced_version
         name = settings.cluster.node_id
-        described = KnownVersions(name, member.log, member.versions, version)
-        jobs.append(raise_in_cluster(node.tasks, node.store, index, SystemRandom(), described))
+        known_versions = KnownVersions(name, member.log, member.versions, version)
+        jobs.append(
+            raise_version_in_cluster(node.tasks, node.store, index, SystemRandom(), known_versions)
+        )
     await asyncio.gather(*jobs)
 
 
 def _open(node: NodeParts, settings: Settings) -> int:
-    with finding_damage(is_member=node.member is not None):
+    with classify_metadata_damage(is_member=node.member is not None):
         return _open_metadata(node, settings)
 
 
@@ -208,5 +216,5 @@ def _open_metadata(node: NodeParts, settings: Settings) -> int:
     node.install_snapshot()
     if settings.storage.wal.recovery == "full":
         key = settings.auth.sealing_key_bytes or node.directory.read_sealing_key()
-        check_fully(OsDisk(), node.directory, key)
+        run_full_check(OsDisk(), node.directory, key)
     return node.open()

@@ -38,9 +38,9 @@ def check_targets(settings: NotificationSettings) -> None:
         library = LIBRARIES.get(target.TYPE)
         if library is not None and find_spec(library) is None:
             raise ConfigurationError(
-                f"{target.place}: the Python module {library} is not installed. Run your `pip "
-                f"install` command again with rucket[{target.TYPE}] in place of rucket, or use the "
-                "container image, which includes the module"
+                f"{target.error_prefix}: the Python module {library} is not installed. Run your "
+                f"`pip install` command again with rucket[{target.TYPE}] in place of rucket, or "
+                "use the container image, which includes the module"
             )
         create_sink(target).close()
 

@@ -25,8 +25,8 @@ if TYPE_CHECKING:
 
 
 OPEN_FILES_MIN: Final = 256
-OPEN_FILES_ADVISED: Final = 4096
-OPEN_FILES_BESIDES_CONNECTIONS: Final = 512
+OPEN_FILES_RECOMMENDED: Final = 4096
+OPEN_FILES_OVERHEAD: Final = 512
 
 _PORT_WAIT_S: Final = 0.5
 _POLL_INTERVAL_S: Final = 0.05
@@ -41,14 +41,14 @@ def check_encryption_keys(settings: Settings) -> None:
         ConfigurationError: a key is missing, or a file is unusable.
         OperatingError: the key registry cannot be read.
     """
-    register = KeyRegistry(OsDisk(), settings.storage.directory.key_register)
-    register.check(settings.storage.encryption.key_ring())
+    registry = KeyRegistry(OsDisk(), settings.storage.directory.key_registry)
+    registry.check(settings.storage.encryption.key_ring())
     vault = settings.storage.encryption.vault
     if vault.key_service() is not None:
         vault.read_token()
 
 
-def list_master_key(settings: Settings) -> None:
+def register_master_key(settings: Settings) -> None:
     """Registers the active master key. Call this with the data directory locked and after all
     checks, because every later start requires a registered key.
 
@@ -57,8 +57,8 @@ def list_master_key(settings: Settings) -> None:
     """
     ring = settings.storage.encryption.key_ring()
     if ring is not None:
-        register = KeyRegistry(OsDisk(), settings.storage.directory.key_register)
-        register.add(ring.active.key_id, SystemClock().wall_ms())
+        registry = KeyRegistry(OsDisk(), settings.storage.directory.key_registry)
+        registry.add(ring.active.key_id, SystemClock().wall_ms())
 
 
 def check_addresses(settings: Settings) -> None:
@@ -75,7 +75,7 @@ def check_addresses(settings: Settings) -> None:
         _probe("metrics.port", settings.metrics_address)
     if settings.console.enabled:
         _probe("console.bind", settings.console_address)
-    if settings.geo.is_on:
+    if settings.geo.is_enabled:
         _probe(*_region_address(settings))
 
 
@@ -93,19 +93,19 @@ def check_member_addresses(settings: Settings) -> None:
         OperatingError: an address is in use or does not belong to this machine.
     """
     cluster = settings.cluster
-    if not cluster.is_on:
+    if not cluster.is_enabled:
         return
-    taken = {"server.bind": settings.server.bind_address}
+    used_addresses = {"server.bind": settings.server.bind_address}
     if settings.metrics.enabled:
-        taken["metrics.port"] = settings.metrics_address
+        used_addresses["metrics.port"] = settings.metrics_address
     if settings.console.enabled:
-        taken["console.bind"] = settings.console_address
-    if settings.geo.is_on:
-        taken.update([_region_address(settings)])
+        used_addresses["console.bind"] = settings.console_address
+    if settings.geo.is_enabled:
+        used_addresses.update([_region_address(settings)])
     setting = "cluster.bind" if cluster.bind else f"{cluster.node_id} in cluster.peers"
-    addresses = (cluster.bind_address, cluster.copies_bind_address)
+    addresses = (cluster.bind_address, cluster.blob_bind_address)
     for address in addresses:
-        for name, other in taken.items():
+        for name, other in used_addresses.items():
             if address.overlaps(other):
                 raise ConfigurationError(
                     f"{setting} and {name} both need port {address.port}. Cluster traffic uses "
@@ -127,13 +127,13 @@ def check_open_files(settings: Settings) -> None:
             f"the open file limit is {limit}, but a server needs at least {OPEN_FILES_MIN}: "
             "raise the hard limit (ulimit -Hn)"
         )
-    wanted = settings.server.max_connections + OPEN_FILES_BESIDES_CONNECTIONS
-    if limit < max(OPEN_FILES_ADVISED, wanted):
+    needed = settings.server.max_connections + OPEN_FILES_OVERHEAD
+    if limit < max(OPEN_FILES_RECOMMENDED, needed):
         _log.warning(
             "the open file limit is low. Raise the hard limit (ulimit -Hn) or lower "
             "server.max_connections",
             limit=limit,
-            advised=max(OPEN_FILES_ADVISED, wanted),
+            advised=max(OPEN_FILES_RECOMMENDED, needed),
         )
 
 

@@ -20,10 +20,10 @@ from rucket.config.settings import ENVIRONMENT_PREFIX
 from rucket.daemon.child import run_child
 from rucket.daemon.handshake import LINE_SIZE_BYTES_MAX, ExitCode
 from rucket.daemon.process_control import (
-    close_descriptors_but,
-    end_with_parent,
-    forget_variables,
+    close_descriptors_except,
+    exit_with_parent,
     keep_freed_memory,
+    scrub_environment,
 )
 
 if TYPE_CHECKING:
@@ -43,7 +43,7 @@ def prepare_children(modules: Iterable[str]) -> None:
     The children inherit the imported modules, the memory tuning of `tune_memory`, and an
     environment from which the settings have been removed.
     """
-    forget_variables(ENVIRONMENT_PREFIX)
+    scrub_environment(ENVIRONMENT_PREFIX)
     gc.disable()  # the collector would repeatedly scan all modules during the imports
     for module in modules:
         importlib.import_module(module)
@@ -80,22 +80,22 @@ class ChildProcess:
         OSError: the system lacks the resources for another process.
     """
 
-    def __init__(self, order: ChildSpec, held_descriptor: int) -> None:
+    def __init__(self, spec: ChildSpec, held_descriptor: int) -> None:
         supervisor_pid = os.getpid()
-        self.output_descriptor, to_supervisor = os.pipe()
+        self.output_descriptor, supervisor_pipe = os.pipe()
         # Block signals until the child has reset its handlers. Otherwise, a signal to the child
         # would be reported to the supervisor.
         mask = signal.pthread_sigmask(signal.SIG_BLOCK, signal.valid_signals())
         try:
             self.pid = os.fork()
             if self.pid == 0:
-                _live(order, supervisor_pid, mask, to_supervisor, held_descriptor)
+                _child_main(spec, supervisor_pid, mask, supervisor_pipe, held_descriptor)
         except OSError:
             os.close(self.output_descriptor)
             raise
         finally:
             signal.pthread_sigmask(signal.SIG_SETMASK, mask)
-            os.close(to_supervisor)
+            os.close(supervisor_pipe)
         os.set_blocking(self.output_descriptor, False)
         self._exit_code: int | None = None
         self._unfinished_line = b""
@@ -112,9 +112,9 @@ class ChildProcess:
             if not data:
                 self.has_closed_pipe = True
                 break
-            *whole, rest = (self._unfinished_line + data).split(b"\n")
+            *complete_lines, rest = (self._unfinished_line + data).split(b"\n")
             self._unfinished_line = rest[:LINE_SIZE_BYTES_MAX]
-            lines += whole
+            lines += complete_lines
         return lines
 
     def exit_code(self) -> int | None:
@@ -137,20 +137,20 @@ class ChildProcess:
         os.close(self.output_descriptor)
 
 
-def _live(
-    order: ChildSpec,
+def _child_main(
+    spec: ChildSpec,
     supervisor_pid: int,
     signal_mask: set[int | signal.Signals],
-    to_supervisor: int,
+    supervisor_pipe: int,
     held_descriptor: int,
 ) -> NoReturn:
     """Runs the child after the fork and exits without returning to the caller."""
     code = ExitCode.OPERATING_ERROR
     try:
-        end_with_parent(supervisor_pid)
+        exit_with_parent(supervisor_pid)
         signal.pthread_sigmask(signal.SIG_SETMASK, signal_mask)
-        close_descriptors_but({0, 1, 2, to_supervisor, held_descriptor})
-        code = run_child(order, to_supervisor)
+        close_descriptors_except({0, 1, 2, supervisor_pipe, held_descriptor})
+        code = run_child(spec, supervisor_pipe)
     except BaseException:  # noqa: BLE001 -- the top-level handler of the process
         traceback.print_exc()
     finally:

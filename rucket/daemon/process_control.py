@@ -31,7 +31,7 @@ _LIBC = ctypes.CDLL(None, use_errno=True)
 _LIBC.getenv.restype = ctypes.c_void_p
 
 
-def end_with_parent(parent_pid: int) -> None:
+def exit_with_parent(parent_pid: int) -> None:
     """Makes the kernel kill this newly forked process when its parent exits.
 
     Also resets the inherited signal handling. The process ignores the signals that a terminal or
@@ -52,19 +52,19 @@ def name_process(name: str) -> None:
     _LIBC.prctl(_PR_SET_NAME, text.encode(), 0, 0, 0)
 
 
-def close_descriptors_but(kept: Collection[int]) -> None:
-    """Closes all file descriptors except those in `kept`.
+def close_descriptors_except(keep_open: Collection[int]) -> None:
+    """Closes all file descriptors except those in `keep_open`.
 
     Objects that still refer to a closed descriptor must live until the process exits. If they were
     finalized, they could close a descriptor that has since been reused for another file.
     """
     for name in os.listdir("/proc/self/fd"):  # noqa: PTH208 -- descriptors, not files
-        if int(name) not in kept:
+        if int(name) not in keep_open:
             with contextlib.suppress(OSError):  # the descriptor of the listing is already closed
                 os.close(int(name))
 
 
-def forget_variables(prefix: str) -> None:
+def scrub_environment(prefix: str) -> None:
     """Removes variables that may contain secrets from the environment, including the copy in
     ``/proc/PID/environ``. Children do not inherit the variables.
     """

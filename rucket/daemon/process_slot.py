@@ -11,21 +11,21 @@ from rucket.daemon.process import ChildProcess
 if TYPE_CHECKING:
     from rucket.daemon.child import ChildSpec
 
-EARLY_S: Final = 10.0
+EARLY_EXIT_S: Final = 10.0
 """A process that exits within this time of starting is restarted only after a delay."""
 
-RESTART_PAUSE_S_MIN: Final = 0.1
-RESTART_PAUSE_S_MAX: Final = 5.0
+RESTART_DELAY_S_MIN: Final = 0.1
+RESTART_DELAY_S_MAX: Final = 5.0
 
 _DOUBLINGS_MAX: Final = 16
 
 
-def restart_pause_s(early_ends: int) -> float:
+def restart_delay_s(early_exits: int) -> float:
     """Returns the restart delay after the given number of consecutive early exits."""
-    if early_ends == 0:
+    if early_exits == 0:
         return 0.0
-    doublings = min(early_ends - 1, _DOUBLINGS_MAX)
-    return min(RESTART_PAUSE_S_MAX, RESTART_PAUSE_S_MIN * 2.0**doublings)
+    doublings = min(early_exits - 1, _DOUBLINGS_MAX)
+    return min(RESTART_DELAY_S_MAX, RESTART_DELAY_S_MIN * 2.0**doublings)
 
 
 def describe_exit(code: int) -> str:
@@ -48,19 +48,19 @@ class ProcessSlot:
         name: the role, followed by a number if the role has several processes.
         was_ever_ready: whether any process in this slot has become ready.
         start_at: the earliest time for the next start, in seconds on the monotonic clock.
-        early_ends: the number of consecutive processes that exited soon after starting.
+        early_exits: the number of consecutive processes that exited soon after starting.
     """
 
-    def __init__(self, order: ChildSpec, held_descriptor: int) -> None:
-        self.role = order.role
-        self.name = order.name
+    def __init__(self, spec: ChildSpec, held_descriptor: int) -> None:
+        self.role = spec.role
+        self.name = spec.name
         self.process: ChildProcess | None = None
         self.is_ready = False
         self.was_ever_ready = False
         self.refusal = ""
         self.start_at = 0.0
-        self.early_ends = 0
-        self._order = order
+        self.early_exits = 0
+        self._spec = spec
         self._held_descriptor = held_descriptor
         self._started_at = 0.0
 
@@ -72,10 +72,10 @@ class ProcessSlot:
         """
         self._started_at = now
         self.refusal = ""
-        self.process = ChildProcess(self._order, self._held_descriptor)
+        self.process = ChildProcess(self._spec, self._held_descriptor)
         return self.process
 
-    def observe(self) -> bool:
+    def read_reports(self) -> bool:
         """Reads the process's reports and returns whether it has just become ready."""
         assert self.process is not None, "a process is running"
         became_ready = False
@@ -91,14 +91,14 @@ class ProcessSlot:
         if self.process is not None:
             self.process.send_signal(number)
 
-    def leave(self, now: float) -> None:
+    def record_exit(self, now: float) -> None:
         """Records that the process has exited and schedules the next start."""
         if self.process is not None:
             self.process.close()
         self.process = None
         self.is_ready = False
-        self.early_ends = self.early_ends + 1 if now - self._started_at < EARLY_S else 0
-        self.start_at = now + restart_pause_s(self.early_ends)
+        self.early_exits = self.early_exits + 1 if now - self._started_at < EARLY_EXIT_S else 0
+        self.start_at = now + restart_delay_s(self.early_exits)
 
 
 def exited_cleanly(code: int) -> bool:

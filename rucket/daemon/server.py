@@ -14,7 +14,7 @@ from rucket.daemon.declarations import DECLARATIONS
 from rucket.daemon.handshake import ExitCode
 from rucket.daemon.index_repair import IndexRepair
 from rucket.daemon.membership.discovery import with_members, write_members
-from rucket.daemon.preflight import check_addresses, check_member_addresses, list_master_key
+from rucket.daemon.preflight import check_addresses, check_member_addresses, register_master_key
 from rucket.daemon.start_checks import check_data, check_machine
 from rucket.daemon.supervisor import ROLE_MODULES, Supervisor
 from rucket.daemon.version import VERSION
@@ -36,12 +36,12 @@ _log = get_logger(__name__)
 
 
 def run_server(
-    settings: Settings, greet: Callable[[], None], role_modules: Mapping[str, str] = ROLE_MODULES
+    settings: Settings, on_ready: Callable[[], None], role_modules: Mapping[str, str] = ROLE_MODULES
 ) -> ExitCode:
     """Runs a server in this process and its children until it receives a stop signal.
 
     Args:
-        greet: called once, when the server is ready.
+        on_ready: called once, when the server is ready.
         role_modules: the module to run for each process role.
 
     Raises:
@@ -53,16 +53,16 @@ def run_server(
     DECLARATIONS.prepare(read_declarations(settings))
     is_first_start = not (settings.storage.data_dir / LOCK_NAME).exists()
     if is_first_start:  # check first, so that a refused start creates no directory
-        settings = _check_rest(settings)
+        settings = _check_data_and_addresses(settings)
     lock_descriptor = prepare_data_directory(settings.storage.data_dir)
     try:
         Reserve(OsDisk(), str(settings.storage.data_dir)).release_for_start()
         # Check again under the lock, because another process may have changed the directory.
-        settings = _check_rest(settings)
+        settings = _check_data_and_addresses(settings)
         # These writes affect later starts, so they come after all checks. A refused start leaves
         # the format of the data directory unchanged.
         prepare_node_devices(settings.storage)
-        list_master_key(settings)
+        register_master_key(settings)
         write_members(settings)
 
         def announce() -> None:
@@ -73,7 +73,7 @@ def run_server(
                 data_dir=str(settings.storage.data_dir),
                 workers=settings.server.workers,
             )
-            greet()
+            on_ready()
 
         _repair_metadata(settings)
         while True:
@@ -92,8 +92,8 @@ def run_server(
 def _repair_metadata(settings: Settings) -> bool:
     """Performs the repairs that a child process has requested. Returns whether there were any."""
     directory, disk = settings.storage.directory, OsDisk()
-    with _ended_by_signals():
-        repair = IndexRepair(directory, disk, is_member=settings.cluster.is_on)
+    with _exit_on_signals():
+        repair = IndexRepair(directory, disk, is_member=settings.cluster.is_enabled)
         is_rebuilt = repair.rebuild_if_requested()
         is_set_aside = set_damage_aside(directory, disk)
         if is_set_aside:
@@ -101,25 +101,27 @@ def _repair_metadata(settings: Settings) -> bool:
         return is_rebuilt or is_set_aside
 
 
-def _check_rest(settings: Settings) -> Settings:
+def _check_data_and_addresses(settings: Settings) -> Settings:
     """Runs the data and address checks, and returns the settings with the discovered nodes."""
     check_data(settings)
     check_addresses(settings)
-    with _ended_by_signals():
+    with _exit_on_signals():
         settings = with_members(settings, SystemClock(), time.sleep)
     check_member_addresses(settings)
     return settings
 
 
 @contextmanager
-def _ended_by_signals() -> Iterator[None]:
+def _exit_on_signals() -> Iterator[None]:
     """Makes SIGTERM and SIGINT exit this process while it has no children. The kernel applies no
     default signal action to PID 1 of a container.
     """
     numbers = (signal.SIGTERM, signal.SIGINT)
-    before = [signal.signal(number, lambda *_: sys.exit(ExitCode.DRAINED)) for number in numbers]
+    previous_handlers = [
+        signal.signal(number, lambda *_: sys.exit(ExitCode.DRAINED)) for number in numbers
+    ]
     try:
         yield
     finally:
-        for number, handler in zip(numbers, before, strict=True):
+        for number, handler in zip(numbers, previous_handlers, strict=True):
             signal.signal(number, handler)

@@ -62,27 +62,27 @@ class Shutdown:
         Returns:
             Whether the shutdown is complete.
         """
-        if not self._living():
+        if not self._running_slots():
             return True
         now = self._clock.monotonic_s()
         if now >= self._give_up_at:
-            names = [slot.name for slot in self._living()]
+            names = [slot.name for slot in self._running_slots()]
             _log.critical(
                 "some processes cannot be killed because they are stuck in disk I/O", places=names
             )
             return True
-        while self._stage < 0 or not self._living(STOP_ORDER[self._stage][0]):
+        while self._stage < 0 or not self._running_slots(STOP_ORDER[self._stage][0]):
             self._enter_next_stage(now)
         if now >= self._stage_ends_at and not self._killing:
-            self._kill(self._living(STOP_ORDER[self._stage][0]))
+            self._kill(self._running_slots(STOP_ORDER[self._stage][0]))
         return False
 
     def expedite(self) -> None:
         """Kills all processes in response to a second signal."""
         if self._clock.monotonic_s() >= self._may_force_at:
-            self._kill(self._living())
+            self._kill(self._running_slots())
 
-    def _living(self, role: str | None = None) -> list[ProcessSlot]:
+    def _running_slots(self, role: str | None = None) -> list[ProcessSlot]:
         return [
             slot for slot in self._slots if slot.process is not None and role in {None, slot.role}
         ]
@@ -92,7 +92,7 @@ class Shutdown:
         role, share = STOP_ORDER[self._stage]
         self._stage_ends_at = now + share * self._timeout_s
         self._killing = False
-        for slot in self._living(role):
+        for slot in self._running_slots(role):
             slot.signal(STOP_SIGNAL)
 
     def _kill(self, slots: Sequence[ProcessSlot]) -> None:

@@ -49,7 +49,7 @@ def check_machine(settings: Settings) -> Settings:
     check_tls(settings)
     check_targets(settings.notifications)
     check_open_files(settings)
-    if settings.cluster.is_on:
+    if settings.cluster.is_enabled:
         check_engine()
     if not os.path.lexists(settings.storage.data_dir / LOCK_NAME):
         for path in (settings.storage.data_dir, *(each.path for each in settings.storage.devices)):

@@ -14,7 +14,7 @@
 
 The supervisor has a single thread, a selector and no locks. It does no other work, which keeps it
 reliable and makes forking safe (`rucket.daemon.process`). If the supervisor is killed, the kernel
-kills its children (`process_control.end_with_parent`).
+kills its children (`process_control.exit_with_parent`).
 """
 
 from __future__ import annotations
@@ -34,7 +34,7 @@ from rucket.daemon.process_slot import ProcessSlot, describe_exit, exited_cleanl
 from rucket.daemon.shutdown import Shutdown
 from rucket.model.errors import ConfigurationError, OperatingError
 from rucket.observe.log import get_logger
-from rucket.observe.metric_directory import DIRECTORY, empty_metric_directory, forget_process
+from rucket.observe.metric_directory import DIRECTORY, empty_metric_directory, remove_live_gauges
 from rucket.store.index.row_versions import SIZE_BYTES, RowVersions
 
 if TYPE_CHECKING:
@@ -86,20 +86,20 @@ class Supervisor:
         self._metrics_directory = settings.storage.data_dir / DIRECTORY
         workers = [("gateway", f"gateway-{number}") for number in range(settings.server.workers)]
         metrics_directory = str(self._metrics_directory)
-        row_stamps = RowVersions(mmap.mmap(-1, SIZE_BYTES))  # shared by all forked children
-        orders = [
-            ChildSpec(role_modules[role], role, name, settings, row_stamps, metrics_directory)
+        row_versions = RowVersions(mmap.mmap(-1, SIZE_BYTES))  # shared by all forked children
+        specs = [
+            ChildSpec(role_modules[role], role, name, settings, row_versions, metrics_directory)
             for role, name in (("node", "node"), *workers, ("maintenance", "maintenance"))
         ]
         if settings.console.enabled:
-            orders.append(replace(orders[1], module=CONSOLE_MODULE, name="console"))
-        self._modules = [order.module for order in orders]
-        self._slots = [ProcessSlot(order, lock_descriptor) for order in orders]
+            specs.append(replace(specs[1], module=CONSOLE_MODULE, name="console"))
+        self._modules = [spec.module for spec in specs]
+        self._slots = [ProcessSlot(spec, lock_descriptor) for spec in specs]
         self._node = self._slots[0]
         self._selector = selectors.DefaultSelector()
         self._shutdown: Shutdown | None = None
         self._failure: OperatingError | None = None
-        self._ended_badly = False
+        self._had_unclean_exit = False
         self.was_signalled = False
 
     def run(self) -> ExitCode:
@@ -118,18 +118,18 @@ class Supervisor:
             signals = _receive_signals(stack)
             self._selector.register(signals, selectors.EVENT_READ, None)
             prepare_children(self._modules)
-            while not self._is_over():
+            while not self._advance():
                 for key, _ in self._selector.select(self._wait_s()):
                     if key.data is None:
-                        self._receive(signals.recv(4096))
+                        self._handle_signals(signals.recv(4096))
                     else:
-                        self._receive_from(key.data)
-                self._bury_the_dead()
+                        self._read_reports(key.data)
+                self._reap_children()
         if self._failure is not None:
             raise self._failure
-        return ExitCode.OPERATING_ERROR if self._ended_badly else ExitCode.DRAINED
+        return ExitCode.OPERATING_ERROR if self._had_unclean_exit else ExitCode.DRAINED
 
-    def _is_over(self) -> bool:
+    def _advance(self) -> bool:
         """Starts or stops any processes that are due, and returns whether the server has
         stopped.
         """
@@ -152,20 +152,20 @@ class Supervisor:
         """Returns the slots that need a new process. The other roles are not started until the node
         process has become ready for the first time.
         """
-        may_start = self._slots if self._node.was_ever_ready else [self._node]
-        return [slot for slot in may_start if slot.process is None]
+        eligible = self._slots if self._node.was_ever_ready else [self._node]
+        return [slot for slot in eligible if slot.process is None]
 
     def _start(self, slot: ProcessSlot) -> None:
         try:
             process = slot.start(self._clock.monotonic_s())
         except OSError as error:
             _log.error("cannot start a process", place=slot.name, reason=str(error))
-            self._ended(slot, ExitCode.OPERATING_ERROR)
+            self._handle_exit(slot, ExitCode.OPERATING_ERROR)
             return
         self._selector.register(process.output_descriptor, selectors.EVENT_READ, slot)
         _log.debug("started a process", place=slot.name, pid=process.pid)
 
-    def _receive(self, signal_numbers: bytes) -> None:
+    def _handle_signals(self, signal_numbers: bytes) -> None:
         for number in signal_numbers:
             self.was_signalled |= number in (signal.SIGTERM, signal.SIGINT)
             match number:
@@ -180,11 +180,11 @@ class Supervisor:
                 case _:
                     pass  # SIGCHLD only wakes the loop, and may stand for several children
 
-    def _receive_from(self, slot: ProcessSlot) -> None:
+    def _read_reports(self, slot: ProcessSlot) -> None:
         process = slot.process
         if process is None:
             return
-        became_ready = slot.observe()
+        became_ready = slot.read_reports()
         if process.has_closed_pipe:
             self._selector.unregister(process.output_descriptor)
         if not became_ready or self._shutdown is not None:
@@ -195,24 +195,24 @@ class Supervisor:
             self._announced = True
             self._announce()
 
-    def _bury_the_dead(self) -> None:
+    def _reap_children(self) -> None:
         for slot in self._slots:
             process = slot.process
             if process is None or (code := process.exit_code()) is None:
                 continue
             if not process.has_closed_pipe:
-                self._receive_from(slot)
+                self._read_reports(slot)
             if not process.has_closed_pipe:
                 self._selector.unregister(process.output_descriptor)
-            forget_process(self._metrics_directory, slot.name)
-            self._ended(slot, code, process.pid)
+            remove_live_gauges(self._metrics_directory, slot.name)
+            self._handle_exit(slot, code, process.pid)
 
-    def _ended(self, slot: ProcessSlot, code: int, pid: int = 0) -> None:
+    def _handle_exit(self, slot: ProcessSlot, code: int, pid: int = 0) -> None:
         """Handles a process exit by scheduling a restart or stopping the server."""
-        slot.leave(self._clock.monotonic_s())
+        slot.record_exit(self._clock.monotonic_s())
         if self._shutdown is not None:
             if not exited_cleanly(code):
-                self._ended_badly = True
+                self._had_unclean_exit = True
                 _log.warning(
                     "a process did not shut down cleanly", place=slot.name, how=describe_exit(code)
                 )
@@ -220,13 +220,13 @@ class Supervisor:
         _log.error("a process ended", place=slot.name, pid=pid, how=describe_exit(code))
         if code in FINAL_EXIT_CODES:
             self._fail(slot, code, slot.refusal or "see the log for details")
-        elif not slot.was_ever_ready and slot.early_ends >= START_ATTEMPTS_MAX:
-            how = f"it exited {slot.early_ends} times, most recently with {describe_exit(code)}"
-            self._fail(slot, code, f"{how}. See the log for details")
+        elif not slot.was_ever_ready and slot.early_exits >= START_ATTEMPTS_MAX:
+            detail = f"it exited {slot.early_exits} times, most recently with {describe_exit(code)}"
+            self._fail(slot, code, f"{detail}. See the log for details")
 
     def _fail(self, slot: ProcessSlot, code: int, reason: str) -> None:
-        configuration = code == ExitCode.CONFIGURATION_ERROR
-        error_class = ConfigurationError if configuration else OperatingError
+        is_configuration_error = code == ExitCode.CONFIGURATION_ERROR
+        error_class = ConfigurationError if is_configuration_error else OperatingError
         self._failure = error_class(f"the {slot.name} process can't run: {reason}")
         self._begin_shutdown()
 
@@ -254,6 +254,6 @@ def _receive_signals(stack: ExitStack) -> socket.socket:
     stack.callback(signal.set_wakeup_fd, previous)
     for number in (signal.SIGTERM, signal.SIGINT, signal.SIGHUP, signal.SIGCHLD):
         signal.signal(number, lambda *_: None)
-        after = signal.SIG_DFL if number == signal.SIGCHLD else signal.SIG_IGN
-        stack.callback(signal.signal, number, after)
+        final_handler = signal.SIG_DFL if number == signal.SIGCHLD else signal.SIG_IGN
+        stack.callback(signal.signal, number, final_handler)
     return receiver

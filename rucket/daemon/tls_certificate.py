@@ -51,7 +51,7 @@ def load_certificate(certificate: Path, key: Path) -> ssl.SSLContext:
     return context
 
 
-class RenewedCertificate:
+class ReloadingCertificate:
     """A certificate that is reloaded when its files change. All methods block.
 
     Attributes:
@@ -63,13 +63,13 @@ class RenewedCertificate:
 
     def __init__(self, certificate: Path, key: Path) -> None:
         self._files = (certificate, key)
-        self._state = self._poll()
+        self._state = self._fingerprint()
         self._refused_state: object = None
         self.context = load_certificate(certificate, key)
 
-    def renew(self) -> bool:
+    def reload(self) -> bool:
         """Reloads the files if they have changed, and returns whether a new pair was loaded."""
-        state = self._poll()
+        state = self._fingerprint()
         if state == self._state:
             return False
         try:
@@ -86,7 +86,7 @@ class RenewedCertificate:
         _log.info("reloaded the certificate", tls_cert=str(self._files[0]))
         return True
 
-    def _poll(self) -> tuple[tuple[int, int, int], ...]:
+    def _fingerprint(self) -> tuple[tuple[int, int, int], ...]:
         """Returns a fingerprint of the files. Call this before reading the files, so that no change
         is missed.
         """
@@ -99,7 +99,7 @@ class RenewedCertificate:
 
 async def wait_for_certificate(
     settings: ServerSettings, stop: StopSignal
-) -> RenewedCertificate | None:
+) -> ReloadingCertificate | None:
     """Waits for a gateway's initial certificate. Returns None without TLS or if `stop` is set.
 
     The server started with a valid pair, so an invalid pair means that a renewal is in progress. If
@@ -112,7 +112,7 @@ async def wait_for_certificate(
     with closing(AsyncioTasks(1)) as tasks:
         while not stop.is_set():
             try:
-                return RenewedCertificate(certificate, key)
+                return ReloadingCertificate(certificate, key)
             except ConfigurationError as error:
                 if str(error) != logged_reason:
                     logged_reason = str(error)
@@ -124,11 +124,11 @@ async def wait_for_certificate(
     return None
 
 
-async def renew_certificate(
-    certificate: RenewedCertificate, server: HttpServer, tasks: Tasks
+async def watch_certificate(
+    certificate: ReloadingCertificate, server: HttpServer, tasks: Tasks
 ) -> NoReturn:
     """Keeps the server's certificate up to date until cancelled."""
     while True:
         await tasks.sleep(CHECK_INTERVAL_S)
-        if await tasks.run_blocking(certificate.renew):
-            server.show_certificate(certificate.context)
+        if await tasks.run_blocking(certificate.reload):
+            server.set_tls_context(certificate.context)

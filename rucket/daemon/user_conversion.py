@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Final
 from rucket.model.errors import OperatingError
 from rucket.model.names import ID_SIZE_BYTES
 from rucket.state.commands import ConvertUsers
-from rucket.state.iam.indexing import has_iam_records
+from rucket.state.iam.indexing import supports_iam_records
 from rucket.state.rules.user_conversion import has_users_to_convert
 
 if TYPE_CHECKING:
@@ -29,16 +29,16 @@ _logger = logging.getLogger(__name__)
 
 
 async def finish_user_conversion(
-    tasks: Tasks, store: Store, index: IndexReader, random: Random, leads: Callable[[], bool]
+    tasks: Tasks, store: Store, index: IndexReader, random: Random, is_leader: Callable[[], bool]
 ) -> None:
     """Commits conversion batches while this node is the leader, until all users are converted."""
     while True:
         with index.snapshot() as snapshot:
-            has_started, has_work = has_iam_records(snapshot), has_users_to_convert(snapshot)
+            has_started, has_work = supports_iam_records(snapshot), has_users_to_convert(snapshot)
         if has_started and not has_work:
             return
         pause_s = _POLL_INTERVAL_S
-        if has_work and leads():
+        if has_work and is_leader():
             try:
                 await store.commit(ConvertUsers(random.token_bytes(ID_SIZE_BYTES)))
                 pause_s = _PAUSE_S

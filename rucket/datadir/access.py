@@ -63,7 +63,7 @@ def prepare_data_directory(path: Path) -> int:
     return descriptor
 
 
-def check_place(path: Path) -> None:
+def check_location(path: Path) -> None:
     """Checks that the data directory exists or could be created, without creating it.
 
     Raises:
@@ -91,10 +91,10 @@ def check_mounts(data_dir: Path, devices: Sequence[str]) -> None:
     """
     disk = OsDisk()
     directory = DataDirectory(str(data_dir), disk)
-    own = [directory.root, directory.log, directory.index, directory.checkpoints]
-    for path in own if devices else [*own, directory.devices.default_device]:
+    metadata_paths = [directory.root, directory.log, directory.index, directory.checkpoints]
+    for path in metadata_paths if devices else [*metadata_paths, directory.devices.default_device]:
         refuse_missing_mount(disk, "storage.data_dir", path, os.path.realpath)
-    check_place(data_dir)
+    check_location(data_dir)
     registry = read_registry(disk, directory.devices)
     known = {
         each.path

@@ -21,11 +21,11 @@ import posixpath
 from contextlib import contextmanager, suppress
 from typing import TYPE_CHECKING, Any, Final
 
-from rucket.cluster.log.consensus_state import note_lost_data
+from rucket.cluster.log.consensus_state import record_lost_data
 from rucket.model.errors import CorruptionError, CorruptRowError
 from rucket.runtime.system import SystemRandom
 from rucket.store.small_documents import DocumentFormat
-from rucket.store.wal.repair import begin_log
+from rucket.store.wal.repair import create_empty_log
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -33,7 +33,7 @@ if TYPE_CHECKING:
     from rucket.datadir.data_directory import DataDirectory
     from rucket.ports.disk import Disk
 
-DAMAGE_NOTE_FORMAT_VERSION: Final = 1
+DAMAGE_REPORT_FORMAT_VERSION: Final = 1
 _PREFIX: Final = "damaged-"
 
 _logger = logging.getLogger(__name__)
@@ -44,7 +44,7 @@ class DamagedMetadataError(CorruptionError):
 
 
 @contextmanager
-def finding_damage(*, is_member: bool) -> Iterator[None]:
+def classify_metadata_damage(*, is_member: bool) -> Iterator[None]:
     """Classifies corruption found while opening the log and the index.
 
     Raises:
@@ -55,11 +55,11 @@ def finding_damage(*, is_member: bool) -> Iterator[None]:
     except CorruptionError as error:
         if not is_member:
             raise
-        raise DamagedMetadataError(error.what, error.detail) from error
+        raise DamagedMetadataError(error.subject, error.detail) from error
 
 
 @contextmanager
-def finding_damaged_index(path: str, *, is_member: bool) -> Iterator[None]:
+def classify_index_damage(path: str, *, is_member: bool) -> Iterator[None]:
     """Classifies index corruption found while the node is running. Corrupt responses from peers are
     not a reason to set anything aside.
 
@@ -69,46 +69,51 @@ def finding_damaged_index(path: str, *, is_member: bool) -> Iterator[None]:
     try:
         yield
     except CorruptionError as error:
-        if is_member and (isinstance(error, CorruptRowError) or error.what == path):
-            raise DamagedMetadataError(error.what, error.detail) from error
+        if is_member and (isinstance(error, CorruptRowError) or error.subject == path):
+            raise DamagedMetadataError(error.subject, error.detail) from error
         raise
 
 
-def set_aside_before(directory: DataDirectory, disk: Disk) -> dict[str, list[str]]:
+def list_set_aside(directory: DataDirectory, disk: Disk) -> dict[str, list[str]]:
     """Returns each existing ``damaged-*`` directory with the names of its entries."""
-    places = [
+    paths = [
         posixpath.join(directory.root, name)
         for name in disk.list_directory(directory.root)
         if name.startswith(_PREFIX)
     ]
-    return {place: disk.list_directory(place) for place in places}
+    return {path: disk.list_directory(path) for path in paths}
 
 
-def _interpret(content: Any) -> tuple[str, bool]:
-    place = content["place"]
-    if not isinstance(place, str) or not place.startswith(_PREFIX) or "/" in place:
+def _decode(content: Any) -> tuple[str, bool]:
+    directory_name = content["place"]
+    if (
+        not isinstance(directory_name, str)
+        or not directory_name.startswith(_PREFIX)
+        or "/" in directory_name
+    ):
         raise ValueError("the name of the target directory is invalid")
-    return place, bool(content["has_log"])
+    return directory_name, bool(content["has_log"])
 
 
 _FORMAT: Final = DocumentFormat[tuple[str, bool]](
-    DAMAGE_NOTE_FORMAT_VERSION,
+    DAMAGE_REPORT_FORMAT_VERSION,
     "damage",
     lambda note: {"place": note[0], "has_log": note[1]},
-    _interpret,
+    _decode,
 )
 
 
-def note_damage(directory: DataDirectory, disk: Disk, *, has_log: bool) -> None:
-    """Requests that the server set the index aside after its processes exit. With `has_log`, the
-    log and checkpoints are set aside as well.
+def record_damage(directory: DataDirectory, disk: Disk, *, includes_log: bool) -> None:
+    """Requests that the server set the index aside after its processes exit.
+
+    With `includes_log`, the log and checkpoints are set aside as well.
 
     Raises:
         StorageFullError, DeviceError: the request cannot be written.
     """
-    disk.make_directory(posixpath.dirname(directory.damage_note))
-    place = f"{_PREFIX}{SystemRandom().token_bytes(4).hex()}"
-    _FORMAT.write(disk, directory.damage_note, (place, has_log))
+    disk.make_directory(posixpath.dirname(directory.damage_report))
+    directory_name = f"{_PREFIX}{SystemRandom().token_bytes(4).hex()}"
+    _FORMAT.write(disk, directory.damage_report, (directory_name, includes_log))
 
 
 def set_damage_aside(directory: DataDirectory, disk: Disk) -> bool:
@@ -122,26 +127,26 @@ def set_damage_aside(directory: DataDirectory, disk: Disk) -> bool:
         OperatingError: a disk operation failed.
     """
     try:
-        place, has_log = _FORMAT.read(disk, directory.damage_note)
+        directory_name, includes_log = _FORMAT.read(disk, directory.damage_report)
     except FileNotFoundError:
         return False
-    kept = posixpath.join(directory.root, place)
-    disk.make_directory(kept)
-    moved = disk.list_directory(kept)
+    destination = posixpath.join(directory.root, directory_name)
+    disk.make_directory(destination)
+    moved = disk.list_directory(destination)
     paths = [posixpath.dirname(directory.index)]
-    if has_log:
-        note_lost_data(disk, directory.journal)
-        paths += [directory.checkpoints, directory.seed, directory.log]
+    if includes_log:
+        record_lost_data(disk, directory.raft_log)
+        paths += [directory.checkpoints, directory.incoming_snapshot, directory.log]
     for path in paths:
         name = posixpath.basename(path)
         if name not in moved:
             with suppress(FileNotFoundError):
-                disk.rename(path, posixpath.join(kept, name))
-    disk.sync_directory(kept)
-    if has_log:
-        begin_log(disk, directory.log, 1, 1, SystemRandom())
+                disk.rename(path, posixpath.join(destination, name))
+    disk.sync_directory(destination)
+    if includes_log:
+        create_empty_log(disk, directory.log, 1, 1, SystemRandom())
     disk.sync_directory(directory.root)
-    disk.remove(directory.damage_note)
-    disk.sync_directory(posixpath.dirname(directory.damage_note))
-    _logger.warning("the damaged metadata was moved to %s", kept)
+    disk.remove(directory.damage_report)
+    disk.sync_directory(posixpath.dirname(directory.damage_report))
+    _logger.warning("the damaged metadata was moved to %s", destination)
     return True

@@ -48,9 +48,9 @@ from rucket.model.errors import (
     StorageFullError,
 )
 from rucket.model.formats import unknown_format
-from rucket.state.cluster_version import NEWEST, OLDEST
+from rucket.state.cluster_version import NEWEST_CLUSTER_VERSION, OLDEST_CLUSTER_VERSION
 from rucket.store.blobs.device_preparation import DevicePaths
-from rucket.store.small_documents import make_small_file, read_small_file, replace_small_file
+from rucket.store.small_documents import create_small_file, read_small_file, replace_small_file
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -59,7 +59,7 @@ if TYPE_CHECKING:
     from rucket.ports.disk import Disk
     from rucket.ports.random import Random
 
-DATA_DIRECTORY_FORMAT_VERSION = NEWEST
+DATA_DIRECTORY_FORMAT_VERSION = NEWEST_CLUSTER_VERSION
 """The format of the newest cluster version. Version 1 is the first release.
 
 Startup upgrades the directory to this format unless upgrades are finalized manually. Earlier
@@ -71,7 +71,7 @@ SEALING_KEY_SIZE_BYTES = 32
 _logger = logging.getLogger(__name__)
 
 
-def _check(fields: dict[str, object]) -> int:
+def _checksum(fields: dict[str, object]) -> int:
     return crc32c(json.dumps(fields, sort_keys=True).encode())
 
 
@@ -96,15 +96,15 @@ class NodeIdentity:
         While a rollback to the previous release is possible, this version is limited to the format
         version of the data directory.
         """
-        is_held = max(self.format_version, self.made_for) < NEWEST
-        return self.format_version if is_held else NEWEST
+        allows_rollback = max(self.format_version, self.made_for) < NEWEST_CLUSTER_VERSION
+        return self.format_version if allows_rollback else NEWEST_CLUSTER_VERSION
 
 
 def _encode(identity: NodeIdentity) -> bytes:
     fields = asdict(identity)
     if not identity.made_for:
         del fields["made_for"]
-    return json.dumps({**fields, "check": _check(fields)}, indent=2).encode() + b"\n"
+    return json.dumps({**fields, "check": _checksum(fields)}, indent=2).encode() + b"\n"
 
 
 class DataDirectory:
@@ -116,27 +116,27 @@ class DataDirectory:
         self.log = posixpath.join(root, "wal")
         self.repaired_log = posixpath.join(root, "wal-repaired")
         self.replaced_logs = posixpath.join(root, "wal-replaced")
-        self.journal = posixpath.join(root, "consensus")
-        self.seed = posixpath.join(root, "seed")
+        self.raft_log = posixpath.join(root, "consensus")
+        self.incoming_snapshot = posixpath.join(root, "seed")
         self.index = posixpath.join(root, "index", "index.db")
         self.checkpoints = posixpath.join(root, "checkpoints")
         self.devices = DevicePaths(
             root,
             registry=posixpath.join(root, "devices.json"),
-            marks=posixpath.join(root, "run", "devices"),
+            flags=posixpath.join(root, "run", "devices"),
         )
         self.quarantine = posixpath.join(root, "quarantine")
-        self.key_register = posixpath.join(root, "keys", "encryption.json")
+        self.key_registry = posixpath.join(root, "keys", "encryption.json")
         self.scrub_cursor = posixpath.join(root, "state", "scrub.json")
         self.members = posixpath.join(root, "state", "members.json")
-        self.damage_note = posixpath.join(root, "state", "damage.json")
+        self.damage_report = posixpath.join(root, "state", "damage.json")
         self.index_repair = posixpath.join(root, "state", "index-repair.json")
         self.log_cursors = posixpath.join(root, "state", "cursors")
         self.access_logs = posixpath.join(root, "state", "access-logs")
-        self.garbage_gate = posixpath.join(root, "state", "garbage.lock")
-        self.leases = posixpath.join(root, "run", "leases")
+        self.gc_lock = posixpath.join(root, "state", "garbage.lock")
+        self.watermarks = posixpath.join(root, "run", "leases")
         self.repair_work = posixpath.join(root, "run", "repair")
-        self.absent_copies = posixpath.join(root, "run", "absent")
+        self.absent_replicas = posixpath.join(root, "run", "absent")
         self.jobs = posixpath.join(root, "run", "jobs")
         self.peer_health = posixpath.join(root, "run", "peers")
         self.node_socket = posixpath.join(root, "run", "node.sock")
@@ -164,12 +164,12 @@ class DataDirectory:
             return None
 
     def prepare(
-        self, clock: Clock, random: Random, *, finishes_upgrades: bool = True
+        self, clock: Clock, random: Random, *, finalizes_upgrades: bool = True
     ) -> NodeIdentity:
         """Creates missing parts, upgrades the directory's format and returns its identity.
 
         Args:
-            finishes_upgrades: if false, the format is unchanged until `raise_format` is called.
+            finalizes_upgrades: if false, the format is unchanged until `upgrade_format` is called.
 
         Raises:
             DataDirectoryError: the directory has data but no identity, because it is damaged or
@@ -180,16 +180,22 @@ class DataDirectory:
         for path in (self._identity, self._sealing_key, self.index, self.node_socket):
             self._disk.make_directory(posixpath.dirname(path))
         if found is not None:
-            self._keep_name(self._identity)
+            self._sync_directory_entry(self._identity)
         else:
             # The node may join a cluster that is later rolled back to the previous release.
-            format_version, made_for = (NEWEST, 0) if finishes_upgrades else (OLDEST, NEWEST)
+            format_version, made_for = (
+                (NEWEST_CLUSTER_VERSION, 0)
+                if finalizes_upgrades
+                else (OLDEST_CLUSTER_VERSION, NEWEST_CLUSTER_VERSION)
+            )
             node_id = random.token_bytes(8).hex()
             identity = NodeIdentity(format_version, node_id, clock.wall_ms(), made_for)
-            make_small_file(self._disk, self._identity, _encode(identity))
-        return self.raise_format(NEWEST if finishes_upgrades else OLDEST)
+            create_small_file(self._disk, self._identity, _encode(identity))
+        return self.upgrade_format(
+            NEWEST_CLUSTER_VERSION if finalizes_upgrades else OLDEST_CLUSTER_VERSION
+        )
 
-    def raise_format(self, format_version: int) -> NodeIdentity:
+    def upgrade_format(self, format_version: int) -> NodeIdentity:
         """Durably upgrades the directory to at least `format_version` and returns its identity.
         Call this before storing anything that earlier releases cannot read.
         """
@@ -237,7 +243,7 @@ class DataDirectory:
             format_version = int(fields["format_version"])
             if format_version not in _KNOWN_FORMAT_VERSIONS:
                 raise unknown_format(self._identity, format_version, _KNOWN_FORMAT_VERSIONS)
-            if fields.pop("check") != _check(fields):
+            if fields.pop("check") != _checksum(fields):
                 raise CorruptionError(self._identity, "checksum mismatch")
             node_id, created_ms = str(fields["node_id"]), int(fields["created_ms"])
             return NodeIdentity(format_version, node_id, created_ms, int(fields.get("made_for", 0)))
@@ -245,15 +251,15 @@ class DataDirectory:
             raise CorruptionError(self._identity, "the content is not valid") from error
 
     def check_sealing_key(self, shared: bytes | None) -> None:
-        """Runs the checks of `make_sealing_key` without writing anything.
+        """Runs the checks of `ensure_sealing_key` without writing anything.
 
         Raises:
-            ConfigurationError, CorruptionError: see `make_sealing_key`.
+            ConfigurationError, CorruptionError: see `ensure_sealing_key`.
         """
         with suppress(FileNotFoundError):
-            self._refuse_other_key(self.read_sealing_key(), shared)
+            self._check_key_matches(self.read_sealing_key(), shared)
 
-    def make_sealing_key(self, random: Random, shared: bytes | None = None) -> bytes:
+    def ensure_sealing_key(self, random: Random, shared: bytes | None = None) -> bytes:
         """Returns the directory's sealing key, creating it if necessary.
 
         Args:
@@ -267,13 +273,13 @@ class DataDirectory:
             key = self.read_sealing_key()
         except FileNotFoundError:
             key = shared or random.token_bytes(SEALING_KEY_SIZE_BYTES)
-            make_small_file(self._disk, self._sealing_key, key)
+            create_small_file(self._disk, self._sealing_key, key)
         else:
-            self._keep_name(self._sealing_key)
-        self._refuse_other_key(key, shared)
+            self._sync_directory_entry(self._sealing_key)
+        self._check_key_matches(key, shared)
         return key
 
-    def _refuse_other_key(self, key: bytes, shared: bytes | None) -> None:
+    def _check_key_matches(self, key: bytes, shared: bytes | None) -> None:
         if shared is not None and key != shared:
             raise ConfigurationError(
                 f"the sealing key of this node, {self._sealing_key}, does not match the "
@@ -312,7 +318,7 @@ class DataDirectory:
                     "or choose an empty data_dir"
                 )
 
-    def _keep_name(self, path: str) -> None:
+    def _sync_directory_entry(self, path: str) -> None:
         """Syncs a file's directory entry before the file is relied on.
 
         The process that created the file may have been killed before the sync. A power failure

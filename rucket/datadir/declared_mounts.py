@@ -28,11 +28,11 @@ if TYPE_CHECKING:
 
 FSTAB: Final = "/etc/fstab"
 UNIT_DIRECTORIES: Final = ("/etc/systemd/system", "/run/systemd/system")
-MOUNTED: Final = "/proc/self/mountinfo"
+MOUNTINFO: Final = "/proc/self/mountinfo"
 
 _UNIT_SUFFIX: Final = ".mount"
 _ESCAPE: Final = re.compile(rb"\\([0-7]{3})")
-_PIECE_SIZE_BYTES: Final = 64 * 1024
+_CHUNK_SIZE_BYTES: Final = 64 * 1024
 _SIZE_BYTES_MAX: Final = 16 * 1024 * 1024
 _AUTOMOUNT: Final = "autofs"
 
@@ -42,28 +42,28 @@ class DeclaredMount:
     """A mount that the system configuration declares.
 
     Attributes:
-        bound: the source directory of a bind mount. Empty for other mounts.
+        bind_source: the source directory of a bind mount. Empty for other mounts.
     """
 
     path: str
     file: str
     remedy: str
-    bound: str = ""
+    bind_source: str = ""
 
 
-def declared_by_fstab(text: str) -> Iterator[DeclaredMount]:
+def parse_fstab(text: str) -> Iterator[DeclaredMount]:
     """Yields the fstab entries that are mounted at boot or on demand."""
     for line in text.split("\n"):
         source, path, kind, options, *_ = (*line.replace("\t", " ").split(), "", "", "", "")
         path = _unescaped(path)
         if source.startswith("#") or not path.startswith("/") or kind == "swap":
             continue
-        if not _has(options, "noauto") or _has(options, "x-systemd.automount"):
-            bound = _unescaped(source) if _is_bind(options) else ""
-            yield DeclaredMount(posixpath.normpath(path), FSTAB, f"mount {path}", bound)
+        if not _has_option(options, "noauto") or _has_option(options, "x-systemd.automount"):
+            bind_source = _unescaped(source) if _is_bind(options) else ""
+            yield DeclaredMount(posixpath.normpath(path), FSTAB, f"mount {path}", bind_source)
 
 
-def declared_by_unit(file: str, text: str) -> DeclaredMount | None:
+def parse_mount_unit(file: str, text: str) -> DeclaredMount | None:
     """Parses a systemd mount unit. Returns None for a masked unit."""
     section, values = "", {"Where": "", "What": "", "Options": ""}
     for line in map(str.strip, text.split("\n")):
@@ -75,8 +75,8 @@ def declared_by_unit(file: str, text: str) -> DeclaredMount | None:
     if not values["Where"].startswith("/"):
         return None
     remedy = f"systemctl enable --now '{posixpath.basename(file)}'"
-    bound = values["What"] if _is_bind(values["Options"]) else ""
-    return DeclaredMount(posixpath.normpath(values["Where"]), file, remedy, bound)
+    bind_source = values["What"] if _is_bind(values["Options"]) else ""
+    return DeclaredMount(posixpath.normpath(values["Where"]), file, remedy, bind_source)
 
 
 def mount_points(text: str) -> set[str]:
@@ -92,12 +92,15 @@ def mount_points(text: str) -> set[str]:
     points = set()
     for fields in entries:
         device, root, point = mounts[fields[0]]
-        below = mounts.get(fields[1])
-        if below is not None and fields[0] != fields[1]:
-            below_device, below_root, below_point = below
-            way = posixpath.relpath(point, below_point)
-            same = (below_device, posixpath.normpath(posixpath.join(below_root, way)))
-            if (device, root) == same:
+        parent = mounts.get(fields[1])
+        if parent is not None and fields[0] != fields[1]:
+            parent_device, parent_root, parent_point = parent
+            relative_path = posixpath.relpath(point, parent_point)
+            underlying = (
+                parent_device,
+                posixpath.normpath(posixpath.join(parent_root, relative_path)),
+            )
+            if (device, root) == underlying:
                 continue
         if fields[fields.index("-") + 1] != _AUTOMOUNT:
             points.add(point)
@@ -106,8 +109,8 @@ def mount_points(text: str) -> set[str]:
 
 def mount_point_of(disk: Disk, path: str, resolve: Callable[[str], str]) -> str:
     """Returns the mount point of the file system that contains, or would contain, `path`."""
-    mounted = mount_points(_read(disk, MOUNTED))
-    return next((each for each in _and_above(resolve(path)) if each in mounted), "/")
+    mounted = mount_points(_read(disk, MOUNTINFO))
+    return next((each for each in _path_and_ancestors(resolve(path)) if each in mounted), "/")
 
 
 def missing_mount(disk: Disk, path: str, resolve: Callable[[str], str]) -> DeclaredMount | None:
@@ -117,28 +120,28 @@ def missing_mount(disk: Disk, path: str, resolve: Callable[[str], str]) -> Decla
         path: the path to be written, which need not exist.
         resolve: resolves the symbolic links in a path.
     """
-    declared = list(_declared(disk))
+    declared = list(_declared_mounts(disk))
     seen: set[str] = set()
     while path not in seen:  # a directory may be bound onto itself
         seen.add(path)
-        above = set(_and_above(resolve(path)))
+        ancestors = set(_path_and_ancestors(resolve(path)))
         # Do not resolve unrelated mounts, which could be on an unresponsive server.
-        near = above.union(_and_above(path))
-        points = {resolve(each.path): each for each in declared if each.path in near}
+        candidates = ancestors.union(_path_and_ancestors(path))
+        points = {resolve(each.path): each for each in declared if each.path in candidates}
         if not points:
             return None
         point = max(points, key=len)
         nearest = points[point]
         with suppress(FileNotFoundError, DeviceError):
             disk.list_directory(point)  # triggers an automount
-        mounted = mount_points(_read(disk, MOUNTED))
-        is_there = any(each in mounted and len(each) >= len(point) for each in above)
-        is_same = bool(nearest.bound) and resolve(nearest.bound) == point
-        if mounted and not is_there and not is_same:
+        mounted = mount_points(_read(disk, MOUNTINFO))
+        is_mounted = any(each in mounted and len(each) >= len(point) for each in ancestors)
+        is_self_bind = bool(nearest.bind_source) and resolve(nearest.bind_source) == point
+        if mounted and not is_mounted and not is_self_bind:
             return nearest
-        if not nearest.bound:
+        if not nearest.bind_source:
             return None
-        path = posixpath.join(nearest.bound, posixpath.relpath(resolve(path), point))
+        path = posixpath.join(nearest.bind_source, posixpath.relpath(resolve(path), point))
         path = posixpath.normpath(path)
     return None
 
@@ -167,29 +170,29 @@ def _unescaped(field: str) -> str:
     return raw.decode(errors="surrogateescape")
 
 
-def _has(options: str, name: str) -> bool:
+def _has_option(options: str, name: str) -> bool:
     return name in options.split(",")
 
 
 def _is_bind(options: str) -> bool:
-    return _has(options, "bind") or _has(options, "rbind")
+    return _has_option(options, "bind") or _has_option(options, "rbind")
 
 
-def _and_above(path: str) -> Iterator[str]:
+def _path_and_ancestors(path: str) -> Iterator[str]:
     while path != "/":
         yield path
         path = posixpath.dirname(path)
     # Skip the root, which is always mounted and proves nothing about the paths under it.
 
 
-def _declared(disk: Disk) -> Iterator[DeclaredMount]:
-    yield from declared_by_fstab(_read(disk, FSTAB))
+def _declared_mounts(disk: Disk) -> Iterator[DeclaredMount]:
+    yield from parse_fstab(_read(disk, FSTAB))
     for directory in UNIT_DIRECTORIES:
         with suppress(FileNotFoundError, DeviceError):
             for name in disk.list_directory(directory):
                 if name.endswith(_UNIT_SUFFIX):
                     file = posixpath.join(directory, name)
-                    unit = declared_by_unit(file, _read(disk, file))
+                    unit = parse_mount_unit(file, _read(disk, file))
                     if unit is not None:
                         yield unit
 
@@ -199,7 +202,7 @@ def _read(disk: Disk, path: str) -> str:
     content = b""
     with suppress(FileNotFoundError, DeviceError), closing(disk.open(path)) as file:
         while len(content) < _SIZE_BYTES_MAX and (
-            piece := file.read_at(len(content), _PIECE_SIZE_BYTES)
+            chunk := file.read_at(len(content), _CHUNK_SIZE_BYTES)
         ):
-            content += piece
+            content += chunk
     return content.decode(errors="surrogateescape")

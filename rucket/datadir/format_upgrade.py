@@ -4,7 +4,11 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from rucket.state.cluster_version import NEWEST, cluster_version, require_known
+from rucket.state.cluster_version import (
+    NEWEST_CLUSTER_VERSION,
+    cluster_version,
+    require_supported_version,
+)
 
 if TYPE_CHECKING:
     from rucket.datadir.data_directory import DataDirectory
@@ -27,12 +31,12 @@ class FormatUpgrader:
         Raises:
             UnknownFormatError: the index has a cluster version from a newer release.
         """
-        require_known(cluster_version(rows), self._directory.index)
-        self.follow(rows)
+        require_supported_version(cluster_version(rows), self._directory.index)
+        self.upgrade_if_needed(rows)
 
-    def follow(self, rows: Snapshot) -> None:
+    def upgrade_if_needed(self, rows: Snapshot) -> None:
         """Upgrades the format if the uncommitted `rows` require it."""
-        if self._format_version < NEWEST:
+        if self._format_version < NEWEST_CLUSTER_VERSION:
             version = cluster_version(rows)
             if version > self._format_version:
-                self._format_version = self._directory.raise_format(version).format_version
+                self._format_version = self._directory.upgrade_format(version).format_version

@@ -38,7 +38,7 @@ class GcLock:
         self._path = path
 
     @contextmanager
-    def closed(self) -> Iterator[None]:
+    def suspend_gc(self) -> Iterator[None]:
         """Suspends garbage collection inside the context. Waits for a running batch to finish."""
         descriptor = self._open()
         try:
@@ -48,7 +48,7 @@ class GcLock:
             os.close(descriptor)
 
     @contextmanager
-    def passed(self) -> Iterator[bool]:
+    def try_lock_for_gc(self) -> Iterator[bool]:
         """Yields whether garbage may be deleted inside the context (False during a backup)."""
         descriptor = self._open()
         try:
@@ -73,11 +73,11 @@ class GcLock:
 
 
 @contextmanager
-def locked_for_backup(directory: str, taken: OperatingError) -> Iterator[None]:
+def locked_for_backup(directory: str, busy_error: OperatingError) -> Iterator[None]:
     """Locks a directory that only a single backup may use at a time.
 
     Raises:
-        OperatingError: the error `taken`, if another process holds the lock.
+        OperatingError: the error `busy_error`, if another process holds the lock.
     """
     flags = os.O_RDWR | os.O_CREAT | os.O_CLOEXEC
     with device_errors(directory):
@@ -86,7 +86,7 @@ def locked_for_backup(directory: str, taken: OperatingError) -> Iterator[None]:
         try:
             fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
         except BlockingIOError as error:
-            raise taken from error
+            raise busy_error from error
         yield
     finally:
         os.close(descriptor)

@@ -27,7 +27,7 @@ if TYPE_CHECKING:
     from rucket.ports.disk import Disk
     from rucket.service.encryption.key_ring import KeyRing
 
-KEY_REGISTER_FORMAT_VERSION: Final = 1
+KEY_REGISTRY_FORMAT_VERSION: Final = 1
 _ID_LENGTH: Final = 16
 
 
@@ -44,24 +44,24 @@ class RegisteredKey:
     since_ms: int
 
 
-def _interpret(fields: list[dict[str, Any]]) -> tuple[RegisteredKey, ...]:
+def _decode(fields: list[dict[str, Any]]) -> tuple[RegisteredKey, ...]:
     return tuple(
         RegisteredKey(bytes.fromhex(key["id"]).hex(), int(key["since_ms"])) for key in fields
     )
 
 
 _FORMAT: Final = DocumentFormat[tuple[RegisteredKey, ...]](
-    KEY_REGISTER_FORMAT_VERSION, "keys", lambda keys: [asdict(key) for key in keys], _interpret
+    KEY_REGISTRY_FORMAT_VERSION, "keys", lambda keys: [asdict(key) for key in keys], _decode
 )
 
 
-def encode_register(keys: Sequence[RegisteredKey]) -> bytes:
+def encode_registry(keys: Sequence[RegisteredKey]) -> bytes:
     """Encodes the content of the registry file."""
     return _FORMAT.encode(tuple(keys))
 
 
-def decode_register(text: bytes, name: str) -> tuple[RegisteredKey, ...]:
-    """Decodes the output of `encode_register`.
+def decode_registry(text: bytes, name: str) -> tuple[RegisteredKey, ...]:
+    """Decodes the output of `encode_registry`.
 
     Raises:
         CorruptionError: the file is corrupt.
@@ -84,11 +84,11 @@ class KeyRegistry:
         """Returns the registered keys. A missing file counts as an empty registry.
 
         Raises:
-            CorruptionError, UnknownFormatError: see `decode_register`.
+            CorruptionError, UnknownFormatError: see `decode_registry`.
             DeviceError: the file cannot be read.
         """
         try:
-            return decode_register(read_small_file(self._disk, self._path), self._path)
+            return decode_registry(read_small_file(self._disk, self._path), self._path)
         except FileNotFoundError:
             return ()
 
@@ -127,9 +127,9 @@ class KeyRegistry:
 
     def remove(self, key_ids: Collection[bytes]) -> None:
         """Unregisters keys. The change is durable on return. Raises the same errors as `add`."""
-        gone = {key_id.hex() for key_id in key_ids}
-        self._write([key for key in self.read() if key.id not in gone])
+        removed_ids = {key_id.hex() for key_id in key_ids}
+        self._write([key for key in self.read() if key.id not in removed_ids])
 
     def _write(self, keys: Sequence[RegisteredKey]) -> None:
         self._disk.make_directory(posixpath.dirname(self._path))
-        replace_small_file(self._disk, self._path, encode_register(keys))
+        replace_small_file(self._disk, self._path, encode_registry(keys))

@@ -22,20 +22,20 @@ if TYPE_CHECKING:
 
     from rucket.ports.disk import Disk
 
-MEMBER_REGISTER_FORMAT_VERSION: Final = 1
+MEMBER_REGISTRY_FORMAT_VERSION: Final = 1
 
 
-def _interpret(fields: Any) -> dict[str, BindAddress]:
+def _decode(fields: Any) -> dict[str, BindAddress]:
     if not isinstance(fields, dict):
         raise TypeError("members must be a JSON object")
     return {name: parse_bind_address(address) for name, address in fields.items()}
 
 
 MEMBERS: Final = DocumentFormat[dict[str, BindAddress]](
-    MEMBER_REGISTER_FORMAT_VERSION,
+    MEMBER_REGISTRY_FORMAT_VERSION,
     "members",
     lambda members: {name: str(address) for name, address in sorted(members.items())},
-    _interpret,
+    _decode,
 )
 
 

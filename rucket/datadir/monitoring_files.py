@@ -79,8 +79,8 @@ class ClusterMonitoring(Monitoring):
 
     @override
     def nodes(self) -> Sequence[str]:
-        others = () if self._members is None else self._members.others
-        return [self._node, *(each.name for each in others)]
+        peers = () if self._members is None else self._members.peers
+        return [self._node, *(each.name for each in peers)]
 
     @override
     def status(self, node: str) -> NodeStatus | None:
@@ -98,7 +98,7 @@ class ClusterMonitoring(Monitoring):
         response: bytes | None
         if node == self._node:
             response = self._files.respond(query)
-        elif self._members is not None and (peers := self._members.of([node])):
+        elif self._members is not None and (peers := self._members.peers_named([node])):
             response = peers[0].monitoring(query)
         else:
             raise DeviceError(f"node {node} is not in the cluster")

@@ -30,13 +30,13 @@ class RunFile(Generic[T]):
     """A file that holds a single value. All methods block.
 
     Args:
-        nothing: the value to return if the file has not been written.
+        default: the value to return if the file has not been written.
     """
 
-    def __init__(self, path: str, kind: type[T], nothing: T) -> None:
+    def __init__(self, path: str, kind: type[T], default: T) -> None:
         self._path = path
         self._kind = kind
-        self._nothing = nothing
+        self._default = default
         self._written = b""
 
     def write(self, value: T) -> None:
@@ -46,21 +46,21 @@ class RunFile(Generic[T]):
         data = msgspec.json.encode(value)
         if data == self._written:
             return
-        disk, unfinished = OsDisk(), self._path + ".new"
+        disk, temporary_path = OsDisk(), self._path + ".new"
         with suppress(DeviceError, StorageFullError, FileNotFoundError):
             disk.make_directory(posixpath.dirname(self._path))
             with suppress(FileNotFoundError):
-                disk.remove(unfinished)
-            with closing(disk.create(unfinished)) as file:
+                disk.remove(temporary_path)
+            with closing(disk.create(temporary_path)) as file:
                 file.write_at(0, [data])
-            disk.rename(unfinished, self._path)
+            disk.rename(temporary_path, self._path)
             self._written = data
 
     def read(self) -> T:
         """Returns the most recently written value."""
         with suppress(DeviceError, FileNotFoundError, *UNDECODABLE):
             return msgspec.json.decode(read_small_file(OsDisk(), self._path), type=self._kind)
-        return self._nothing
+        return self._default
 
 
 def repair_work_file(directory: DataDirectory) -> RunFile[NodeReport]:
@@ -68,9 +68,9 @@ def repair_work_file(directory: DataDirectory) -> RunFile[NodeReport]:
     return RunFile(directory.repair_work, NodeReport, NodeReport())
 
 
-def absent_copies_file(directory: DataDirectory) -> RunFile[dict[str, int]]:
+def absent_replicas_file(directory: DataDirectory) -> RunFile[dict[str, int]]:
     """Returns the file that counts the missing replicas and fragments of each node that is down."""
-    return RunFile(directory.absent_copies, dict[str, int], {})
+    return RunFile(directory.absent_replicas, dict[str, int], {})
 
 
 def peer_health_file(directory: DataDirectory) -> RunFile[dict[str, Health]]:
@@ -100,9 +100,9 @@ class ClusterJobs(Jobs):
     @override
     def status(self) -> dict[str, tuple[JobStatus, ...] | None]:
         found: dict[str, tuple[JobStatus, ...] | None] = {self._node: self._file.read()}
-        for member in () if self._members is None else self._members.others:
+        for peer in () if self._members is None else self._members.peers:
             try:
-                found[member.name] = member.jobs()
+                found[peer.name] = peer.jobs()
             except DeviceError:
-                found[member.name] = None
+                found[peer.name] = None
         return found

@@ -13,12 +13,12 @@ from rucket.model.errors import CorruptionError
 from rucket.model.names import BlobId
 from rucket.model.records import ObjectMetadata
 from rucket.model.version_ids import NULL_VERSION_ID, version_id_of
-from rucket.ports.devices import Devices, DeviceView, Losses, LostObject
+from rucket.ports.devices import Devices, DeviceView, LostObject, LostObjectPage
 from rucket.ports.index import Table
 from rucket.state.recount import all_rows
-from rucket.state.row_contents import extents_of, read_whole_row
+from rucket.state.row_contents import extents_of, read_full_row
 from rucket.state.rows import BUCKET
-from rucket.store.blobs.device_preparation import note_forgotten, read_registry
+from rucket.store.blobs.device_preparation import read_registry, record_forgotten
 from rucket.store.blobs.device_records import DeviceUse
 from rucket.store.blobs.forgotten_blobs import ForgottenBlobs
 from rucket.store.index.sqlite_index import SqliteIndexReader
@@ -37,12 +37,12 @@ class DeviceAdministration(Devices):
     """Administers the devices registered in a data directory.
 
     Args:
-        rows_per_look: the number of index rows scanned for each page of losses.
+        rows_per_scan: the number of index rows scanned for each page of losses.
     """
 
-    def __init__(self, directory: DataDirectory, rows_per_look: int = _ROWS_PER_SCAN) -> None:
+    def __init__(self, directory: DataDirectory, rows_per_scan: int = _ROWS_PER_SCAN) -> None:
         self._directory = directory
-        self._rows_per_scan = rows_per_look
+        self._rows_per_scan = rows_per_scan
         self._watch = DeviceWatch(directory.root)
 
     @override
@@ -55,14 +55,14 @@ class DeviceAdministration(Devices):
         return self._watch.check(number)
 
     @override
-    def losses(self, number: int, after: str) -> Losses:
+    def lost_objects(self, number: int, after: str) -> LostObjectPage:
         """Returns a page of the objects that are lost if a device is lost.
 
         Scans the tables in sequence. Includes blobs that were moved to the device from other
         devices.
         """
-        place, _, digits = after.partition(":")
-        tables, position = _TABLES[int(place or 0) :], bytes.fromhex(digits)
+        table_index, _, digits = after.partition(":")
+        tables, position = _TABLES[int(table_index or 0) :], bytes.fromhex(digits)
         if not tables:
             raise ValueError(after)
         devices = open_node_devices(self._directory)
@@ -72,7 +72,9 @@ class DeviceAdministration(Devices):
         lost = ForgottenBlobs(number, drained, had_replicas=had_replicas)
 
         def is_lost(blob_id: BlobId) -> bool:
-            return lost.may_have_had(blob_id) and not devices.blobs.is_elsewhere(blob_id, number)
+            return lost.may_have_stored(blob_id) and not devices.blobs.is_on_other_device(
+                blob_id, number
+            )
 
         with (
             closing(SqliteIndexReader(self._directory.index)) as index,
@@ -81,21 +83,21 @@ class DeviceAdministration(Devices):
             rows = snapshot.scan(tables[0], position, None, self._rows_per_scan)
             buckets = (BUCKET.decode(value) for _, value in all_rows(snapshot, Table.BUCKETS))
             names = {bucket.bucket_id: bucket.name for bucket in buckets}
-            decoded = (read_whole_row(snapshot, tables[0], key, value) for key, value in rows)
+            decoded = (read_full_row(snapshot, tables[0], key, value) for key, value in rows)
             objects = tuple(
                 _lost_object(row, names)
                 for row in decoded
                 if any(is_lost(BlobId(extent.blob_id)) for extent in extents_of(row))
             )
         if len(rows) == self._rows_per_scan:
-            following = f"{_TABLES.index(tables[0])}:{(rows[-1][0] + bytes(1)).hex()}"
+            next_marker = f"{_TABLES.index(tables[0])}:{(rows[-1][0] + bytes(1)).hex()}"
         else:
-            following = f"{_TABLES.index(tables[1])}:" if len(tables) > 1 else ""
-        return Losses(objects, following)
+            next_marker = f"{_TABLES.index(tables[1])}:" if len(tables) > 1 else ""
+        return LostObjectPage(objects, next_marker)
 
     @override
     def forget(self, number: int) -> None:
-        note_forgotten(OsDisk(), self._directory.devices, number)
+        record_forgotten(OsDisk(), self._directory.devices, number)
 
 
 def _lost_object(row: DecodedRow, names: Mapping[int, str]) -> LostObject:

@@ -30,9 +30,9 @@ from rucket.store.blobs.device_flags import DeviceFlag, DeviceFlags
 from rucket.store.blobs.device_preparation import (
     DeviceOwner,
     check_devices,
-    note_drained,
     prepare_devices,
     read_registry,
+    record_drained,
 )
 from rucket.store.blobs.device_records import IDENTITY_NAME, DeviceUse, KnownDevice
 from rucket.store.blobs.draining import DeviceDrain
@@ -51,7 +51,7 @@ if TYPE_CHECKING:
     from rucket.config.storage import StorageSettings
     from rucket.model.errors import OperatingError
     from rucket.model.names import BlobId
-    from rucket.observe.device_metrics import DeviceDrainMetrics, HangingDevices
+    from rucket.observe.device_metrics import DeviceDrainMetrics, UnresponsiveDeviceMetrics
     from rucket.runtime.asyncio_tasks import AsyncioTasks
     from rucket.store.blobs.rescue import BlobsByPrefix
     from rucket.store.sync_strategy import SyncStrategy
@@ -93,7 +93,9 @@ def prepare_node_devices(storage: StorageSettings) -> None:
     """
     disk, random = OsDisk(), SystemRandom()
     directory = storage.directory
-    identity = directory.prepare(SystemClock(), random, finishes_upgrades=storage.finishes_upgrades)
+    identity = directory.prepare(
+        SystemClock(), random, finalizes_upgrades=storage.finalizes_upgrades
+    )
     paths = _paths_to_use(disk, directory, storage)
     for device in storage.devices:
         if str(device.path) not in paths:
@@ -124,13 +126,15 @@ def _paths_to_use(disk: OsDisk, directory: DataDirectory, storage: StorageSettin
     known = read_registry(disk, directory.devices)
     in_use = {each.path for each in known if each.use is not DeviceUse.REMOVED}
     forgotten = {each.path for each in known if each.is_forgotten} - in_use
-    system = {"/", mount_point_of(disk, directory.root, os.path.realpath)} if forgotten else set()
+    system_mounts = (
+        {"/", mount_point_of(disk, directory.root, os.path.realpath)} if forgotten else set()
+    )
 
     def is_gone(path: str) -> bool:
         if path not in forgotten:
             return False
-        is_on_another = mount_point_of(disk, path, os.path.realpath) not in system
-        if is_on_another and missing_mount(disk, path, os.path.realpath) is None:
+        is_on_another_disk = mount_point_of(disk, path, os.path.realpath) not in system_mounts
+        if is_on_another_disk and missing_mount(disk, path, os.path.realpath) is None:
             return False
         try:
             disk.modified_ms(posixpath.join(path, IDENTITY_NAME))
@@ -153,34 +157,37 @@ def open_device(
     number: int,
     path: str,
     packed: PackedSettings | None = None,
-    late: DeferredSync | None = None,
-    is_kept_here: Callable[[bytes], bool] | None = None,
+    deferred_sync: DeferredSync | None = None,
+    is_placed_locally: Callable[[bytes], bool] | None = None,
 ) -> DeviceBlobs:
-    """Builds a device's blob store without any I/O. See `draw_token` for `is_kept_here`."""
+    """Builds a device's blob store without any I/O.
+
+    See `generate_token` for `is_placed_locally`.
+    """
     disk, random = OsDisk(), SystemRandom()
     settings = packed or PackedSettings()
     segments = PackedBlobs(
-        WriterPorts(disk, random, SystemThreads(), is_kept_here),
+        WriterPorts(disk, random, SystemThreads(), is_placed_locally),
         SystemClock(),
         posixpath.join(path, _PACKED),
         number,
         settings.segment_size_bytes,
-        late,
+        deferred_sync,
     )
-    files = FileBlobs(disk, path, number, random, late, is_kept_here)
-    return DeviceBlobs(files, segments, settings.blob_size_bytes_max, late)
+    files = FileBlobs(disk, path, number, random, deferred_sync, is_placed_locally)
+    return DeviceBlobs(files, segments, settings.blob_size_bytes_max, deferred_sync)
 
 
-def _late_sync(
-    sync: SyncStrategy, marks: DeviceFlags, known: KnownDevice, metrics: UnsyncedMetrics
+def _build_deferred_sync(
+    sync: SyncStrategy, flags: DeviceFlags, known: KnownDevice, metrics: UnsyncedMetrics
 ) -> DeferredSync:
     """Builds the background syncer for a device with deferred syncs."""
 
-    def failed(error: OperatingError) -> None:
-        marks.put_up(known.number, DeviceFlag.FAILED, known.path, str(error))
+    def on_failure(error: OperatingError) -> None:
+        flags.set_flag(known.number, DeviceFlag.FAILED, known.path, str(error))
 
-    observer = metrics.of_device(known.number)
-    return DeferredSync(OsDisk(), sync, SystemClock(), SystemThreads(), failed, observer)
+    observer = metrics.for_device(known.number)
+    return DeferredSync(OsDisk(), sync, SystemClock(), SystemThreads(), on_failure, observer)
 
 
 @dataclass(frozen=True, slots=True)
@@ -198,20 +205,22 @@ class NodeDevices:
     quarantine: NodeQuarantine
     quarantine_directories: dict[int, str]
     forgotten: tuple[ForgottenBlobs, ...]
-    marks: DeviceFlags
+    flags: DeviceFlags
     draining: tuple[KnownDevice, ...]
 
-    def late_syncs(self) -> dict[int, DeferredSync]:
+    def deferred_syncs(self) -> dict[int, DeferredSync]:
         """Returns the syncer of each device with deferred syncs, by device number."""
         return {
-            number: blobs.late for number, blobs in self.by_number.items() if blobs.late is not None
+            number: blobs.deferred_sync
+            for number, blobs in self.by_number.items()
+            if blobs.deferred_sync is not None
         }
 
     def is_forgotten(self, blob_id: BlobId) -> bool:
         """Whether a missing blob may have been on a lost device that an operator has written
         off.
         """
-        return any(each.may_have_had(blob_id) for each in self.forgotten)
+        return any(each.may_have_stored(blob_id) for each in self.forgotten)
 
     def close(self) -> None:
         """Syncs all blobs and closes open files. Blocks.
@@ -224,15 +233,15 @@ class NodeDevices:
 
 
 async def watch_devices(
-    tasks: AsyncioTasks, devices: NodeDevices, metrics: HangingDevices
+    tasks: AsyncioTasks, devices: NodeDevices, metrics: UnresponsiveDeviceMetrics
 ) -> NoReturn:
     """Logs when a device hangs and when it recovers. Runs until cancelled."""
     hanging: set[int] = set()
     while True:
         for number, path in devices.paths.items():
-            hangs = tasks.silence_s(number) >= DEVICE_TIMEOUT_S
-            metrics.report(number, hangs=hangs)
-            if hangs and number not in hanging:
+            is_hanging = tasks.stalled_s(number) >= DEVICE_TIMEOUT_S
+            metrics.report(number, hangs=is_hanging)
+            if is_hanging and number not in hanging:
                 hanging.add(number)
                 _logger.error(
                     "device %d (%s) hangs: no response for %.0f s. Until it responds, its blobs "
@@ -241,7 +250,7 @@ async def watch_devices(
                     path,
                     DEVICE_TIMEOUT_S,
                 )
-            elif not hangs and number in hanging:
+            elif not is_hanging and number in hanging:
                 hanging.discard(number)
                 _logger.warning("device %d (%s) is responding again", number, path)
         await tasks.sleep(_WATCH_INTERVAL_S)
@@ -250,14 +259,14 @@ async def watch_devices(
 class DeviceCompaction(Compaction):
     """A `Compaction` that skips its device while the device is not writable."""
 
-    def __init__(self, compaction: Compaction, marks: DeviceFlags, number: int) -> None:
+    def __init__(self, compaction: Compaction, flags: DeviceFlags, number: int) -> None:
         self._compaction = compaction
-        self._marks = marks
+        self._flags = flags
         self._number = number
 
     @override
     def step(self) -> int:
-        if any(self._marks.has(self._number, mark) for mark in DeviceFlag):
+        if any(self._flags.has(self._number, flag) for flag in DeviceFlag):
             return 0
         return self._compaction.step()
 
@@ -273,7 +282,7 @@ class DeviceDrainer:
         devices: NodeDevices,
         device: KnownDevice,
         directory: DataDirectory,
-        named_blobs: BlobsByPrefix,
+        referenced_blobs: BlobsByPrefix,
         observer: DeviceDrainMetrics,
     ) -> None:
         number = device.number
@@ -282,26 +291,26 @@ class DeviceDrainer:
             number,
             source,
             devices.blobs,
-            lambda segment_id: named_blobs(packed_id_prefix(number, segment_id)),
+            lambda segment_id: referenced_blobs(packed_id_prefix(number, segment_id)),
             observer,
-            named_blobs,
+            referenced_blobs,
         )
-        self._rescue = DeviceRescue(number, source, devices.blobs, named_blobs, observer)
-        self._marks = devices.marks
+        self._rescue = DeviceRescue(number, source, devices.blobs, referenced_blobs, observer)
+        self._flags = devices.flags
         self._directory = directory
         self._device = device
-        self._is_noted = False
+        self._is_recorded = False
 
     def step(self) -> int:
         """See `DeviceDrain.step` and `DeviceRescue.step`."""
         number = self._device.number
-        if self._marks.has(number, DeviceFlag.LOST):
+        if self._flags.has(number, DeviceFlag.LOST):
             return 0
-        is_failed = self._marks.has(number, DeviceFlag.FAILED)
+        is_failed = self._flags.has(number, DeviceFlag.FAILED)
         size_bytes = self._rescue.step() if is_failed else self._drain.step()
-        if (self._drain.is_empty or self._rescue.is_complete) and not self._is_noted:
-            note_drained(OsDisk(), self._directory.devices, number)
-            self._is_noted = True
+        if (self._drain.is_empty or self._rescue.is_complete) and not self._is_recorded:
+            record_drained(OsDisk(), self._directory.devices, number)
+            self._is_recorded = True
             _logger.info(
                 "device %d (%s) %s: remove it from storage.devices, restart the server, and "
                 "remove the disk",
@@ -316,19 +325,19 @@ def open_node_devices(
     directory: DataDirectory,
     storage: StorageSettings | None = None,
     sync: SyncStrategy = ALWAYS,
-    silence_s: Callable[[int], float] = lambda _: 0.0,
-    is_kept_here: Callable[[bytes], bool] | None = None,
+    stalled_s: Callable[[int], float] = lambda _: 0.0,
+    is_placed_locally: Callable[[bytes], bool] | None = None,
     *,
-    has_others: bool = False,
+    has_peers: bool = False,
     cluster_version: Callable[[], int] = lambda: 0,
 ) -> NodeDevices:
     """Opens the devices registered in the data directory.
 
     Args:
         storage: the settings that determine where data is written. None for read-only use.
-        silence_s: returns how long the device with a given number has been unresponsive.
-        is_kept_here: see `draw_token`.
-        has_others: whether peers hold replicas. If so, the blobs of a device that an operator has
+        stalled_s: returns how long the device with a given number has been unresponsive.
+        is_placed_locally: see `generate_token`.
+        has_peers: whether peers hold replicas. If so, the blobs of a device that an operator has
             written off count as missing and are fetched from peers. Otherwise they are lost.
         cluster_version: see `NodeBlobs`. Only a process that stores replicas needs it.
 
@@ -341,16 +350,18 @@ def open_node_devices(
     devices: list[BlobDevice] = []
     by_number: dict[int, DeviceBlobs] = {}
     directories: dict[int, str] = {}
-    marks = DeviceFlags(disk, directory.devices.marks, is_reader=storage is None)
+    flags = DeviceFlags(disk, directory.devices.flags, is_read_only=storage is None)
     unsynced = None if sync.is_always else UnsyncedMetrics()
     registry = read_registry(disk, directory.devices)
     for known in registry:
         if known.use is DeviceUse.REMOVED:
             continue
         setting = configured.get(known.path)
-        late = None if unsynced is None else _late_sync(sync, marks, known, unsynced)
+        deferred_sync = (
+            None if unsynced is None else _build_deferred_sync(sync, flags, known, unsynced)
+        )
         blobs = by_number[known.number] = open_device(
-            known.number, known.path, packed, late, is_kept_here
+            known.number, known.path, packed, deferred_sync, is_placed_locally
         )
         is_default = known.path == directory.devices.default_device
         root = directory.root if is_default else known.path
@@ -369,36 +380,43 @@ def open_node_devices(
                 weight,
                 classes,
                 has_identity=bool(known.device_id),
-                is_draining=not known.takes_blobs,
-                capacity_bytes=_capacity_bytes(disk, known.path) if has_others else 1,
+                is_draining=not known.accepts_blobs,
+                capacity_bytes=_capacity_bytes(disk, known.path) if has_peers else 1,
             )
         )
-    had_replicas = not has_others and has_spread_replicas(by_number.values())
+    had_replicas = not has_peers and has_spread_replicas(by_number.values())
     drained = [known.number for known in registry if known.was_drained and not known.is_forgotten]
     forgotten = {
         known.number: ForgottenBlobs(known.number, drained, had_replicas=had_replicas)
         for known in registry
-        if known.is_forgotten and not has_others
+        if known.is_forgotten and not has_peers
     }
-    for number, gone in forgotten.items():
+    for number, forgotten_blobs in forgotten.items():
         # A forgotten device is never accessed, so use a path that always exists.
-        place = directory.root
+        placeholder_path = directory.root
         devices.append(
-            BlobDevice(number, place, gone, weight=0.0, has_identity=False, is_draining=True)
+            BlobDevice(
+                number,
+                placeholder_path,
+                forgotten_blobs,
+                weight=0.0,
+                has_identity=False,
+                is_draining=True,
+            )
         )
     # Tools, and a server that has left its cluster, must also find the replicas on every device.
-    are_moved = any(known.was_drained for known in registry) or (
-        not has_others and any(number and _has_replicas(each) for number, each in by_number.items())
+    has_moved_blobs = any(known.was_drained for known in registry) or (
+        not has_peers and any(number and _has_replicas(each) for number, each in by_number.items())
     )
     node_blobs = NodeBlobs(
         devices,
         disk,
-        marks,
+        flags,
         SystemRandom(),
         SystemClock(),
-        are_moved=are_moved,
-        silence_s=silence_s,
-        has_replicas=has_others,
+        has_relocated_blobs=has_moved_blobs,
+        stalled_s=stalled_s,
+        has_replicas=has_peers,
         cluster_version=cluster_version,
     )
     quarantines = {
@@ -417,7 +435,7 @@ def open_node_devices(
         quarantine,
         directories,
         tuple(forgotten.values()),
-        marks,
+        flags,
         draining,
     )
 
@@ -457,27 +475,27 @@ class DeviceWatch:
 
     def __init__(self, data_dir: str) -> None:
         self._disk = OsDisk()
-        self._places = DataDirectory(data_dir, self._disk).devices
-        self._marks = DeviceFlags(self._disk, self._places.marks)
+        self._paths = DataDirectory(data_dir, self._disk).devices
+        self._flags = DeviceFlags(self._disk, self._paths.flags)
 
     def __call__(self) -> Sequence[DeviceView]:
         """Returns the state of every device that has not been removed, ordered by device number."""
         return [
             self._poll(known.number, known.path, _STATES[known.use])
-            for known in read_registry(self._disk, self._places)
+            for known in read_registry(self._disk, self._paths)
             if known.use is not DeviceUse.REMOVED
         ]
 
     def check(self, number: int) -> DeviceView:
         """Returns the state of the device with the given number."""
-        registry = read_registry(self._disk, self._places)
+        registry = read_registry(self._disk, self._paths)
         known = next(known for known in registry if known.number == number)
         return self._poll(number, known.path, _STATES[known.use])
 
     def _poll(self, number: int, path: str, state: DeviceState) -> DeviceView:
-        if self._marks.has(number, DeviceFlag.LOST):
+        if self._flags.has(number, DeviceFlag.LOST):
             return DeviceView(number, path, DeviceState.LOST)
-        if self._marks.has(number, DeviceFlag.FAILED) and state is not DeviceState.DRAINED:
+        if self._flags.has(number, DeviceFlag.FAILED) and state is not DeviceState.DRAINED:
             state = DeviceState.FAILED
         try:
             free_bytes = self._disk.free_bytes(path)

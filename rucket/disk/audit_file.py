@@ -34,13 +34,13 @@ class AuditFile:
     Args:
         size_bytes_max: the size at which the file is renamed to ``PATH.00000001`` and so on. 0
             disables rotation.
-        kept_count: the number of rotated files to keep. 0 keeps all of them.
+        retained_count: the number of rotated files to keep. 0 keeps all of them.
     """
 
-    def __init__(self, path: Path, size_bytes_max: int = 0, kept_count: int = 0) -> None:
+    def __init__(self, path: Path, size_bytes_max: int = 0, retained_count: int = 0) -> None:
         self._path = path
         self._size_bytes_max = size_bytes_max
-        self._kept_count = kept_count
+        self._retained_count = retained_count
         self._rotated_name = re.compile(rf"{re.escape(path.name)}\.([0-9]{{{_NUMBER_DIGITS}}})")
 
     def write(self, lines: Sequence[bytes], *, are_changes: bool) -> None:
@@ -111,7 +111,7 @@ class AuditFile:
         numbers = sorted(int(match[1]) for match in matches if match)
         numbers.append(max(numbers, default=0) + 1)
         self._path.rename(self._rotated(numbers[-1]))
-        for number in numbers[: -self._kept_count] if self._kept_count else ():
+        for number in numbers[: -self._retained_count] if self._retained_count else ():
             with suppress(FileNotFoundError):
                 self._rotated(number).unlink()
 

@@ -44,7 +44,7 @@ class PageBuffers:
         self._free: deque[memoryview | None] = deque([None] * count_max)
 
     @contextmanager
-    def lent(self) -> Iterator[memoryview | None]:
+    def acquire(self) -> Iterator[memoryview | None]:
         """Yields a buffer for exclusive use, or None if all buffers are in use."""
         try:
             buffer = self._free.pop()
@@ -59,7 +59,7 @@ class PageBuffers:
             self._free.append(buffer)
 
 
-class Pieces:
+class BufferQueue:
     """A queue of buffers that is consumed from the front."""
 
     def __init__(self, buffers: Sequence[Buffer]) -> None:
@@ -68,16 +68,16 @@ class Pieces:
 
     def take(self, size_bytes: int) -> list[memoryview]:
         """Removes and returns the next `size_bytes` bytes without copying them."""
-        taken = []
+        views = []
         self.size_bytes -= size_bytes
         while size_bytes:
             view = self._views.popleft()
             if len(view) > size_bytes:
                 self._views.appendleft(view[size_bytes:])
                 view = view[:size_bytes]
-            taken.append(view)
+            views.append(view)
             size_bytes -= len(view)
-        return taken
+        return views
 
     def put_back(self, data: bytes) -> None:
         """Pushes `data` back onto the front of the queue."""
@@ -85,16 +85,16 @@ class Pieces:
         self.size_bytes += len(data)
 
 
-def write_pages(descriptor: int, offset: int, pieces: Pieces, buffer: memoryview) -> int:
-    """Writes all whole pages in `pieces` with direct I/O.
+def write_pages(descriptor: int, offset: int, queue: BufferQueue, buffer: memoryview) -> int:
+    """Writes all whole pages in `queue` with direct I/O.
 
     Args:
         descriptor: the file, opened without O_DIRECT.
         offset: the file offset, a multiple of `PAGE_SIZE_BYTES`.
-        pieces: the data to write. Written bytes are removed from the queue.
+        queue: the data to write. Written bytes are removed from the queue.
 
     Returns:
-        The file offset at which the remaining bytes of `pieces` belong.
+        The file offset at which the remaining bytes of `queue` belong.
 
     Raises:
         OSError: the write failed.
@@ -103,21 +103,19 @@ def write_pages(descriptor: int, offset: int, pieces: Pieces, buffer: memoryview
         # Use a second descriptor, because other threads do buffered writes to this file
         # concurrently.
         flags = os.O_WRONLY | os.O_DIRECT | os.O_CLOEXEC
-        direct = os.open(f"/proc/self/fd/{descriptor}", flags)
+        direct_descriptor = os.open(f"/proc/self/fd/{descriptor}", flags)
     except OSError:
         return offset  # the buffered fallback will report any real error
     try:
-        while size_bytes := min(
-            len(buffer), pieces.size_bytes // PAGE_SIZE_BYTES * PAGE_SIZE_BYTES
-        ):
-            _fill(buffer, pieces.take(size_bytes))
-            written = _write_some(direct, buffer[:size_bytes], offset)
+        while size_bytes := min(len(buffer), queue.size_bytes // PAGE_SIZE_BYTES * PAGE_SIZE_BYTES):
+            _fill(buffer, queue.take(size_bytes))
+            written = _try_direct_write(direct_descriptor, buffer[:size_bytes], offset)
             offset += written
             if written < size_bytes:
-                pieces.put_back(bytes(buffer[written:size_bytes]))
+                queue.put_back(bytes(buffer[written:size_bytes]))
                 break
     finally:
-        os.close(direct)
+        os.close(direct_descriptor)
     return offset
 
 
@@ -128,9 +126,9 @@ def _fill(buffer: memoryview, views: Sequence[memoryview]) -> None:
         end += len(view)
 
 
-def _write_some(direct: int, data: memoryview, offset: int) -> int:
+def _try_direct_write(direct_descriptor: int, data: memoryview, offset: int) -> int:
     try:
-        return os.pwrite(direct, data, offset)
+        return os.pwrite(direct_descriptor, data, offset)
     except OSError as error:
         if error.errno != errno.EINVAL:
             raise

@@ -14,7 +14,7 @@ from typing_extensions import override
 from rucket.disk.direct_writes import (
     DIRECT_SIZE_BYTES_MIN,
     PAGE_SIZE_BYTES,
-    Pieces,
+    BufferQueue,
     write_pages,
 )
 from rucket.model.errors import DeviceError, StorageFullError
@@ -94,21 +94,21 @@ class OsFile(File):
                 self._write(offset, buffers)
 
     def _write_large(self, offset: int, buffers: Sequence[Buffer]) -> None:
-        with self._page_buffers.lent() as buffer:
+        with self._page_buffers.acquire() as buffer:
             if buffer is None:
                 self._write(offset, buffers)
                 return
-            pieces = Pieces(buffers)
-            offset = self._write(offset, pieces.take(-offset % PAGE_SIZE_BYTES))
-            offset = write_pages(self._descriptor, offset, pieces, buffer)
-            self._write(offset, pieces.take(pieces.size_bytes))
+            queue = BufferQueue(buffers)
+            offset = self._write(offset, queue.take(-offset % PAGE_SIZE_BYTES))
+            offset = write_pages(self._descriptor, offset, queue, buffer)
+            self._write(offset, queue.take(queue.size_bytes))
 
     def _write(self, offset: int, buffers: Sequence[Buffer]) -> int:
         for first in range(0, len(buffers), _BUFFERS_PER_CALL_MAX):
-            offset = self._write_some(offset, buffers[first : first + _BUFFERS_PER_CALL_MAX])
+            offset = self._write_vectored(offset, buffers[first : first + _BUFFERS_PER_CALL_MAX])
         return offset
 
-    def _write_some(self, offset: int, buffers: Sequence[Buffer]) -> int:
+    def _write_vectored(self, offset: int, buffers: Sequence[Buffer]) -> int:
         end = offset + sum(map(len, buffers))
         written = os.pwritev(self._descriptor, buffers, offset)
         offset += written
@@ -126,20 +126,20 @@ class OsFile(File):
             data = os.pread(self._descriptor, size_bytes, offset)
             if len(data) == size_bytes or not data:
                 return data
-            pieces = [data]
-            got = len(data)
-            while got < size_bytes and (
-                data := os.pread(self._descriptor, size_bytes - got, offset + got)
+            chunks = [data]
+            read_bytes = len(data)
+            while read_bytes < size_bytes and (
+                data := os.pread(self._descriptor, size_bytes - read_bytes, offset + read_bytes)
             ):
-                pieces.append(data)
-                got += len(data)
-            return b"".join(pieces)
+                chunks.append(data)
+                read_bytes += len(data)
+            return b"".join(chunks)
 
     @override
     def read_cached_at(self, offset: int, size_bytes: int) -> Buffer | None:
         if not _CAN_PROBE_CACHE:
             return None
-        data = self._read_buffers.take(size_bytes)
+        data = self._read_buffers.acquire(size_bytes)
         try:
             count = os.preadv(self._descriptor, [data], offset, os.RWF_NOWAIT)
         except OSError:

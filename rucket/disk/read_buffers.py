@@ -19,7 +19,7 @@ _SIZE_BYTES_MIN: Final = 16 * 1024
 """Below this size, zeroing a new buffer is no slower than searching the pool."""
 
 
-def _count_of_unused() -> int:
+def _unused_refcount() -> int:
     """Returns the reference count of an object held only by a local variable.
 
     The value depends on the Python version.
@@ -28,7 +28,7 @@ def _count_of_unused() -> int:
     return getrefcount(buffer)
 
 
-_UNUSED = _count_of_unused()
+_UNUSED_REFCOUNT = _unused_refcount()
 
 
 class ReadBuffers:
@@ -41,7 +41,7 @@ class ReadBuffers:
         self._count_max = count_max
         self._buffers: deque[bytearray] = deque()  # the most recently used buffer is last
 
-    def take(self, size_bytes: int) -> bytearray | memoryview:
+    def acquire(self, size_bytes: int) -> bytearray | memoryview:
         """Returns `size_bytes` writable, uninitialized bytes. Thread-safe.
 
         The caller has exclusive use of the buffer for as long as anything references it.
@@ -55,7 +55,7 @@ class ReadBuffers:
                 buffer = self._buffers.pop()
             except IndexError:
                 break
-            if getrefcount(buffer) == _UNUSED:
+            if getrefcount(buffer) == _UNUSED_REFCOUNT:
                 view = memoryview(buffer)[:size_bytes]
                 self._buffers.append(buffer)
                 return view

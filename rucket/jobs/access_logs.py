@@ -70,11 +70,11 @@ _logger = logging.getLogger(__name__)
 class SpooledAccessLogs(Protocol):
     """The spool of log lines that gateways have written. All calls block."""
 
-    def finished(self) -> Sequence[str]:
+    def completed_files(self) -> Sequence[str]:
         """Returns the names of the completed files, oldest first."""
         ...
 
-    def begun_ms(self, name: str) -> int:
+    def started_ms(self, name: str) -> int:
         """Returns the time at which a file's first line was written."""
         ...
 
@@ -99,13 +99,13 @@ class AccessLogDelivery:
     """Delivers completed spool files in order."""
 
     def __init__(
-        self, gateway: ServiceContext, spool: SpooledAccessLogs, observer: AccessLogMetrics
+        self, context: ServiceContext, spool: SpooledAccessLogs, observer: AccessLogMetrics
     ) -> None:
-        self._gateway = gateway
+        self._context = context
         self._spool = spool
         self._observer = observer
         # The groups already delivered from files that have not been deleted yet.
-        self._done: defaultdict[str, set[_Group]] = defaultdict(set)
+        self._delivered: defaultdict[str, set[_Group]] = defaultdict(set)
 
     def job(self) -> Job:
         """Returns the access log delivery job."""
@@ -122,19 +122,19 @@ class AccessLogDelivery:
         Raises:
             OperatingError: A file or object cannot be read or written. The step will be retried.
         """
-        run_blocking = self._gateway.tasks.run_blocking
-        names = await run_blocking(self._spool.finished)
+        run_blocking = self._context.tasks.run_blocking
+        names = await run_blocking(self._spool.completed_files)
         for name in names:
-            age_ms = self._gateway.clock.wall_ms() - self._spool.begun_ms(name)
+            age_ms = self._context.clock.wall_ms() - self._spool.started_ms(name)
             self._observer.waits(max(0, age_ms) / 1000)
             lines = await run_blocking(self._spool.read, name)
             by_day = await run_blocking(_group, lines)
             for group, grouped in self._merge(by_day).items():
-                if group not in self._done[name]:
+                if group not in self._delivered[name]:
                     await self._deliver(group, grouped)
-                    self._done[name].add(group)
+                    self._delivered[name].add(group)
             await run_blocking(self._spool.remove, name)
-            self._done.pop(name, None)
+            self._delivered.pop(name, None)
         self._observer.waits(0)
 
     def _merge(self, by_day: dict[_Group, list[bytes]]) -> dict[_Group, list[bytes]]:
@@ -143,24 +143,24 @@ class AccessLogDelivery:
         """
         merged: defaultdict[_Group, list[bytes]] = defaultdict(list)
         for group, lines in by_day.items():
-            _, enabled = self._gateway.index.read(partial(_find, name=group.bucket))
-            if enabled is None or not _is_by_event(enabled):
+            _, enabled = self._context.index.read(partial(_find_logging, name=group.bucket))
+            if enabled is None or not _is_partitioned_by_event_time(enabled):
                 group = group._replace(day="")  # noqa: PLW2901 - merges all days
             merged[group] += lines
         return merged
 
     async def _deliver(self, group: _Group, lines: list[bytes]) -> None:
-        gateway = self._gateway
+        context = self._context
 
         def find(snapshot: Snapshot) -> tuple[S3Request, BucketInfo, RequestedAcl] | None:
-            source, enabled = _find(snapshot, group.bucket)
+            source, enabled = _find_logging(snapshot, group.bucket)
             if source is None or enabled is None or source.owner_id != group.owner_id:
                 return None
-            found = _request_delivery(snapshot, gateway, source, enabled, group.day)
+            found = _request_delivery(snapshot, context, source, enabled, group.day)
             return *found, acl_of_logs(found[1], enabled)
 
         try:
-            found = gateway.index.read(find)
+            found = context.index.read(find)
             if found is None:  # The bucket was deleted, or logging was disabled.
                 self._observer.refused(len(lines))
                 return
@@ -168,13 +168,13 @@ class AccessLogDelivery:
             owner = Requester(target.owner_id, "", "")
             description = ObjectDescription(content_headers={"content-type": "text/plain"}, acl=acl)
             await objects.put_object(
-                gateway,
+                context,
                 target,
                 request.key or "",
-                new_metadata(gateway, target, owner, description),
-                ChecksummedBody(_Document(b"".join(lines))),
+                new_metadata(context, target, owner, description),
+                ChecksummedBody(_InMemoryBody(b"".join(lines))),
                 WriteCondition(),
-                await encryption_of_write(request, gateway, target),
+                await encryption_of_write(request, context, target),
             )
         except (S3Error, EncryptionKeyError) as error:
             self._observer.refused(len(lines))
@@ -198,7 +198,7 @@ def _group(content: bytes) -> dict[_Group, list[bytes]]:
     return groups
 
 
-class _Document(NoBody):
+class _InMemoryBody(NoBody):
     """A request body that is already in memory."""
 
     def __init__(self, content: bytes) -> None:
@@ -213,7 +213,7 @@ class _Document(NoBody):
 
 def _request_delivery(
     snapshot: Snapshot,
-    gateway: ServiceContext,
+    context: ServiceContext,
     source: BucketInfo,
     enabled: LoggingEnabled,
     day: str,
@@ -229,11 +229,11 @@ def _request_delivery(
             access.
     """
     target = find_target(snapshot, source, enabled)
-    account_id = account_id_of(gateway.settings, snapshot, source.owner_id)
+    account_id = account_id_of(context.settings, snapshot, source.owner_id)
     request = S3Request(
         method="PUT",
         bucket=target.name,
-        key=_key(gateway, source, account_id, enabled, day),
+        key=_key(context, source, account_id, enabled, day),
         query=NO_PARAMETERS,
         headers=_HEADERS,
         requester=LOG_DELIVERY_SERVICE,
@@ -243,12 +243,12 @@ def _request_delivery(
         tls_version="TLSv1.3",
         host="",
         request_id="",
-        received_ms=gateway.clock.wall_ms(),
+        received_ms=context.clock.wall_ms(),
         source_arn=f"arn:aws:s3:::{source.name}",
         source_account_id=account_id,
-        region=gateway.settings.region,
+        region=context.settings.region,
         owner_accounts={
-            target.owner_id: account_id_of(gateway.settings, snapshot, target.owner_id)
+            target.owner_id: account_id_of(context.settings, snapshot, target.owner_id)
         },
     )
     decision = decide(access_of(request, "s3:PutObject"), target)
@@ -262,21 +262,21 @@ def _request_delivery(
 
 
 def _key(
-    gateway: ServiceContext, source: BucketInfo, account_id: str, enabled: LoggingEnabled, day: str
+    context: ServiceContext, source: BucketInfo, account_id: str, enabled: LoggingEnabled, day: str
 ) -> str:
-    moment = datetime.fromtimestamp(gateway.clock.wall_ms() / 1000, UTC)
-    unique = gateway.random.token_bytes(_UNIQUE_SIZE_BYTES).hex().upper()
+    timestamp = datetime.fromtimestamp(context.clock.wall_ms() / 1000, UTC)
+    unique = context.random.token_bytes(_UNIQUE_SIZE_BYTES).hex().upper()
     key_format = enabled.target_object_key_format
     if key_format is None or key_format.partitioned_prefix is None:
-        return f"{enabled.target_prefix}{moment:%Y-%m-%d-%H-%M-%S}-{unique}"
+        return f"{enabled.target_prefix}{timestamp:%Y-%m-%d-%H-%M-%S}-{unique}"
     if day:
         number, month, year = day.split("/")
-        moment = datetime(int(year), MONTHS.index(month) + 1, int(number), tzinfo=UTC)
-    folder = f"{enabled.target_prefix}{account_id}/{gateway.settings.region}/{source.name}"
-    return f"{folder}/{moment:%Y/%m/%d}/{moment:%Y-%m-%d-%H-%M-%S}-{unique}"
+        timestamp = datetime(int(year), MONTHS.index(month) + 1, int(number), tzinfo=UTC)
+    folder = f"{enabled.target_prefix}{account_id}/{context.settings.region}/{source.name}"
+    return f"{folder}/{timestamp:%Y/%m/%d}/{timestamp:%Y-%m-%d-%H-%M-%S}-{unique}"
 
 
-def _find(snapshot: Snapshot, name: str) -> tuple[BucketInfo | None, LoggingEnabled | None]:
+def _find_logging(snapshot: Snapshot, name: str) -> tuple[BucketInfo | None, LoggingEnabled | None]:
     bucket = find_bucket(snapshot, name)
     if bucket is None:
         return None, None
@@ -284,7 +284,7 @@ def _find(snapshot: Snapshot, name: str) -> tuple[BucketInfo | None, LoggingEnab
     return bucket, None if status is None else status.logging_enabled
 
 
-def _is_by_event(enabled: LoggingEnabled) -> bool:
+def _is_partitioned_by_event_time(enabled: LoggingEnabled) -> bool:
     key_format = enabled.target_object_key_format
     partitioned = None if key_format is None else key_format.partitioned_prefix
     return partitioned is not None and partitioned.partition_date_source != "DeliveryTime"

@@ -10,21 +10,21 @@ from __future__ import annotations
 from functools import partial
 from typing import TYPE_CHECKING, Final, NoReturn
 
-from rucket.jobs.runner import Job, RateLimitedErrorReporter, while_found
+from rucket.jobs.runner import Job, RateLimitedErrorReporter, until_idle
 from rucket.model.errors import DeliveryFailedError, OperatingError
 from rucket.model.hlc import physical_ms_of
 from rucket.model.names import ID_SIZE_BYTES
 from rucket.ports.jobs import JobName
 from rucket.service.audit.timestamps import audit_time
 from rucket.service.commits import committed
-from rucket.state.audit_outbox import acknowledge, waiting_records
+from rucket.state.audit_outbox import acknowledge, pending_audit_records
 
 if TYPE_CHECKING:
     from rucket.observe.audit_metrics import AuditMetrics
     from rucket.ports.audit import AuditSink
     from rucket.ports.tasks import Tasks
     from rucket.service.gateway import ServiceContext
-    from rucket.state.audit_outbox import WaitingRecord
+    from rucket.state.audit_outbox import PendingAuditRecord
 
 _RECORDS_PER_DELIVERY_MAX: Final = 100
 _POLL_INTERVAL_S: Final = 0.5
@@ -42,13 +42,13 @@ class AuditDelivery:
 
     def __init__(
         self,
-        gateway: ServiceContext,
+        context: ServiceContext,
         name: str,
         sink: AuditSink,
         metrics: AuditMetrics,
         tasks: Tasks,
     ) -> None:
-        self._gateway = gateway
+        self._context = context
         self._name = name
         self._sink = sink
         self._metrics = metrics
@@ -59,7 +59,7 @@ class AuditDelivery:
         return Job(
             name=JobName.AUDIT,
             part=self._name,
-            step=while_found(_POLL_INTERVAL_S, self.step),
+            step=until_idle(_POLL_INTERVAL_S, self.step),
             unit="records",
             leader_only=True,
             retry_s=_POLL_INTERVAL_S,
@@ -72,7 +72,7 @@ class AuditDelivery:
         Raises:
             OperatingError: the sink or the commit failed. The next step sends the records again.
         """
-        records = self._waiting(_RECORDS_PER_DELIVERY_MAX)
+        records = self._pending_records(_RECORDS_PER_DELIVERY_MAX)
         if not records:
             return 0
         lines = [_line(record) for record in records]
@@ -82,30 +82,32 @@ class AuditDelivery:
             self._metrics.failed()
             raise
         self._metrics.delivered("change", len(records))
-        commit_id = self._gateway.random.token_bytes(ID_SIZE_BYTES)
-        committed(await self._gateway.commits.commit(acknowledge(commit_id, self._name, records)))
+        commit_id = self._context.random.token_bytes(ID_SIZE_BYTES)
+        committed(await self._context.commits.commit(acknowledge(commit_id, self._name, records)))
         return len(records)
 
     async def watch(self) -> NoReturn:
         """Reports the age of the backlog on every node, even while the job is paused or stuck."""
-        clock = self._gateway.clock
+        clock = self._context.clock
         errors = RateLimitedErrorReporter("audit backlog", clock)
         while True:
             try:
-                ages_ms = [clock.wall_ms() - physical_ms_of(each.hlc) for each in self._waiting(1)]
-                self._metrics.waits_for(max([0, *ages_ms]) / _MS_PER_S)
+                ages_ms = [
+                    clock.wall_ms() - physical_ms_of(each.hlc) for each in self._pending_records(1)
+                ]
+                self._metrics.set_oldest_age(max([0, *ages_ms]) / _MS_PER_S)
             except OperatingError as error:
                 errors.report(error)
-            await self._gateway.tasks.sleep(_WATCH_INTERVAL_S)
+            await self._context.tasks.sleep(_WATCH_INTERVAL_S)
 
-    def _waiting(self, limit: int) -> list[WaitingRecord]:
-        with self._gateway.index.snapshot() as snapshot:
-            return waiting_records(snapshot, self._name, limit)
+    def _pending_records(self, limit: int) -> list[PendingAuditRecord]:
+        with self._context.index.snapshot() as snapshot:
+            return pending_audit_records(snapshot, self._name, limit)
 
 
-def _line(waiting: WaitingRecord) -> bytes:
+def _line(pending: PendingAuditRecord) -> bytes:
     """Formats a record as a line of JSON and adds the commit time, which was not yet known when the
     gateway created the record.
     """
-    time = audit_time(physical_ms_of(waiting.hlc))
-    return b'{"time":"%s",%s\n' % (time.encode(), waiting.record[1:])
+    time = audit_time(physical_ms_of(pending.hlc))
+    return b'{"time":"%s",%s\n' % (time.encode(), pending.record[1:])

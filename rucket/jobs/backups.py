@@ -15,7 +15,7 @@ if TYPE_CHECKING:
 
 POLL_INTERVAL_S: Final = 60.0
 _MS_PER_S: Final = 1000
-_PROMPT_ATTEMPTS: Final = 3
+_ATTEMPTS_BEFORE_BACKOFF: Final = 3
 _BACKOFF_S: Final = 15 * 60.0
 
 
@@ -30,7 +30,7 @@ class Backups(Protocol):
         """
         ...
 
-    async def make(self) -> None:
+    async def create(self) -> None:
         """Creates a backup and expires the backups that exceed the retention count.
 
         Raises:
@@ -53,8 +53,8 @@ class BackupSchedule:
         self._clock = clock
         self._observer = observer
         self._interval_s = interval_s
-        self._made_s = -math.inf
-        self._is_wanted = False
+        self._last_backup_s = -math.inf
+        self._is_forced = False
         self._failure: OperatingError | None = None
         self._failure_count = 0
         self._failed_s = -math.inf
@@ -67,13 +67,13 @@ class BackupSchedule:
             step=paced(self.step),
             leader_only=True,
             retry_s=retry_s,
-            after_damage_s=retry_s,
+            corruption_retry_s=retry_s,
             run_now=self.run_now,
         )
 
     def run_now(self) -> None:
         """Forces the next step to create a backup, even if none is due."""
-        self._is_wanted = True
+        self._is_forced = True
         self._failure_count = 0
 
     async def step(self) -> float:
@@ -85,24 +85,24 @@ class BackupSchedule:
         self._raise_during_backoff()
         try:
             newest_ms = await self._backups.newest_ms()
-            if newest_ms is not None and not self._is_wanted:
+            if newest_ms is not None and not self._is_forced:
                 # A backup dated in the future came from a wrong clock. Use this node's last backup
                 # instead.
                 age_s = (self._clock.wall_ms() - newest_ms) / _MS_PER_S
                 if age_s < 0:
-                    age_s = self._clock.monotonic_s() - self._made_s
+                    age_s = self._clock.monotonic_s() - self._last_backup_s
                 if age_s < self._interval_s:
                     return min(POLL_INTERVAL_S, self._interval_s - age_s)
-            await self._make()
+            await self._create()
         except OperatingError:
             self._observer.failed()
             raise
-        self._is_wanted, self._made_s = False, self._clock.monotonic_s()
+        self._is_forced, self._last_backup_s = False, self._clock.monotonic_s()
         return 0.0
 
-    async def _make(self) -> None:
+    async def _create(self) -> None:
         try:
-            await self._backups.make()
+            await self._backups.create()
         except OperatingError as error:
             self._failure, self._failed_s = error, self._clock.monotonic_s()
             self._failure_count += 1
@@ -114,7 +114,7 @@ class BackupSchedule:
 
         Retries are limited because Object Lock on the target retains the data of every attempt.
         """
-        if self._failure is not None and self._failure_count >= _PROMPT_ATTEMPTS:
+        if self._failure is not None and self._failure_count >= _ATTEMPTS_BEFORE_BACKOFF:
             age_s = self._clock.monotonic_s() - self._failed_s
             if age_s < min(_BACKOFF_S, self._interval_s):
                 raise self._failure.with_traceback(None)

@@ -26,16 +26,16 @@ if TYPE_CHECKING:
     from rucket.ports.blobs import BlobReader, BlobSource
     from rucket.ports.index import IndexReader
 
-RANDOM_FROM_BYTE: Final = 2
+RANDOM_OFFSET_BYTES: Final = 2
 """Offset of the random part of a blob ID. The preceding bytes hold the kind and the device."""
 
 BLOBS_PER_STEP: Final = 64
 BYTES_PER_STEP: Final = 8 * 1024 * 1024
-_PIECE_SIZE_BYTES: Final = 1024 * 1024
+_CHUNK_SIZE_BYTES: Final = 1024 * 1024
 
 
-def first_blob_of(index: IndexReader, share: float) -> bytes:
-    """Returns the key below which roughly the fraction `share` of all blob IDs falls. Blocks."""
+def key_at_fraction(index: IndexReader, fraction: float) -> bytes:
+    """Returns the key below which roughly the fraction `fraction` of all blob IDs falls. Blocks."""
     prefixes: list[bytes] = []
     position: bytes | None = b""
     try:
@@ -43,13 +43,13 @@ def first_blob_of(index: IndexReader, share: float) -> bytes:
             while position is not None and (
                 rows := snapshot.scan(Table.BLOB_REFERENCES, position, None, 1)
             ):
-                prefixes.append(rows[0][0][:RANDOM_FROM_BYTE])
+                prefixes.append(rows[0][0][:RANDOM_OFFSET_BYTES])
                 position = prefix_end(prefixes[-1])
     except CorruptionError:
         return b""  # The row scrub reports this damage.
-    if not prefixes or not share:
+    if not prefixes or not fraction:
         return b""
-    number, rest = divmod(share * len(prefixes), 1)
+    number, rest = divmod(fraction * len(prefixes), 1)
     return prefixes[int(number)] + int(rest * (1 << 32)).to_bytes(4, "big")
 
 
@@ -118,31 +118,31 @@ def _id_before(position: bytes) -> BlobId | None:
 
 
 def scrub_blobs(
-    index: IndexReader, blobs: BlobSource, cursor: ScrubCursor, chosen: BlobsToScrub
+    index: IndexReader, blobs: BlobSource, cursor: ScrubCursor, selection: BlobsToScrub
 ) -> ScrubStepResult:
     """Verifies the next few blobs, or part of a large blob, starting at the cursor.
 
     The scan starts at `ScrubCursor.first_blob` and wraps around to cover the earlier blobs.
     """
     stop = cursor.first_blob if cursor.position < cursor.first_blob else None
-    keys, next_position = chosen.page(cursor.position, stop)
-    portion = ScrubStepResult(cursor)
+    keys, next_position = selection.page(cursor.position, stop)
+    result = ScrubStepResult(cursor)
     for key in keys:
         offset = cursor.offset_bytes if key == cursor.position else 0
-        done = _verify_some(index, blobs, BlobId(key), offset, portion)
-        if done is not None:
-            portion.cursor = replace(cursor, position=key, offset_bytes=done)
-            return portion
-        following = key + b"\0"
-        portion.cursor = replace(cursor, position=following, offset_bytes=0)
-        if portion.cost_bytes >= BYTES_PER_STEP:
-            return portion
+        resume_offset = _verify_range(index, blobs, BlobId(key), offset, result)
+        if resume_offset is not None:
+            result.cursor = replace(cursor, position=key, offset_bytes=resume_offset)
+            return result
+        next_key = key + b"\0"
+        result.cursor = replace(cursor, position=next_key, offset_bytes=0)
+        if result.cost_bytes >= BYTES_PER_STEP:
+            return result
     if next_position is not None:
-        portion.cursor = replace(cursor, position=next_position, offset_bytes=0)
+        result.cursor = replace(cursor, position=next_position, offset_bytes=0)
     elif stop is None and cursor.first_blob:
-        portion.cursor = replace(cursor, position=b"", offset_bytes=0)
+        result.cursor = replace(cursor, position=b"", offset_bytes=0)
     else:
-        portion.cursor = replace(
+        result.cursor = replace(
             cursor,
             stage=ScrubStage.RESTING,
             table=0,
@@ -150,14 +150,14 @@ def scrub_blobs(
             offset_bytes=0,
             first_blob=b"",
         )
-    return portion
+    return result
 
 
 def scrub_unlisted(
-    index: IndexReader, blobs: BlobSource, blob_id: BlobId, portion: ScrubStepResult
+    index: IndexReader, blobs: BlobSource, blob_id: BlobId, result: ScrubStepResult
 ) -> None:
     """Reports a blob that cannot be opened. Such a blob may be missing from `HeldBlobs`."""
-    _verify_some(index, blobs, blob_id, 0, portion)
+    _verify_range(index, blobs, blob_id, 0, result)
 
 
 def verify_blob(reader: BlobReader, start: int, stop: int) -> None:
@@ -167,33 +167,33 @@ def verify_blob(reader: BlobReader, start: int, stop: int) -> None:
         CorruptionError: The data is corrupt.
         DeviceError: The data cannot be read.
     """
-    for offset in range(start, stop, _PIECE_SIZE_BYTES):
-        reader.read(offset, min(_PIECE_SIZE_BYTES, stop - offset))
+    for offset in range(start, stop, _CHUNK_SIZE_BYTES):
+        reader.read(offset, min(_CHUNK_SIZE_BYTES, stop - offset))
 
 
-def _verify_some(
-    index: IndexReader, blobs: BlobSource, blob_id: BlobId, offset: int, portion: ScrubStepResult
+def _verify_range(
+    index: IndexReader, blobs: BlobSource, blob_id: BlobId, offset: int, result: ScrubStepResult
 ) -> int | None:
     """Verifies a blob from `offset`, up to the size limit of a step.
 
     Returns:
         The offset at which to resume, or None if the blob is finished or cannot be read further.
     """
-    seen = _read(blobs, blob_id, offset, portion)
-    if seen.kind is FindingKind.BLOB_CORRUPT:
+    outcome = _read(blobs, blob_id, offset, result)
+    if outcome.kind is FindingKind.BLOB_CORRUPT:
         # Confirm the damage before quarantining the blob.
-        seen = _read(blobs, blob_id, offset, portion)
-    if seen.kind is not None:
+        outcome = _read(blobs, blob_id, offset, result)
+    if outcome.kind is not None:
         if _is_referenced(index, blob_id):
-            portion.findings.append(Finding(seen.kind, blob_id.hex(), seen.detail, blob_id))
+            result.findings.append(Finding(outcome.kind, blob_id.hex(), outcome.detail, blob_id))
         return None
-    if seen.stop is None:
-        portion.blob_count += 1
-    return seen.stop
+    if outcome.stop is None:
+        result.blob_count += 1
+    return outcome.stop
 
 
 @dataclass(frozen=True, slots=True)
-class _Seen:
+class _ReadOutcome:
     """The result of a read, which is either the offset at which to resume or the damage found."""
 
     stop: int | None = None
@@ -201,25 +201,25 @@ class _Seen:
     detail: str = ""
 
 
-def _read(blobs: BlobSource, blob_id: BlobId, offset: int, portion: ScrubStepResult) -> _Seen:
-    portion.cost_bytes += OPEN_COST_BYTES
+def _read(blobs: BlobSource, blob_id: BlobId, offset: int, result: ScrubStepResult) -> _ReadOutcome:
+    result.cost_bytes += OPEN_COST_BYTES
     try:
         with closing(blobs.open(blob_id)) as reader:
             size_bytes = reader.size_bytes
             start = min(offset, size_bytes)
             stop = min(start + BYTES_PER_STEP, size_bytes)
-            portion.cost_bytes += stop - start
+            result.cost_bytes += stop - start
             verify_blob(reader, start, stop)
     except DeviceUnavailableError:
-        return _Seen()  # A lost device is reported once, not per blob.
+        return _ReadOutcome()  # A lost device is reported once, not per blob.
     except FileNotFoundError:
-        return _Seen(kind=FindingKind.BLOB_MISSING, detail="there is no such blob")
+        return _ReadOutcome(kind=FindingKind.BLOB_MISSING, detail="there is no such blob")
     except CorruptionError as error:
-        return _Seen(kind=FindingKind.BLOB_CORRUPT, detail=str(error))
+        return _ReadOutcome(kind=FindingKind.BLOB_CORRUPT, detail=str(error))
     except (DeviceError, UnknownFormatError) as error:
-        return _Seen(kind=FindingKind.BLOB_UNREADABLE, detail=str(error))
-    portion.size_bytes += stop - start
-    return _Seen(stop=stop if stop < size_bytes else None)
+        return _ReadOutcome(kind=FindingKind.BLOB_UNREADABLE, detail=str(error))
+    result.size_bytes += stop - start
+    return _ReadOutcome(stop=stop if stop < size_bytes else None)
 
 
 def _is_referenced(index: IndexReader, blob_id: BlobId) -> bool:

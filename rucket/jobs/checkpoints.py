@@ -71,7 +71,7 @@ class CheckpointKeeper(Protocol):
 
 
 @dataclass(frozen=True, slots=True)
-class Checkpointing:
+class CheckpointJob:
     """Creates checkpoints when they are due.
 
     Attributes:
@@ -100,7 +100,7 @@ class Checkpointing:
             step=every(interval_s, self.step),
             unit="checkpoints",
             retry_s=_RETRY_S,
-            after_damage_s=_RETRY_S,
+            corruption_retry_s=_RETRY_S,
         )
 
     async def step(self) -> int:

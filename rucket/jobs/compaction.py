@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Final, NoReturn, Protocol
 
 from rucket.jobs.runner import Job, paced
 from rucket.jobs.throttle import pause_s
-from rucket.model.errors import DeviceHangsError, DeviceUnavailableError, OverloadedError
+from rucket.model.errors import DeviceHungError, DeviceUnavailableError, OverloadedError
 from rucket.ports.index import Table
 from rucket.state.rows import prefix_end
 
@@ -24,13 +24,13 @@ if TYPE_CHECKING:
     from rucket.ports.jobs import JobName
     from rucket.ports.tasks import Tasks
 
-REST_S: Final = 10.0
+IDLE_INTERVAL_S: Final = 10.0
 RETRY_S: Final = 60.0
 CLOSE_REMOVED_INTERVAL_S: Final = 10.0
 _ROWS_PER_SCAN: Final = 1000
 
 
-def named_blobs(index: IndexReader, prefix: bytes) -> Iterator[bytes]:
+def referenced_blobs(index: IndexReader, prefix: bytes) -> Iterator[bytes]:
     """Yields the referenced blob IDs that start with `prefix`, in order. Blocks.
 
     Raises:
@@ -56,8 +56,8 @@ async def close_removed_segments(tasks: Tasks, device: int, segments: OpenSegmen
     """Runs forever, periodically closing the removed segments of a device."""
     while True:
         await tasks.sleep(CLOSE_REMOVED_INTERVAL_S)
-        with suppress(DeviceHangsError, OverloadedError):
-            await tasks.run_near_device(device, segments.close_removed)
+        with suppress(DeviceHungError, OverloadedError):
+            await tasks.run_cacheable_on_device(device, segments.close_removed)
 
 
 class Compaction(Protocol):
@@ -83,7 +83,7 @@ class PacedCompaction:
         tasks: Runs the blocking steps.
         compactions: The compaction of each device. Must not be empty.
         bytes_per_s_max: Limit on the combined read and write rate.
-        rest_s: The pause after a pass.
+        idle_s: The pause after a pass.
         throttle: The I/O budget shared with other jobs.
     """
 
@@ -92,13 +92,13 @@ class PacedCompaction:
         tasks: Tasks,
         compactions: Sequence[Compaction],
         bytes_per_s_max: int,
-        rest_s: float = REST_S,
+        idle_s: float = IDLE_INTERVAL_S,
         throttle: Throttle | None = None,
     ) -> None:
         self._tasks = tasks
         self._compactions = compactions
         self._bytes_per_s_max = bytes_per_s_max
-        self._rest_s = rest_s
+        self._idle_s = idle_s
         self._throttle = throttle
         self._current = 0
 
@@ -106,14 +106,14 @@ class PacedCompaction:
         """Returns the compaction job. Damage on a device does not block the other devices.
 
         Args:
-            retry_s: the pause after a failed step. The default is only `REST_S`. A pass can fail
-                because the disk is full, and the next pass is then needed to free space.
+            retry_s: the pause after a failed step. The default is only `IDLE_INTERVAL_S`. A pass
+                can fail because the disk is full, and the next pass is then needed to free space.
         """
         return Job(
             name=name,
             step=paced(self.step),
-            retry_s=REST_S if retry_s is None else retry_s,
-            after_damage_s=RETRY_S if retry_s is None else retry_s,
+            retry_s=IDLE_INTERVAL_S if retry_s is None else retry_s,
+            corruption_retry_s=RETRY_S if retry_s is None else retry_s,
             yields=yields,
         )
 
@@ -139,4 +139,4 @@ class PacedCompaction:
                 self._current = (self._current + 1) % len(self._compactions)
         if size_bytes:
             return pause_s(size_bytes, self._bytes_per_s_max, self._throttle)
-        return 0.0 if self._current else self._rest_s
+        return 0.0 if self._current else self._idle_s

@@ -19,7 +19,7 @@ from collections import deque
 from typing import TYPE_CHECKING, Final, Protocol
 
 from rucket.jobs.log_follower import end_stream
-from rucket.jobs.runner import Job, every, while_found
+from rucket.jobs.runner import Job, every, until_idle
 from rucket.model.errors import DeliveryFailedError, LogPositionLostError
 from rucket.ports.jobs import JobName
 from rucket.state.events import event_of
@@ -27,7 +27,7 @@ from rucket.state.events import event_of
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Sequence
 
-    from rucket.jobs.log_follower import LogFollower, Records
+    from rucket.jobs.log_follower import LogFollower, RecordBatch
     from rucket.observe.job_metrics import EventMetrics
     from rucket.ports.tasks import Tasks
     from rucket.service.gateway import ServiceContext
@@ -77,14 +77,14 @@ class EventDelivery:
         self._observer = observer
         self._tasks = tasks
         self._events_per_delivery_max = events_per_delivery_max
-        self._records: Records | None = None
+        self._records: RecordBatch | None = None
         self._events: deque[Event] = deque()
 
     def job(self, poll_interval_s: float, prepare: Callable[[], Awaitable[None]]) -> Job:
         """Returns the event delivery job."""
         return Job(
             name=JobName.EVENTS,
-            step=while_found(poll_interval_s, self.step),
+            step=until_idle(poll_interval_s, self.step),
             leader_only=True,
             retry_s=_RETRY_S_MIN,
             retry_s_max=_RETRY_S_MAX,
@@ -107,9 +107,9 @@ class EventDelivery:
         try:
             records = await self._follower.next()
         except LogPositionLostError as error:
-            self._lose(error)
+            self._report_loss(error)
             return 1
-        self._observer.is_behind_by(self._follower.behind_count)
+        self._observer.is_behind_by(self._follower.backlog_count)
         if records is None:
             return 0
         if records is not self._records:
@@ -118,7 +118,7 @@ class EventDelivery:
             self._events = deque(event for event in events if event is not None)
         while self._events:
             count = min(self._events_per_delivery_max, len(self._events))
-            await self._deliver([self._events[place] for place in range(count)])
+            await self._deliver([self._events[index] for index in range(count)])
             for _ in range(count):
                 self._events.popleft()
         self._records = None
@@ -138,33 +138,33 @@ class EventDelivery:
             raise
         self._observer.delivered(len(events))
 
-    def _lose(self, error: LogPositionLostError) -> None:
+    def _report_loss(self, error: LogPositionLostError) -> None:
         next_record = error.first_sequence_number
-        before, last = sorted((error.after, next_record - 1))
-        self._observer.lost(last - before)
+        last_delivered, last = sorted((error.after, next_record - 1))
+        self._observer.lost(last - last_delivered)
         _logger.error(
             "events of log records %d to %d are LOST, because the delivery backlog exceeded the "
             "log retention limit (events.backlog_bytes_max). Delivery continues with record %d",
-            before + 1,
+            last_delivered + 1,
             last,
             next_record,
         )
 
 
-def end_of_events_job(gateway: ServiceContext) -> Job:
+def end_event_stream_job(context: ServiceContext) -> Job:
     """Returns a job that stops retaining the log for events after events are disabled.
 
     In a cluster, the job first waits, because new settings reach the nodes in a rolling restart.
     """
 
     async def end() -> int:
-        await end_stream(STREAM, gateway.index, gateway.commits, gateway.random)
+        await end_stream(STREAM, context.index, context.commits, context.random)
         return 0
 
     return Job(
         name=JobName.EVENTS,
         step=every(_END_AFTER_S, end),
         leader_only=True,
-        first_pause_s=0.0 if gateway.cluster is None else _END_AFTER_S,
+        initial_delay_s=0.0 if context.cluster is None else _END_AFTER_S,
         retry_s=_RETRY_S_MAX,
     )

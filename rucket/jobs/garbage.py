@@ -21,7 +21,7 @@ from functools import partial
 from typing import TYPE_CHECKING
 
 from rucket import removal
-from rucket.jobs.runner import Job, while_found
+from rucket.jobs.runner import Job, until_idle
 from rucket.model.errors import CorruptionError, DeviceUnavailableError
 from rucket.model.names import BlobId
 from rucket.ports.index import Table
@@ -32,15 +32,15 @@ from rucket.state.cluster_version import cluster_version
 from rucket.state.commands import AbandonBlobs, ClearLeftovers, ForgetGarbage
 from rucket.state.row_contents import decode_row, row_problems
 from rucket.state.rows import applied_position
-from rucket.state.rules.abandoned_blobs import ABANDONS_BLOBS
+from rucket.state.rules.abandoned_blobs import ABANDON_BLOBS_VERSION
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Sequence
 
     from rucket.service.gateway import ServiceContext
 
-_BATCH = 500
-_LISTED_BATCH = 4000
+_BATCH_SIZE = 500
+_LIST_BATCH_SIZE = 4000
 """The batch is large because each listing may have to scan a whole directory or segment."""
 
 GARBAGE_INTERVAL_S = 2.0
@@ -59,7 +59,7 @@ def garbage_job(
     """Returns the garbage collection job. `collect` runs `GarbageCollector.step` when permitted."""
     return Job(
         name=JobName.GARBAGE,
-        step=while_found(interval_s, collect),
+        step=until_idle(interval_s, collect),
         unit="blobs",
         leader_only=True,
         retry_s=interval_s,
@@ -67,11 +67,11 @@ def garbage_job(
     )
 
 
-def orphans_job(gateway: ServiceContext) -> Job:
+def orphans_job(context: ServiceContext) -> Job:
     """Returns the job that removes this node's orphan blobs."""
     return Job(
         name=JobName.ORPHANS,
-        step=while_found(ORPHAN_INTERVAL_S, partial(remove_orphans, gateway)),
+        step=until_idle(ORPHAN_INTERVAL_S, partial(remove_orphans, context)),
         unit="blobs",
         retry_s=ORPHAN_RETRY_S,
         retry_s_max=ORPHAN_INTERVAL_S,
@@ -91,9 +91,9 @@ class GarbageCollector:
     """
 
     def __init__(
-        self, gateway: ServiceContext, lowest_watermark_hlc: Callable[[], int | None]
+        self, context: ServiceContext, lowest_watermark_hlc: Callable[[], int | None]
     ) -> None:
-        self._gateway = gateway
+        self._context = context
         self._lowest_watermark_hlc = lowest_watermark_hlc
         self._horizon_hlc = 0
         self._position: bytes | None = None  # None between passes
@@ -108,25 +108,25 @@ class GarbageCollector:
         Raises:
             CorruptionError: A listed blob is not garbage. Nothing was removed.
         """
-        listed = await clear_leftovers(self._gateway)
-        return listed + await self._remove_batch()
+        processed = await process_deferred_deletions(self._context)
+        return processed + await self._remove_batch()
 
     async def _remove_batch(self) -> int:
         if self._position is None and not await self._begin_pass():
             return 0
         while self._position is not None:
-            removed = await self._remove_some(self._position)
+            removed = await self._remove_page(self._position)
             if removed:
                 return removed
-            await self._gateway.tasks.sleep(0)
+            await self._context.tasks.sleep(0)
         return 0
 
     async def _begin_pass(self) -> bool:
         # Read the index first. A reader without a watermark yet starts later, with a newer
         # snapshot.
-        with self._gateway.index.snapshot() as snapshot:
+        with self._context.index.snapshot() as snapshot:
             _, applied_hlc = applied_position(snapshot)
-        watermark_hlc = await self._gateway.tasks.run_blocking(self._lowest_watermark_hlc)
+        watermark_hlc = await self._context.tasks.run_blocking(self._lowest_watermark_hlc)
         horizon_hlc = applied_hlc if watermark_hlc is None else min(applied_hlc, watermark_hlc)
         if horizon_hlc <= self._horizon_hlc:
             return False
@@ -134,9 +134,9 @@ class GarbageCollector:
         self._position = b""
         return True
 
-    async def _remove_some(self, position: bytes) -> int:
-        with self._gateway.index.snapshot() as snapshot:
-            rows = snapshot.scan(Table.GARBAGE, position, None, _BATCH)
+    async def _remove_page(self, position: bytes) -> int:
+        with self._context.index.snapshot() as snapshot:
+            rows = snapshot.scan(Table.GARBAGE, position, None, _BATCH_SIZE)
             for key, value in rows:
                 row = decode_row(Table.GARBAGE, key, value)
                 if problems := row_problems(snapshot, Table.GARBAGE, row):
@@ -145,31 +145,33 @@ class GarbageCollector:
                     )
             listed = (BlobId(key) for key, _ in rows)
             permit = removal.permit_garbage(snapshot, listed, self._horizon_hlc)
-        removed = await _remove(self._gateway, permit) if permit.blob_ids else 0
-        self._position = rows[-1][0] + b"\0" if len(rows) == _BATCH else None
+        removed = await _remove(self._context, permit) if permit.blob_ids else 0
+        self._position = rows[-1][0] + b"\0" if len(rows) == _BATCH_SIZE else None
         return removed
 
 
-async def _remove(gateway: ServiceContext, permit: removal.Permit) -> int:
+async def _remove(context: ServiceContext, permit: removal.Permit) -> int:
     """Removes garbage from the devices that respond. Returns the number of blobs removed."""
     # A power failure must not restore rows that reference these blobs.
-    await gateway.commits.sync()
+    await context.commits.sync()
     removed: list[BlobId] = []
-    for device, on_device in permit.by_device(gateway.blobs.device_of).items():
-        deleting = gateway.tasks.run_near_device(device, removal.remove, gateway.blobs, on_device)
+    for device, on_device in permit.by_device(context.blobs.device_of).items():
+        deletion = context.tasks.run_cacheable_on_device(
+            device, removal.remove, context.blobs, on_device
+        )
         try:
-            await gateway.tasks.result_of(device, deleting)
+            await context.tasks.await_device(device, deletion)
         except DeviceUnavailableError as error:
             _logger.warning("cannot free the space of deleted blobs at the moment: %s", error)
         else:
             removed += on_device.blob_ids
     if removed:
-        commit_id = new_commit_id(gateway)
-        await gateway.commits.commit(ForgetGarbage(commit_id, tuple(removed)))
+        commit_id = new_commit_id(context)
+        await context.commits.commit(ForgetGarbage(commit_id, tuple(removed)))
     return len(removed)
 
 
-async def remove_orphans(gateway: ServiceContext, candidates_max: int = CANDIDATES_MAX) -> int:
+async def remove_orphans(context: ServiceContext, candidates_max: int = CANDIDATES_MAX) -> int:
     """Scans this node's blobs once and deletes the local replicas of orphans.
 
     Nothing is deleted before cluster version 4, because older nodes would accept a late commit.
@@ -181,47 +183,49 @@ async def remove_orphans(gateway: ServiceContext, candidates_max: int = CANDIDAT
     Returns:
         The number of blobs removed.
     """
-    with gateway.index.snapshot() as snapshot:
-        if cluster_version(snapshot) < ABANDONS_BLOBS:
+    with context.index.snapshot() as snapshot:
+        if cluster_version(snapshot) < ABANDON_BLOBS_VERSION:
             return 0
     removed = 0
     after: BlobId | None = None
     candidates: list[BlobId] = []
-    while found := await gateway.tasks.run_blocking(gateway.blobs.list_ids, after, _LISTED_BATCH):
+    while found := await context.tasks.run_blocking(
+        context.blobs.list_ids, after, _LIST_BATCH_SIZE
+    ):
         after = found[-1][0]
-        newest_ms = gateway.clock.wall_ms() - ORPHAN_AGE_MS_MIN
-        old = [blob_id for blob_id, written_ms in found if written_ms < newest_ms]
-        for start in range(0, len(old), _BATCH):
-            candidates += _uncounted(gateway, old[start : start + _BATCH])
-            await gateway.tasks.sleep(0)
+        cutoff_ms = context.clock.wall_ms() - ORPHAN_AGE_MS_MIN
+        old = [blob_id for blob_id, written_ms in found if written_ms < cutoff_ms]
+        for start in range(0, len(old), _BATCH_SIZE):
+            candidates += _untracked_blobs(context, old[start : start + _BATCH_SIZE])
+            await context.tasks.sleep(0)
         if len(candidates) >= candidates_max:
-            await _catch_up(gateway)
-            removed += await _remove_unnamed(gateway, candidates)
+            await _catch_up(context)
+            removed += await _remove_unreferenced(context, candidates)
             candidates = []
     if candidates:
-        await _catch_up(gateway)
-        removed += await _remove_unnamed(gateway, candidates)
+        await _catch_up(context)
+        removed += await _remove_unreferenced(context, candidates)
     return removed
 
 
-async def _catch_up(gateway: ServiceContext) -> None:
+async def _catch_up(context: ServiceContext) -> None:
     """Waits until the index has caught up, so that it includes references committed elsewhere."""
-    if gateway.cluster is not None:
-        await gateway.cluster.read_barrier()
+    if context.cluster is not None:
+        await context.cluster.read_barrier()
 
 
-def _uncounted(gateway: ServiceContext, blob_ids: Sequence[BlobId]) -> list[BlobId]:
+def _untracked_blobs(context: ServiceContext, blob_ids: Sequence[BlobId]) -> list[BlobId]:
     """Returns the blobs that have no reference count and are not on the garbage list."""
-    with gateway.index.snapshot() as snapshot:
+    with context.index.snapshot() as snapshot:
         return [blob_id for blob_id in blob_ids if removal.is_unknown(snapshot, blob_id)]
 
 
-async def _remove_unnamed(gateway: ServiceContext, blob_ids: Sequence[BlobId]) -> int:
+async def _remove_unreferenced(context: ServiceContext, blob_ids: Sequence[BlobId]) -> int:
     """Removes the blobs that no row references. Removes nothing if any row is unreadable."""
-    search = BlobUserSearch(gateway.index, blob_ids)
+    search = BlobUserSearch(context.index, blob_ids)
     while not search.is_complete:
         search.scan_next()
-        await gateway.tasks.sleep(0)
+        await context.tasks.sleep(0)
     for blob_id, users in search.users.items():
         _logger.error(
             "blob %s is used by %s but has no reference count, so the index is damaged. Run "
@@ -229,7 +233,7 @@ async def _remove_unnamed(gateway: ServiceContext, blob_ids: Sequence[BlobId]) -
             blob_id.hex(),
             ", ".join(map(str, users)),
         )
-    if search.missed:
+    if search.has_unreadable_rows:
         _logger.error(
             "keeping %d possibly orphaned blobs, because some index rows are unreadable. Run "
             "`rucket verify`",
@@ -237,36 +241,36 @@ async def _remove_unnamed(gateway: ServiceContext, blob_ids: Sequence[BlobId]) -
         )
         return 0
     removed = 0
-    for start in range(0, len(blob_ids), _BATCH):
+    for start in range(0, len(blob_ids), _BATCH_SIZE):
         # The search is slow, so its result may be outdated.
-        batch = _uncounted(gateway, blob_ids[start : start + _BATCH])
-        unnamed = [blob_id for blob_id in batch if blob_id not in search.users]
-        if unnamed:
-            removed += await _abandon(gateway, unnamed)
+        batch = _untracked_blobs(context, blob_ids[start : start + _BATCH_SIZE])
+        unreferenced = [blob_id for blob_id in batch if blob_id not in search.users]
+        if unreferenced:
+            removed += await _abandon(context, unreferenced)
     return removed
 
 
-async def _abandon(gateway: ServiceContext, blob_ids: Sequence[BlobId]) -> int:
+async def _abandon(context: ServiceContext, blob_ids: Sequence[BlobId]) -> int:
     """Commits a command that forbids future references to the blobs, and then deletes the blobs
     that are still unreferenced. Returns the number of blobs deleted.
     """
-    command = AbandonBlobs(new_commit_id(gateway), tuple(blob_ids))
-    outcome = committed(await gateway.commits.commit(command))
-    with gateway.index.snapshot() as snapshot:
+    command = AbandonBlobs(new_commit_id(context), tuple(blob_ids))
+    outcome = committed(await context.commits.commit(command))
+    with context.index.snapshot() as snapshot:
         permit = removal.permit_orphans(snapshot, blob_ids, outcome.hlc)
-    await gateway.commits.sync()  # A power failure must not undo the state in the snapshot.
-    await gateway.tasks.run_blocking(removal.remove, gateway.blobs, permit)
+    await context.commits.sync()  # A power failure must not undo the state in the snapshot.
+    await context.tasks.run_blocking(removal.remove, context.blobs, permit)
     return len(permit.blob_ids)
 
 
-async def clear_leftovers(gateway: ServiceContext) -> int:
+async def process_deferred_deletions(context: ServiceContext) -> int:
     """Commits a batch of deferred deletions (`rucket.state.deferred_deletions`).
 
     Returns:
         1 if any deletions were processed, in which case more may remain. Otherwise 0.
     """
-    with gateway.index.snapshot() as snapshot:
+    with context.index.snapshot() as snapshot:
         if not snapshot.scan(Table.LEFTOVERS, b"", None, 1):
             return 0
-    command = ClearLeftovers(new_commit_id(gateway))
-    return int(committed(await gateway.commits.commit(command)).existed)
+    command = ClearLeftovers(new_commit_id(context))
+    return int(committed(await context.commits.commit(command)).existed)

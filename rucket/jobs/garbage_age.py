@@ -27,33 +27,33 @@ _SCAN_PAUSE_S: Final = 0.05
 _MS_PER_S: Final = 1000
 
 
-async def measure_garbage(gateway: ServiceContext) -> tuple[int, float]:
+async def measure_garbage(context: ServiceContext) -> tuple[int, float]:
     """Returns the number of garbage blobs and the age of the oldest in seconds (0 if none)."""
     count, position = 0, b""
-    oldest_ms = now_ms = gateway.clock.wall_ms()
+    oldest_ms = now_ms = context.clock.wall_ms()
     while True:
-        with gateway.index.snapshot() as snapshot:
+        with context.index.snapshot() as snapshot:
             rows = snapshot.scan(Table.GARBAGE, position, None, _ROWS_PER_SCAN)
         count += len(rows)
         oldest_ms = min([oldest_ms, *(physical_ms_of(garbage_since_hlc(row)) for _, row in rows)])
         if len(rows) < _ROWS_PER_SCAN:
             return count, (now_ms - oldest_ms) / _MS_PER_S
         position = rows[-1][0] + b"\0"
-        await gateway.tasks.sleep(_SCAN_PAUSE_S)
+        await context.tasks.sleep(_SCAN_PAUSE_S)
 
 
 async def watch_garbage(
-    gateway: ServiceContext, metrics: GarbageMetrics, is_current: Callable[[], bool]
+    context: ServiceContext, metrics: GarbageMetrics, is_current: Callable[[], bool]
 ) -> NoReturn:
     """Keeps the metrics up to date. They are NaN while this node's index is not current."""
-    problem = RateLimitedErrorReporter("garbage metrics", gateway.clock)
+    error_reporter = RateLimitedErrorReporter("garbage metrics", context.clock)
     while True:
         try:
-            if gateway.cluster is None or is_current():
-                metrics.measured(*await measure_garbage(gateway))
+            if context.cluster is None or is_current():
+                metrics.measured(*await measure_garbage(context))
             else:
                 metrics.unknown()
         except OperatingError as error:
             metrics.unknown()
-            problem.report(error)
-        await gateway.tasks.sleep(INTERVAL_S)
+            error_reporter.report(error)
+        await context.tasks.sleep(INTERVAL_S)

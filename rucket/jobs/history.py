@@ -39,28 +39,28 @@ _INTERVAL_S: Final = 60 * 60.0
 _ROWS_PER_STEP: Final = 1000
 
 
-def history_job(gateway: ServiceContext, conflict_ms: int, interval_s: float = _INTERVAL_S) -> Job:
-    """Returns the job that expires replication history. See `forget_old_history` for
+def history_job(context: ServiceContext, conflict_ms: int, interval_s: float = _INTERVAL_S) -> Job:
+    """Returns the job that expires replication history. See `expire_history` for
     `conflict_ms`.
     """
 
-    async def forget() -> int:
-        abandoned = await forget_abandoned_uploads(gateway)
-        return abandoned + await forget_old_history(gateway, conflict_ms)
+    async def expire() -> int:
+        abandoned = await abort_abandoned_transfers(context)
+        return abandoned + await expire_history(context, conflict_ms)
 
     return Job(
         name=JobName.HISTORY,
-        step=every(interval_s, forget),
+        step=every(interval_s, expire),
         unit="rows",
         leader_only=True,
-        first_pause_s=interval_s,
+        initial_delay_s=interval_s,
         retry_s=interval_s,
-        after_damage_s=interval_s,
+        corruption_retry_s=interval_s,
         leader_poll_s=interval_s,
     )
 
 
-async def forget_old_history(gateway: ServiceContext, conflict_ms: int) -> int:
+async def expire_history(context: ServiceContext, conflict_ms: int) -> int:
     """Removes expired conflicts and obsolete tombstones. A tombstone is obsolete once no region can
     still send the deleted version.
 
@@ -69,60 +69,60 @@ async def forget_old_history(gateway: ServiceContext, conflict_ms: int) -> int:
     Args:
         conflict_ms: How long the losing version of a conflict is kept.
     """
-    now_ms = gateway.clock.wall_ms()
-    with gateway.index.snapshot() as snapshot:
-        replicated_hlc = replicated_by_all(snapshot, gateway.settings.other_regions)
-    kept_hlc = (now_ms - conflict_ms) << 16
-    arrived_hlc = (now_ms - TOMBSTONE_MS_MIN) << 16
+    now_ms = context.clock.wall_ms()
+    with context.index.snapshot() as snapshot:
+        replicated_hlc = replicated_by_all(snapshot, context.settings.other_regions)
+    conflict_cutoff_hlc = (now_ms - conflict_ms) << 16
+    tombstone_cutoff_hlc = (now_ms - TOMBSTONE_MS_MIN) << 16
 
-    def when_conflict_was_noted(value: bytes) -> int | None:
+    def expired_conflict_hlc(value: bytes) -> int | None:
         noted_hlc = CONFLICT.decode(value).noted_hlc
-        return noted_hlc if noted_hlc < kept_hlc else None
+        return noted_hlc if noted_hlc < conflict_cutoff_hlc else None
 
-    def when_tombstone_was_noted(value: bytes) -> int | None:
-        stone = TOMBSTONE.decode(value)
-        is_old = stone.noted_hlc < arrived_hlc and stone.hlc <= replicated_hlc
-        return stone.noted_hlc if is_old else None
+    def expired_tombstone_hlc(value: bytes) -> int | None:
+        tombstone = TOMBSTONE.decode(value)
+        is_old = tombstone.noted_hlc < tombstone_cutoff_hlc and tombstone.hlc <= replicated_hlc
+        return tombstone.noted_hlc if is_old else None
 
-    return await _forget(gateway, Table.CONFLICTS, when_conflict_was_noted) + await _forget(
-        gateway, Table.TOMBSTONES, when_tombstone_was_noted
+    return await _expire_rows(context, Table.CONFLICTS, expired_conflict_hlc) + await _expire_rows(
+        context, Table.TOMBSTONES, expired_tombstone_hlc
     )
 
 
-async def _forget(
-    gateway: ServiceContext, table: Table, when_noted: Callable[[bytes], int | None]
+async def _expire_rows(
+    context: ServiceContext, table: Table, expired_hlc_of: Callable[[bytes], int | None]
 ) -> int:
-    """Removes the rows of a table for which `when_noted` returns a timestamp."""
+    """Removes the rows of a table for which `expired_hlc_of` returns a timestamp."""
     count = 0
     start = b""
     while True:
-        with gateway.index.snapshot() as snapshot:
+        with context.index.snapshot() as snapshot:
             rows = snapshot.scan(table, start, None, _ROWS_PER_STEP)
-        noted = [(key, when_noted(value)) for key, value in rows]
-        old = tuple(ForgottenRow(key, hlc) for key, hlc in noted if hlc is not None)
+        candidates = [(key, expired_hlc_of(value)) for key, value in rows]
+        old = tuple(ForgottenRow(key, hlc) for key, hlc in candidates if hlc is not None)
         if old:
-            commit_id = new_commit_id(gateway)
+            commit_id = new_commit_id(context)
             field = "conflicts" if table is Table.CONFLICTS else "tombstones"
-            await gateway.commits.commit(ForgetHistory(commit_id, **{field: old}))
+            await context.commits.commit(ForgetHistory(commit_id, **{field: old}))
             count += len(old)
         if len(rows) < _ROWS_PER_STEP:
             return count
         start = rows[-1][0] + b"\0"
-        await gateway.tasks.sleep(0)
+        await context.tasks.sleep(0)
 
 
-async def forget_abandoned_uploads(gateway: ServiceContext) -> int:
+async def abort_abandoned_transfers(context: ServiceContext) -> int:
     """Aborts long-stalled transfers of large versions and returns their number."""
-    newest_ms = gateway.clock.wall_ms() - _ABANDONED_AFTER_MS
+    cutoff_ms = context.clock.wall_ms() - _ABANDONED_AFTER_MS
     prefix = bucket_prefix(TRANSFERS_ID)
-    with gateway.index.snapshot() as snapshot:
+    with context.index.snapshot() as snapshot:
         rows = snapshot.scan(Table.UPLOADS, prefix, prefix_end(prefix), _ROWS_PER_STEP)
     abandoned = [
         key_of_upload_row(row_key)
         for row_key, value in rows
-        if UPLOAD.decode(value).initiated_hlc >> 16 < newest_ms
+        if UPLOAD.decode(value).initiated_hlc >> 16 < cutoff_ms
     ]
     for name, upload_id in abandoned:
-        commit_id = new_commit_id(gateway)
-        await gateway.commits.commit(AbortMultipartUpload(commit_id, TRANSFERS_ID, name, upload_id))
+        commit_id = new_commit_id(context)
+        await context.commits.commit(AbortMultipartUpload(commit_id, TRANSFERS_ID, name, upload_id))
     return len(abandoned)

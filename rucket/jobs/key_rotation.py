@@ -43,7 +43,7 @@ if TYPE_CHECKING:
 ROWS_PER_STEP: Final = 500
 REWRAPS_IN_FLIGHT_MAX: Final = 32
 _RETRY_S: Final = 1.0
-_WITH_RECORDS: Final = (Table.OBJECTS, Table.OBJECT_VERSIONS, Table.UPLOADS)
+_ENCRYPTED_TABLES: Final = (Table.OBJECTS, Table.OBJECT_VERSIONS, Table.UPLOADS)
 _UNREADABLE: Final = (CorruptionError, EncryptionKeyError, UnknownFormatError)
 
 # The location of the object data is irrelevant here.
@@ -61,11 +61,11 @@ class KeyRotation:
         unreadable_count: Number of damaged or unreadable rows, which may still use a previous key.
     """
 
-    def __init__(self, gateway: ServiceContext, ring: KeyRing, observer: RotationMetrics) -> None:
-        self._gateway = gateway
+    def __init__(self, context: ServiceContext, ring: KeyRing, observer: RotationMetrics) -> None:
+        self._context = context
         self._ring = ring
         self._observer = observer
-        self._tables = list(_WITH_RECORDS)
+        self._tables = list(_ENCRYPTED_TABLES)
         self._position = b""
         self.row_count = 0
         self.rewrapped_count = 0
@@ -77,13 +77,15 @@ class KeyRotation:
         return not self._tables
 
     def job(
-        self, previous_key_ids: Collection[bytes], forget_keys: Callable[[Collection[bytes]], None]
+        self,
+        previous_key_ids: Collection[bytes],
+        unregister_keys: Callable[[Collection[bytes]], None],
     ) -> Job:
         """Returns a job that runs until no data key depends on a previous master key.
 
         Args:
             previous_key_ids: IDs of the master keys to retire.
-            forget_keys: Removes the given keys from the list of keys in use. Blocks.
+            unregister_keys: Removes the given keys from the list of keys in use. Blocks.
         """
         names = ", ".join(key_id.hex() for key_id in previous_key_ids)
         _logger.info(
@@ -105,7 +107,7 @@ class KeyRotation:
                     names,
                 )
                 return StepResult(math.inf)
-            await self._gateway.tasks.run_blocking(forget_keys, previous_key_ids)
+            await self._context.tasks.run_blocking(unregister_keys, previous_key_ids)
             _logger.info(
                 "key rotation: done, %d of %d rows were updated, and nothing is encrypted under "
                 "%s any more. You can remove that key from storage.encryption, but keep a copy "
@@ -121,7 +123,7 @@ class KeyRotation:
             step=rotate,
             unit="data keys",
             retry_s=_RETRY_S,
-            after_damage_s=_RETRY_S,
+            corruption_retry_s=_RETRY_S,
         )
 
     async def step(self) -> float:
@@ -134,9 +136,9 @@ class KeyRotation:
         Raises:
             OperatingError: A commit failed or has an unknown outcome.
         """
-        started_s = self._gateway.clock.monotonic_s()
+        started_s = self._context.clock.monotonic_s()
         table = self._tables[0]
-        with self._gateway.index.snapshot() as snapshot:
+        with self._context.index.snapshot() as snapshot:
             read = read_rows(snapshot, table, self._position, None, ROWS_PER_STEP)
         errors: list[Exception] = [] if read.damage is None else [read.damage]
         commands: list[Record] = []
@@ -154,15 +156,15 @@ class KeyRotation:
             return 0.0  # Some rows changed concurrently, so the whole batch is scanned again.
         if read.position is None and len(self._tables) == 1:
             # Once the previous key is gone, a power failure must not restore rows that need it.
-            await self._gateway.commits.sync()
+            await self._context.commits.sync()
         self.row_count += len(read.rows)
-        self._note(errors)
+        self._record_errors(errors)
         self._position = read.position or b""
         if read.position is None:
             del self._tables[0]
-        return self._gateway.clock.monotonic_s() - started_s if commands else 0.0
+        return self._context.clock.monotonic_s() - started_s if commands else 0.0
 
-    def _note(self, errors: list[Exception]) -> None:
+    def _record_errors(self, errors: list[Exception]) -> None:
         for error in errors:
             self.unreadable_count += 1
             if self.unreadable_count <= _LOGGED_ERRORS_MAX:
@@ -172,25 +174,25 @@ class KeyRotation:
         """Returns the rewrap command for a row, or None if the row needs no change."""
         row = decode_row(table, key, value, _NO_CONTENT)
         upload_id = b""
-        described = row.value
-        if isinstance(described, MultipartUpload):
-            upload_id, described = described.upload_id, described.template
-        assert isinstance(described, ObjectMetadata)
-        found = described.encryption
+        metadata = row.value
+        if isinstance(metadata, MultipartUpload):
+            upload_id, metadata = metadata.upload_id, metadata.template
+        assert isinstance(metadata, ObjectMetadata)
+        found = metadata.encryption
         if found is None:
             return None
         record = decode_encryption_record(found)
         if record.method != SSE_S3 or record.key_id == self._ring.active.key_id:
             return None
         return RewrapDataKey(
-            commit_id=new_commit_id(self._gateway),
+            commit_id=new_commit_id(self._context),
             bucket_id=int(row.key["bucket_id"]),
             key=str(row.key["key"]),
-            version_id=b"" if upload_id else described.version_id,
+            version_id=b"" if upload_id else metadata.version_id,
             expected=found,
-            record=self._ring.rewrap(found, self._gateway.random),
+            record=self._ring.rewrap(found, self._context.random),
             upload_id=upload_id,
-            hlc=0 if upload_id else described.hlc,
+            hlc=0 if upload_id else metadata.hlc,
         )
 
     async def _commit_all(self, commands: list[Record]) -> int:
@@ -198,7 +200,7 @@ class KeyRotation:
         effect.
         """
         conflicted_count = 0
-        commits, tasks = self._gateway.commits, self._gateway.tasks
+        commits, tasks = self._context.commits, self._context.tasks
         for start in range(0, len(commands), REWRAPS_IN_FLIGHT_MAX):
             batch = [
                 tasks.spawn(commits.commit(command), "rewrap")

@@ -32,17 +32,17 @@ from rucket.service.bucket_replication.status import (
     awaits_replication,
     awaits_replication_elsewhere,
 )
-from rucket.service.geo.placement import is_at_home
+from rucket.service.geo.placement import is_home_region
 from rucket.service.notifications.origins import caused_by
-from rucket.service.s3.buckets import every_bucket
+from rucket.service.s3.buckets import iter_buckets
 from rucket.service.s3.content_moving import move_to_class
 from rucket.service.s3.lifecycle_rules import (
     DAY_MS,
     BucketRules,
     RankedVersion,
     due_ms,
-    is_about_keys_alone,
-    is_below,
+    filters_by_key_only,
+    matches_prefix,
     rules_of,
 )
 from rucket.service.s3.multipart import UploadName, abort_upload
@@ -80,12 +80,12 @@ class LifecyclePass:
 
     def __init__(
         self,
-        gateway: ServiceContext,
+        context: ServiceContext,
         observer: LifecycleMetrics,
         day_ms: int = DAY_MS,
         replicated_by: Callable[[str], Mapping[str, int] | None] = lambda _: None,
     ) -> None:
-        self._gateway = gateway
+        self._context = context
         self._replicated_by = replicated_by
         self._observer = observer
         self._day_ms = day_ms
@@ -98,7 +98,7 @@ class LifecyclePass:
             unit="objects and uploads",
             leader_only=True,
             retry_s=interval_s,
-            after_damage_s=interval_s,
+            corruption_retry_s=interval_s,
             leader_poll_s=interval_s,
         )
 
@@ -109,7 +109,7 @@ class LifecyclePass:
             OperatingError: An action could not be committed. The rest waits for the next pass.
         """
         count = 0
-        buckets = every_bucket(self._gateway)
+        buckets = iter_buckets(self._context)
         for bucket in [each async for each in buckets if LIFECYCLE in each.configurations]:
             rules = rules_of(bucket.configurations[LIFECYCLE])
             if rules.enabled:
@@ -122,33 +122,34 @@ class LifecyclePass:
     async def _scan_versions(self, bucket: BucketInfo, rules: BucketRules) -> int:
         count = 0
         # Only the bucket's home region removes versions, but each region transitions its own data.
-        may_remove = is_at_home(self._gateway.settings, bucket)
+        may_remove = is_home_region(self._context.settings, bucket)
         query = VersionQuery(bucket.bucket_id)
-        before: ListedVersion | None = None  # The previously listed version.
+        previous: ListedVersion | None = None  # The previously listed version.
         newer_noncurrent_count = 0
         while True:
-            page = await list_versions(self._gateway, query)
+            page = await list_versions(self._context, query)
             versions = [entry for entry in page.entries if isinstance(entry, ListedVersion)]
-            following: list[ListedVersion | None] = [*versions[1:], None]
+            next_versions: list[ListedVersion | None] = [*versions[1:], None]
             if page.is_truncated:
                 # Defer the last version to the next page, which shows whether its key has more
                 # versions.
-                following.pop()
+                next_versions.pop()
             due: list[Coroutine[Any, Any, str]] = []
-            for version, after in zip(versions, following, strict=False):
-                if before is None or before.key != version.key:
-                    before, newer_noncurrent_count = None, 0
+            for version, next_version in zip(versions, next_versions, strict=False):
+                if previous is None or previous.key != version.key:
+                    previous, newer_noncurrent_count = None, 0
                 listed = RankedVersion(
                     version.key,
                     version.metadata,
-                    None if before is None else physical_ms_of(before.metadata.hlc),
+                    None if previous is None else physical_ms_of(previous.metadata.hlc),
                     newer_noncurrent_count,
-                    is_alone=before is None and (after is None or after.key != version.key),
+                    is_only_version=previous is None
+                    and (next_version is None or next_version.key != version.key),
                 )
                 due += self._actions(bucket, rules, listed, may_remove=may_remove)
-                if before is not None and not version.metadata.is_delete_marker:
+                if previous is not None and not version.metadata.is_delete_marker:
                     newer_noncurrent_count += 1
-                before = version
+                previous = version
             count += await self._execute(due)
             if not page.is_truncated:
                 return count
@@ -166,7 +167,7 @@ class LifecyclePass:
         may_remove: bool,
     ) -> list[Coroutine[Any, Any, str]]:
         """Returns the actions that are due for a version: a transition, a removal, or both."""
-        matching = rules.about(version)
+        matching = rules.for_version(version)
         removal = self._removal(bucket, matching, version)
         storage_class = None
         if removal is None:
@@ -180,11 +181,13 @@ class LifecyclePass:
             storage_class = self._due_class(rules, matching, version, expired_ms)
         if removal is None and storage_class is None:
             return []
-        if self._has_to_wait(bucket, version, goes=removal is not None):
+        if self._awaits_replication(bucket, version, is_removal=removal is not None):
             return []
-        return [self._act(bucket, version, storage_class, removal)]
+        return [self._apply_actions(bucket, version, storage_class, removal)]
 
-    def _has_to_wait(self, bucket: BucketInfo, version: RankedVersion, *, goes: bool) -> bool:
+    def _awaits_replication(
+        self, bucket: BucketInfo, version: RankedVersion, *, is_removal: bool
+    ) -> bool:
         """Returns whether an action must wait until the version has been replicated.
 
         If another region is responsible for replicating the version, a removal must wait but a
@@ -192,20 +195,24 @@ class LifecyclePass:
         """
         if REPLICATION not in bucket.configurations:
             return False
-        region, place = self._gateway.settings.region, (version.key, version.metadata)
+        region, key_and_metadata = self._context.settings.region, (version.key, version.metadata)
         home = version.metadata.home_region
-        if home in self._gateway.settings.other_regions:
+        if home in self._context.settings.other_regions:
             replicated = self._replicated_by(home)
-            return goes and awaits_replication_elsewhere(bucket, *place, replicated)
-        with self._gateway.index.snapshot() as snapshot:
-            return awaits_replication(snapshot, bucket, *place, region)
+            return is_removal and awaits_replication_elsewhere(
+                bucket, *key_and_metadata, replicated
+            )
+        with self._context.index.snapshot() as snapshot:
+            return awaits_replication(snapshot, bucket, *key_and_metadata, region)
 
     def _removal(
         self, bucket: BucketInfo, matching: Sequence[LifecycleRule], version: RankedVersion
     ) -> Callable[[], Coroutine[Any, Any, str]] | None:
         """Returns the removal that is due for a version, or None if the version stays."""
         if version.metadata.is_delete_marker and version.noncurrent_since_ms is None:
-            is_due = version.is_alone and any(self._marker_is_due(r, version) for r in matching)
+            is_due = version.is_only_version and any(
+                self._marker_is_due(r, version) for r in matching
+            )
             return partial(self._remove, bucket, version, "marker_removed") if is_due else None
         if version.noncurrent_since_ms is None:
             if any(self._expires(rule, version) for rule in matching):
@@ -221,10 +228,10 @@ class LifecyclePass:
         """Returns the time at which a rule expires a current version, or an empty sequence if
         never.
         """
-        expiration, made_ms = rule.expiration, physical_ms_of(version.metadata.hlc)
+        expiration, created_ms = rule.expiration, physical_ms_of(version.metadata.hlc)
         if expiration is None:
             return ()
-        return self._moments_ms(expiration.days, expiration.date, made_ms)
+        return self._due_times_ms(expiration.days, expiration.date, created_ms)
 
     def _marker_is_due(self, rule: LifecycleRule, version: RankedVersion) -> bool:
         """Returns whether a delete marker with no remaining versions is due to expire, either
@@ -239,10 +246,10 @@ class LifecyclePass:
         expiration = rule.noncurrent_version_expiration
         if expiration is None or version.noncurrent_since_ms is None:
             return False
-        kept = expiration.newer_noncurrent_versions or 0
-        if not expiration.noncurrent_days and kept < 1:
+        keep_count = expiration.newer_noncurrent_versions or 0
+        if not expiration.noncurrent_days and keep_count < 1:
             return False  # The rule specifies neither an age nor a number of versions to keep.
-        if version.newer_noncurrent_count < kept:
+        if version.newer_noncurrent_count < keep_count:
             return False
         return self._is_due(expiration.noncurrent_days or 0, None, version.noncurrent_since_ms)
 
@@ -256,21 +263,22 @@ class LifecyclePass:
         """Returns the coldest class to which a transition is due by `by_ms`, or None if there is
         none.
         """
-        now_in, due = version.metadata.storage_class, list[str]()
+        current_class, due = version.metadata.storage_class, list[str]()
         for rule in matching:
             if version.noncurrent_since_ms is None:
-                made_ms = physical_ms_of(version.metadata.hlc)
+                created_ms = physical_ms_of(version.metadata.hlc)
                 due += [
                     transition.storage_class
                     for transition in rule.transition
-                    for each in self._moments_ms(transition.days, transition.date, made_ms)
-                    if each <= by_ms and rules.lets_change(rule, version, transition.storage_class)
+                    for each in self._due_times_ms(transition.days, transition.date, created_ms)
+                    if each <= by_ms
+                    and rules.allows_transition(rule, version, transition.storage_class)
                 ]
             else:
                 due += [
                     transition.storage_class
                     for transition in rule.noncurrent_version_transition
-                    if rules.lets_change(rule, version, transition.storage_class)
+                    if rules.allows_transition(rule, version, transition.storage_class)
                     and version.newer_noncurrent_count
                     >= (transition.newer_noncurrent_versions or 0)
                     and self._is_due(
@@ -278,28 +286,28 @@ class LifecyclePass:
                     )
                 ]
         # A rule may refer to an archive class that is no longer offered.
-        offered = (each for each in due if self._gateway.settings.offers(each))
-        colder = (each for each in offered if may_transition(now_in, each))
+        offered = (each for each in due if self._context.settings.offers_storage_class(each))
+        colder = (each for each in offered if may_transition(current_class, each))
         return max(colder, key=CLASSES_BY_COLDNESS.index, default=None)
 
     def _is_due(self, days: int | None, date: str | None, since_ms: int) -> bool:
-        return any(each <= self._now_ms() for each in self._moments_ms(days, date, since_ms))
+        return any(each <= self._now_ms() for each in self._due_times_ms(days, date, since_ms))
 
-    def _moments_ms(self, days: int | None, date: str | None, since_ms: int) -> Sequence[int]:
+    def _due_times_ms(self, days: int | None, date: str | None, since_ms: int) -> Sequence[int]:
         """Returns the due time given by `date` or `days`, or an empty sequence if neither is
         set.
         """
         if date is not None:
-            moment_ms = parse_iso8601(date)
-            return () if moment_ms is None else (moment_ms,)
+            date_ms = parse_iso8601(date)
+            return () if date_ms is None else (date_ms,)
         return () if days is None else (due_ms(since_ms, days, self._day_ms),)
 
     def _now_ms(self) -> int:
-        return self._gateway.clock.wall_ms()
+        return self._context.clock.wall_ms()
 
     async def _execute(self, due: list[Coroutine[Any, Any, str]]) -> int:
         """Runs actions concurrently, so that they share WAL syncs."""
-        tasks, count = self._gateway.tasks, 0
+        tasks, count = self._context.tasks, 0
         for start in range(0, len(due), ACTIONS_IN_FLIGHT_MAX):
             batch = [
                 tasks.spawn(action, "lifecycle")
@@ -322,7 +330,7 @@ class LifecyclePass:
                 raise failure
         return count
 
-    async def _act(
+    async def _apply_actions(
         self,
         bucket: BucketInfo,
         version: RankedVersion,
@@ -353,19 +361,19 @@ class LifecyclePass:
         deletion = Deletion(
             version.key, condition, requester_id=bucket.owner_id, is_replicated=False
         )
-        await caused_by(_EXPIRATION, delete_object(self._gateway, bucket, deletion))
+        await caused_by(_EXPIRATION, delete_object(self._context, bucket, deletion))
         return "expired"
 
     async def _remove(self, bucket: BucketInfo, version: RankedVersion, action: str) -> str:
         deletion = Deletion(version.key, version=name_of(version.metadata))
-        await caused_by(_EXPIRATION, delete_object(self._gateway, bucket, deletion))
+        await caused_by(_EXPIRATION, delete_object(self._context, bucket, deletion))
         return action
 
     async def _transition(
         self, bucket: BucketInfo, version: RankedVersion, storage_class: str
     ) -> str:
         await move_to_class(
-            self._gateway, bucket, version.key, name_of(version.metadata), storage_class
+            self._context, bucket, version.key, name_of(version.metadata), storage_class
         )
         return "transitioned"
 
@@ -373,16 +381,16 @@ class LifecyclePass:
         limits = [
             (rule, rule.abort_incomplete_multipart_upload.days_after_initiation)
             for rule in rules
-            if rule.abort_incomplete_multipart_upload is not None and is_about_keys_alone(rule)
+            if rule.abort_incomplete_multipart_upload is not None and filters_by_key_only(rule)
         ]
         count, query = 0, UploadQuery(bucket.bucket_id)
         while limits:
-            page = await list_uploads(self._gateway, query)
+            page = await list_uploads(self._context, query)
             due = [
                 self._abort(bucket, listed.key, listed.upload.upload_id)
                 for listed in page.uploads
                 if any(
-                    is_below(rule, listed.key)
+                    matches_prefix(rule, listed.key)
                     and self._is_due(days, None, physical_ms_of(listed.upload.initiated_hlc))
                     for rule, days in limits
                 )
@@ -397,7 +405,7 @@ class LifecyclePass:
         return count
 
     async def _abort(self, bucket: BucketInfo, key: str, upload_id: bytes) -> str:
-        await abort_upload(self._gateway, UploadName(bucket, key, upload_id))
+        await abort_upload(self._context, UploadName(bucket, key, upload_id))
         return "upload_aborted"
 
 

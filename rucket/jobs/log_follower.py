@@ -1,7 +1,7 @@
 """Follows the log from a position that survives restarts and leader changes.
 
 A consumer calls `next` to get applied records, processes them, and calls `done`. The position is
-committed once per second, or after `RECORDS_UNNOTED_MAX` records.
+committed once per second, or after `UNCOMMITTED_RECORDS_MAX` records.
 
 The position is stored as a stream in the index (`rucket.state.rules.stream_rules`), so every node
 knows it and a new leader resumes from there. Records are processed in log order and at least once.
@@ -21,9 +21,9 @@ from rucket.model.names import ID_SIZE_BYTES
 from rucket.model.records import StreamPosition
 from rucket.service.commits import committed
 from rucket.state.commands import EndStream, NoteStream, decode_command
-from rucket.state.outcomes import IDLE_COUNT_MIN, first_kept, idle_between
+from rucket.state.outcomes import NOOP_COUNT_MIN, noops_between, oldest_retained
 from rucket.state.rows import applied_position
-from rucket.state.rules.stream_rules import is_about_streams, stream_position
+from rucket.state.rules.stream_rules import is_stream_command, stream_position
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
@@ -36,15 +36,15 @@ if TYPE_CHECKING:
     from rucket.ports.tasks import Tasks
     from rucket.state.commands import StreamNote
 
-RECORDS_UNNOTED_MAX: Final = 1000
+UNCOMMITTED_RECORDS_MAX: Final = 1000
 
-NOTED_FROM_VERSION: Final = 3
+INDEXED_POSITION_VERSION: Final = 3
 """From this cluster version on, every release reads the position from the index instead of a
 file.
 """
 
 _READ_SIZE_BYTES_MAX: Final = 256 * 1024
-_NOTE_INTERVAL_S: Final = 1.0
+_COMMIT_INTERVAL_S: Final = 1.0
 
 _logger = logging.getLogger(__name__)
 
@@ -92,21 +92,21 @@ class FollowerPorts:
 
 
 @dataclass(frozen=True, slots=True, eq=False)
-class Records:
+class RecordBatch:
     """A batch of log records.
 
     Attributes:
         entries: The records that had an effect, in order.
         count: The total number of records in the batch.
         end: The position after the batch.
-        is_news: Whether the batch contains anything besides stream positions. A position commit is
-            itself a log record, so it must not trigger another position commit.
+        has_changes: Whether the batch contains anything besides stream positions. A position commit
+            is itself a log record, so it must not trigger another position commit.
     """
 
     entries: Sequence[LogEntry]
     count: int
     end: StreamPosition
-    is_news: bool
+    has_changes: bool
 
 
 class LogFollower:
@@ -114,31 +114,31 @@ class LogFollower:
 
     Args:
         name: The name of the stream that stores the position.
-        notes_of_loss: Returns the notes to commit together with a position that skips lost records.
+        loss_notes: Returns the notes to commit together with a position that skips lost records.
 
     Attributes:
-        behind_count: The number of unread records at the last check.
+        backlog_count: The number of unread records at the last check.
     """
 
     def __init__(
         self,
         name: str,
         ports: FollowerPorts,
-        notes_of_loss: Callable[[], tuple[StreamNote, ...]] = tuple,
+        loss_notes: Callable[[], tuple[StreamNote, ...]] = tuple,
     ) -> None:
-        self._notes_of_loss = notes_of_loss
-        self.behind_count = 0
+        self._loss_notes = loss_notes
+        self.backlog_count = 0
         self._name = name
         self._ports = ports
-        self._noted: StreamPosition | None = None
-        self._done = StreamPosition(0, 0)
-        self._records: Records | None = None
-        self._unnoted_count = 0
-        self._noted_at_s = 0.0
+        self._committed: StreamPosition | None = None
+        self._processed = StreamPosition(0, 0)
+        self._records: RecordBatch | None = None
+        self._uncommitted_count = 0
+        self._committed_at_s = 0.0
         self._is_current = False
         self._file: CursorFile | None = None
 
-    async def next(self) -> Records | None:
+    async def next(self) -> RecordBatch | None:
         """Returns the next batch of records, or None if there are no new records.
 
         The same batch is returned until `done` is called, unless another node has been the leader
@@ -154,23 +154,23 @@ class LogFollower:
         if not self._is_current:
             await self._commit(None)
             self._is_current = True
-        noted, applied = await run_blocking(self._poll)
-        if noted is None or noted != self._noted:  # First call, or the leader has changed.
-            self._noted, self._records, self._unnoted_count = noted, None, 0
-            self._done = noted or applied
-        if noted is None:
-            await self._note(self._done)
+        stored, applied = await run_blocking(self._poll)
+        if stored is None or stored != self._committed:  # First call, or the leader has changed.
+            self._committed, self._records, self._uncommitted_count = stored, None, 0
+            self._processed = stored or applied
+        if stored is None:
+            await self._save_position(self._processed)
             _logger.info("%s: starting from the current end of the write-ahead log", self._name)
-        self.behind_count = max(0, applied.sequence_number - self._done.sequence_number)
-        if self._records is None and applied.sequence_number != self._done.sequence_number:
+        self.backlog_count = max(0, applied.sequence_number - self._processed.sequence_number)
+        if self._records is None and applied.sequence_number != self._processed.sequence_number:
             try:
-                self._records = await run_blocking(self._read, self._done, applied)
+                self._records = await run_blocking(self._read, self._processed, applied)
             except LogPositionLostError as error:
                 skipped = StreamPosition(error.first_sequence_number - 1, 0)
-                await self._note(skipped, self._notes_of_loss())
+                await self._save_position(skipped, self._loss_notes())
                 raise
         if self._records is None:
-            await self._note_in_time()
+            await self._save_if_due()
         return self._records
 
     def stand_by(self) -> None:
@@ -179,7 +179,7 @@ class LogFollower:
         """
         self._is_current = False
 
-    def read_again(self) -> None:
+    def discard_batch(self) -> None:
         """Discards the current batch, so that `next` reads it from the log again."""
         self._records = None
 
@@ -191,12 +191,12 @@ class LogFollower:
         """
         assert self._records is not None, "records have been read"
         records, self._records = self._records, None
-        self._done = records.end
-        if records.is_news or self._unnoted_count:
-            self._unnoted_count += records.count
-        await self._note_in_time()
+        self._processed = records.end
+        if records.has_changes or self._uncommitted_count:
+            self._uncommitted_count += records.count
+        await self._save_if_due()
 
-    async def take_along(self, cursors: CursorFile, *, keeps_file: bool = False) -> None:
+    async def migrate_cursor(self, cursors: CursorFile, *, keeps_file: bool = False) -> None:
         """Migrates the position from a local file written by an earlier release, if there is such a
         file.
 
@@ -221,10 +221,10 @@ class LogFollower:
             position = 0
         if position is None:
             return
-        noted, applied = await run_blocking(self._poll)
+        stored, applied = await run_blocking(self._poll)
         was_moved = keeps_file and position <= applied.sequence_number
-        if noted is None or noted.sequence_number > position or was_moved:
-            await self._note(StreamPosition(position, 0))
+        if stored is None or stored.sequence_number > position or was_moved:
+            await self._save_position(StreamPosition(position, 0))
         if not keeps_file:
             await run_blocking(cursors.remove, self._name)
 
@@ -236,31 +236,33 @@ class LogFollower:
                 StreamPosition(*applied_position(snapshot)),
             )
 
-    def _read(self, done: StreamPosition, applied: StreamPosition) -> Records:
+    def _read(self, done: StreamPosition, applied: StreamPosition) -> RecordBatch:
         after, last = done.sequence_number, applied.sequence_number
         if last < after:  # The log has lost its tail and reuses the numbers.
             raise LogPositionLostError(after, last + 1)
-        first_known = first_kept(last, IDLE_COUNT_MIN)
+        first_known = oldest_retained(last, NOOP_COUNT_MIN)
         if after + 1 < first_known:
             raise LogPositionLostError(after, first_known)
         entries = self._ports.log.read(after, last, _READ_SIZE_BYTES_MAX)
         end = StreamPosition(entries[-1].sequence_number, entries[-1].hlc)
         with self._ports.index.snapshot() as snapshot:
-            idle = idle_between(snapshot, after + 1, end.sequence_number)
-        return Records(
+            idle = noops_between(snapshot, after + 1, end.sequence_number)
+        return RecordBatch(
             [entry for entry in entries if entry.sequence_number not in idle],
             len(entries),
             end,
-            any(not is_about_streams(decode_command(entry.payload)) for entry in entries),
+            any(not is_stream_command(decode_command(entry.payload)) for entry in entries),
         )
 
-    async def _note_in_time(self) -> None:
+    async def _save_if_due(self) -> None:
         """Commits the position, unless it was committed recently or has not changed."""
-        is_time = self._ports.clock.monotonic_s() - self._noted_at_s >= _NOTE_INTERVAL_S
-        if self._unnoted_count >= RECORDS_UNNOTED_MAX or (self._unnoted_count and is_time):
-            await self._note(self._done, only_advances=True)
+        is_due = self._ports.clock.monotonic_s() - self._committed_at_s >= _COMMIT_INTERVAL_S
+        if self._uncommitted_count >= UNCOMMITTED_RECORDS_MAX or (
+            self._uncommitted_count and is_due
+        ):
+            await self._save_position(self._processed, only_advances=True)
 
-    async def _note(
+    async def _save_position(
         self,
         position: StreamPosition,
         notes: tuple[StreamNote, ...] = (),
@@ -268,9 +270,9 @@ class LogFollower:
         only_advances: bool = False,
     ) -> None:
         await self._commit(position, notes, only_advances=only_advances)
-        self._noted = self._done = position
-        self._unnoted_count = 0
-        self._noted_at_s = self._ports.clock.monotonic_s()
+        self._committed = self._processed = position
+        self._uncommitted_count = 0
+        self._committed_at_s = self._ports.clock.monotonic_s()
         if self._file is not None:
             save, number = self._file.save, position.sequence_number
             with suppress(OperatingError):  # After a rollback, a few records would be repeated.

@@ -45,12 +45,12 @@ class MissedDeletions:
 
     def __init__(
         self,
-        gateway: ServiceContext,
+        context: ServiceContext,
         log: LogReader,
         peers: Callable[[], Sequence[BlobPeer]],
         is_current: Callable[[], bool],
     ) -> None:
-        self._gateway = gateway
+        self._context = context
         self._log = log
         self._peers = peers
         self._is_current = is_current
@@ -64,17 +64,19 @@ class MissedDeletions:
 
     async def step(self) -> StepResult:
         """Repeats the deletions in the next records of the log."""
-        gateway, tasks = self._gateway, self._gateway.tasks
-        with gateway.index.snapshot() as snapshot:
+        context, tasks = self._context, self._context.tasks
+        with context.index.snapshot() as snapshot:
             applied, _ = applied_position(snapshot)
         entries = await tasks.run_blocking(self._read, applied)
         if not entries:
             return StepResult(INTERVAL_S)
         permit = await tasks.run_blocking(removal.permit_collected, entries)
-        for device, part in permit.by_device(gateway.blobs.device_of).items():
+        for device, part in permit.by_device(context.blobs.device_of).items():
             try:
-                deleting = tasks.run_near_device(device, removal.remove, gateway.blobs, part)
-                await tasks.result_of(device, deleting)
+                deletion = tasks.run_cacheable_on_device(
+                    device, removal.remove, context.blobs, part
+                )
+                await tasks.await_device(device, deletion)
             except DeviceUnavailableError as error:
                 _logger.warning(
                     "cannot free the space of deleted blobs at the moment. The `orphans` job "
@@ -94,7 +96,7 @@ class MissedDeletions:
         if not self._is_current():
             for peer in self._peers():
                 try:
-                    return peer.log(self._position)
+                    return peer.read_log(self._position)
                 except DeviceError:
                     continue  # The peer is unreachable or does not have the records.
         return ()

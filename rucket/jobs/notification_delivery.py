@@ -16,7 +16,7 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final
 
 from rucket.jobs.log_follower import LogFollower
-from rucket.jobs.runner import Job, while_found
+from rucket.jobs.runner import Job, until_idle
 from rucket.model.errors import DeliveryFailedError, LogPositionLostError
 from rucket.model.hlc import physical_ms_of
 from rucket.model.notifications import NOTIFICATIONS_VERSION
@@ -29,7 +29,7 @@ from rucket.state.notifications import notifications_for
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from rucket.jobs.log_follower import FollowerPorts, Records
+    from rucket.jobs.log_follower import FollowerPorts, RecordBatch
     from rucket.model.notifications import NotificationTarget
     from rucket.observe.notification_metrics import NotificationMetrics
     from rucket.ports.notifications import Message, MessageSink
@@ -83,8 +83,8 @@ class NotificationDelivery:
             STREAM_PREFIX + self._id, ports, lambda: (loss_note(ports.clock.wall_ms()),)
         )
         self._refusal_logged_s = -math.inf
-        self._records: Records | None = None
-        self._waiting: deque[tuple[Notification, bool]] = deque()
+        self._records: RecordBatch | None = None
+        self._pending: deque[tuple[Notification, bool]] = deque()
         self._finished = (0, 0)  # The position of the last notification that needs no retry.
 
     def job(self, poll_interval_s: float) -> Job:
@@ -92,7 +92,7 @@ class NotificationDelivery:
         return Job(
             name=JobName.NOTIFICATIONS,
             part=self._id,
-            step=while_found(poll_interval_s, self.step),
+            step=until_idle(poll_interval_s, self.step),
             leader_only=True,
             retry_s=_RETRY_S_MIN,
             retry_s_max=_RETRY_S_MAX,
@@ -119,13 +119,13 @@ class NotificationDelivery:
             await self._destination.tasks.run_blocking(self._destination.sink.keep_alive)
             return 0
         if records is not self._records:
-            self._waiting = await run_blocking(self._select, records)
+            self._pending = await run_blocking(self._select, records)
             self._records = records
-        until_s = self._ports.clock.monotonic_s() + _STEP_S_MAX
+        deadline_s = self._ports.clock.monotonic_s() + _STEP_S_MAX
         self._report_backlog()
-        while self._waiting:
+        while self._pending:
             await self._send_batch()
-            if self._waiting and self._ports.clock.monotonic_s() >= until_s:
+            if self._pending and self._ports.clock.monotonic_s() >= deadline_s:
                 return 1
         await self._follower.done()
         return records.count
@@ -141,25 +141,25 @@ class NotificationDelivery:
             self._metrics.set_last_loss(last_loss_ms(snapshot, self._id) / _MS_PER_S)
             return cluster_version(snapshot) >= NOTIFICATIONS_VERSION
 
-    def _select(self, records: Records) -> deque[tuple[Notification, bool]]:
+    def _select(self, records: RecordBatch) -> deque[tuple[Notification, bool]]:
         """Returns the unsent notifications, each with whether its bucket may send it. Blocks."""
         users = self._destination.target.users
         with self._ports.index.snapshot() as snapshot:
             return deque(
                 (each, is_listed_owner(self._settings, snapshot, users, each.bucket_owner_id))
                 for each in notifications_for(self._id, records.entries, snapshot)
-                if each.place > self._finished
+                if each.position > self._finished
             )
 
     async def _send_batch(self) -> None:
         destination = self._destination
-        first, is_allowed = self._waiting[0]
+        first, is_allowed = self._pending[0]
         if not is_allowed:
             self._report_refusal(first)
             self._finish(1)
             return
         batch: dict[str, Message] = {}
-        for notification, is_allowed in self._waiting:
+        for notification, is_allowed in self._pending:
             if not is_allowed or len(batch) == destination.batch_size_max:
                 break
             message = destination.encode(notification)
@@ -171,20 +171,20 @@ class NotificationDelivery:
         except DeliveryFailedError:
             self._metrics.failed()
             # Reading the log again reports a loss while the outage lasts, instead of afterwards.
-            self._follower.read_again()
+            self._follower.discard_batch()
             raise
         self._metrics.delivered(len(batch))
         self._finish(len(batch))
 
     def _finish(self, count: int) -> None:
         for _ in range(count):
-            self._finished = self._waiting.popleft()[0].place
+            self._finished = self._pending.popleft()[0].position
 
     def _report_backlog(self) -> None:
         age_ms = 0
-        if self._waiting:
-            age_ms = self._ports.clock.wall_ms() - physical_ms_of(self._waiting[0][0].event.hlc)
-        self._metrics.set_backlog(self._follower.behind_count, max(0, age_ms) / _MS_PER_S)
+        if self._pending:
+            age_ms = self._ports.clock.wall_ms() - physical_ms_of(self._pending[0][0].event.hlc)
+        self._metrics.set_backlog(self._follower.backlog_count, max(0, age_ms) / _MS_PER_S)
 
     def _report_refusal(self, notification: Notification) -> None:
         self._metrics.refused()
@@ -200,15 +200,15 @@ class NotificationDelivery:
             )
 
     def _report_loss(self, error: LogPositionLostError) -> None:
-        before, last = sorted((error.after, error.first_sequence_number - 1))
+        last_delivered, last = sorted((error.after, error.first_sequence_number - 1))
         if error.first_sequence_number <= error.after:  # The log reuses record numbers.
             self._finished = (0, 0)
-        self._metrics.lost(last - before)
+        self._metrics.lost(last - last_delivered)
         _logger.error(
             "Notifications for target %s in log records %d to %d are LOST, because the log no "
             "longer contains these records. Restore the target, and raise "
             "notifications.backlog_bytes_max to tolerate longer outages.",
             self._id,
-            before + 1,
+            last_delivered + 1,
             last,
         )

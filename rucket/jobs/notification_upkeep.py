@@ -15,7 +15,7 @@ from rucket.jobs.runner import Job, StepResult
 from rucket.model.errors import DeliveryFailedError
 from rucket.ports.jobs import JobName
 from rucket.service.commits import committed, new_commit_id
-from rucket.service.s3.buckets import every_bucket
+from rucket.service.s3.buckets import iter_buckets
 from rucket.state.commands import NoteStream, StreamNote
 from rucket.state.notification_streams import (
     RULES_STREAM,
@@ -64,7 +64,7 @@ class UndefinedSink:
         """Does nothing, because there is no connection."""
 
 
-class NotificationUpkeep:
+class NotificationCleanup:
     """Removes obsolete notification state and tracks undefined targets. Runs on the leader.
 
     Args:
@@ -72,11 +72,11 @@ class NotificationUpkeep:
     """
 
     def __init__(
-        self, gateway: ServiceContext, follow_undefined: Callable[[str], NotificationDelivery]
+        self, context: ServiceContext, follow_undefined: Callable[[str], NotificationDelivery]
     ) -> None:
-        self._gateway = gateway
+        self._context = context
         self._follow_undefined = follow_undefined
-        self._defined = {target.id for target in gateway.settings.notification_targets}
+        self._defined = {target.id for target in context.settings.notification_targets}
         self._undefined: dict[str, tuple[NotificationDelivery, float]] = {}
         self._after = b""
 
@@ -116,8 +116,8 @@ class NotificationUpkeep:
 
     async def _remove_saved_rules(self) -> None:
         """Removes the saved rules that no target needs any more."""
-        gateway = self._gateway
-        with gateway.index.snapshot() as snapshot:
+        context = self._context
+        with context.index.snapshot() as snapshot:
             page = saved_rules(snapshot, self._after, _NOTES_PER_STEP)
             if not page:
                 self._after = b""
@@ -127,17 +127,19 @@ class NotificationUpkeep:
         self._after = page[-1][0] if len(page) == _NOTES_PER_STEP else b""
         if not self._defined <= positions.keys():
             return  # A new target is about to record a position, which may be the oldest.
-        passed = min((each.sequence_number for each in positions.values()), default=applied)
-        if notes := tuple(StreamNote(key, None) for key, until in page if until <= passed):
-            command = NoteStream(new_commit_id(gateway), RULES_STREAM, None, notes)
-            committed(await gateway.commits.commit(command))
+        lowest_position = min(
+            (each.sequence_number for each in positions.values()), default=applied
+        )
+        if notes := tuple(StreamNote(key, None) for key, until in page if until <= lowest_position):
+            command = NoteStream(new_commit_id(context), RULES_STREAM, None, notes)
+            committed(await context.commits.commit(command))
 
     async def _update_undefined(self) -> None:
         """Follows new undefined targets, and removes those that no rule refers to."""
-        gateway = self._gateway
-        found = gateway.index.read(target_positions).keys() - self._defined
-        now_s = gateway.clock.monotonic_s()
-        wait_s = 0.0 if gateway.cluster is None else END_AFTER_S
+        context = self._context
+        found = context.index.read(target_positions).keys() - self._defined
+        now_s = context.clock.monotonic_s()
+        wait_s = 0.0 if context.cluster is None else END_AFTER_S
         for target in sorted(self._undefined.keys() - found):
             self._undefined.pop(target)[0].stand_by()
         for target in sorted(found - self._undefined.keys()):
@@ -147,7 +149,7 @@ class NotificationUpkeep:
             return
         used = {
             rule.target
-            async for bucket in every_bucket(gateway)
+            async for bucket in iter_buckets(context)
             for rule in current_rules(bucket).rules
         }
         for target in sorted(due):
@@ -160,6 +162,6 @@ class NotificationUpkeep:
                 "Any events that were still waiting for it are discarded.",
                 target,
             )
-            await end_stream(STREAM_PREFIX + target, gateway.index, gateway.commits, gateway.random)
+            await end_stream(STREAM_PREFIX + target, context.index, context.commits, context.random)
             delivery.stand_by()
             del self._undefined[target]

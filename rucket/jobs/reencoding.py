@@ -21,7 +21,7 @@ from collections import OrderedDict
 from functools import partial
 from typing import TYPE_CHECKING, Final, NamedTuple, Protocol
 
-from rucket.jobs.compaction import named_blobs
+from rucket.jobs.compaction import referenced_blobs
 from rucket.jobs.runner import Job, paced
 from rucket.jobs.throttle import pause_s
 from rucket.model.errors import (
@@ -38,7 +38,7 @@ from rucket.service.s3.content_moving import copy_extent
 from rucket.service.s3.ingest import commit_new_blobs, discard
 from rucket.state.commands import MoveExtent
 from rucket.state.outcomes import Committed
-from rucket.state.row_contents import extents_of, read_whole_row
+from rucket.state.row_contents import extents_of, read_full_row
 from rucket.state.row_scan import read_rows
 from rucket.state.rows import UPLOAD, key_of_upload_row, parts_range, reference_count
 
@@ -55,16 +55,16 @@ SCAN_INTERVAL_S_MIN: Final = 30.0
 SCAN_INTERVAL_S_MAX: Final = 60 * 60.0
 """Upper limit of the interval between checks, which doubles after each check."""
 
-SPREAD_S_MAX: Final = 60.0
+REDUNDANCY_WAIT_S_MAX: Final = 60.0
 """How long to wait for the nodes to store a copy."""
 
 RETRY_S: Final = 10.0
 _UNREADABLE: Final = (CorruptionError, UnknownFormatError)
 
-_CHANGED_S: Final = 1.0
-_SPREAD_CHECK_S: Final = 0.1
+_CHANGE_POLL_INTERVAL_S: Final = 1.0
+_REDUNDANCY_POLL_INTERVAL_S: Final = 0.1
 _ROWS_PER_SNAPSHOT: Final = 100
-_PLACES_MAX: Final = 1000
+_CANDIDATES_MAX: Final = 1000
 _COPIES_MAX: Final = 10_000
 _BLOBS_PER_STEP: Final = 1000
 
@@ -117,7 +117,7 @@ class Widening(Protocol):
         ...
 
 
-class _Place(NamedTuple):
+class _Candidate(NamedTuple):
     """An extent that needs re-encoding, and the row that references it."""
 
     table: Table
@@ -137,8 +137,8 @@ class ReencodeJob:
 
     def __init__(
         self,
-        gateway: ServiceContext,
-        fit: LayoutCheck,
+        context: ServiceContext,
+        layout_check: LayoutCheck,
         observer: RepairMetrics,
         bytes_per_s_max: int,
         throttle: Throttle | None = None,
@@ -149,14 +149,14 @@ class ReencodeJob:
         self._widening_period: object | None = None
         self._is_widening = False
         self._has_skipped = False
-        self._gateway = gateway
-        self._fit = fit
+        self._context = context
+        self._layout_check = layout_check
         self._observer = observer
         self._pause_after = partial(pause_s, bytes_per_s_max=bytes_per_s_max, throttle=throttle)
         self._copies: OrderedDict[Extent, Extent] = OrderedDict()
-        self._places: Iterator[_Place | None] | None = None
+        self._candidates: Iterator[_Candidate | None] | None = None
         self._nodes: object = None
-        self._left_count = 0
+        self._remaining_count = 0
         self._has_changed = False
         self._pause_s = SCAN_INTERVAL_S_MIN
         self._next_s = float("-inf")
@@ -169,14 +169,14 @@ class ReencodeJob:
             leader_only=True,
             yields=True,
             retry_s=RETRY_S,
-            after_damage_s=RETRY_S,
-            stand_by=self.forget,
+            corruption_retry_s=RETRY_S,
+            stand_by=self.reset,
         )
 
-    def forget(self) -> None:
+    def reset(self) -> None:
         """Discards the scan state while another node is the leader."""
-        self._places, self._nodes, self._widening_period = None, None, None
-        self._notify(0)
+        self._candidates, self._nodes, self._widening_period = None, None, None
+        self._report_remaining(0)
 
     async def step(self) -> float:
         """Performs a bounded amount of scanning, or re-encodes a single blob.
@@ -188,52 +188,52 @@ class ReencodeJob:
             OperatingError: A blob cannot be read, written or committed. The next step skips the
                 blob.
         """
-        if self._nodes != self._fit.nodes:
-            self._nodes, self._places = self._fit.nodes, None
+        if self._nodes != self._layout_check.nodes:
+            self._nodes, self._candidates = self._layout_check.nodes, None
             self._next_s, self._pause_s = float("-inf"), SCAN_INTERVAL_S_MIN
         period = None if self._widening is None else self._widening.stable_period()
         if period != self._widening_period:
             self._widening_period, self._is_widening = period, period is not None
             self._next_s, self._pause_s = float("-inf"), SCAN_INTERVAL_S_MIN
-            self._places = None
-        if self._places is None:
-            if self._gateway.clock.monotonic_s() < self._next_s:
-                return _CHANGED_S
+            self._candidates = None
+        if self._candidates is None:
+            if self._context.clock.monotonic_s() < self._next_s:
+                return _CHANGE_POLL_INTERVAL_S
             await self._poll()
             return 0.0
-        started_s = self._gateway.clock.monotonic_s()
+        started_s = self._context.clock.monotonic_s()
         try:
-            place = next(self._places)
+            candidate = next(self._candidates)
         except StopIteration:
-            self._places = None
+            self._candidates = None
             self._is_widening = self._is_widening and self._has_skipped
             if self._has_changed:  # More work may have appeared during the scan.
                 self._next_s = float("-inf")
             return 0.0
         # Pausing for as long as the step took limits the job to a 50% duty cycle.
-        if place is None:
-            return self._gateway.clock.monotonic_s() - started_s
+        if candidate is None:
+            return self._context.clock.monotonic_s() - started_s
         # If an exception interrupts the work on this extent, a later scan tries it again.
         had_skipped, self._has_skipped = self._has_skipped, True
-        if not await self._may_rewrite(place):
+        if not await self._may_rewrite(candidate):
             return 0.0
-        with self._gateway.readers.begin():
-            await self._reencode(place)
+        with self._context.readers.begin():
+            await self._reencode(candidate)
         self._has_skipped = had_skipped
         return 0.0
 
-    async def _may_rewrite(self, place: _Place) -> bool:
-        if self._fit.is_too_wide(place.extent.blob_id):
+    async def _may_rewrite(self, candidate: _Candidate) -> bool:
+        if self._layout_check.is_too_wide(candidate.extent.blob_id):
             return True
         if self._widening is None or not self._is_widening:
             return False
-        return await self._gateway.tasks.run_blocking(self._widening.has_capacity)
+        return await self._context.tasks.run_blocking(self._widening.has_capacity)
 
     def _is_too_narrow(self, extent: Extent) -> bool:
         return self._widening is not None and self._widening.is_too_narrow(extent)
 
     def _needs_rewrite(self, extent: Extent) -> bool:
-        if self._fit.is_too_wide(extent.blob_id):
+        if self._layout_check.is_too_wide(extent.blob_id):
             return True
         return self._is_widening and self._is_too_narrow(extent)
 
@@ -242,13 +242,13 @@ class ReencodeJob:
         do.
         """
         count = 0
-        blob_ids = named_blobs(self._gateway.index, self._fit.prefix)
+        blob_ids = referenced_blobs(self._context.index, self._layout_check.prefix)
         for number, blob_id in enumerate(blob_ids, 1):
-            count += self._fit.is_too_wide(blob_id)
+            count += self._layout_check.is_too_wide(blob_id)
             if number % _BLOBS_PER_STEP == 0:
-                await self._gateway.tasks.sleep(0)
-        self._notify(count)
-        self._next_s = self._gateway.clock.monotonic_s() + self._pause_s
+                await self._context.tasks.sleep(0)
+        self._report_remaining(count)
+        self._next_s = self._context.clock.monotonic_s() + self._pause_s
         self._pause_s = min(2 * self._pause_s, SCAN_INTERVAL_S_MAX)
         self._has_changed = self._has_skipped = False
         if count:
@@ -257,15 +257,15 @@ class ReencodeJob:
                 count,
             )
         if count or self._is_widening:
-            self._places = self._find_places()
+            self._candidates = self._find_candidates()
 
-    def _notify(self, left_count: int) -> None:
-        self._left_count = left_count
-        self._observer.is_unfit(left_count)
+    def _report_remaining(self, remaining_count: int) -> None:
+        self._remaining_count = remaining_count
+        self._observer.is_unfit(remaining_count)
 
     # --- Scanning
 
-    def _find_places(self) -> Iterator[_Place | None]:
+    def _find_candidates(self) -> Iterator[_Candidate | None]:
         """Yields all extents that need re-encoding. Yields None periodically so that other tasks
         can run.
         """
@@ -273,7 +273,7 @@ class ReencodeJob:
             yield from self._search(table, b"", None)
         position: bytes | None = b""
         while position is not None:
-            with self._gateway.index.snapshot() as snapshot:
+            with self._context.index.snapshot() as snapshot:
                 read = read_rows(snapshot, Table.UPLOADS, position, None, _ROWS_PER_SNAPSHOT)
             for key, value in read.rows:
                 try:
@@ -286,79 +286,83 @@ class ReencodeJob:
 
     def _search(
         self, table: Table, start: bytes, stop: bytes | None, storage_class: str = ""
-    ) -> Iterator[_Place | None]:
+    ) -> Iterator[_Candidate | None]:
         """Yields the affected extents in a range of rows. Damaged rows are left to the scrubber."""
         position: bytes | None = start
         while position is not None:
-            found: list[_Place] = []
-            with self._gateway.index.snapshot() as snapshot:
+            found: list[_Candidate] = []
+            with self._context.index.snapshot() as snapshot:
                 read = read_rows(snapshot, table, position, stop, _ROWS_PER_SNAPSHOT)
                 position = read.position
                 for key, value in read.rows:
-                    row = _readable(snapshot, table, key, value)
+                    row = _try_read_row(snapshot, table, key, value)
                     if row is None:
                         continue
-                    unfit = dict.fromkeys(filter(self._needs_rewrite, extents_of(row)))
-                    place_class = storage_class or _class_of(row)
-                    found += [_Place(table, key, each, place_class) for each in unfit]
-                    if len(found) >= _PLACES_MAX:
+                    affected = dict.fromkeys(filter(self._needs_rewrite, extents_of(row)))
+                    row_class = storage_class or _class_of(row)
+                    found += [_Candidate(table, key, each, row_class) for each in affected]
+                    if len(found) >= _CANDIDATES_MAX:
                         position = key + b"\0"
                         break
             yield from found
             yield None
 
-    def _is_there(self, place: _Place) -> bool:
+    def _is_still_referenced(self, candidate: _Candidate) -> bool:
         """Returns whether the row still references the extent that the scan found."""
-        with self._gateway.index.snapshot() as snapshot:
-            value = snapshot.get(place.table, place.row_key)
+        with self._context.index.snapshot() as snapshot:
+            value = snapshot.get(candidate.table, candidate.row_key)
             if value is None:
                 return False
-            row = _readable(snapshot, place.table, place.row_key, value)
-            return row is not None and place.extent in extents_of(row)
+            row = _try_read_row(snapshot, candidate.table, candidate.row_key, value)
+            return row is not None and candidate.extent in extents_of(row)
 
     # --- Rewriting
 
-    async def _reencode(self, place: _Place) -> None:
-        known = self._copies.get(place.extent)
-        if known is not None:
-            outcome = await self._gateway.commits.commit(self._move(place, known, is_shared=True))
+    async def _reencode(self, candidate: _Candidate) -> None:
+        existing_copy = self._copies.get(candidate.extent)
+        if existing_copy is not None:
+            outcome = await self._context.commits.commit(
+                self._move(candidate, existing_copy, is_shared=True)
+            )
             if isinstance(outcome, Committed):
                 self._has_changed = True
-                self._note(place, known)
+                self._record_copy(candidate, existing_copy)
                 return
-            del self._copies[place.extent]
-        if not self._is_there(place):
+            del self._copies[candidate.extent]
+        if not self._is_still_referenced(candidate):
             self._has_changed = True
             return
         try:
-            moved = await self._copy(place)
+            moved = await self._copy(candidate)
         except FileNotFoundError as error:
-            _logger.info("cannot re-encode blob %s: %s", place.extent.blob_id.hex(), error)
+            _logger.info("cannot re-encode blob %s: %s", candidate.extent.blob_id.hex(), error)
             return
         except CorruptionError as error:
             _logger.error(  # noqa: TRY400 -- the message says it all
                 "blob %s cannot be re-encoded because it is unreadable: %s. "
                 "`rucket cluster lost-objects` lists the unrecoverable objects",
-                place.extent.blob_id.hex(),
+                candidate.extent.blob_id.hex(),
                 error,
             )
             return
-        command = self._move(place, moved, is_shared=False)
-        outcome = await commit_new_blobs(self._gateway, command, Content(extents=(moved,)))
+        command = self._move(candidate, moved, is_shared=False)
+        outcome = await commit_new_blobs(self._context, command, Content(extents=(moved,)))
         self._has_changed = True
         if isinstance(outcome, Committed):
             self._observer.refitted(moved.size_bytes)
-            self._note(place, moved)
+            self._record_copy(candidate, moved)
 
-    async def _copy(self, place: _Place) -> Extent:
+    async def _copy(self, candidate: _Candidate) -> Extent:
         """Copies an extent and waits until the copy is redundant enough to replace the original."""
-        gateway = self._gateway
-        moved = await copy_extent(gateway, place.extent, place.storage_class, self._pause_after)
+        context = self._context
+        moved = await copy_extent(
+            context, candidate.extent, candidate.storage_class, self._pause_after
+        )
         try:
-            self._require_improvement(place.extent, moved)
-            await self._await_nodes(BlobId(moved.blob_id), BlobId(place.extent.blob_id))
+            self._require_improvement(candidate.extent, moved)
+            await self._await_redundancy(BlobId(moved.blob_id), BlobId(candidate.extent.blob_id))
         except BaseException:
-            await discard(gateway, Content(extents=(moved,)))
+            await discard(context, Content(extents=(moved,)))
             raise
         return moved
 
@@ -367,57 +371,57 @@ class ReencodeJob:
 
         A write falls back to replicas when nodes fail. Such a copy must not replace a healthy blob.
         """
-        if not self._fit.is_too_wide(extent.blob_id) and self._is_too_narrow(moved):
+        if not self._layout_check.is_too_wide(extent.blob_id) and self._is_too_narrow(moved):
             raise DeviceUnavailableError(
                 f"blob {extent.blob_id.hex()} cannot be re-encoded now, because too few nodes "
                 "can store its new fragments. Re-encoding will be retried"
             )
 
-    async def _await_nodes(self, blob_id: BlobId, other_id: BlobId) -> None:
-        tasks, clock = self._gateway.tasks, self._gateway.clock
-        deadline_s = clock.monotonic_s() + SPREAD_S_MAX
-        while not await tasks.run_blocking(self._fit.is_as_safe, blob_id, other_id):
+    async def _await_redundancy(self, blob_id: BlobId, other_id: BlobId) -> None:
+        tasks, clock = self._context.tasks, self._context.clock
+        deadline_s = clock.monotonic_s() + REDUNDANCY_WAIT_S_MAX
+        while not await tasks.run_blocking(self._layout_check.is_as_safe, blob_id, other_id):
             if clock.monotonic_s() >= deadline_s:
                 raise DeviceUnavailableError(
                     f"the re-encoded replacement for blob {other_id.hex()} was stored on too few "
                     "nodes"
                 )
-            await tasks.sleep(_SPREAD_CHECK_S)
+            await tasks.sleep(_REDUNDANCY_POLL_INTERVAL_S)
 
-    def _move(self, place: _Place, moved: Extent, *, is_shared: bool) -> MoveExtent:
+    def _move(self, candidate: _Candidate, moved: Extent, *, is_shared: bool) -> MoveExtent:
         return MoveExtent(
-            commit_id=new_commit_id(self._gateway),
-            table=place.table,
-            row_key=place.row_key,
-            extent=place.extent,
+            commit_id=new_commit_id(self._context),
+            table=candidate.table,
+            row_key=candidate.row_key,
+            extent=candidate.extent,
             moved=moved,
             shares_blobs=is_shared,
         )
 
-    def _note(self, place: _Place, moved: Extent) -> None:
+    def _record_copy(self, candidate: _Candidate, moved: Extent) -> None:
         """Records that a row now references the copy. Other rows that share the original blob reuse
         the copy.
         """
-        with self._gateway.index.snapshot() as snapshot:
-            is_needed = reference_count(snapshot, place.extent.blob_id) > 0
+        with self._context.index.snapshot() as snapshot:
+            is_needed = reference_count(snapshot, candidate.extent.blob_id) > 0
         if not is_needed:
-            self._copies.pop(place.extent, None)
-            self._notify(max(0, self._left_count - 1))
+            self._copies.pop(candidate.extent, None)
+            self._report_remaining(max(0, self._remaining_count - 1))
             return
-        self._copies[place.extent] = moved
+        self._copies[candidate.extent] = moved
         if len(self._copies) > _COPIES_MAX:
             self._copies.popitem(last=False)
 
 
-def _readable(snapshot: Snapshot, table: Table, key: bytes, value: bytes) -> DecodedRow | None:
+def _try_read_row(snapshot: Snapshot, table: Table, key: bytes, value: bytes) -> DecodedRow | None:
     try:
-        return read_whole_row(snapshot, table, key, value)
+        return read_full_row(snapshot, table, key, value)
     except _UNREADABLE:
         return None
 
 
 def _class_of(row: DecodedRow) -> str:
     """Returns the storage class of a version's data."""
-    described = row.value.metadata if isinstance(row.value, Conflict) else row.value
-    assert isinstance(described, ObjectMetadata), "only objects have this attribute"
-    return described.storage_class
+    metadata = row.value.metadata if isinstance(row.value, Conflict) else row.value
+    assert isinstance(metadata, ObjectMetadata), "only objects have this attribute"
+    return metadata.storage_class

@@ -26,7 +26,7 @@ from rucket.jobs.runner import Job, StepResult
 from rucket.jobs.stream_backlog import lag_s
 from rucket.model.errors import (
     LogPositionLostError,
-    RegionRefusesError,
+    RegionRejectedError,
     RegionUnreachableError,
 )
 from rucket.model.hlc import LOGICAL_BITS, physical_ms_of
@@ -38,7 +38,7 @@ from rucket.service.geo.full_sync import FullSync
 from rucket.service.geo.joining import join_if_new
 from rucket.service.geo.sending import Uploads
 from rucket.service.geo.stream_notes import (
-    FILLING_KEY,
+    FULL_SYNC_KEY,
     SENT_KEY,
     STATE_KEY,
     STREAM_PREFIX,
@@ -51,16 +51,16 @@ from rucket.state.changes import (
     EntityChange,
     changes_of,
     has_renamed_bucket,
-    is_replicated_from_here,
+    should_replicate,
 )
-from rucket.state.cluster_version import OLDEST
+from rucket.state.cluster_version import OLDEST_CLUSTER_VERSION
 from rucket.state.commands import NoteStream, StreamNote, decode_command
 from rucket.state.entity_kinds import KINDS
-from rucket.state.iam.indexing import has_iam_records
+from rucket.state.iam.indexing import supports_iam_records
 from rucket.state.iam.kinds import IAM_VERSION
-from rucket.state.outcomes import IDLE_COUNT_MIN, first_kept, idle_between
+from rucket.state.outcomes import NOOP_COUNT_MIN, noops_between, oldest_retained
 from rucket.state.rows import applied_position
-from rucket.state.rules.stream_rules import is_about_streams, stream_note, stream_position
+from rucket.state.rules.stream_rules import is_stream_command, stream_note, stream_position
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -76,9 +76,9 @@ if TYPE_CHECKING:
     from rucket.state.changes import Change
 
 _READ_SIZE_BYTES_MAX: Final = 1024 * 1024
-_NOTE_INTERVAL_S: Final = 1.0
-_CLOCKS_DIFFER_MS: Final = 100
-_RECOVERED_AFTER_S: Final = 60 * 60.0
+_COMMIT_INTERVAL_S: Final = 1.0
+_CLOCK_SKEW_NOISE_MS: Final = 100
+_MISSED_RETRY_S: Final = 60 * 60.0
 _HANDSHAKE_INTERVAL_S: Final = 5.0
 _SENT_NOTE_INTERVAL_MS: Final = 10 * 60 * 1000
 _POLL_INTERVAL_S: Final = 0.05
@@ -87,7 +87,7 @@ _RETRY_DELAY_S_MIN: Final = 0.2
 _RETRY_DELAY_S_MAX: Final = 2.0
 _AHEAD_PAUSE_S_MAX: Final = 1.0
 _MS_PER_S: Final = 1000
-_NOWHERE: Final = StreamPosition(0, 0)
+_NO_POSITION: Final = StreamPosition(0, 0)
 _STATES: Final = {
     "following": "the region is receiving new changes",
     "filling": "the region is receiving a full sync",
@@ -114,7 +114,7 @@ class StreamPorts(msgspec.Struct, frozen=True):
     observer: RegionMetrics
 
 
-class _AheadError(Exception):
+class _ClockAheadError(Exception):
     """The other region's clock is behind the local clock."""
 
     def __init__(self, ahead_ms: int) -> None:
@@ -138,20 +138,20 @@ class RegionStream:
         self.name = STREAM_PREFIX + ports.other.name
         self.lag_reported_at_s = -math.inf
         self.replicated: dict[str, int] | None = {}
-        self._made_hlc = self._now_hlc()
+        self._created_hlc = self._now_hlc()
         self._position: StreamPosition | None = None
-        self._filling: FullSync | None = None
-        self._following_step: tuple[FullSync | None] | None = None
+        self._full_sync: FullSync | None = None
+        self._next_sync_step: tuple[FullSync | None] | None = None
         self._uploads = Uploads(ports.tasks, ports.outgoing, ports.other)
-        self._compared = Uploads(ports.tasks, ports.outgoing, ports.other)
+        self._sync_uploads = Uploads(ports.tasks, ports.outgoing, ports.other)
         self._state = StreamState("following")
-        self._noted: tuple[StreamPosition, StreamState, FullSync | None] | None = None
-        self._noted_at_s = 0.0
+        self._committed: tuple[StreamPosition, StreamState, FullSync | None] | None = None
+        self._committed_at_s = 0.0
         self._has_moved = False
         self._handshake_at_s = 0.0
         self._missed_since_s = 0.0
         self._sent_ms = 0
-        self._other_version = 0
+        self._peer_version = 0
         self._withheld_at_version: int | None = None
         self._ahead_ms = 0
         self._sent_count = 0
@@ -161,7 +161,7 @@ class RegionStream:
         """Returns the replication job, which starts sending once this region has joined."""
         has_joined = False
 
-        async def tell() -> StepResult:
+        async def replicate() -> StepResult:
             nonlocal has_joined
             has_joined = has_joined or await join_if_new(self._ports.gateway)
             return StepResult(await self.step() if has_joined else _RETRY_S)
@@ -169,11 +169,11 @@ class RegionStream:
         return Job(
             name=JobName.REGION_REPLICATION,
             part=self._ports.other.name,
-            step=tell,
+            step=replicate,
             leader_only=True,
             retry_s=_RETRY_S,
-            after_damage_s=_RETRY_S,
-            stand_by=self.forget,
+            corruption_retry_s=_RETRY_S,
+            stand_by=self.reset,
         )
 
     async def step(self) -> float:
@@ -186,43 +186,43 @@ class RegionStream:
             if self._position is None:
                 await self._begin()
             elif self._clock.monotonic_s() - self._handshake_at_s > _HANDSHAKE_INTERVAL_S:
-                await self._maintain()
+                await self._refresh_handshake()
             await self._send_withheld()
             self._uploads.check()
-            pause_s = await self._go_on()
-        except _AheadError as error:
+            pause_s = await self._send_next()
+        except _ClockAheadError as error:
             self._ports.observer.waits(self._ports.other.name)
             if self._state.state != "waiting":
-                self._enter(
+                self._set_state(
                     StreamState("waiting", "the remote region's clock is behind", error.ahead_ms)
                 )
                 await self._commit(None)
             return min(error.ahead_ms / _MS_PER_S, _AHEAD_PAUSE_S_MAX)
         except RegionUnreachableError as error:
-            return await self._failed("unreachable", str(error))
-        except RegionRefusesError as error:
-            return await self._failed("refused", str(error))
+            return await self._handle_failure("unreachable", str(error))
+        except RegionRejectedError as error:
+            return await self._handle_failure("refused", str(error))
         self._delay_s = _RETRY_DELAY_S_MIN
         return pause_s
 
-    def forget(self) -> None:
+    def reset(self) -> None:
         """Discards in-memory progress, because another node may advance the committed position."""
         self._uploads.cancel()
-        self._compared.cancel()
-        self._following_step = self._position = self._filling = self._noted = None
+        self._sync_uploads.cancel()
+        self._next_sync_step = self._position = self._full_sync = self._committed = None
 
-    async def _failed(self, state: str, reason: str) -> float:
+    async def _handle_failure(self, state: str, reason: str) -> float:
         """Reverts to the committed position and returns an exponential backoff delay."""
         failed = StreamState(state, reason, self._ahead_ms)
         if failed != self._state:
-            self._enter(failed)
+            self._set_state(failed)
             await self._commit(None)
-        self.forget()  # The next node that responds may have lost data.
+        self.reset()  # The next node that responds may have lost data.
         delay_s = self._delay_s * self._ports.gateway.random.uniform(0.5, 1.0)
         self._delay_s = min(2 * self._delay_s, _RETRY_DELAY_S_MAX)
         return delay_s
 
-    def _enter(self, state: StreamState) -> None:
+    def _set_state(self, state: StreamState) -> None:
         if state.state != self._state.state:
             level = logging.INFO if state.state in ("following", "filling") else logging.WARNING
             reason = _STATES.get(state.state, state.reason)
@@ -234,49 +234,49 @@ class RegionStream:
 
     async def _handshake(self) -> RegionHandshake:
         """Performs the handshake and validates the identity and state of the other region."""
-        own_name, name = self._ports.gateway.settings.region, self._ports.other.name
-        handshake = await self._tasks.run_blocking(self._ports.other.handshake, own_name)
+        local_name, name = self._ports.gateway.settings.region, self._ports.other.name
+        handshake = await self._tasks.run_blocking(self._ports.other.handshake, local_name)
         if handshake.protocol_version != PROTOCOL_VERSION:
-            raise RegionRefusesError(
+            raise RegionRejectedError(
                 f"region {name} uses version {handshake.protocol_version} of the inter-region "
                 f"protocol, but this region uses version {PROTOCOL_VERSION}. Run the same release "
                 "in both regions"
             )
         if handshake.region != name:
-            raise RegionRefusesError(
+            raise RegionRejectedError(
                 f"the server at the address of region {name} belongs to region {handshake.region}. "
                 "Correct geo.regions"
             )
         if not handshake.joined_as:
-            raise RegionRefusesError(
+            raise RegionRejectedError(
                 f"region {name} has its own data and has not joined the deployment. Run `rucket "
                 "geo join` in that region"
             )
         self._handshake_at_s = self._clock.monotonic_s()
         self.replicated = handshake.replicated
-        self._other_version = handshake.cluster_version
+        self._peer_version = handshake.cluster_version
         ahead_ms = self._clock.wall_ms() - handshake.wall_ms
         self._ports.observer.clock_differs(name, ahead_ms)
         # Smaller differences are round-trip noise.
-        if abs(ahead_ms - self._ahead_ms) > _CLOCKS_DIFFER_MS:
+        if abs(ahead_ms - self._ahead_ms) > _CLOCK_SKEW_NOISE_MS:
             self._ahead_ms = ahead_ms
         await self._record_sent(handshake.told)
-        await self._note_iam_support()
+        await self._record_iam_support()
         return handshake
 
-    async def _note_iam_support(self) -> None:
+    async def _record_iam_support(self) -> None:
         """Records whether the other region's release is too old to enforce the IAM groups and
         permissions boundaries that are in use.
         """
         # A new cluster has the oldest version only for the moments before it raises the version.
-        is_behind = OLDEST < self._other_version < IAM_VERSION
+        is_behind = OLDEST_CLUSTER_VERSION < self._peer_version < IAM_VERSION
         with self._ports.index.snapshot() as snapshot:
-            is_behind = is_behind and has_iam_records(snapshot)
-            is_noted = stream_note(snapshot, self.name, LACKS_IAM_KEY) is not None
-        if is_behind != is_noted:
+            is_behind = is_behind and supports_iam_records(snapshot)
+            is_recorded = stream_note(snapshot, self.name, LACKS_IAM_KEY) is not None
+        if is_behind != is_recorded:
             await self._commit_notes(None, StreamNote(LACKS_IAM_KEY, b"1" if is_behind else None))
 
-    async def _record_sent(self, told: dict[str, int]) -> None:
+    async def _record_sent(self, sent_hlcs: dict[str, int]) -> None:
         """Periodically records the other region's replication progress.
 
         For each of that region's peers, the record holds the timestamp of the changes replicated so
@@ -284,54 +284,56 @@ class RegionStream:
 
         See `rucket.service.geo.watermarks`.
         """
-        if not told or len(told) < len(self._ports.gateway.settings.other_regions):
+        if not sent_hlcs or len(sent_hlcs) < len(self._ports.gateway.settings.other_regions):
             return
-        sent_ms = physical_ms_of(min(told.values()))
+        sent_ms = physical_ms_of(min(sent_hlcs.values()))
         if sent_ms - self._sent_ms > _SENT_NOTE_INTERVAL_MS:
-            await self._commit_notes(None, StreamNote(SENT_KEY, msgspec.msgpack.encode(told)))
+            await self._commit_notes(None, StreamNote(SENT_KEY, msgspec.msgpack.encode(sent_hlcs)))
             self._sent_ms = sent_ms
 
-    async def _maintain(self) -> None:
+    async def _refresh_handshake(self) -> None:
         """Repeats the handshake, and restarts the stream if the other region has lost data. This
         detects a loss that did not interrupt the connection.
         """
-        handshake, noted = await self._handshake(), self._noted
-        has_lost = handshake.heard is None or (
-            noted is not None and handshake.heard.sequence_number < noted[0].sequence_number
+        handshake, recorded = await self._handshake(), self._committed
+        has_lost_data = handshake.heard is None or (
+            recorded is not None and handshake.heard.sequence_number < recorded[0].sequence_number
         )
-        if has_lost and noted is not None:
-            self.forget()
+        if has_lost_data and recorded is not None:
+            self.reset()
             await self._begin()
 
     async def _begin(self) -> None:
         handshake = await self._handshake()
-        position, self._filling = await self._tasks.run_blocking(self._load)
+        position, self._full_sync = await self._tasks.run_blocking(self._load)
         if handshake.heard is None:
-            self._filling = self._new_filling(position)  # The region is new or has lost its data.
+            self._full_sync = self._new_full_sync(
+                position
+            )  # The region is new or has lost its data.
         elif handshake.heard.sequence_number < position.sequence_number:
             # The region was restored from a backup. Its own later writes are not in the local log.
             position = handshake.heard
-            self._filling = self._new_filling(position, position.hlc)
-            await self._commit(position, StreamNote(FILLING_KEY, self._filling.encode()))
+            self._full_sync = self._new_full_sync(position, position.hlc)
+            await self._commit(position, StreamNote(FULL_SYNC_KEY, self._full_sync.encode()))
         self._position = position
-        state = "following" if self._filling is None else "filling"
-        self._enter(StreamState(state, ahead_ms=self._ahead_ms))
+        state = "following" if self._full_sync is None else "filling"
+        self._set_state(StreamState(state, ahead_ms=self._ahead_ms))
 
     def _load(self) -> tuple[StreamPosition, FullSync | None]:
         with self._ports.index.snapshot() as snapshot:
             position = stream_position(snapshot, self.name)
-            filling = stream_note(snapshot, self.name, FILLING_KEY)
+            full_sync = stream_note(snapshot, self.name, FULL_SYNC_KEY)
             state = stream_note(snapshot, self.name, STATE_KEY)
             withheld = stream_note(snapshot, self.name, WITHHELD_KEY)
             applied = StreamPosition(*applied_position(snapshot))
         self._withheld_at_version = None if withheld is None else int.from_bytes(withheld)
         if state is not None:
             self._sent_count = decode_state(state).sent_count
-        if filling is not None:
-            return position or applied, FullSync.decode(filling)
-        return position or applied, self._new_filling(applied) if position is None else None
+        if full_sync is not None:
+            return position or applied, FullSync.decode(full_sync)
+        return position or applied, self._new_full_sync(applied) if position is None else None
 
-    def _new_filling(self, position: StreamPosition, since_hlc: int = 0) -> FullSync:
+    def _new_full_sync(self, position: StreamPosition, since_hlc: int = 0) -> FullSync:
         """Returns a full sync that runs while the log is followed from `position`.
 
         `since_hlc` is the time at which the other region fell behind. The default is the current
@@ -342,54 +344,54 @@ class RegionStream:
     def _now_hlc(self) -> int:
         return self._clock.wall_ms() << LOGICAL_BITS
 
-    async def _fill(self, reason: str) -> None:
+    async def _start_full_sync(self, reason: str) -> None:
         """Starts a full sync and skips to the current end of the log."""
         assert self._position is not None, "the replication stream has started"
         _logger.warning(
             "starting a full sync with region %s, because %s", self._ports.other.name, reason
         )
         since_hlc = self._position.hlc
-        if self._filling is not None:
-            since_hlc = min(since_hlc, self._filling.since_hlc or since_hlc)
+        if self._full_sync is not None:
+            since_hlc = min(since_hlc, self._full_sync.since_hlc or since_hlc)
         self._position = await self._tasks.run_blocking(self._applied)
-        self._filling = self._new_filling(self._position, since_hlc)
-        self._following_step = None  # Discard the progress of an unfinished full sync.
-        self._enter(StreamState("filling", ahead_ms=self._ahead_ms))
+        self._full_sync = self._new_full_sync(self._position, since_hlc)
+        self._next_sync_step = None  # Discard the progress of an unfinished full sync.
+        self._set_state(StreamState("filling", ahead_ms=self._ahead_ms))
 
-    async def _without_unknown(self, changes: Sequence[Change]) -> Sequence[Change]:
+    async def _withhold_unsupported(self, changes: Sequence[Change]) -> Sequence[Change]:
         """Filters out the entities that the other region does not support, and durably records that
         entities were withheld.
         """
-        known = [
+        supported = [
             change
             for change in changes
             if not isinstance(change, EntityChange)
-            or KINDS[change.key.kind].since_version <= self._other_version
+            or KINDS[change.key.kind].since_version <= self._peer_version
         ]
-        noted = self._withheld_at_version
-        if len(known) < len(changes) and (noted is None or noted > self._other_version):
-            note = StreamNote(WITHHELD_KEY, self._other_version.to_bytes(2))
+        recorded = self._withheld_at_version
+        if len(supported) < len(changes) and (recorded is None or recorded > self._peer_version):
+            note = StreamNote(WITHHELD_KEY, self._peer_version.to_bytes(2))
             await self._commit_notes(None, note)
-            self._withheld_at_version = self._other_version
-        return known
+            self._withheld_at_version = self._peer_version
+        return supported
 
     async def _send_withheld(self) -> None:
         """Starts a sync of all entities if some were withheld and the other region has since been
         upgraded.
         """
-        noted = self._withheld_at_version
-        if noted is None or noted >= self._other_version or self._filling is not None:
+        recorded = self._withheld_at_version
+        if recorded is None or recorded >= self._peer_version or self._full_sync is not None:
             return
-        filling = FullSync.of_entities(self._now_hlc())
-        notes = StreamNote(FILLING_KEY, filling.encode()), StreamNote(WITHHELD_KEY, None)
+        full_sync = FullSync.entities_only(self._now_hlc())
+        notes = StreamNote(FULL_SYNC_KEY, full_sync.encode()), StreamNote(WITHHELD_KEY, None)
         await self._commit_notes(None, *notes)
-        self._filling, self._withheld_at_version = filling, None
+        self._full_sync, self._withheld_at_version = full_sync, None
 
     def _applied(self) -> StreamPosition:
         with self._ports.index.snapshot() as snapshot:
             return StreamPosition(*applied_position(snapshot))
 
-    async def _note(self, *, is_pressing: bool = False) -> None:
+    async def _save_progress(self, *, is_urgent: bool = False) -> None:
         """Records the position up to which all changes have arrived, so that a new leader can
         resume.
 
@@ -397,18 +399,18 @@ class RegionStream:
         therefore never exceeds the state that the other region is certain to have.
         """
         assert self._position is not None, "the replication stream has started"
-        position = self._uploads.settled(self._position)
-        noted = position, self._state, self._filling
+        position = self._uploads.resume_position(self._position)
+        recorded = position, self._state, self._full_sync
         now_s = self._clock.monotonic_s()
-        has_news = self._noted is None or noted[1:] != self._noted[1:]
-        is_time = is_pressing or now_s - self._noted_at_s >= _NOTE_INTERVAL_S
-        if noted == self._noted or not (has_news or (self._has_moved and is_time)):
+        has_state_changed = self._committed is None or recorded[1:] != self._committed[1:]
+        is_due = is_urgent or now_s - self._committed_at_s >= _COMMIT_INTERVAL_S
+        if recorded == self._committed or not (has_state_changed or (self._has_moved and is_due)):
             return
         batch = Batch(self._ports.gateway.settings.region, (), (), told=position)
-        await self._tasks.run_blocking(self._ports.other.report, batch)
-        filling = None if self._filling is None else self._filling.encode()
-        await self._commit(position, StreamNote(FILLING_KEY, filling))
-        self._noted, self._noted_at_s = noted, now_s
+        await self._tasks.run_blocking(self._ports.other.send_changes, batch)
+        full_sync = None if self._full_sync is None else self._full_sync.encode()
+        await self._commit(position, StreamNote(FULL_SYNC_KEY, full_sync))
+        self._committed, self._committed_at_s = recorded, now_s
         self._has_moved = position != self._position
 
     async def _commit(self, position: StreamPosition | None, *notes: StreamNote) -> None:
@@ -423,63 +425,63 @@ class RegionStream:
 
     # --- Sending
 
-    async def _go_on(self) -> float:
+    async def _send_next(self) -> float:
         """Sends a batch of new changes and a batch of the full sync."""
         assert self._position is not None, "the replication stream has started"
         try:
             found = await self._tasks.run_blocking(self._next_changes, self._position)
         except LogPositionLostError:
-            await self._fill(
+            await self._start_full_sync(
                 "the changes that the region still needs have been removed from the log"
             )
             return 0.0
         if found.has_records:
-            await self._notify(found.changes, self._uploads, found.before)
+            await self._send_changes(found.changes, self._uploads, found.before)
             self._position = found.position
-            self._has_moved |= found.is_worth_noting
-            if found.needs_filling:
-                await self._fill("a bucket was renamed")
-        has_compared = self._filling is not None and await self._compare(self._filling)
-        self._go_back_for_missed()
-        state = "following" if self._filling is None else "filling"
-        missed_count = self._ports.outgoing.missed_count
+            self._has_moved |= found.needs_commit
+            if found.needs_full_sync:
+                await self._start_full_sync("a bucket was renamed")
+        has_synced = self._full_sync is not None and await self._send_sync_batch(self._full_sync)
+        self._retry_missed()
+        state = "following" if self._full_sync is None else "filling"
+        missed_count = self._ports.outgoing.unreadable_count
         reason = (
             f"{missed_count} versions are unreadable in this region. See the server log"
             if missed_count
             else ""
         )
-        self._enter(StreamState(state, reason, self._ahead_ms))
-        if found.changes or has_compared or not found.has_records:
-            await self._note(is_pressing=not found.has_records and not has_compared)
-        return 0.0 if found.has_records or has_compared else _POLL_INTERVAL_S
+        self._set_state(StreamState(state, reason, self._ahead_ms))
+        if found.changes or has_synced or not found.has_records:
+            await self._save_progress(is_urgent=not found.has_records and not has_synced)
+        return 0.0 if found.has_records or has_synced else _POLL_INTERVAL_S
 
-    def _go_back_for_missed(self) -> None:
+    def _retry_missed(self) -> None:
         """Starts another full sync if unreadable versions were skipped earlier, because those
         versions may have been repaired since.
         """
         outgoing, now_s = self._ports.outgoing, self._clock.monotonic_s()
-        if not outgoing.missed_count:
+        if not outgoing.unreadable_count:
             self._missed_since_s = now_s
-        elif self._filling is None and now_s - self._missed_since_s > _RECOVERED_AFTER_S:
-            outgoing.missed_count = 0
+        elif self._full_sync is None and now_s - self._missed_since_s > _MISSED_RETRY_S:
+            outgoing.unreadable_count = 0
             assert self._position is not None, "the replication stream has started"
-            self._filling = self._new_filling(self._position)
+            self._full_sync = self._new_full_sync(self._position)
 
-    async def _compare(self, filling: FullSync) -> bool:
+    async def _send_sync_batch(self, full_sync: FullSync) -> bool:
         """Sends a batch of the full sync, omitting data that the other region may already have.
 
         Returns False while earlier large versions are still in transit.
         """
-        self._compared.check()
-        if not self._compared.are_over:
+        self._sync_uploads.check()
+        if not self._sync_uploads.is_idle:
             return False
-        if self._following_step is not None:
-            self._filling = self._following_step[0]
-            self._following_step = None
+        if self._next_sync_step is not None:
+            self._full_sync = self._next_sync_step[0]
+            self._next_sync_step = None
             return True
-        changes, following = await self._tasks.run_blocking(filling.next, self._ports.index)
-        await self._notify(changes, self._compared, _NOWHERE, with_data=False)
-        self._following_step = (following,)
+        changes, next_sync = await self._tasks.run_blocking(full_sync.next, self._ports.index)
+        await self._send_changes(changes, self._sync_uploads, _NO_POSITION, with_data=False)
+        self._next_sync_step = (next_sync,)
         return True
 
     def _next_changes(self, position: StreamPosition) -> _ChangedRows:
@@ -490,47 +492,47 @@ class RegionStream:
         if applied < after:
             raise LogPositionLostError(after, applied + 1)
         if applied == after:
-            self._report_own_lag(position, applied)
+            self._report_current_lag(position, applied)
             return _ChangedRows([], position, position)
-        first_known = first_kept(applied, IDLE_COUNT_MIN)
+        first_known = oldest_retained(applied, NOOP_COUNT_MIN)
         if after + 1 < first_known:
             raise LogPositionLostError(after, first_known)
         entries = self._ports.log.read(after, applied, _READ_SIZE_BYTES_MAX)
         # Nothing was written between the position and the next record, however long that gap was.
         before = StreamPosition(after, max(position.hlc, entries[0].hlc - 1))
-        self._report_own_lag(before, applied)
+        self._report_current_lag(before, applied)
         changes: dict[Change, None] = {}
-        needs_filling = is_worth_noting = False
+        needs_full_sync = needs_commit = False
         last = entries[-1]
         with self._ports.index.snapshot() as snapshot:
-            idle = idle_between(snapshot, entries[0].sequence_number, last.sequence_number)
+            idle = noops_between(snapshot, entries[0].sequence_number, last.sequence_number)
             for entry in entries:
                 command = decode_command(entry.payload)
-                if is_about_streams(command):
+                if is_stream_command(command):
                     continue
-                is_worth_noting = True
+                needs_commit = True
                 if entry.sequence_number in idle:
                     continue
-                if is_replicated_from_here(snapshot, command):
+                if should_replicate(snapshot, command):
                     changes.update(dict.fromkeys(changes_of(command, entry.hlc)))
-                needs_filling |= has_renamed_bucket(snapshot, command, entry.hlc)
-        following = StreamPosition(last.sequence_number, last.hlc)
+                needs_full_sync |= has_renamed_bucket(snapshot, command, entry.hlc)
+        next_position = StreamPosition(last.sequence_number, last.hlc)
         return _ChangedRows(
             list(changes),
             before,
-            following,
+            next_position,
             has_records=True,
-            is_worth_noting=is_worth_noting,
-            needs_filling=needs_filling,
+            needs_commit=needs_commit,
+            needs_full_sync=needs_full_sync,
         )
 
     # --- Replication lag
 
-    def _report_own_lag(self, position: StreamPosition, applied: int) -> None:
-        settled = self._uploads.settled(position)
-        count, filling = applied - settled.sequence_number, self._filling
+    def _report_current_lag(self, position: StreamPosition, applied: int) -> None:
+        settled = self._uploads.resume_position(position)
+        count, full_sync = applied - settled.sequence_number, self._full_sync
         found = [settled.hlc] if count else []
-        found += [filling.since_hlc] if filling is not None and filling.since_hlc else []
+        found += [full_sync.since_hlc] if full_sync is not None and full_sync.since_hlc else []
         self.report_lag(count, min(found, default=0))
 
     def report_lag(self, record_count: int, since_hlc: int) -> None:
@@ -539,21 +541,21 @@ class RegionStream:
         behind_s = lag_s(self._clock.wall_ms(), since_hlc)
         self._ports.observer.is_behind_by(self._ports.other.name, record_count, behind_s)
 
-    def is_awaited(self, snapshot: Snapshot, entry: LogEntry) -> bool:
-        """See `WatchedStream.is_awaited`."""
+    def needs_sending(self, snapshot: Snapshot, entry: LogEntry) -> bool:
+        """See `WatchedStream.needs_sending`."""
         command = decode_command(entry.payload)
-        return bool(changes_of(command, entry.hlc)) and is_replicated_from_here(snapshot, command)
+        return bool(changes_of(command, entry.hlc)) and should_replicate(snapshot, command)
 
-    def noted_since_hlc(self, snapshot: Snapshot, position: StreamPosition | None) -> int:
-        """See `WatchedStream.noted_since_hlc`. If the region has never been reached, all changes
+    def oldest_pending_hlc(self, snapshot: Snapshot, position: StreamPosition | None) -> int:
+        """See `WatchedStream.oldest_pending_hlc`. If the region has never been reached, all changes
         count as pending.
         """
-        filling = stream_note(snapshot, self.name, FILLING_KEY)
-        if filling is not None:
-            return FullSync.decode(filling).since_hlc
-        return self._made_hlc if position is None else 0
+        full_sync = stream_note(snapshot, self.name, FULL_SYNC_KEY)
+        if full_sync is not None:
+            return FullSync.decode(full_sync).since_hlc
+        return self._created_hlc if position is None else 0
 
-    async def _notify(
+    async def _send_changes(
         self,
         changes: Sequence[Change],
         uploads: Uploads,
@@ -564,37 +566,40 @@ class RegionStream:
         """Sends changes and waits until all have arrived or are being transferred in chunks.
 
         Raises:
-            _AheadError: The other region's clock has not yet reached the timestamp of a change.
+            _ClockAheadError: The other region's clock has not yet reached the timestamp of a
+                change.
         """
-        changes = await self._without_unknown(changes)
+        changes = await self._withhold_unsupported(changes)
         while changes:
             sent = await self._tasks.run_blocking(
-                partial(self._ports.outgoing.report, changes, with_data=with_data)
+                partial(self._ports.outgoing.build_batch, changes, with_data=with_data)
             )
             if sent.batch.changes:
-                response = await self._tasks.run_blocking(self._ports.other.report, sent.batch)
+                response = await self._tasks.run_blocking(
+                    self._ports.other.send_changes, sent.batch
+                )
                 wanted = []
-                for place in self._wanted(response):
-                    if not with_data and sent.is_small(place):
-                        wanted.append(sent.sources[place])
+                for index in self._wanted_indexes(response):
+                    if not with_data and sent.is_small(index):
+                        wanted.append(sent.sources[index])
                     else:
-                        await uploads.add(sent, place, position)
+                        await uploads.add(sent, index, position)
                 count = len(response.results) - len(wanted)
                 self._sent_count += count
                 self._ports.observer.sent(self._ports.other.name, count)
-                again = [changes[source] for source in dict.fromkeys(wanted)]
-                await self._notify(again, uploads, position)
+                to_resend = [changes[source] for source in dict.fromkeys(wanted)]
+                await self._send_changes(to_resend, uploads, position)
             changes = changes[sent.change_count :]
 
-    def _wanted(self, response: BatchResponse) -> list[int]:
+    def _wanted_indexes(self, response: BatchResponse) -> list[int]:
         """Returns the batch indexes of the versions whose data the other region lacks."""
         if Result.AHEAD in response.results:
-            raise _AheadError(response.ahead_ms)
+            raise _ClockAheadError(response.ahead_ms)
         if Result.NOT_NOW in response.results:
-            raise RegionRefusesError(
+            raise RegionRejectedError(
                 f"region {self._ports.other.name} is not ready to receive a bucket"
             )
-        return [place for place, each in enumerate(response.results) if each is Result.WANTED]
+        return [index for index, each in enumerate(response.results) if each is Result.WANTED]
 
 
 class _ChangedRows(NamedTuple):
@@ -604,9 +609,9 @@ class _ChangedRows(NamedTuple):
         before: The position before the batch.
         position: The position after the batch.
         has_records: Whether the batch contains any records.
-        is_worth_noting: Whether the batch contains anything besides progress records. A progress
+        needs_commit: Whether the batch contains anything besides progress records. A progress
             record must not trigger another progress record, or the stream would never become idle.
-        needs_filling: Whether `changes` cannot express everything that changed, so a full sync is
+        needs_full_sync: Whether `changes` cannot express everything that changed, so a full sync is
             needed.
     """
 
@@ -614,5 +619,5 @@ class _ChangedRows(NamedTuple):
     before: StreamPosition
     position: StreamPosition
     has_records: bool = False
-    is_worth_noting: bool = False
-    needs_filling: bool = False
+    needs_commit: bool = False
+    needs_full_sync: bool = False

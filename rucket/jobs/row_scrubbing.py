@@ -19,7 +19,7 @@ from rucket.model.scrub_cursor import ScrubCursor, ScrubStage
 from rucket.ports.index import Table
 from rucket.service.s3.multipart import PART_SIZE_BYTES_MIN
 from rucket.state.recount import recount_bucket
-from rucket.state.row_contents import extents_of, read_whole_row, row_problems
+from rucket.state.row_contents import extents_of, read_full_row, row_problems
 from rucket.state.row_scan import read_rows
 from rucket.state.rows import applied_position
 
@@ -61,22 +61,22 @@ def scrub_rows(
         if read.damage is not None:
             is_row = isinstance(read.damage, CorruptRowError)
             kind = FindingKind.ROW if is_row else FindingKind.INDEX
-            step.found(kind, str(read.damage))
+            step.add_finding(kind, str(read.damage))
     for extent in step.extents:
-        step.verify_free_space(blobs, extent)
-    portion = step.portion
+        step.verify_blob_size(blobs, extent)
+    result = step.result
     for blob_id in sorted(step.unopened):
-        examine(blob_id, portion)
-    portion.row_count = len(read.rows)
-    portion.cost_bytes += len(read.rows) * ROW_COST_BYTES
+        examine(blob_id, result)
+    result.row_count = len(read.rows)
+    result.cost_bytes += len(read.rows) * ROW_COST_BYTES
     if read.position is not None:
-        portion.cursor = replace(cursor, table=table, position=read.position)
+        result.cursor = replace(cursor, table=table, position=read.position)
     elif table == max(Table):
-        portion.cursor = replace(cursor, stage=ScrubStage.BLOBS, table=0, position=b"")
+        result.cursor = replace(cursor, stage=ScrubStage.BLOBS, table=0, position=b"")
     else:
-        following = min(other for other in Table if other > table)
-        portion.cursor = replace(cursor, table=following, position=b"")
-    return portion
+        next_table = min(other for other in Table if other > table)
+        result.cursor = replace(cursor, table=next_table, position=b"")
+    return result
 
 
 def _is_being_loaded(snapshot: Snapshot) -> bool:
@@ -92,45 +92,45 @@ def _is_being_loaded(snapshot: Snapshot) -> bool:
 class _RowsStep:
     """Verifies a batch of rows from a single table."""
 
-    def __init__(self, table: Table, portion: ScrubStepResult) -> None:
+    def __init__(self, table: Table, result: ScrubStepResult) -> None:
         self._table = table
-        self.portion = portion
+        self.result = result
         self.extents: list[Extent] = []
         self.unopened: set[BlobId] = set()
 
-    def found(self, kind: FindingKind, detail: str, blob_id: BlobId | None = None) -> None:
-        what = self._table.name if blob_id is None else blob_id.hex()
-        self.portion.findings.append(Finding(kind, what, detail, blob_id))
+    def add_finding(self, kind: FindingKind, detail: str, blob_id: BlobId | None = None) -> None:
+        subject = self._table.name if blob_id is None else blob_id.hex()
+        self.result.findings.append(Finding(kind, subject, detail, blob_id))
 
     def verify(self, snapshot: Snapshot, key: bytes, value: bytes) -> None:
         """Verifies a row against the snapshot that it was read from."""
         try:
-            row = read_whole_row(snapshot, self._table, key, value)
+            row = read_full_row(snapshot, self._table, key, value)
         except (CorruptionError, UnknownFormatError) as error:
-            self.found(FindingKind.ROW, str(error))
+            self.add_finding(FindingKind.ROW, str(error))
             return
         self.extents.extend(extents_of(row))
         try:
             for problem in row_problems(snapshot, self._table, row):
-                self.found(FindingKind.REFERENCE, f"the row with key {key!r}: {problem}")
+                self.add_finding(FindingKind.REFERENCE, f"the row with key {key!r}: {problem}")
             if isinstance(row.value, BucketStatistics):
                 self._recount(snapshot, int(row.key["bucket_id"]), row.value)
         except (CorruptionError, UnknownFormatError):
             return  # A different row is damaged, and is reported when the scan reaches it.
 
-    def _recount(self, snapshot: Snapshot, bucket_id: int, counted: BucketStatistics) -> None:
-        if _row_count(counted) > RECOUNTED_ROWS_MAX:
+    def _recount(self, snapshot: Snapshot, bucket_id: int, stored: BucketStatistics) -> None:
+        if _row_count(stored) > RECOUNTED_ROWS_MAX:
             return
-        there = recount_bucket(snapshot, bucket_id)
-        self.portion.cost_bytes += _row_count(there) * ROW_COST_BYTES // 8
-        if there != counted:
+        actual = recount_bucket(snapshot, bucket_id)
+        self.result.cost_bytes += _row_count(actual) * ROW_COST_BYTES // 8
+        if actual != stored:
             detail = (
-                f"the counters of bucket {bucket_id} show {_counts(counted)}, but the bucket has "
-                f"{_counts(there)}"
+                f"the counters of bucket {bucket_id} show {_format_counts(stored)}, but the "
+                f"bucket has {_format_counts(actual)}"
             )
-            self.found(FindingKind.COUNTER, detail)
+            self.add_finding(FindingKind.COUNTER, detail)
 
-    def verify_free_space(self, blobs: BlobSource, extent: Extent) -> None:
+    def verify_blob_size(self, blobs: BlobSource, extent: Extent) -> None:
         """Verifies that a blob is large enough for an extent. The blob scrub finds other damage."""
         blob_id = BlobId(extent.blob_id)
         try:
@@ -140,13 +140,13 @@ class _RowsStep:
         except OperatingError:
             self.unopened.add(blob_id)
             return
-        self.portion.cost_bytes += OPEN_COST_BYTES
+        self.result.cost_bytes += OPEN_COST_BYTES
         size_bytes = reader.size_bytes
         reader.close()
         if size_bytes < extent.offset + extent.size_bytes:
             needed = extent.offset + extent.size_bytes
             detail = f"the blob has {size_bytes} bytes, but an object needs {needed}"
-            self.found(FindingKind.REFERENCE, detail, blob_id)
+            self.add_finding(FindingKind.REFERENCE, detail, blob_id)
 
 
 def _row_count(statistics: BucketStatistics) -> int:
@@ -161,7 +161,7 @@ def _row_count(statistics: BucketStatistics) -> int:
     )
 
 
-def _counts(statistics: BucketStatistics) -> str:
+def _format_counts(statistics: BucketStatistics) -> str:
     quota = statistics.quota
     parts = "" if quota is None else f", {quota.upload_bytes} bytes in parts"
     return (

@@ -19,7 +19,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple, NoReturn, TypeAlias
 
 from rucket.model.errors import CorruptionError, OperatingError, UnknownFormatError
 from rucket.ports.jobs import JobName, JobState, JobStatus
-from rucket.state.job_notes import JobSwitches, job_switches
+from rucket.state.job_notes import JobControls, read_job_controls
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Coroutine, Sequence
@@ -31,10 +31,10 @@ if TYPE_CHECKING:
     from rucket.ports.random import Random
     from rucket.ports.tasks import Promise, Tasks
 
-AFTER_DAMAGE_S: Final = 10 * 60.0
+CORRUPTION_RETRY_S: Final = 10 * 60.0
 LEADER_POLL_S: Final = 1.0
 SWITCHES_POLL_S: Final = 1.0
-REMINDER_S: Final = 60 * 60.0
+LOG_REPEAT_INTERVAL_S: Final = 60 * 60.0
 
 YIELD_FACTOR: Final = 2.0
 YIELD_S_MAX: Final = 0.5
@@ -74,32 +74,32 @@ Step: TypeAlias = "Callable[[], Awaitable[StepResult]]"
 def paced(step: Callable[[], Awaitable[float]]) -> Step:
     """Builds a step from a function that returns the delay until the next step."""
 
-    async def turn() -> StepResult:
+    async def run_step() -> StepResult:
         return StepResult(await step())
 
-    return turn
+    return run_step
 
 
-def while_found(interval_s: float, work: Callable[[], Awaitable[int]]) -> Step:
+def until_idle(interval_s: float, work: Callable[[], Awaitable[int]]) -> Step:
     """Builds a step from a function that returns the amount of work done.
 
     The step repeats immediately while there is work, and otherwise after `interval_s`.
     """
 
-    async def turn() -> StepResult:
+    async def run_step() -> StepResult:
         count = await work()
         return StepResult(0.0 if count else interval_s, count)
 
-    return turn
+    return run_step
 
 
 def every(interval_s: float, work: Callable[[], Awaitable[int]]) -> Step:
     """Builds a step that runs `work` and then always pauses for `interval_s`."""
 
-    async def turn() -> StepResult:
+    async def run_step() -> StepResult:
         return StepResult(interval_s, await work())
 
-    return turn
+    return run_step
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -116,10 +116,10 @@ class Job:
         leader_only: Whether the job runs only on the leader, on behalf of the whole cluster.
         yields: Whether the job runs only a third of the time while the node's CPUs are saturated.
             This is for jobs whose rate limit would leave too little CPU for requests.
-        first_pause_s: The delay before the first step.
+        initial_delay_s: The delay before the first step.
         retry_s_max: The pause doubles with each consecutive failure, up to this limit. If 0, the
             pause is constant.
-        after_damage_s: The pause after a step that found corruption.
+        corruption_retry_s: The pause after a step that found corruption.
         leader_poll_s: The interval at which a follower checks whether it has become the leader.
         prepare: Runs once on each node, before the first step.
         stand_by: Called while another node is the leader.
@@ -133,9 +133,9 @@ class Job:
     unit: str = ""
     leader_only: bool = False
     yields: bool = False
-    first_pause_s: float = 0.0
+    initial_delay_s: float = 0.0
     retry_s_max: float = 0.0
-    after_damage_s: float = AFTER_DAMAGE_S
+    corruption_retry_s: float = CORRUPTION_RETRY_S
     leader_poll_s: float = LEADER_POLL_S
     prepare: Callable[[], Awaitable[None]] | None = None
     stand_by: Callable[[], None] = lambda: None
@@ -172,33 +172,33 @@ class RateLimitedErrorReporter:
     def __init__(self, name: str, clock: Clock) -> None:
         self._name = name
         self._clock = clock
-        self._told: tuple[str, float] = ("", 0.0)
+        self._last_logged: tuple[str, float] = ("", 0.0)
 
     def report(self, error: OperatingError) -> None:
-        """Logs an error, unless the same error was logged within `REMINDER_S`.
+        """Logs an error, unless the same error was logged within `LOG_REPEAT_INTERVAL_S`.
 
         Corruption is logged at error level, and everything else as a warning.
         """
         text, now_s = str(error), self._clock.monotonic_s()
-        reported, reported_s = self._told
-        if text != reported or now_s - reported_s >= REMINDER_S:
-            self._told = text, now_s
+        reported, reported_s = self._last_logged
+        if text != reported or now_s - reported_s >= LOG_REPEAT_INTERVAL_S:
+            self._last_logged = text, now_s
             is_damage = isinstance(error, (CorruptionError, UnknownFormatError))
             level = logging.ERROR if is_damage else logging.WARNING
             _logger.log(level, "%s: %s; trying again", self._name, text)
 
 
-class _Run:
+class _JobRun:
     """A job and its runtime state."""
 
     def __init__(self, job: Job, clock: Clock) -> None:
         self.job = job
-        self.trouble = RateLimitedErrorReporter(job.title, clock)
+        self.error_reporter = RateLimitedErrorReporter(job.title, clock)
         self.retry_s = job.retry_s
         self.state = JobState.WAITING
         self.is_prepared = False
-        self.is_wanted = False  # An operator has requested a run that has not started yet.
-        self.woken: Promise[None] | None = None
+        self.is_requested = False  # An operator has requested a run that has not started yet.
+        self.wakeup: Promise[None] | None = None
         self.done_count = 0
         self.progress: float | None = None
         self.last_success_ms: int | None = None
@@ -208,8 +208,8 @@ class _Run:
 
     def wake(self) -> None:
         """Interrupts the current pause."""
-        if self.woken is not None:
-            self.woken.set_result(None)
+        if self.wakeup is not None:
+            self.wakeup.set_result(None)
 
     def status(self) -> JobStatus:
         """Returns the status that operators see."""
@@ -233,12 +233,12 @@ class Runner:
 
     def __init__(self, ports: RunnerPorts) -> None:
         self._ports = ports
-        self._runs: list[_Run] = []
-        self._switches: JobSwitches | None = None
+        self._runs: list[_JobRun] = []
+        self._switches: JobControls | None = None
 
     def run(self, job: Job) -> Coroutine[None, None, NoReturn]:
         """Returns a coroutine that runs a job forever. Spawn it as an essential task."""
-        run = _Run(job, self._ports.clock)
+        run = _JobRun(job, self._ports.clock)
         self._runs.append(run)
         self._ports.observer.begins(job.name)
         return self._run(run)
@@ -249,43 +249,43 @@ class Runner:
 
     async def follow_switches(self) -> NoReturn:
         """Runs forever, applying the operators' requests to pause, resume and start jobs."""
-        problem = RateLimitedErrorReporter("jobs", self._ports.clock)
+        error_reporter = RateLimitedErrorReporter("jobs", self._ports.clock)
         while True:
             try:
                 self._check_switches()
             except OperatingError as error:
-                problem.report(error)
+                error_reporter.report(error)
             await self._ports.tasks.sleep(SWITCHES_POLL_S)
 
     def _check_switches(self) -> None:
         with self._ports.index.snapshot() as snapshot:
-            switches = job_switches(snapshot)
-        before, self._switches = self._switches, switches
+            switches = read_job_controls(snapshot)
+        previous, self._switches = self._switches, switches
         for run in self._runs:
             name = run.job.name
             is_paused = name in switches.paused
-            if before is None or is_paused != (name in before.paused):
+            if previous is None or is_paused != (name in previous.paused):
                 self._ports.observer.paused(name, is_paused=is_paused)
                 run.wake()
             # Ignore manual starts that were requested before this process began.
-            if before is not None and switches.starts.get(name) != before.starts.get(name):
-                run.is_wanted = True
+            if previous is not None and switches.starts.get(name) != previous.starts.get(name):
+                run.is_requested = True
                 run.wake()
 
-    def _is_paused(self, run: _Run) -> bool:
+    def _is_paused(self, run: _JobRun) -> bool:
         return self._switches is not None and run.job.name in self._switches.paused
 
-    async def _run(self, run: _Run) -> NoReturn:
-        await self._pause(run, run.job.first_pause_s)
+    async def _run(self, run: _JobRun) -> NoReturn:
+        await self._pause(run, run.job.initial_delay_s)
         while True:
-            await self._pause(run, await self._turn(run))
+            await self._pause(run, await self._run_once(run))
 
-    async def _turn(self, run: _Run) -> float:
+    async def _run_once(self, run: _JobRun) -> float:
         """Runs a step unless the job is paused or belongs on another node. Returns the next
         pause.
         """
         job, now_ms = run.job, self._ports.clock.wall_ms
-        is_wanted, run.is_wanted = run.is_wanted, False
+        is_requested, run.is_requested = run.is_requested, False
         try:
             if self._switches is None:
                 self._check_switches()
@@ -295,71 +295,71 @@ class Runner:
             if job.prepare is not None and not run.is_prepared:
                 await job.prepare()
                 run.is_prepared = True
-            if job.leader_only and not await self._is_leading():
+            if job.leader_only and not await self._is_leader():
                 run.state = JobState.ELSEWHERE
                 job.stand_by()
                 return job.leader_poll_s
             if self._is_paused(run):  # The job was paused during the leader check.
                 return 0.0
             run.state = JobState.RUNNING
-            if is_wanted:
+            if is_requested:
                 job.run_now()
-            turn = await self._step(job)
+            result = await self._step(job)
         except OperatingError as error:
             run.state, run.last_error, run.last_error_ms = JobState.FAILING, str(error), now_ms()
             self._ports.observer.failed(job.name)
-            run.trouble.report(error)
+            run.error_reporter.report(error)
             return self._retry_s(run, error)
         run.retry_s = job.retry_s
-        run.done_count += turn.done_count
-        run.progress = turn.progress
+        run.done_count += result.done_count
+        run.progress = result.progress
         run.last_success_ms = now_ms()
         self._ports.observer.succeeded(job.name, run.last_success_ms)
-        if turn.pause_s:
-            run.state = JobState.COMPLETE if turn.pause_s == math.inf else JobState.WAITING
-        return turn.pause_s
+        if result.pause_s:
+            run.state = JobState.COMPLETE if result.pause_s == math.inf else JobState.WAITING
+        return result.pause_s
 
     async def _step(self, job: Job) -> StepResult:
         now_s = self._ports.clock.monotonic_s
-        began_s = now_s()
-        turn = await job.step()
+        started_s = now_s()
+        result = await job.step()
         if not (job.yields and self._ports.is_saturated()):
-            return turn
-        yielded_s = min(YIELD_FACTOR * (now_s() - began_s), YIELD_S_MAX)
-        return turn._replace(pause_s=max(turn.pause_s, yielded_s))
+            return result
+        yielded_s = min(YIELD_FACTOR * (now_s() - started_s), YIELD_S_MAX)
+        return result._replace(pause_s=max(result.pause_s, yielded_s))
 
-    async def _is_leading(self) -> bool:
+    async def _is_leader(self) -> bool:
         """Returns whether this node runs the leader-only jobs."""
         if self._ports.cluster is None:
             return True
         view = await self._ports.cluster.view()
         return view.leader == view.node
 
-    def _retry_s(self, run: _Run, error: OperatingError) -> float:
+    def _retry_s(self, run: _JobRun, error: OperatingError) -> float:
         job = run.job
         if isinstance(error, (CorruptionError, UnknownFormatError)):
-            return job.after_damage_s
+            return job.corruption_retry_s
         if not job.retry_s_max:
             return job.retry_s
         pause_s = run.retry_s * self._ports.random.uniform(0.5, 1.0)
         run.retry_s = min(2 * run.retry_s, job.retry_s_max)
         return pause_s
 
-    async def _pause(self, run: _Run, pause_s: float) -> None:
+    async def _pause(self, run: _JobRun, pause_s: float) -> None:
         """Waits for `pause_s`, or until an operator pauses, resumes or starts the job."""
         tasks, clock = self._ports.tasks, self._ports.clock
         has_changed = self._is_paused(run) != (run.state is JobState.PAUSED)
-        if run.is_wanted or has_changed:  # An operator acted during the step.
+        if run.is_requested or has_changed:  # An operator acted during the step.
             pause_s = 0.0
         if pause_s < _WAKEABLE_S_MIN:
             await tasks.sleep(pause_s)
             return
-        run.woken = tasks.promise()
+        run.wakeup = tasks.promise()
         run.next_run_ms = None
         if pause_s == math.inf:
-            await run.woken
+            await run.wakeup
         else:
             run.next_run_ms = clock.wall_ms() + round(pause_s * _MS_PER_S)
             with suppress(TimeoutError):
-                await tasks.within(pause_s, run.woken)
-        run.woken = run.next_run_ms = None
+                await tasks.within(pause_s, run.wakeup)
+        run.wakeup = run.next_run_ms = None

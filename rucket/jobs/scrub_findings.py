@@ -36,12 +36,12 @@ class Finding:
     """A damaged row, bucket or blob.
 
     Attributes:
-        what: The name of the table, bucket or blob.
+        subject: The name of the table, bucket or blob.
         blob_id: The ID of the blob that cannot be served, if any.
     """
 
     kind: FindingKind
-    what: str
+    subject: str
     detail: str
     blob_id: BlobId | None = None
 

@@ -28,9 +28,9 @@ from dataclasses import asdict, dataclass, replace
 from typing import TYPE_CHECKING, Final, Protocol
 
 from rucket.jobs.blob_scrubbing import (
-    RANDOM_FROM_BYTE,
+    RANDOM_OFFSET_BYTES,
     ReferencedBlobs,
-    first_blob_of,
+    key_at_fraction,
     scrub_blobs,
     scrub_unlisted,
 )
@@ -66,7 +66,7 @@ blobs. Each search reads all rows.
 
 _RETRY_S: Final = 60.0
 _SAVE_INTERVAL_S: Final = 30.0
-_REST_S_MAX: Final = 60.0
+_IDLE_S_MAX: Final = 60.0
 _MS_PER_S: Final = 1000
 _ROWS_SHARE: Final = 0.2
 _BLOB_PREFIX_SIZE_BYTES: Final = 4
@@ -132,7 +132,7 @@ class IndexRepairer(Protocol):
     """Repairs the index. Its methods block."""
 
     @property
-    def awaits_check(self) -> bool:
+    def needs_check(self) -> bool:
         """Whether the index has been rebuilt and has not been checked since."""
         ...
 
@@ -157,7 +157,7 @@ class ScrubPorts:
             means all blobs.
         replace: Requests a new replica or fragment for a quarantined blob, without blocking. None
             if no other node has the data.
-        first_share: The fraction of all blobs, from 0 to 1, that is scrubbed last. Nodes use
+        start_fraction: The fraction of all blobs, from 0 to 1, that is scrubbed last. Nodes use
             different values, so that they do not read the replicas of a blob at the same time.
         index_repair: None if index damage is only reported.
         held: The blobs of a cluster node. None means all referenced blobs.
@@ -175,7 +175,7 @@ class ScrubPorts:
     observer: ScrubMetrics
     whole_blobs: BlobSource | None = None
     replace: Callable[[BlobId], None] | None = None
-    first_share: float = 0.0
+    start_fraction: float = 0.0
     index_repair: IndexRepairer | None = None
     held: BlobsToScrub | None = None
     may_be_unlisted: Callable[[BlobId], bool] = lambda _: False
@@ -204,8 +204,8 @@ class Scrubber:
             name=JobName.SCRUB,
             step=verify,
             retry_s=_RETRY_S,
-            after_damage_s=_RETRY_S,
-            run_now=self.end_rest,
+            corruption_retry_s=_RETRY_S,
+            run_now=self.start_next_cycle,
         )
 
     @property
@@ -213,7 +213,7 @@ class Scrubber:
         """The completed fraction of the cycle, from 0 to 1."""
         return 0.0 if self._cursor is None else progress_of(self._cursor)
 
-    def end_rest(self) -> None:
+    def start_next_cycle(self) -> None:
         """Starts the next cycle at the next step, if the current cycle is complete."""
         cursor = self._cursor
         if cursor is not None and cursor.stage is ScrubStage.RESTING:
@@ -233,19 +233,19 @@ class Scrubber:
             self._cursor = await tasks.run_blocking(self._load)
         cursor = self._cursor
         if cursor.stage is ScrubStage.RESTING:
-            rest_s = self._rest_s(cursor)
-            if rest_s > 0:
+            idle_s = self._idle_s(cursor)
+            if idle_s > 0:
                 self._report_progress(cursor)
-                return min(rest_s, _REST_S_MAX)
+                return min(idle_s, _IDLE_S_MAX)
             cursor = self._new_cycle(cursor.last_completed_ms)
-        portion = await tasks.run_blocking(self._work, cursor)
-        self._ports.observer.verified(portion.row_count, portion.blob_count, portion.size_bytes)
-        if portion.findings:
-            await self._report(portion.findings)
-        await self._move_on(cursor, portion)
-        return pause_s(portion.cost_bytes, self._pace.bytes_per_s_max, self._pace.throttle)
+        result = await tasks.run_blocking(self._verify_and_report, cursor)
+        self._ports.observer.verified(result.row_count, result.blob_count, result.size_bytes)
+        if result.findings:
+            await self._report(result.findings)
+        await self._advance(cursor, result)
+        return pause_s(result.cost_bytes, self._pace.bytes_per_s_max, self._pace.throttle)
 
-    def _work(self, cursor: ScrubCursor) -> ScrubStepResult:
+    def _verify_and_report(self, cursor: ScrubCursor) -> ScrubStepResult:
         """Verifies the next batch of rows or blobs, and reports the state of the index to the
         `IndexRepairer`. Blocks.
         """
@@ -256,37 +256,37 @@ class Scrubber:
         if is_in_rows and cursor.table == min(Table) and not cursor.position:
             self._is_index_clean = True
         try:
-            portion = self._verify(cursor)
+            result = self._verify(cursor)
         except CorruptionError as error:  # Damaged blobs are findings, so this is the index.
             self._is_index_clean = False
             _logger.warning(
                 "The scrubber cannot read the index (%s): %s", error, repair.report_damage()
             )
             raise
-        if any(finding.blob_id is None for finding in portion.findings):
+        if any(finding.blob_id is None for finding in result.findings):
             self._is_index_clean = False
-        if self._is_index_clean and is_in_rows and portion.cursor.stage is not ScrubStage.ROWS:
+        if self._is_index_clean and is_in_rows and result.cursor.stage is not ScrubStage.ROWS:
             repair.report_clean()
-        return portion
+        return result
 
     def _verify(self, cursor: ScrubCursor) -> ScrubStepResult:
         index, blobs = self._ports.index, self._ports.blobs
         if cursor.stage is ScrubStage.BLOBS:
             return scrub_blobs(index, blobs, cursor, self._ports.held or ReferencedBlobs(index))
-        portion = scrub_rows(index, self._ports.whole_blobs or blobs, cursor, self._examine)
-        if portion.cursor.stage is ScrubStage.BLOBS:
-            first = first_blob_of(index, self._ports.first_share)
-            portion.cursor = replace(portion.cursor, position=first, first_blob=first)
+        result = scrub_rows(index, self._ports.whole_blobs or blobs, cursor, self._examine)
+        if result.cursor.stage is ScrubStage.BLOBS:
+            first = key_at_fraction(index, self._ports.start_fraction)
+            result.cursor = replace(result.cursor, position=first, first_blob=first)
         if cursor.table == min(Table) and not cursor.position:
-            portion.findings += [
+            result.findings += [
                 Finding(FindingKind.INDEX, "database pages", problem)
                 for problem in self._ports.index_problems()
             ]
-        return portion
+        return result
 
-    def _examine(self, blob_id: BlobId, portion: ScrubStepResult) -> None:
+    def _examine(self, blob_id: BlobId, result: ScrubStepResult) -> None:
         if self._ports.may_be_unlisted(blob_id):
-            scrub_unlisted(self._ports.index, self._ports.blobs, blob_id, portion)
+            scrub_unlisted(self._ports.index, self._ports.blobs, blob_id, result)
 
     def _load(self) -> ScrubCursor:
         try:
@@ -295,7 +295,7 @@ class Scrubber:
             _logger.warning("the scrubber is starting a new cycle: %s", error)
             cursor = None
         repair = self._ports.index_repair
-        if cursor is not None and repair is not None and repair.awaits_check:
+        if cursor is not None and repair is not None and repair.needs_check:
             return self._new_cycle(cursor.last_completed_ms)
         return cursor or self._new_cycle(0)
 
@@ -304,20 +304,20 @@ class Scrubber:
         started_ms = self._ports.clock.wall_ms()
         return ScrubCursor(started_ms, table=int(min(Table)), last_completed_ms=last_completed_ms)
 
-    def _rest_s(self, cursor: ScrubCursor) -> float:
+    def _idle_s(self, cursor: ScrubCursor) -> float:
         age_s = (self._ports.clock.wall_ms() - cursor.cycle_started_ms) / _MS_PER_S
         # If the clock was set back, the pause must not last longer than a cycle.
         return 0.0 if age_s < 0 else self._pace.cycle_s - age_s
 
-    async def _move_on(self, before: ScrubCursor, portion: ScrubStepResult) -> None:
-        cursor = replace(portion.cursor, error_count=before.error_count + len(portion.findings))
+    async def _advance(self, previous: ScrubCursor, result: ScrubStepResult) -> None:
+        cursor = replace(result.cursor, error_count=previous.error_count + len(result.findings))
         if cursor.stage is ScrubStage.RESTING:
             cursor = replace(cursor, last_completed_ms=self._ports.clock.wall_ms())
             self._log_completed(cursor)
         self._cursor = cursor
         self._report_progress(cursor)
         now_s = self._ports.clock.monotonic_s()
-        if cursor.stage is not before.stage or now_s - self._saved_at_s >= _SAVE_INTERVAL_S:
+        if cursor.stage is not previous.stage or now_s - self._saved_at_s >= _SAVE_INTERVAL_S:
             self._saved_at_s = now_s
             await self._ports.tasks.run_blocking(self._ports.cursors.save, cursor)
 
@@ -342,16 +342,16 @@ class Scrubber:
     async def _report(self, findings: list[Finding]) -> None:
         users = await self._users_of(findings)
         for finding in findings:
-            named_by = [] if finding.blob_id is None else users.get(finding.blob_id, [])
-            place = await self._ports.tasks.run_blocking(self._isolate, finding, named_by)
+            used_by = [] if finding.blob_id is None else users.get(finding.blob_id, [])
+            outcome = await self._ports.tasks.run_blocking(self._isolate, finding, used_by)
             self._ports.observer.found(finding.kind)
             _logger.error(
                 "scrub: %s %s: %s%s%s",
                 finding.kind,
-                finding.what,
+                finding.subject,
                 finding.detail,
-                "; used by " + ", ".join(map(str, named_by)) if named_by else "",
-                f"; {place}" if place else "",
+                "; used by " + ", ".join(map(str, used_by)) if used_by else "",
+                f"; {outcome}" if outcome else "",
             )
 
     async def _users_of(self, findings: list[Finding]) -> dict[BlobId, list[BlobUser]]:
@@ -361,7 +361,7 @@ class Scrubber:
         self._search_count += 1
         return await find_blob_users(self._ports.index, self._ports.tasks, sorted(blob_ids))
 
-    def _isolate(self, finding: Finding, named_by: list[BlobUser]) -> str:
+    def _isolate(self, finding: Finding, used_by: list[BlobUser]) -> str:
         """Quarantines a damaged blob and returns a description of the result for the log.
         Blocks.
         """
@@ -370,31 +370,31 @@ class Scrubber:
                 return self._ports.index_repair.report_damage()
             return "the index can be rebuilt from the log. Run `rucket verify` for details"
         if finding.kind is FindingKind.BLOB_MISSING:
-            is_held = self._ports.quarantine.holds(finding.blob_id)
-            return "the file was quarantined" if is_held else ""
+            is_quarantined = self._ports.quarantine.holds(finding.blob_id)
+            return "the file was quarantined" if is_quarantined else ""
         if finding.kind is not FindingKind.BLOB_CORRUPT:
             return ""
-        has_others = self._ports.replace is not None
+        has_peers = self._ports.replace is not None
         report = quarantine_report(
-            finding, named_by, self._ports.clock.wall_ms(), has_others=has_others
+            finding, used_by, self._ports.clock.wall_ms(), has_peers=has_peers
         )
         try:
-            place = self._ports.quarantine.isolate(finding.blob_id, report)
+            path = self._ports.quarantine.isolate(finding.blob_id, report)
         except FileNotFoundError:
             return "the blob has since been deleted"
         except (DeviceError, StorageFullError) as error:
             return f"the file could not be quarantined: {error}"
         if self._ports.replace is not None:
             self._ports.replace(finding.blob_id)
-        return f"moved to {place}"
+        return f"moved to {path}"
 
 
 def quarantine_report(
-    finding: Finding, named_by: list[BlobUser], found_ms: int, *, has_others: bool = False
+    finding: Finding, used_by: list[BlobUser], found_ms: int, *, has_peers: bool = False
 ) -> bytes:
     """Builds the JSON report that is stored beside a quarantined blob.
 
-    `has_others` indicates whether other nodes may have replicas or fragments.
+    `has_peers` indicates whether other nodes may have replicas or fragments.
     """
     assert finding.blob_id is not None
     document = {
@@ -403,8 +403,8 @@ def quarantine_report(
         "kind": finding.kind.value,
         "detail": finding.detail,
         "found_ms": found_ms,
-        "used_by": [asdict(user) for user in named_by],
-        "advice": _ADVICE_IN_CLUSTER if has_others else _ADVICE,
+        "used_by": [asdict(user) for user in used_by],
+        "advice": _ADVICE_IN_CLUSTER if has_peers else _ADVICE,
     }
     return json.dumps(document, indent=2, ensure_ascii=False).encode() + b"\n"
 
@@ -417,16 +417,16 @@ def progress_of(cursor: ScrubCursor) -> float:
     """
     match cursor.stage:
         case ScrubStage.ROWS:
-            before = sum(1 for table in Table if table < cursor.table)
-            return _ROWS_SHARE * before / len(Table)
+            tables_done = sum(1 for table in Table if table < cursor.table)
+            return _ROWS_SHARE * tables_done / len(Table)
         case ScrubStage.BLOBS:
-            done = (_share_before(cursor.position) - _share_before(cursor.first_blob)) % 1
+            done = (_fraction_before(cursor.position) - _fraction_before(cursor.first_blob)) % 1
             return _ROWS_SHARE + (1 - _ROWS_SHARE) * done
         case ScrubStage.RESTING:
             return 1.0
 
 
-def _share_before(position: bytes) -> float:
-    prefix = position[RANDOM_FROM_BYTE:][:_BLOB_PREFIX_SIZE_BYTES]
+def _fraction_before(position: bytes) -> float:
+    prefix = position[RANDOM_OFFSET_BYTES:][:_BLOB_PREFIX_SIZE_BYTES]
     digits = prefix.ljust(_BLOB_PREFIX_SIZE_BYTES, b"\0")
     return int.from_bytes(digits, "big") / (1 << 8 * _BLOB_PREFIX_SIZE_BYTES)

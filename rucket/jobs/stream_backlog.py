@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     from rucket.ports.tasks import Tasks
     from rucket.service.gateway import ServiceContext
 
-SILENCE_S: Final = 5.0
+REPORT_TIMEOUT_S: Final = 5.0
 """The watcher takes over after a stream has not reported for this long."""
 
 _READ_SIZE_BYTES_MAX: Final = 256 * 1024
@@ -40,11 +40,11 @@ class WatchedStream(Protocol):
     name: str
     lag_reported_at_s: float
 
-    def is_awaited(self, snapshot: Snapshot, entry: LogEntry) -> bool:
+    def needs_sending(self, snapshot: Snapshot, entry: LogEntry) -> bool:
         """Returns whether a record must be sent to the stream's destination."""
         ...
 
-    def noted_since_hlc(self, snapshot: Snapshot, position: StreamPosition | None) -> int:
+    def oldest_pending_hlc(self, snapshot: Snapshot, position: StreamPosition | None) -> int:
         """Returns the timestamp of the oldest pending change before the position, or 0 if none."""
         ...
 
@@ -64,15 +64,15 @@ class BacklogWatch:
     """
 
     def __init__(
-        self, gateway: ServiceContext, tasks: Tasks, stream: WatchedStream, log: LogReader
+        self, context: ServiceContext, tasks: Tasks, stream: WatchedStream, log: LogReader
     ) -> None:
-        self._gateway = gateway
+        self._context = context
         self._tasks = tasks
         self._stream = stream
         self._log = log
         self._position: StreamPosition | None = None
-        self._seen = 0  # No record between the position and this record needs sending.
-        self._awaited_hlc = 0
+        self._scanned = 0  # No record between the position and this record needs sending.
+        self._unsent_hlc = 0
 
     async def check(self) -> None:
         """Reports the backlog of the stream, unless the stream has done so itself.
@@ -81,48 +81,48 @@ class BacklogWatch:
             OperatingError: The log or the index cannot be read.
         """
         stream = self._stream
-        if self._gateway.clock.monotonic_s() - stream.lag_reported_at_s < SILENCE_S:
+        if self._context.clock.monotonic_s() - stream.lag_reported_at_s < REPORT_TIMEOUT_S:
             self._position = None
             return
-        with self._gateway.index.snapshot() as snapshot:
+        with self._context.index.snapshot() as snapshot:
             position = stream_position(snapshot, stream.name)
             applied, _ = applied_position(snapshot)
-            noted_hlc = stream.noted_since_hlc(snapshot, position)
-        since_hlc, record_count = noted_hlc, 0
+            pending_hlc = stream.oldest_pending_hlc(snapshot, position)
+        since_hlc, record_count = pending_hlc, 0
         if position is None:
-            record_count = applied if noted_hlc else 0
-        elif awaited_hlc := await self._awaited_since(position, applied):
+            record_count = applied if pending_hlc else 0
+        elif unsent_hlc := await self._oldest_unsent_hlc(position, applied):
             record_count = max(1, applied - position.sequence_number)
-            since_hlc = min(noted_hlc or awaited_hlc, awaited_hlc)
+            since_hlc = min(pending_hlc or unsent_hlc, unsent_hlc)
         stream.report_lag(record_count, since_hlc)
 
-    async def _awaited_since(self, position: StreamPosition, applied: int) -> int:
+    async def _oldest_unsent_hlc(self, position: StreamPosition, applied: int) -> int:
         """Returns the timestamp of the oldest unsent record after the position, or 0 if none."""
-        before, self._position = self._position, position
-        if before != position:
-            self._seen, self._awaited_hlc = position.sequence_number, 0
-            if before is not None and applied > position.sequence_number:
+        previous, self._position = self._position, position
+        if previous != position:
+            self._scanned, self._unsent_hlc = position.sequence_number, 0
+            if previous is not None and applied > position.sequence_number:
                 # Another node is advancing the position, so this estimate suffices.
                 return position.hlc
-        while not self._awaited_hlc and self._seen != applied:
+        while not self._unsent_hlc and self._scanned != applied:
             try:
                 await self._scan_next(applied)
             except LogPositionLostError:
-                self._awaited_hlc = position.hlc
-        return self._awaited_hlc
+                self._unsent_hlc = position.hlc
+        return self._unsent_hlc
 
     async def _scan_next(self, applied: int) -> None:
-        if applied < self._seen:  # The log has lost its tail.
-            raise LogPositionLostError(self._seen, applied + 1)
+        if applied < self._scanned:  # The log has lost its tail.
+            raise LogPositionLostError(self._scanned, applied + 1)
         entries = await self._tasks.run_blocking(
-            self._log.read, self._seen, applied, _READ_SIZE_BYTES_MAX
+            self._log.read, self._scanned, applied, _READ_SIZE_BYTES_MAX
         )
-        with self._gateway.index.snapshot() as snapshot:
+        with self._context.index.snapshot() as snapshot:
             for entry in entries:
-                if self._stream.is_awaited(snapshot, entry):
-                    self._awaited_hlc = entry.hlc
+                if self._stream.needs_sending(snapshot, entry):
+                    self._unsent_hlc = entry.hlc
                     return
-        self._seen = entries[-1].sequence_number
+        self._scanned = entries[-1].sequence_number
 
 
 def lag_s(now_ms: int, since_hlc: int) -> float:

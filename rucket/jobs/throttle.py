@@ -32,26 +32,26 @@ class Throttle:
 
     def wait_s(self, size_bytes: int) -> float:
         """Returns how long to wait before transferring `size_bytes`."""
-        begin_s, _ = self._take(size_bytes)
-        return max(0.0, begin_s)
+        start_s, _ = self._reserve(size_bytes)
+        return max(0.0, start_s)
 
     def pause_s(self, size_bytes: int) -> float:
         """Returns how long to pause after transferring `size_bytes`."""
-        _, end_s = self._take(size_bytes)
+        _, end_s = self._reserve(size_bytes)
         return max(0.0, end_s)
 
-    def _take(self, size_bytes: int) -> tuple[float, float]:
+    def _reserve(self, size_bytes: int) -> tuple[float, float]:
         """Reserves a time slot for `size_bytes`. Returns its start and end in seconds from now."""
         if not self._bytes_per_s_max:
             return 0.0, 0.0
         with self._lock:
             now_s = self._clock.monotonic_s()
-            begin_s = max(self._free_at_s, now_s - self._burst_s)
-            self._free_at_s = begin_s + size_bytes / self._bytes_per_s_max
-            return begin_s - now_s, self._free_at_s - now_s
+            start_s = max(self._free_at_s, now_s - self._burst_s)
+            self._free_at_s = start_s + size_bytes / self._bytes_per_s_max
+            return start_s - now_s, self._free_at_s - now_s
 
 
 def pause_s(size_bytes: int, bytes_per_s_max: float, throttle: Throttle | None) -> float:
     """Returns the pause that satisfies both a job's own rate limit and the shared budget."""
-    own_s = size_bytes / bytes_per_s_max
-    return own_s if throttle is None else max(own_s, throttle.pause_s(size_bytes))
+    job_pause_s = size_bytes / bytes_per_s_max
+    return job_pause_s if throttle is None else max(job_pause_s, throttle.pause_s(size_bytes))

@@ -193,7 +193,7 @@ def _is_iam_export(files: dict[str, bytes]) -> bool:
 
 
 def _iam_export(path: Path, files: dict[str, bytes]) -> IamExport:
-    def take(name: str, kind: type[T], default: bytes | None = None) -> T:
+    def pop_file(name: str, kind: type[T], default: bytes | None = None) -> T:
         # Only files that cannot restrict access are optional and have a default.
         name = f"{_IAM_DIRECTORY}/{name}.json"
         content = files.pop(name, default)
@@ -202,14 +202,14 @@ def _iam_export(path: Path, files: dict[str, bytes]) -> IamExport:
         return _decode(path, name, content, kind)
 
     return IamExport(
-        take("policies", dict[str, dict[str, Any]]),
-        take("users", dict[str, User]),
-        take("groups", dict[str, Group]),
-        take("svcaccts", dict[str, ServiceAccount]),
-        take("user_mappings", dict[str, PolicyMapping]),
-        take("group_mappings", dict[str, PolicyMapping]),
-        take("stsuser_mappings", dict[str, PolicyMapping], b"{}")
-        | take("stsgroup_mappings", dict[str, PolicyMapping], b"{}"),
+        pop_file("policies", dict[str, dict[str, Any]]),
+        pop_file("users", dict[str, User]),
+        pop_file("groups", dict[str, Group]),
+        pop_file("svcaccts", dict[str, ServiceAccount]),
+        pop_file("user_mappings", dict[str, PolicyMapping]),
+        pop_file("group_mappings", dict[str, PolicyMapping]),
+        pop_file("stsuser_mappings", dict[str, PolicyMapping], b"{}")
+        | pop_file("stsgroup_mappings", dict[str, PolicyMapping], b"{}"),
         sorted(files),
     )
 

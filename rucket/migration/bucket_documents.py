@@ -47,7 +47,7 @@ def canonical(element: Element) -> tuple[object, ...]:
     return element.tag, "" if len(element) else element.text or "", tuple(present)
 
 
-def _versioning(root: Element, notes: list[str]) -> bool:
+def _convert_versioning(root: Element, notes: list[str]) -> bool:
     for element in list(root):
         if element.tag != "Status":
             root.remove(element)
@@ -60,7 +60,7 @@ def _versioning(root: Element, notes: list[str]) -> bool:
     return bool(root.findtext("Status"))
 
 
-def _lifecycle(root: Element, notes: list[str]) -> bool:
+def _convert_lifecycle(root: Element, notes: list[str]) -> bool:
     for rule in list(root):
         if rule.tag != "Rule" or not _convert_rule(rule, notes):
             root.remove(rule)
@@ -76,9 +76,9 @@ def _convert_rule(rule: Element, notes: list[str]) -> bool:
     name = f"Rule {rule.findtext('ID', '')}"
     for path, consequence in _LIFECYCLE_EXTENSIONS.items():
         parent, _, tag = path.rpartition("/")
-        for holder in rule.findall(parent or "."):
-            for element in holder.findall(tag):
-                holder.remove(element)
+        for container in rule.findall(parent or "."):
+            for element in container.findall(tag):
+                container.remove(element)
                 if element.text != "false":
                     notes.append(f"{name}: {tag} was left out; {consequence}.")
     for expiration in rule.findall("Expiration"):
@@ -96,7 +96,7 @@ def _convert_rule(rule: Element, notes: list[str]) -> bool:
     return True
 
 
-def _notifications(root: Element, notes: list[str]) -> bool:
+def _convert_notifications(root: Element, notes: list[str]) -> bool:
     for rule in list(root):
         target = rule.findtext("Queue", "")
         if target.rpartition(":")[2] not in _TARGET_TYPES:
@@ -124,11 +124,11 @@ def _unchanged(root: Element, _notes: list[str]) -> bool:
 
 
 CONVERSIONS: Final[dict[str, tuple[str, Callable[[Element, list[str]], bool]]]] = {
-    "versioning.xml": ("versioning", _versioning),
+    "versioning.xml": ("versioning", _convert_versioning),
     "object-lock.xml": ("object-lock", _unchanged),
     "bucket-encryption.xml": ("encryption", _unchanged),
     "tagging.xml": ("tagging", _unchanged),
-    "lifecycle.xml": ("lifecycle", _lifecycle),
-    "notification.xml": ("notification", _notifications),
+    "lifecycle.xml": ("lifecycle", _convert_lifecycle),
+    "notification.xml": ("notification", _convert_notifications),
 }
 """The S3 subresource and the conversion of each file, in the order in which they must be set."""

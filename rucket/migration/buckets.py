@@ -25,7 +25,7 @@ if TYPE_CHECKING:
     from rucket.migration.destination import Destination
     from rucket.migration.report import Item, Report
 
-_AFFECTING_OBJECTS: Final = ("policy", "lifecycle", "object-lock")
+_GUARDED_SETTINGS: Final = ("policy", "lifecycle", "object-lock")
 """Settings that can publish, delete or lock objects that an existing bucket already contains."""
 
 _EMPTY_TARGETS: Final = (b"<BucketTargets></BucketTargets>", b"{}", b"null", b"")
@@ -55,15 +55,15 @@ class BucketImport:
     def run(self, export: BucketExport) -> None:
         """Imports all buckets."""
         listing = parse_xml(self._destination.find("/") or b"<Buckets/>")
-        own = {each.text for each in listing.iterfind(".//Bucket/Name")}
+        owned_buckets = {each.text for each in listing.iterfind(".//Bucket/Name")}
         for bucket, files in sorted(export.items()):
             with self._report.item("bucket", bucket) as item:
-                if bucket in own:
+                if bucket in owned_buckets:
                     item.status = Status.UNCHANGED
                 else:
                     self._create(bucket)
             if item.is_imported:
-                self._import_settings(bucket, files, is_new=bucket not in own)
+                self._import_settings(bucket, files, is_new=bucket not in owned_buckets)
 
     def _create(self, bucket: str) -> None:
         check_bucket_name(bucket)
@@ -160,7 +160,7 @@ class BucketImport:
             raise conflict("different statements")
 
     def _put(self, bucket: str, setting: str, document: bytes) -> None:
-        is_guarded = setting in _AFFECTING_OBJECTS and not self._changes_used_buckets
+        is_guarded = setting in _GUARDED_SETTINGS and not self._changes_used_buckets
         if is_guarded and self._has_objects(bucket):
             raise NotImportedError(
                 Status.CONFLICT,

@@ -15,7 +15,7 @@ from urllib.parse import unquote
 from rucket.migration.policies import are_equal, encode, is_built_in, translate_identity_policy
 from rucket.migration.report import NotImportedError, Status, conflict
 from rucket.migration.service_accounts import check_importable, import_service_account
-from rucket.service.identity.iam_validation import LONG_NAME, checked
+from rucket.service.identity.iam_validation import LONG_NAME, validate_parameter
 from rucket.service.minio.users import check_user
 from rucket.state.iam.quotas import (
     ATTACHED_POLICIES_MAX,
@@ -129,7 +129,7 @@ class IdentityImport:
     def _import_group(self, item: Item) -> None:
         destination, name = self._destination, item.name
         self._claim_name(item)
-        wanted = self._arns_of(self._export.group_mappings.get(name))
+        desired = self._arns_of(self._export.group_mappings.get(name))
         is_enabled = self._export.groups[name].status == _ENABLED
         found = destination.find_iam("GetGroup", GroupName=name, MaxItems="1")
         attached: set[str] = set()
@@ -141,12 +141,14 @@ class IdentityImport:
             was_enabled = destination.read_json(f"{_MINIO}/group", group=name)["status"] == _ENABLED
             has_members = found.find(".//Users/member") is not None
             # A group without members may be the result of an interrupted import.
-            if (attached, was_enabled) == (wanted, is_enabled):
+            if (attached, was_enabled) == (desired, is_enabled):
                 item.status = Status.UNCHANGED
-            elif has_members or not attached <= wanted or not was_enabled:
-                raise conflict("different policies" if attached != wanted else "a different status")
+            elif has_members or not attached <= desired or not was_enabled:
+                raise conflict(
+                    "different policies" if attached != desired else "a different status"
+                )
         if item.status is Status.CREATED:
-            for arn in sorted(wanted - attached):
+            for arn in sorted(desired - attached):
                 destination.write_iam("AttachGroupPolicy", GroupName=name, PolicyArn=arn)
             if not is_enabled:
                 destination.write(
@@ -159,7 +161,7 @@ class IdentityImport:
         user = self._export.users[name]
         check_user(name, user.secret_key)
         self._claim_name(item)
-        wanted, groups = self._arns_of(self._export.user_mappings.get(name)), self._groups_of[name]
+        desired, groups = self._arns_of(self._export.user_mappings.get(name)), self._groups_of[name]
         if missing := groups - self._groups:
             raise _failed(
                 f"The user's group {min(missing)} was not imported. Fix that group first."
@@ -178,14 +180,14 @@ class IdentityImport:
             attached = self._attached("User", name)
             joined = destination.iam_texts("ListGroupsForUser", ".//GroupName", UserName=name)
             tags = destination.iam_texts("ListUserTags", ".//Key", UserName=name)
-            is_unfinished = _UNFINISHED_TAG in tags and attached <= wanted and joined <= groups
+            is_unfinished = _UNFINISHED_TAG in tags and attached <= desired and joined <= groups
             if not is_unfinished:
-                if (attached, joined) != (wanted, groups):
-                    raise conflict("different policies" if attached != wanted else "other groups")
+                if (attached, joined) != (desired, groups):
+                    raise conflict("different policies" if attached != desired else "other groups")
                 self._compare_credentials(name)
                 item.status = Status.UNCHANGED
         if item.status is Status.CREATED:
-            self._finish_user(name, wanted - attached, groups - joined)
+            self._finish_user(name, desired - attached, groups - joined)
         self._users.add(name)
 
     def _finish_user(self, name: str, policy_arns: set[str], groups: set[str]) -> None:
@@ -240,7 +242,7 @@ class IdentityImport:
 
     def _claim_name(self, item: Item) -> None:
         """Refuses an invalid name, and a name that IAM cannot tell apart from an earlier name."""
-        checked("The name", item.name, LONG_NAME)
+        validate_parameter("The name", item.name, LONG_NAME)
         first = self._names.setdefault((item.kind, item.name.lower()), item.name)
         if first != item.name:
             raise _failed(
@@ -270,10 +272,14 @@ class IdentityImport:
 
     def _attached(self, kind: str, name: str) -> set[str]:
         """Returns the managed policies of an existing user or group that has no inline policies."""
-        named = {f"{kind}Name": name}
-        if self._destination.iam_texts(f"List{kind}Policies", ".//PolicyNames/member", **named):
+        parameters = {f"{kind}Name": name}
+        if self._destination.iam_texts(
+            f"List{kind}Policies", ".//PolicyNames/member", **parameters
+        ):
             raise conflict("inline policies")
-        return self._destination.iam_texts(f"ListAttached{kind}Policies", ".//PolicyArn", **named)
+        return self._destination.iam_texts(
+            f"ListAttached{kind}Policies", ".//PolicyArn", **parameters
+        )
 
 
 def _check_same_name(found: Element, kind: str, name: str) -> None:

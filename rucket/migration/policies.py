@@ -155,7 +155,7 @@ def _for_bucket(statement: dict[str, Any], bucket: str, *, is_plain: bool) -> di
         converted["Resource"] = [
             _ALL_BUCKETS if each == "*" else each
             for each in statement["Resource"]
-            if Pattern(each.removeprefix(_ALL_BUCKETS[:-1])).can_begin_with(bucket)
+            if Pattern(each.removeprefix(_ALL_BUCKETS[:-1])).can_match_bucket(bucket)
         ]
     condition = dict(statement.get("Condition", {}))
     if not is_plain:
@@ -163,8 +163,10 @@ def _for_bucket(statement: dict[str, Any], bucket: str, *, is_plain: bool) -> di
         types = [values for key, values in equals.items() if key.lower() == "aws:principaltype"]
         if types and "Anonymous" not in _as_list(types[0]):
             return None
-        others = {key: each for key, each in equals.items() if key.lower() != "aws:principaltype"}
-        condition["StringEquals"] = others | {"aws:PrincipalType": ["Anonymous"]}
+        other_conditions = {
+            key: each for key, each in equals.items() if key.lower() != "aws:principaltype"
+        }
+        condition["StringEquals"] = other_conditions | {"aws:PrincipalType": ["Anonymous"]}
     if condition:
         converted["Condition"] = condition
     return converted if actions and converted.get("Resource", True) else None

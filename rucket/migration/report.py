@@ -66,11 +66,11 @@ def conflict(difference: str) -> NotImportedError:
 
 
 class Report:
-    """Collects the results, and passes each result to `announce` as soon as it is known."""
+    """Collects the results, and passes each result to `on_result` as soon as it is known."""
 
-    def __init__(self, announce: Callable[[Item], None]) -> None:
+    def __init__(self, on_result: Callable[[Item], None]) -> None:
         self.items: list[Item] = []
-        self._announce = announce
+        self._on_result = on_result
 
     @contextmanager
     def item(self, kind: str, name: str) -> Iterator[Item]:
@@ -95,4 +95,4 @@ class Report:
 
     def _add(self, item: Item) -> None:
         self.items.append(item)
-        self._announce(item)
+        self._on_result(item)

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any, Final
 from rucket.migration.policies import are_equal, encode, translate_identity_policy
 from rucket.migration.report import NotImportedError, Status, conflict
 from rucket.service.identity.service_keys import POLICY_SIZE_BYTES_MAX
-from rucket.service.identity.user_administration import check_text
+from rucket.service.identity.user_administration import check_field
 from rucket.service.minio.policy_translation import is_empty_policy
 
 if TYPE_CHECKING:
@@ -48,8 +48,8 @@ def import_service_account(
     Args:
         owner: The name of the key's user in the admin API.
     """
-    check_text("access_key_id", item.name)
-    check_text("secret_access_key", account.secret_key)
+    check_field("access_key_id", item.name)
+    check_field("secret_access_key", account.secret_key)
     original, expiration = _policy_of(account), _expiration_of(account)
     policy = None if original is None else translate_identity_policy(original, item.notes)
     if len(encode(policy)) > POLICY_SIZE_BYTES_MAX:

@@ -110,6 +110,6 @@ def parse_member_address(text: str) -> BindAddress:
     return address
 
 
-def share_a_port(first: BindAddress, second: BindAddress) -> bool:
+def ports_collide(first: BindAddress, second: BindAddress) -> bool:
     """Whether the ports of two nodes collide. Each node also uses the next higher port."""
     return first.host == second.host and abs(first.port - second.port) <= 1

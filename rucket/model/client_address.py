@@ -12,7 +12,7 @@ Address = IPv4Address | IPv6Address
 Network = IPv4Network | IPv6Network
 
 
-def client_address(written: str | bytes) -> Address:
+def client_address(value: str | bytes) -> Address:
     """Parses an IP address from a string, or from 4 or 16 packed bytes.
 
     A dual-stack socket reports an IPv4 client as ``::ffff:10.0.0.1``. Such an address is converted
@@ -21,7 +21,7 @@ def client_address(written: str | bytes) -> Address:
     Raises:
         ValueError: the input is not an IP address.
     """
-    address = ip_address(written)
+    address = ip_address(value)
     return getattr(address, "ipv4_mapped", None) or address
 
 

@@ -24,14 +24,14 @@ _RANKS_MAX: Final = 16
 
 def unreplicated_id(commit_id: bytes) -> bytes:
     """Converts a random commit ID into an ID that replication skips."""
-    start = commit_id[:_RANDOM_SIZE_BYTES]
-    return start + _mark(start)
+    prefix = commit_id[:_RANDOM_SIZE_BYTES]
+    return prefix + _unreplicated_suffix(prefix)
 
 
 def is_unreplicated_id(commit_id: bytes) -> bool:
     """Whether replication skips the command or version with this ID."""
-    start = commit_id[:_RANDOM_SIZE_BYTES]
-    return commit_id[_RANDOM_SIZE_BYTES:] == _mark(start)
+    prefix = commit_id[:_RANDOM_SIZE_BYTES]
+    return commit_id[_RANDOM_SIZE_BYTES:] == _unreplicated_suffix(prefix)
 
 
 def rank_of(region: str, regions: Iterable[str]) -> int:
@@ -44,5 +44,5 @@ def ranked_id(commit_id: bytes, rank: int) -> bytes:
     return bytes([rank << 4 | commit_id[0] & 0x0F]) + commit_id[1:]
 
 
-def _mark(start: bytes) -> bytes:
-    return hashlib.blake2b(start, digest_size=_RANDOM_SIZE_BYTES, person=_PURPOSE).digest()
+def _unreplicated_suffix(prefix: bytes) -> bytes:
+    return hashlib.blake2b(prefix, digest_size=_RANDOM_SIZE_BYTES, person=_PURPOSE).digest()

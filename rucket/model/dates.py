@@ -6,7 +6,7 @@ import re
 from datetime import UTC, datetime, timedelta
 
 # datetime.fromisoformat would accept any character between the date and the time.
-_SHAPE = re.compile(r"[0-9-]+(T[0-9:.,]+(Z|[+-][0-9:]+)?)?")
+_ISO8601_PATTERN = re.compile(r"[0-9-]+(T[0-9:.,]+(Z|[+-][0-9:]+)?)?")
 
 LATEST_MS = 253_402_300_799_999
 """The latest representable time, at the end of the year 9999."""
@@ -22,7 +22,7 @@ def parse_iso8601(text: str) -> int | None:
     range, for example after the year 9999.
     """
     text = text.strip()
-    if _SHAPE.fullmatch(text) is None:
+    if _ISO8601_PATTERN.fullmatch(text) is None:
         return None
     try:
         moment = datetime.fromisoformat(text)

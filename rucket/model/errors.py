@@ -21,7 +21,7 @@
         ├── StorageFullError     a device is out of space
         ├── DeviceError          a read or write failed
         │   └── DeviceUnavailableError   no usable device (clients can retry)
-        │       ├── DeviceHangsError      the device is unresponsive, so no I/O was attempted
+        │       ├── DeviceHungError       the device is unresponsive, so no I/O was attempted
         │       └── WriteQuorumError     too few nodes accepted a blob
         ├── OverloadedError      a queue is full and the request was not executed
         ├── LogFailedError       the log could not be made durable, so the node must stop
@@ -404,9 +404,9 @@ class DataDirectoryError(OperatingError):
 class CorruptionError(OperatingError):
     """Data read from storage differs from the data written and must not be served."""
 
-    def __init__(self, what: str, detail: str) -> None:
-        super().__init__(f"{what} is corrupt: {detail}")
-        self.what = what
+    def __init__(self, subject: str, detail: str) -> None:
+        super().__init__(f"{subject} is corrupt: {detail}")
+        self.subject = subject
         self.detail = detail
 
 
@@ -425,10 +425,12 @@ class CorruptRowError(CorruptionError):
 class UnknownFormatError(OperatingError):
     """A newer release wrote a file or message in a format that this release cannot read."""
 
-    def __init__(self, what: str, found: int, known: int, number: str = "format_version") -> None:
+    def __init__(
+        self, subject: str, found: int, known: int, field_name: str = "format_version"
+    ) -> None:
         super().__init__(
-            f"cannot read {what}, because a newer Rucket wrote it ({number} {found}, but this "
-            f"release supports up to {known}). Use the newer release"
+            f"cannot read {subject}, because a newer Rucket wrote it ({field_name} {found}, but "
+            f"this release supports up to {known}). Use the newer release"
         )
         self.found = found
         self.known = known
@@ -441,10 +443,10 @@ class OutdatedFormatError(UnknownFormatError):
         oldest: the oldest format version that this release reads.
     """
 
-    def __init__(self, what: str, found: int, oldest: int) -> None:
+    def __init__(self, subject: str, found: int, oldest: int) -> None:
         OperatingError.__init__(
             self,
-            f"cannot read {what}, because an older Rucket wrote it (format_version {found}, but "
+            f"cannot read {subject}, because an older Rucket wrote it (format_version {found}, but "
             f"this release requires at least {oldest}). Use the release that wrote it",
         )
         self.found = found
@@ -518,7 +520,7 @@ class DeviceUnavailableError(DeviceError):
     """A blob device is lost, or no device accepts blobs. Other requests are unaffected."""
 
 
-class DeviceHangsError(DeviceUnavailableError):
+class DeviceHungError(DeviceUnavailableError):
     """A device has been unresponsive for a long time, so the operation was not attempted."""
 
 
@@ -546,7 +548,7 @@ class RegionUnreachableError(OperatingError):
     """A peer region is unreachable. Changes for that region are retained."""
 
 
-class RegionRefusesError(OperatingError):
+class RegionRejectedError(OperatingError):
     """A peer region rejected a request. The message contains the region's reason."""
 
 

@@ -13,8 +13,8 @@ if TYPE_CHECKING:
     from collections.abc import Collection
 
 
-def unknown_format(what: str, found: int, known: Collection[int]) -> UnknownFormatError:
+def unknown_format(subject: str, found: int, known: Collection[int]) -> UnknownFormatError:
     """Returns the error for a format_version that is older or newer than all known versions."""
     if found < min(known):
-        return OutdatedFormatError(what, found, min(known))
-    return UnknownFormatError(what, found, max(known))
+        return OutdatedFormatError(subject, found, min(known))
+    return UnknownFormatError(subject, found, max(known))

@@ -21,7 +21,7 @@ import struct
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from rucket.model.replica_messages import (
-    BATCH_COST_BYTES,
+    BATCH_OVERHEAD_BYTES,
     CRC,
     IDS_PER_REQUEST_MAX,
     READ_SIZE_BYTES_MAX,
@@ -43,8 +43,8 @@ _NUMBER: Final = struct.Struct(">h")
 _HANDLED: Final = struct.Struct(">I")
 
 DIGESTS_SIZE_BYTES_MAX: Final = IDS_PER_REQUEST_MAX * _DIGEST.size
-RUN_SIZE_BYTES_MAX: Final = (
-    READ_SIZE_BYTES_MAX - IDS_PER_REQUEST_MAX * BATCH_COST_BYTES - CRC.size - _HANDLED.size
+BULK_READ_SIZE_BYTES_MAX: Final = (
+    READ_SIZE_BYTES_MAX - IDS_PER_REQUEST_MAX * BATCH_OVERHEAD_BYTES - CRC.size - _HANDLED.size
 )
 """The maximum total size of the blobs in the response to a bulk read. The limit leaves space for
 the message framing.
@@ -70,7 +70,7 @@ class GroupDigest(NamedTuple):
     digest: bytes
 
 
-class Run(NamedTuple):
+class BulkRead(NamedTuple):
     """The response to a request that reads several blobs at once.
 
     Attributes:
@@ -146,7 +146,7 @@ def decode_confirmations(body: bytes, digests: Sequence[GroupDigest]) -> list[in
     return numbers
 
 
-def encode_run(blob_ids: Sequence[BlobId], bodies: Sequence[bytes | None]) -> bytes:
+def encode_bulk_read(blob_ids: Sequence[BlobId], bodies: Sequence[bytes | None]) -> bytes:
     """Encodes the response to a bulk read.
 
     `bodies` holds the data of the blobs at the start of `blob_ids`. A blob whose data is None is
@@ -156,7 +156,7 @@ def encode_run(blob_ids: Sequence[BlobId], bodies: Sequence[bytes | None]) -> by
     return _HANDLED.pack(len(bodies)) + encode_batch(found)
 
 
-def decode_run(body: bytes, blob_ids: Sequence[BlobId]) -> Run:
+def decode_bulk_read(body: bytes, blob_ids: Sequence[BlobId]) -> BulkRead:
     """Decodes the response to a request for `blob_ids`.
 
     Raises:
@@ -172,4 +172,4 @@ def decode_run(body: bytes, blob_ids: Sequence[BlobId]) -> Run:
         raise MalformedMessageError(
             "the response contains a duplicate blob or a blob that was not requested"
         )
-    return Run(handled_count, blobs)
+    return BulkRead(handled_count, blobs)

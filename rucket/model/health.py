@@ -27,7 +27,7 @@ _DEVIATION_MIN_S: Final = 0.2
 _PHI_MAX: Final = 300.0
 _PROBATION_S: Final = 5.0
 _PROBATION_S_MAX: Final = 5 * 60.0
-_FORGIVEN_AFTER_S: Final = 30 * 60.0
+_FAILURE_COUNT_RESET_S: Final = 30 * 60.0
 
 
 @enum.unique
@@ -41,7 +41,7 @@ class Health(enum.StrEnum):
     FAILED = "failed"
 
 
-class Heartbeats:
+class FailureDetector:
     """Tracks the heartbeats of a node. Thread-safe.
 
     Health is queried for every blob, so the statistics are computed when a heartbeat arrives.
@@ -54,39 +54,39 @@ class Heartbeats:
         self._last_s = now_s
         self._intervals_s: deque[float] = deque([HEARTBEAT_S], _SAMPLES_MAX)
         self._latencies_s: deque[float] = deque(maxlen=9)
-        self._usual_s = HEARTBEAT_S, _DEVIATION_MIN_S
+        self._interval_stats_s = HEARTBEAT_S, _DEVIATION_MIN_S
         self._is_slow = False
         self._has_failed = False
         self._failure_count = 0
-        self._returned_s = -math.inf
+        self._recovered_s = -math.inf
 
-    def heard(self, now_s: float, latency_s: float) -> None:
+    def record_heartbeat(self, now_s: float, latency_s: float) -> None:
         """Records a heartbeat response and its latency."""
         if self.phi(now_s) >= FAILED_PHI or self._has_failed:
-            if now_s - self._returned_s > _FORGIVEN_AFTER_S:
+            if now_s - self._recovered_s > _FAILURE_COUNT_RESET_S:
                 self._failure_count = 0
             self._has_failed = False
             self._failure_count += 1
-            self._returned_s = now_s
+            self._recovered_s = now_s
         else:
             self._intervals_s.append(now_s - self._last_s)
             intervals_s = tuple(self._intervals_s)  # other threads may append concurrently
             mean_s = statistics.fmean(intervals_s)
             deviation_s = statistics.pstdev(intervals_s, mean_s)
-            self._usual_s = mean_s, max(deviation_s, _DEVIATION_MIN_S)
+            self._interval_stats_s = mean_s, max(deviation_s, _DEVIATION_MIN_S)
         self._latencies_s.append(latency_s)
         self._is_slow = statistics.median(self._latencies_s) > SLOW_S
         self._last_s = now_s
 
-    def failed(self) -> None:
+    def mark_failed(self) -> None:
         """Marks the node as failed immediately, for example after a lost connection."""
         self._has_failed = True
 
     def phi(self, now_s: float) -> float:
         """Returns the suspicion level φ that the node has failed."""
-        mean_s, deviation_s = self._usual_s
-        later = math.erfc((now_s - self._last_s - mean_s) / (deviation_s * math.sqrt(2))) / 2
-        return -math.log10(later) if later > 10**-_PHI_MAX else _PHI_MAX
+        mean_s, deviation_s = self._interval_stats_s
+        p_later = math.erfc((now_s - self._last_s - mean_s) / (deviation_s * math.sqrt(2))) / 2
+        return -math.log10(p_later) if p_later > 10**-_PHI_MAX else _PHI_MAX
 
     def health(self, now_s: float) -> Health:
         """Returns the node's current health."""
@@ -94,6 +94,6 @@ class Heartbeats:
         if self._has_failed or phi >= FAILED_PHI:
             return Health.FAILED
         probation_s = min(_PROBATION_S * 2.0**self._failure_count, _PROBATION_S_MAX)
-        is_new = self._failure_count > 1 and now_s - self._returned_s < probation_s
-        is_suspect = phi >= WARNING_PHI or is_new or self._is_slow
+        is_on_probation = self._failure_count > 1 and now_s - self._recovered_s < probation_s
+        is_suspect = phi >= WARNING_PHI or is_on_probation or self._is_slow
         return Health.WARNING if is_suspect else Health.HEALTHY

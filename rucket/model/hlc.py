@@ -19,12 +19,12 @@ LOGICAL_MASK = (1 << LOGICAL_BITS) - 1
 REMOTE_SKEW_MS_MAX = 500
 
 
-def physical_ms_of(stamp: int) -> int:
+def physical_ms_of(timestamp: int) -> int:
     """Returns the wall-clock milliseconds of a raw timestamp.
 
     Listings use this function to avoid creating an `HlcTimestamp` for every row.
     """
-    return stamp >> LOGICAL_BITS
+    return timestamp >> LOGICAL_BITS
 
 
 class HlcTimestamp(msgspec.Struct, frozen=True, order=True):
@@ -48,7 +48,7 @@ class HlcTimestamp(msgspec.Struct, frozen=True, order=True):
         return cls((physical_ms << LOGICAL_BITS) | logical)
 
 
-BEFORE_ALL = HlcTimestamp(0)
+MIN_TIMESTAMP = HlcTimestamp(0)
 
 
 class RemoteClockSkewError(Exception):
@@ -63,7 +63,9 @@ class HlcClock:
         last: the greatest known timestamp, which keeps the clock monotonic across restarts.
     """
 
-    def __init__(self, wall_clock_ms: Callable[[], int], last: HlcTimestamp = BEFORE_ALL) -> None:
+    def __init__(
+        self, wall_clock_ms: Callable[[], int], last: HlcTimestamp = MIN_TIMESTAMP
+    ) -> None:
         self._wall_clock_ms = wall_clock_ms
         self._last = last.value
         self.rejected_count = 0
@@ -87,6 +89,6 @@ class HlcClock:
         self._last = max(self._last, remote.value)
         return self.now()
 
-    def observe(self, stamp: HlcTimestamp) -> None:
+    def observe(self, timestamp: HlcTimestamp) -> None:
         """Records a timestamp from the local log, so that the next timestamp is greater."""
-        self._last = max(self._last, stamp.value)
+        self._last = max(self._last, timestamp.value)

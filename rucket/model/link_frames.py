@@ -48,11 +48,11 @@ _LANE_COUNT: Final = len(Lane)
 class _Outgoing:
     """The unsent parts of a message."""
 
-    __slots__ = ("left_bytes", "parts", "size_bytes")
+    __slots__ = ("parts", "remaining_bytes", "size_bytes")
 
     def __init__(self, parts: Sequence[bytes | bytearray | memoryview]) -> None:
         self.parts = deque(memoryview(part) for part in parts if part)
-        self.size_bytes = self.left_bytes = sum(map(len, parts))
+        self.size_bytes = self.remaining_bytes = sum(map(len, parts))
 
 
 class FrameWriter:
@@ -83,17 +83,19 @@ class FrameWriter:
         while self._lanes and self.queued_bytes > until_bytes:
             lane = next(iter(self._lanes))
             messages = self._lanes.pop(lane)
-            self._cut(lane, messages[0], buffers)
-            if not messages[0].left_bytes:
+            self._append_frame(lane, messages[0], buffers)
+            if not messages[0].remaining_bytes:
                 messages.popleft()
             if messages:
                 self._lanes[lane] = messages
         return buffers
 
-    def _cut(self, lane: int, message: _Outgoing, buffers: list[bytes | memoryview]) -> None:
-        wanted_bytes = min(message.left_bytes, PAYLOAD_SIZE_BYTES_MAX)
+    def _append_frame(
+        self, lane: int, message: _Outgoing, buffers: list[bytes | memoryview]
+    ) -> None:
+        wanted_bytes = min(message.remaining_bytes, PAYLOAD_SIZE_BYTES_MAX)
         buffers.append(FRAME_HEADER.pack(lane, message.size_bytes, wanted_bytes))
-        message.left_bytes -= wanted_bytes
+        message.remaining_bytes -= wanted_bytes
         self.queued_bytes -= wanted_bytes
         while wanted_bytes:
             part = message.parts.popleft()
@@ -112,7 +114,7 @@ class FrameReader:
         self._messages: dict[int, bytearray] = {}
         self._sizes_bytes = [0] * _LANE_COUNT
         self._lane = 0
-        self._payload_left_bytes = 0
+        self._payload_remaining_bytes = 0
 
     def feed(self, data: memoryview) -> list[bytearray]:
         """Consumes the next bytes of the stream, and returns the messages that they complete.
@@ -122,7 +124,7 @@ class FrameReader:
         """
         complete = []
         while data:
-            if not self._payload_left_bytes:
+            if not self._payload_remaining_bytes:
                 missing_bytes = FRAME_HEADER.size - len(self._header)
                 self._header += data[:missing_bytes]
                 data = data[missing_bytes:]
@@ -130,11 +132,11 @@ class FrameReader:
                     self._begin_frame(*FRAME_HEADER.unpack(self._header))
                     self._header.clear()
                 continue
-            lane, part = self._lane, data[: self._payload_left_bytes]
+            lane, part = self._lane, data[: self._payload_remaining_bytes]
             message = self._messages[lane]
             message += part
             data = data[len(part) :]
-            self._payload_left_bytes -= len(part)
+            self._payload_remaining_bytes -= len(part)
             if len(message) == self._sizes_bytes[lane]:
                 complete.append(self._messages.pop(lane))
         return complete
@@ -151,11 +153,11 @@ class FrameReader:
                 "the frames of a message specify different total sizes "
                 f"({self._sizes_bytes[lane]} and {message_bytes} bytes)"
             )
-        left_bytes = message_bytes - len(message)
-        if not 0 < payload_bytes <= min(left_bytes, PAYLOAD_SIZE_BYTES_MAX):
+        remaining_bytes = message_bytes - len(message)
+        if not 0 < payload_bytes <= min(remaining_bytes, PAYLOAD_SIZE_BYTES_MAX):
             raise MalformedMessageError(
-                f"a frame has an invalid payload size of {payload_bytes} bytes ({left_bytes} "
+                f"a frame has an invalid payload size of {payload_bytes} bytes ({remaining_bytes} "
                 "bytes of its message remain to be received)"
             )
         self._sizes_bytes[lane] = message_bytes
-        self._lane, self._payload_left_bytes = lane, payload_bytes
+        self._lane, self._payload_remaining_bytes = lane, payload_bytes

@@ -46,7 +46,7 @@ def is_delivered(event_name: str) -> bool:
     return event_name in EVENT_NAMES
 
 
-def selects(pattern: str, event_name: str) -> bool:
+def matches_event(pattern: str, event_name: str) -> bool:
     """Returns whether a rule's event name, which may end in ``*``, includes `event_name`."""
     return event_name.startswith(pattern[:-1]) if pattern.endswith("*") else pattern == event_name
 
@@ -123,7 +123,7 @@ class NotificationRule(Configuration, frozen=True):
         return (
             key.startswith(self.prefix)
             and key.endswith(self.suffix)
-            and any(selects(pattern, event_name) for pattern in self.events)
+            and any(matches_event(pattern, event_name) for pattern in self.events)
         )
 
 

@@ -66,7 +66,7 @@ PIECE_SIZE_BYTES_MAX: Final = 256 * 1024 * 1024
 CHANGES_PER_BATCH_MAX: Final = 2000
 
 _SAMPLE_SIZE_BYTES: Final = 16 * 1024
-_WORTHWHILE: Final = 0.85
+_COMPRESSION_RATIO_MAX: Final = 0.85
 _CRC: Final = struct.Struct(">I")
 _PLAIN, _COMPRESSED = b"\0", b"\1"
 
@@ -292,13 +292,13 @@ def encode_piece(data: Buffer) -> bytes:
     return _pack(data) + _CRC.pack(crc32c(data))
 
 
-def decode_piece(sent: Buffer) -> bytes:
+def decode_piece(encoded: Buffer) -> bytes:
     """Decodes the output of `encode_piece`.
 
     Raises:
         MalformedMessageError: the piece was corrupted in transit.
     """
-    view = memoryview(sent)
+    view = memoryview(encoded)
     data = _unpack(view[: -_CRC.size], PIECE_SIZE_BYTES_MAX)
     if _CRC.unpack(view[-_CRC.size :])[0] != crc32c(data):
         raise MalformedMessageError("CRC32C mismatch in a transferred piece of an object")
@@ -308,7 +308,7 @@ def decode_piece(sent: Buffer) -> bytes:
 def _pack(data: Buffer) -> bytes:
     """Compresses `data` if a sample of it compresses well."""
     sample = memoryview(data)[:_SAMPLE_SIZE_BYTES]
-    if len(zlib.compress(sample, 1)) < _WORTHWHILE * len(sample):
+    if len(zlib.compress(sample, 1)) < _COMPRESSION_RATIO_MAX * len(sample):
         return _COMPRESSED + zlib.compress(data, 1)
     return b"".join((_PLAIN, data))
 

@@ -5,7 +5,7 @@
     PUT   /copies/ID       the blob, then its CRC32C     200 once the blob is durable
     POST  /copies/batch    small blobs and a CRC32C      200 once all blobs are durable
     GET   /copies/ID       ``range: bytes=FIRST-LAST``   206, with the CRC32C in `CRC_HEADER`
-    POST  /copies/sizes    IDs                           each blob's size (u64), or `LACKING`
+    POST  /copies/sizes    IDs                           each blob's size (u64), or `MISSING_SIZE`
     POST  /copies/heads    IDs                           each blob's size and first bytes, or
                                                          nil (MessagePack)
     POST  /copies/delete   IDs                           200 once the blobs are deleted
@@ -51,12 +51,12 @@ BATCH_SIZE_BYTES_MAX: Final = 16 * 1024 * 1024
 
 CRC: Final = struct.Struct(">I")
 NUMBER: Final = struct.Struct(">Q")
-WORK: Final = struct.Struct(">4Q")
-ROOM: Final = struct.Struct(">2Q")
-LACKING: Final = 2**64 - 1
+BACKLOG: Final = struct.Struct(">4Q")
+DISK_USAGE: Final = struct.Struct(">2Q")
+MISSING_SIZE: Final = 2**64 - 1
 
 _SIZE: Final = struct.Struct(">I")
-BATCH_COST_BYTES: Final = ID_SIZE_BYTES + _SIZE.size
+BATCH_OVERHEAD_BYTES: Final = ID_SIZE_BYTES + _SIZE.size
 """The per-blob overhead in a batch."""
 
 
@@ -64,14 +64,14 @@ class MalformedMessageError(ValueError):
     """A message is invalid or was corrupted in transit."""
 
 
-def encode_batch(copies: Sequence[tuple[BlobId, bytes | bytearray | memoryview]]) -> bytes:
+def encode_batch(replicas: Sequence[tuple[BlobId, bytes | bytearray | memoryview]]) -> bytes:
     """Encodes blobs as the body of a batch request."""
     parts: list[bytes | bytearray | memoryview] = []
     crc = 0
-    for blob_id, data in copies:
-        head = blob_id + _SIZE.pack(len(data))
-        crc = crc32c(data, crc32c(head, crc))
-        parts += (head, data)
+    for blob_id, data in replicas:
+        header = blob_id + _SIZE.pack(len(data))
+        crc = crc32c(data, crc32c(header, crc))
+        parts += (header, data)
     return b"".join([*parts, CRC.pack(crc)])
 
 
@@ -82,21 +82,21 @@ def decode_batch(body: bytes | bytearray | memoryview) -> list[tuple[BlobId, mem
         MalformedMessageError: the batch is truncated or fails its checksum.
     """
     view = memoryview(body)
-    content, check = view[: -CRC.size], view[-CRC.size :]
-    if len(check) != CRC.size or CRC.unpack(check)[0] != crc32c(content):
+    content, checksum = view[: -CRC.size], view[-CRC.size :]
+    if len(checksum) != CRC.size or CRC.unpack(checksum)[0] != crc32c(content):
         raise MalformedMessageError("CRC32C mismatch in a batch of blobs")
-    copies = []
-    at = 0
-    while at < len(content):
-        start = at + BATCH_COST_BYTES
+    replicas = []
+    offset = 0
+    while offset < len(content):
+        start = offset + BATCH_OVERHEAD_BYTES
         if start > len(content):
             raise MalformedMessageError("a batch of blobs is truncated inside a blob header")
-        blob_id = BlobId(bytes(content[at : at + ID_SIZE_BYTES]))
-        at = start + _SIZE.unpack_from(content, at + ID_SIZE_BYTES)[0]
-        if at > len(content):
+        blob_id = BlobId(bytes(content[offset : offset + ID_SIZE_BYTES]))
+        offset = start + _SIZE.unpack_from(content, offset + ID_SIZE_BYTES)[0]
+        if offset > len(content):
             raise MalformedMessageError("a batch of blobs is truncated inside a blob")
-        copies.append((blob_id, content[start:at]))
-    return copies
+        replicas.append((blob_id, content[start:offset]))
+    return replicas
 
 
 def decode_ids(body: bytes | bytearray) -> list[BlobId]:
@@ -111,13 +111,14 @@ def decode_ids(body: bytes | bytearray) -> list[BlobId]:
             f"{len(body)} bytes"
         )
     return [
-        BlobId(bytes(body[at : at + ID_SIZE_BYTES])) for at in range(0, len(body), ID_SIZE_BYTES)
+        BlobId(bytes(body[offset : offset + ID_SIZE_BYTES]))
+        for offset in range(0, len(body), ID_SIZE_BYTES)
     ]
 
 
 def encode_sizes(sizes: Sequence[int | None]) -> bytes:
     """Encodes the response to a size request. None denotes a missing blob."""
-    return b"".join(NUMBER.pack(LACKING if size is None else size) for size in sizes)
+    return b"".join(NUMBER.pack(MISSING_SIZE if size is None else size) for size in sizes)
 
 
 def decode_sizes(body: bytes, count: int) -> list[int | None]:
@@ -130,4 +131,4 @@ def decode_sizes(body: bytes, count: int) -> list[int | None]:
         raise MalformedMessageError(
             f"expected the sizes of {count} blobs, got a response of {len(body)} bytes"
         )
-    return [None if size == LACKING else size for (size,) in NUMBER.iter_unpack(body)]
+    return [None if size == MISSING_SIZE else size for (size,) in NUMBER.iter_unpack(body)]

@@ -28,7 +28,7 @@ _ARN = re.compile(r"arn:aws[a-z-]*:s3:([a-z0-9-]*)::([a-z0-9][a-z0-9.-]{1,61}[a-
 _Hlc = Annotated[int, msgspec.Meta(ge=0)]
 
 
-class Place(NamedTuple):
+class DestinationBucket(NamedTuple):
     """The destination of replicas.
 
     Attributes:
@@ -45,7 +45,7 @@ class Switch(Configuration, frozen=True):
     status: Literal["Enabled", "Disabled"]
 
     @property
-    def is_on(self) -> bool:
+    def is_enabled(self) -> bool:
         """Whether the option is enabled."""
         return self.status == ENABLED
 
@@ -70,8 +70,8 @@ class ReplicationFilter(Configuration, frozen=True):
     @property
     def tags(self) -> tuple[Tag, ...]:
         """The tags that an object must have."""
-        own = () if self.tag is None else (self.tag,)
-        return own if self.and_ is None else own + self.and_.tag
+        direct_tags = () if self.tag is None else (self.tag,)
+        return direct_tags if self.and_ is None else direct_tags + self.and_.tag
 
 
 class SourceSelectionCriteria(Configuration, frozen=True):
@@ -118,7 +118,7 @@ class ReplicationDestination(Configuration, frozen=True, kw_only=True):
     metrics: ReplicationMetrics | None = None
 
     @property
-    def place(self) -> Place:
+    def parsed_bucket(self) -> DestinationBucket:
         """The destination parsed from the ARN, which was validated before it was stored."""
         found = parse_bucket_arn(self.bucket)
         assert found is not None, "a stored ARN must be valid"
@@ -146,8 +146,8 @@ class ReplicationRule(Configuration, frozen=True, kw_only=True):
         """The key prefix that an object must have to match the rule."""
         if self.filter is None:
             return self.prefix or ""
-        both = self.filter.and_
-        return self.filter.prefix or (both and both.prefix) or ""
+        conjunction = self.filter.and_
+        return self.filter.prefix or (conjunction and conjunction.prefix) or ""
 
     @property
     def required_tags(self) -> tuple[Tag, ...]:
@@ -155,24 +155,26 @@ class ReplicationRule(Configuration, frozen=True, kw_only=True):
         return () if self.filter is None else self.filter.tags
 
     @property
-    def takes_existing(self) -> bool:
+    def replicates_existing(self) -> bool:
         """Whether the rule also replicates objects that existed before it was created."""
         switch = self.existing_object_replication
-        return switch is not None and switch.is_on
+        return switch is not None and switch.is_enabled
 
     @property
-    def takes_delete_markers(self) -> bool:
+    def replicates_delete_markers(self) -> bool:
         """Whether the rule replicates delete markers. Rules without a filter always do."""
         if self.filter is None:
             return True
-        return self.delete_marker_replication is not None and self.delete_marker_replication.is_on
+        return (
+            self.delete_marker_replication is not None and self.delete_marker_replication.is_enabled
+        )
 
     @property
-    def takes_changes_of_replicas(self) -> bool:
+    def replicates_replica_changes(self) -> bool:
         """Whether changes to a replica are replicated back to the source."""
         criteria = self.source_selection_criteria
         switch = None if criteria is None else criteria.replica_modifications
-        return switch is not None and switch.is_on
+        return switch is not None and switch.is_enabled
 
 
 class ReplicationConfiguration(Configuration, frozen=True):
@@ -213,10 +215,10 @@ class StoredReplication(Configuration, frozen=True):
         return ReplicationConfiguration(self.role, rules)
 
 
-def parse_bucket_arn(text: str) -> Place | None:
+def parse_bucket_arn(text: str) -> DestinationBucket | None:
     """Parses a bucket ARN, or returns None if `text` is not a bucket ARN.
 
     ``arn:aws:s3:::NAME`` is a local bucket, and ``arn:aws:s3:TARGET::NAME`` is a remote bucket.
     """
     found = _ARN.fullmatch(text)
-    return None if found is None else Place(found[1], found[2])
+    return None if found is None else DestinationBucket(found[1], found[2])

@@ -34,7 +34,7 @@ CLASSES_BY_COLDNESS: Final = (
 """The storage classes that lifecycle rules can transition to, from warmest to coldest."""
 
 
-def may_transition(storage_class: str, other: str) -> bool:
+def may_transition(storage_class: str, target_class: str) -> bool:
     """Whether a lifecycle rule may move an object from one storage class to another.
 
     The destination class must be colder.
@@ -43,7 +43,7 @@ def may_transition(storage_class: str, other: str) -> bool:
     transitions".
     """
     if storage_class not in CLASSES_BY_COLDNESS:
-        return other in CLASSES_BY_COLDNESS
-    if (storage_class, other) == ("ONEZONE_IA", "GLACIER_IR"):
+        return target_class in CLASSES_BY_COLDNESS
+    if (storage_class, target_class) == ("ONEZONE_IA", "GLACIER_IR"):
         return False
-    return other in CLASSES_BY_COLDNESS[CLASSES_BY_COLDNESS.index(storage_class) + 1 :]
+    return target_class in CLASSES_BY_COLDNESS[CLASSES_BY_COLDNESS.index(storage_class) + 1 :]

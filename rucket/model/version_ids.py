@@ -50,5 +50,5 @@ def parse_version_id(text: str) -> VersionName:
             return VersionName(_HLC.unpack_from(packed)[0], packed[_HLC.size :])
         except (binascii.Error, ValueError, struct.error):
             pass
-    what = "Invalid version id specified" if text else "Version id cannot be the empty string"
-    raise InvalidArgument(what, ArgumentName="versionId", ArgumentValue=text)
+    message = "Invalid version id specified" if text else "Version id cannot be the empty string"
+    raise InvalidArgument(message, ArgumentName="versionId", ArgumentValue=text)

@@ -11,12 +11,12 @@ from typing import TYPE_CHECKING, Final
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-ACCEPT_AGAIN_AFTER_S: Final = 1.0
+ACCEPT_RETRY_S: Final = 1.0
 """The pause before accepting again after resource exhaustion."""
 
-ACCEPTED_AT_ONCE: Final = 64
+ACCEPT_BATCH_SIZE: Final = 64
 
-_OUT_OF_MEANS: Final = frozenset({errno.EMFILE, errno.ENFILE, errno.ENOBUFS, errno.ENOMEM})
+_OUT_OF_RESOURCES: Final = frozenset({errno.EMFILE, errno.ENFILE, errno.ENOBUFS, errno.ENOMEM})
 
 _logger = logging.getLogger(__name__)
 
@@ -25,30 +25,30 @@ class Acceptor:
     """Accepts connections on a socket, starting immediately.
 
     Args:
-        listening: a non-blocking listening socket, which `close` closes.
-        accepted: called with each new connection, which is also non-blocking.
+        listener: a non-blocking listening socket, which `close` closes.
+        on_accept: called with each new connection, which is also non-blocking.
     """
 
-    def __init__(self, listening: socket.socket, accepted: Callable[[socket.socket], None]) -> None:
-        self._socket = listening
-        self._accepted = accepted
+    def __init__(self, listener: socket.socket, on_accept: Callable[[socket.socket], None]) -> None:
+        self._socket = listener
+        self._on_accept = on_accept
         self._loop = asyncio.get_running_loop()
-        self._again: asyncio.TimerHandle | None = None
+        self._retry_timer: asyncio.TimerHandle | None = None
         self._listen()
 
     def close(self) -> None:
         """Stops accepting connections. Call only once."""
-        if self._again is not None:
-            self._again.cancel()
+        if self._retry_timer is not None:
+            self._retry_timer.cancel()
         self._loop.remove_reader(self._socket)
         self._socket.close()
 
     def _listen(self) -> None:
-        self._again = None
+        self._retry_timer = None
         self._loop.add_reader(self._socket, self._accept)
 
     def _accept(self) -> None:
-        for _ in range(ACCEPTED_AT_ONCE):
+        for _ in range(ACCEPT_BATCH_SIZE):
             try:
                 client, _ = self._socket.accept()
             except (BlockingIOError, InterruptedError):
@@ -56,17 +56,17 @@ class Acceptor:
             except ConnectionAbortedError:
                 continue
             except OSError as error:
-                if error.errno not in _OUT_OF_MEANS:
+                if error.errno not in _OUT_OF_RESOURCES:
                     raise
                 _logger.warning("cannot accept connections: %s", error)
                 self._loop.remove_reader(self._socket)
-                self._again = self._loop.call_later(ACCEPT_AGAIN_AFTER_S, self._listen)
+                self._retry_timer = self._loop.call_later(ACCEPT_RETRY_S, self._listen)
                 return
             client.settimeout(0)
-            self._accepted(client)
+            self._on_accept(client)
 
 
-async def first_bytes(client: socket.socket, count_max: int) -> bytes:
+async def peek_first_bytes(client: socket.socket, count_max: int) -> bytes:
     """Waits for data and returns it without consuming it. Returns empty bytes on disconnect."""
     loop, readable = asyncio.get_running_loop(), asyncio.Event()
     loop.add_reader(client, readable.set)
@@ -77,7 +77,7 @@ async def first_bytes(client: socket.socket, count_max: int) -> bytes:
     return client.recv(count_max, socket.MSG_PEEK)
 
 
-def for_transport(client: socket.socket) -> socket.socket:
+def detach_for_transport(client: socket.socket) -> socket.socket:
     """Detaches a socket, so that only the transport that receives it can close it.
 
     Otherwise, cancelling a handshake that has just finished could close the descriptor of a live

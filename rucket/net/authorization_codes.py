@@ -72,14 +72,14 @@ class AuthorizationCodeClient:
             cached = self._discovery = now_s, self._issuer.discover()
         return cached[1]
 
-    def _redeem(self, given: Mapping[str, str]) -> str:
+    def _redeem(self, parameters: Mapping[str, str]) -> str:
         discovery = self._discover()
         url = self._issuer.endpoint(discovery, "token_endpoint")
         try:
             secret = self._read_secret()
         except ConfigurationError as error:
             raise IssuerError(str(error)) from error
-        form, authorization = {**given, "client_id": self._client_id}, ""
+        form, authorization = {**parameters, "client_id": self._client_id}, ""
         methods = discovery.get("token_endpoint_auth_methods_supported")
         if secret and isinstance(methods, list) and "client_secret_basic" not in methods:
             form["client_secret"] = secret

@@ -17,10 +17,10 @@ def validity_problem(certificate: Path, wall_ms: int) -> str:
     Raises:
         OSError, ValueError: the certificate cannot be read.
     """
-    shown = x509.load_pem_x509_certificate(certificate.read_bytes())
+    parsed = x509.load_pem_x509_certificate(certificate.read_bytes())
     now = dt.datetime.fromtimestamp(wall_ms / 1000, dt.UTC)
-    if now > shown.not_valid_after_utc:
-        return f"it expired on {shown.not_valid_after_utc:%Y-%m-%d}"
-    if now < shown.not_valid_before_utc:
-        return f"it is not valid before {shown.not_valid_before_utc:%Y-%m-%d}"
+    if now > parsed.not_valid_after_utc:
+        return f"it expired on {parsed.not_valid_after_utc:%Y-%m-%d}"
+    if now < parsed.not_valid_before_utc:
+        return f"it is not valid before {parsed.not_valid_before_utc:%Y-%m-%d}"
     return ""

@@ -95,10 +95,10 @@ class CommitServer:
         messages = messages[1:]
         while True:
             for message in messages:
-                self._response_for(message, connection)
+                self._handle_request(message, connection)
             messages = await connection.receive()
 
-    def _response_for(self, message: bytes, connection: Connection) -> None:
+    def _handle_request(self, message: bytes, connection: Connection) -> None:
         kind, request_id, payload = decode(message)
         if kind == RequestKind.COMMIT:
             self._sink.submit(payload, partial(self._reply, connection, request_id))

@@ -31,14 +31,14 @@ RESPONSE_TIMEOUT_S: Final = 5.0
 
 HOSTS_MAX: Final = 100
 
-_TRY_S: Final = 2.0
+_ATTEMPT_TIMEOUT_S: Final = 2.0
 
 
-class _NoResponseError(Exception):
+class _LookupFailedError(Exception):
     """A DNS query failed or returned an unusable result. The message names the query."""
 
 
-class DnsMembers(MemberFinder):
+class DnsMemberFinder(MemberFinder):
     """Finds nodes through SRV records.
 
     Args:
@@ -55,67 +55,67 @@ class DnsMembers(MemberFinder):
     @override
     def find(self) -> FoundMembers:
         members: dict[str, tuple[str, int]] = {}
-        troubles: list[str] = []
+        problems: list[str] = []
         seen: set[str] = set()
         try:
             resolver = self._resolver()
             hosts = self._hosts(resolver)
             if not hosts:
-                troubles.append(f"the DNS lookup found no SRV records for {self._name}")
+                problems.append(f"the DNS lookup found no SRV records for {self._name}")
             for host, ports in hosts.items():
                 name = host.partition(".")[0]
                 address = _address_of(resolver, host)
                 if not address:
-                    troubles.append(f"the DNS lookup found no address for {host}")
+                    problems.append(f"the DNS lookup found no address for {host}")
                 elif not is_valid_node_address(address):
-                    troubles.append(
+                    problems.append(
                         f"{host} resolves to {address}, which is not a valid node address"
                     )
                 elif name == address.replace(".", "-").replace(":", "-"):
-                    troubles.append(
+                    problems.append(
                         f"the pod {host} has no stable host name: use a StatefulSet with this "
                         "service as its serviceName"
                     )
                 elif len(ports) > 1 or name in seen:
-                    troubles.append(
+                    problems.append(
                         f"the DNS lookup found more than one host or port for node {name}"
                     )
                     members.pop(name, None)
                 else:
                     members[name] = (address, ports[0])
                 seen.add(name)
-        except _NoResponseError as error:
-            troubles.append(str(error))
-        return FoundMembers(members, tuple(troubles))
+        except _LookupFailedError as error:
+            problems.append(str(error))
+        return FoundMembers(members, tuple(problems))
 
     def _resolver(self) -> dns.resolver.Resolver:
         try:
             resolver = dns.resolver.Resolver(configure=self._server is None)
         except dns.exception.DNSException as error:
-            raise _NoResponseError(f"/etc/resolv.conf lists no DNS server: {error}") from error
+            raise _LookupFailedError(f"/etc/resolv.conf lists no DNS server: {error}") from error
         if self._server is not None:
             host, resolver.port = self._server
             resolver.nameservers = [host]
         else:
             servers = [each for each in resolver.nameservers if not is_metadata_address(str(each))]
             if not servers:
-                raise _NoResponseError(
+                raise _LookupFailedError(
                     "the only DNS server in /etc/resolv.conf is a cloud metadata service, which "
                     "Rucket never contacts: set cluster.dns_server"
                 )
             resolver.nameservers = servers
-        resolver.timeout, resolver.lifetime = _TRY_S, RESPONSE_TIMEOUT_S
+        resolver.timeout, resolver.lifetime = _ATTEMPT_TIMEOUT_S, RESPONSE_TIMEOUT_S
         return resolver
 
     def _hosts(self, resolver: dns.resolver.Resolver) -> dict[str, list[int]]:
         """Returns the ports of each host in the SRV records, with hosts and ports sorted."""
         hosts: dict[str, set[int]] = {}
-        for record in _send_request(resolver, self._name, "SRV"):
+        for record in _query(resolver, self._name, "SRV"):
             host = record.target.to_text(omit_final_dot=True).lower()
             if host != ".":  # "." means that the service does not exist
                 hosts.setdefault(host, set()).add(self._port or record.port)
         if len(hosts) > HOSTS_MAX:
-            raise _NoResponseError(
+            raise _LookupFailedError(
                 f"DNS returned {len(hosts)} hosts for {self._name}, but the limit is "
                 f"{HOSTS_MAX}: check cluster.discover"
             )
@@ -128,20 +128,20 @@ def _address_of(resolver: dns.resolver.Resolver, host: str) -> str:
     Returns an empty string if the host has no address.
     """
     for kind in ("A", "AAAA"):
-        if addresses := sorted(record.address for record in _send_request(resolver, host, kind)):
+        if addresses := sorted(record.address for record in _query(resolver, host, kind)):
             return str(addresses[0])
     return ""
 
 
-def _send_request(resolver: dns.resolver.Resolver, name: str, kind: str) -> Iterator[Any]:
+def _query(resolver: dns.resolver.Resolver, name: str, kind: str) -> Iterator[Any]:
     """Yields the matching records. Yields nothing if the name or the record type does not exist.
 
     Raises:
-        _NoResponseError: the query failed.
+        _LookupFailedError: the query failed.
     """
     try:
         yield from resolver.resolve(f"{name}.", kind, raise_on_no_answer=False).rrset or ()
     except dns.resolver.NXDOMAIN:
         return
     except (dns.exception.DNSException, OSError) as error:
-        raise _NoResponseError(f"DNS can't resolve {name}: {error}") from error
+        raise _LookupFailedError(f"DNS can't resolve {name}: {error}") from error

@@ -36,27 +36,27 @@ class DuplexProtocol(asyncio.BufferedProtocol, Duplex):
     """Takes over an open transport and passes its events to `handler`.
 
     Args:
-        lost: called after the handler has been notified that the connection is closed.
+        on_lost: called after the handler has been notified that the connection is closed.
     """
 
     def __init__(
         self,
         transport: asyncio.Transport,
         handler: DuplexHandler,
-        lost: Callable[[], None] = lambda: None,
+        on_lost: Callable[[], None] = lambda: None,
     ) -> None:
         self._transport = transport
         self._handler = handler
-        self._lost = lost
+        self._on_lost = on_lost
         self._has_space = self._is_reading = self._is_open = True
         # The handler consumes the buffer immediately, so the connections of a loop can share it.
         if not hasattr(_per_thread, "buffer"):
             _per_thread.buffer = memoryview(bytearray(_READ_BYTES))
         self._buffer: memoryview = _per_thread.buffer
         with suppress(OSError, AttributeError):  # the connection may already be closed
-            connected = transport.get_extra_info("socket")
-            connected.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-            connected.setsockopt(socket.IPPROTO_TCP, socket.TCP_NOTSENT_LOWAT, _UNSENT_BYTES_MAX)
+            sock = transport.get_extra_info("socket")
+            sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+            sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NOTSENT_LOWAT, _UNSENT_BYTES_MAX)
         transport.set_protocol(self)
         handler.opened(self)
 
@@ -92,7 +92,7 @@ class DuplexProtocol(asyncio.BufferedProtocol, Duplex):
         try:
             self._handler.closed()
         finally:
-            self._lost()
+            self._on_lost()
 
     @property
     @override
@@ -107,10 +107,10 @@ class DuplexProtocol(asyncio.BufferedProtocol, Duplex):
             self._transport.writelines(buffers)
 
     @override
-    def set_reading(self, *, wanted: bool) -> None:
-        if wanted != self._is_reading and self._is_open:
-            self._is_reading = wanted
-            self._transport.resume_reading() if wanted else self._transport.pause_reading()
+    def set_reading(self, *, enabled: bool) -> None:
+        if enabled != self._is_reading and self._is_open:
+            self._is_reading = enabled
+            self._transport.resume_reading() if enabled else self._transport.pause_reading()
 
     @override
     def close(self) -> None:

@@ -16,7 +16,7 @@ from xml.parsers import expat
 
 from typing_extensions import override
 
-from rucket.net.http_client import FAILURES, HttpClient
+from rucket.net.http_client import REQUEST_ERRORS, HttpClient
 from rucket.net.metadata_addresses import is_valid_node_address
 from rucket.ports.member_finder import FoundMembers, MemberFinder
 
@@ -60,51 +60,51 @@ class Ec2Query:
     tls: ssl.SSLContext | None = None
 
 
-class _NoResponseError(Exception):
+class _ApiError(Exception):
     """The API is unreachable or rejected the request. The message gives the reason."""
 
 
-class Ec2Members(MemberFinder):
+class Ec2MemberFinder(MemberFinder):
     """Finds nodes with DescribeInstances."""
 
-    def __init__(self, question: Ec2Query) -> None:
-        self._question = question
-        self._client = HttpClient(question.url, RESPONSE_TIMEOUT_S, question.tls)
+    def __init__(self, ec2_query: Ec2Query) -> None:
+        self._query = ec2_query
+        self._client = HttpClient(ec2_query.url, RESPONSE_TIMEOUT_S, ec2_query.tls)
 
     @override
     def find(self) -> FoundMembers:
-        question = self._question
+        ec2_query = self._query
         members: dict[str, tuple[str, int]] = {}
-        troubles: list[str] = []
+        problems: list[str] = []
         seen: set[str] = set()
         try:
             instances = self._instances()
-        except _NoResponseError as error:
+        except _ApiError as error:
             return FoundMembers({}, (f"the EC2 API at {self._client.host} {error}",))
         if not instances:
-            troubles.append(f"no running instance has the tag {question.tag}={question.value}")
+            problems.append(f"no running instance has the tag {ec2_query.tag}={ec2_query.value}")
         for instance in instances:
-            name = instance.tags.get(question.name_tag, "")
-            if not question.name_tag:
+            name = instance.tags.get(ec2_query.name_tag, "")
+            if not ec2_query.name_tag:
                 name = instance.host_name.partition(".")[0].lower()
             if not name:
-                what = f"tag {question.name_tag}" if question.name_tag else "host name"
-                troubles.append(f"the instance {instance.id} has no {what}")
-            elif not _is_place(instance.address):
-                troubles.append(f"the instance {instance.id} has no private address")
+                name_source = f"tag {ec2_query.name_tag}" if ec2_query.name_tag else "host name"
+                problems.append(f"the instance {instance.id} has no {name_source}")
+            elif not _is_usable_address(instance.address):
+                problems.append(f"the instance {instance.id} has no private address")
             elif name in seen:
-                troubles.append(f"several instances have the name {name}")
+                problems.append(f"several instances have the name {name}")
                 members.pop(name, None)
             else:
-                members[name] = (instance.address, question.port)
+                members[name] = (instance.address, ec2_query.port)
             seen.add(name)
-        return FoundMembers(members, tuple(troubles))
+        return FoundMembers(members, tuple(problems))
 
     def _instances(self) -> list[_Instance]:
         """Returns the running and pending instances that have the tag, sorted by ID.
 
         Raises:
-            _NoResponseError: the instances cannot be listed.
+            _ApiError: the instances cannot be listed.
         """
         instances: dict[str, _Instance] = {}
         tokens: set[str] = set()
@@ -116,17 +116,15 @@ class Ec2Members(MemberFinder):
             if not token:
                 return sorted(instances.values(), key=lambda instance: instance.id)
             if token in tokens:
-                raise _NoResponseError(
-                    "repeated a NextToken, so its list of instances is incomplete"
-                )
+                raise _ApiError("repeated a NextToken, so its list of instances is incomplete")
             tokens.add(token)
-        raise _NoResponseError(f"returned more than {PAGES_MAX} pages of instances")
+        raise _ApiError(f"returned more than {PAGES_MAX} pages of instances")
 
     def _send_request(self, token: str) -> bytes:
         parameters = {
             "Action": "DescribeInstances",
-            "Filter.1.Name": f"tag:{self._question.tag}",
-            "Filter.1.Value.1": self._question.value,
+            "Filter.1.Name": f"tag:{self._query.tag}",
+            "Filter.1.Value.1": self._query.value,
             "Filter.2.Name": "instance-state-name",
             "Filter.2.Value.1": "pending",
             "Filter.2.Value.2": "running",
@@ -137,29 +135,27 @@ class Ec2Members(MemberFinder):
         query = "&".join(f"{name}={quote(value, safe='')}" for name, value in parameters.items())
         host = self._client.host_header
         headers = {"host": host, "user-agent": "rucket"}
-        headers |= self._question.sign(host, self._client.path, query)
+        headers |= self._query.sign(host, self._client.path, query)
         client = self._client
         try:
-            status, content, is_whole, _ = client.send_request(
+            status, content, is_complete, _ = client.send_request(
                 "GET",
                 f"{client.path}?{query}",
                 headers,
                 response_size_bytes_max=RESPONSE_SIZE_BYTES_MAX,
             )
-        except FAILURES as error:
-            raise _NoResponseError(f"did not respond: {type(error).__name__} {error}") from error
+        except REQUEST_ERRORS as error:
+            raise _ApiError(f"did not respond: {type(error).__name__} {error}") from error
         finally:
             client.close()
         if status != HTTPStatus.OK:
-            raise _NoResponseError(f"responded with status {status}: {_reason(content)}")
-        if not is_whole:
-            raise _NoResponseError(
-                f"sent a response of more than {RESPONSE_SIZE_BYTES_MAX:,} bytes"
-            )
+            raise _ApiError(f"responded with status {status}: {_reason(content)}")
+        if not is_complete:
+            raise _ApiError(f"sent a response of more than {RESPONSE_SIZE_BYTES_MAX:,} bytes")
         return content
 
 
-def _is_place(address: str) -> bool:
+def _is_usable_address(address: str) -> bool:
     try:
         return is_valid_node_address(address)
     except ValueError:
@@ -169,8 +165,8 @@ def _is_place(address: str) -> bool:
 def _reason(content: bytes) -> str:
     """Extracts a short error message from an API response, which may be an HTML page."""
     text = " ".join(content.decode(errors="replace").split())
-    _, code, after = text.partition("<Message>")
-    reason = after.partition("</Message>")[0] if code else text
+    _, opening_tag, after = text.partition("<Message>")
+    reason = after.partition("</Message>")[0] if opening_tag else text
     return "".join(filter(str.isprintable, reason))[:_REASON_LENGTH_MAX]
 
 
@@ -188,7 +184,7 @@ class _Response:
     """A parsed page of a DescribeInstances response.
 
     Raises:
-        _NoResponseError: the content is not such a response.
+        _ApiError: the content is not such a response.
     """
 
     def __init__(self, content: bytes) -> None:
@@ -200,28 +196,26 @@ class _Response:
         parser = expat.ParserCreate()
         parser.buffer_text = True
         parser.StartDoctypeDeclHandler = _refuse_dtd
-        parser.StartElementHandler = self._begin
-        parser.EndElementHandler = self._end
-        parser.CharacterDataHandler = self._receive_from
+        parser.StartElementHandler = self._on_element_start
+        parser.EndElementHandler = self._on_element_end
+        parser.CharacterDataHandler = self._on_text
         try:
             parser.Parse(content, True)  # noqa: FBT003 - the argument is positional-only
         except expat.ExpatError as error:
-            raise _NoResponseError(f"sent an invalid EC2 response: {error}") from error
+            raise _ApiError(f"sent an invalid EC2 response: {error}") from error
 
-    def _begin(self, name: str, _: dict[str, Any]) -> None:
+    def _on_element_start(self, name: str, _: dict[str, Any]) -> None:
         self._path.append(name.rpartition(":")[2])
         self._text = ""
         if len(self._path) == 1 and self._path[0] != "DescribeInstancesResponse":
-            raise _NoResponseError(
-                f"sent an invalid EC2 response with the root element {name[:40]!r}"
-            )
+            raise _ApiError(f"sent an invalid EC2 response with the root element {name[:40]!r}")
         if tuple(self._path[1:]) == _INSTANCE:
             self.instances.append(_Instance())
 
-    def _receive_from(self, text: str) -> None:
+    def _on_text(self, text: str) -> None:
         self._text += text
 
-    def _end(self, _: str) -> None:
+    def _on_element_end(self, _: str) -> None:
         path, text, self._text = tuple(self._path[1:]), self._text.strip(), ""
         self._path.pop()
         if path == ("nextToken",):
@@ -246,4 +240,4 @@ class _Response:
 
 
 def _refuse_dtd(*_: object) -> None:
-    raise _NoResponseError("sent an invalid EC2 response that contains a DTD")
+    raise _ApiError("sent an invalid EC2 response that contains a DTD")

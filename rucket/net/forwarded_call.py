@@ -20,7 +20,7 @@ from rucket.model.region_messages import (
     FORWARDED_TLS_PARAMETER,
     FORWARDED_TRACE_HEADER,
 )
-from rucket.net.http_client import FAILURES
+from rucket.net.http_client import REQUEST_ERRORS
 from rucket.ports.regions import ForwardedResponse, ForwardedStream
 
 if TYPE_CHECKING:
@@ -30,13 +30,13 @@ if TYPE_CHECKING:
     from rucket.ports.disk import Buffer
     from rucket.ports.regions import ForwardedRequest
 
-_PIECE_SIZE_BYTES: Final = 512 * 1024
+_READ_SIZE_BYTES: Final = 512 * 1024
 _CONTINUE: Final = b"HTTP/1.1 100"
 _CONTINUE_TIMEOUT_S: Final = 15.0
-_OWN: Final = frozenset({"connection", "keep-alive", "te", "upgrade"})
+_HOP_BY_HOP_HEADERS: Final = frozenset({"connection", "keep-alive", "te", "upgrade"})
 """Request headers that concern only the client's connection."""
 
-_OF_CONNECTION: Final = frozenset(
+_LOCAL_RESPONSE_HEADERS: Final = frozenset(
     {
         *("connection", "date", "keep-alive", "server", "transfer-encoding"),
         *("x-amz-bucket-region", "x-amz-id-2", "x-amz-request-id"),
@@ -63,7 +63,9 @@ class ForwardedCall(ForwardedStream):
         self._pooled = pooled
         self._request = request
         self._throttle = throttle
-        self._headers = {name: text for name, text in request.headers.items() if name not in _OWN}
+        self._headers = {
+            name: text for name, text in request.headers.items() if name not in _HOP_BY_HOP_HEADERS
+        }
         self._headers |= {
             FORWARDED_HEADER: request.remote + FORWARDED_TLS_PARAMETER + request.tls_version,
             FORWARDED_SCHEME_HEADER: request.scheme,
@@ -112,27 +114,27 @@ class ForwardedCall(ForwardedStream):
                 connection.send(self._framed(data))
         except TimeoutError as error:
             raise RegionUnreachableError("the other region stopped reading the body") from error
-        except FAILURES:
+        except REQUEST_ERRORS:
             self._wants_body = False  # The region may have rejected the body with a response.
 
     @override
     def finish(self) -> ForwardedResponse:
         try:
             return self.receive()
-        except FAILURES as error:
+        except REQUEST_ERRORS as error:
             raise RegionUnreachableError(f"the other region did not respond: {error!r}") from error
 
     def receive(self) -> ForwardedResponse:
         """Finishes the request body and returns the response.
 
-        Raises one of the exceptions in `FAILURES` if no response arrives.
+        Raises one of the exceptions in `REQUEST_ERRORS` if no response arrives.
         """
         with self._connection() as connection:
             if self._is_chunked and self._wants_body:
                 connection.send(b"0\r\n\r\n")
-            started = self._response
-            if started is not None:
-                connection.response_class = lambda *_, **__: started  # type: ignore[assignment]
+            early_response = self._response
+            if early_response is not None:
+                connection.response_class = lambda *_, **__: early_response  # type: ignore[assignment]
             try:
                 response = connection.getresponse()
             finally:
@@ -145,7 +147,7 @@ class ForwardedCall(ForwardedStream):
 
     @override
     def abort(self) -> None:
-        self._pooled.end()
+        self._pooled.release()
         if self._response is not None:
             self._response.close()  # Its buffer would keep the socket open.
 
@@ -173,7 +175,7 @@ class ForwardedCall(ForwardedStream):
             with self._pooled.use() as connection:
                 yield connection
         except BaseException:
-            self._pooled.end()
+            self._pooled.release()
             raise
 
 
@@ -196,7 +198,9 @@ class _Response(ForwardedResponse):
     @override
     def headers(self) -> list[tuple[str, str]]:
         pairs = self._response.getheaders()
-        return [(name, value) for name, value in pairs if name.lower() not in _OF_CONNECTION]
+        return [
+            (name, value) for name, value in pairs if name.lower() not in _LOCAL_RESPONSE_HEADERS
+        ]
 
     @override
     def read(self) -> bytes:
@@ -204,15 +208,15 @@ class _Response(ForwardedResponse):
             return b""
         try:
             with self._pooled.use():
-                piece = self._response.read(_PIECE_SIZE_BYTES)
-        except FAILURES as error:
+                chunk = self._response.read(_READ_SIZE_BYTES)
+        except REQUEST_ERRORS as error:
             raise RegionUnreachableError(
                 f"the other region's response was interrupted: {error!r}"
             ) from error
-        if not piece and self._response.length:
+        if not chunk and self._response.length:
             raise RegionUnreachableError("the other region's response ended early")
-        return piece
+        return chunk
 
     @override
     def close(self) -> None:
-        self._pooled.end(is_free=self._is_reusable and self._response.isclosed())
+        self._pooled.release(is_reusable=self._is_reusable and self._response.isclosed())

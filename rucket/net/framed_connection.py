@@ -70,19 +70,19 @@ class FramedConnection(asyncio.Protocol):
         partial = self._partial
         partial += data
         size_bytes = len(partial)
-        taken, start = 0, _LENGTH.size
+        consumed, start = 0, _LENGTH.size
         while start <= size_bytes:
-            end = start + _LENGTH.unpack_from(partial, taken)[0]
+            end = start + _LENGTH.unpack_from(partial, consumed)[0]
             if end > size_bytes:
                 if end - start > MESSAGE_SIZE_BYTES_MAX:
                     self.fault = FramingFault.OVERSIZE
                     self.abort()
                 break
             self._received.append(bytes(partial[start:end]))
-            taken, start = end, end + _LENGTH.size
-        if taken:
-            del partial[:taken]
-            self._received_bytes += taken
+            consumed, start = end, end + _LENGTH.size
+        if consumed:
+            del partial[:consumed]
+            self._received_bytes += consumed
             self._wake()
         if self._received_bytes > _RECEIVED_BYTES_MAX and not self._reading_paused:
             assert self.transport is not None

@@ -21,7 +21,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 from urllib.parse import urlsplit
 
 from rucket.net.metadata_addresses import is_metadata_address
-from rucket.net.socket_deadline import cut_off_at
+from rucket.net.socket_deadline import shutdown_at_deadline
 from rucket.ports.spans import begin_span
 
 if TYPE_CHECKING:
@@ -29,7 +29,7 @@ if TYPE_CHECKING:
 
     from rucket.ports.clock import Clock
 
-FAILURES: Final = (OSError, http.client.HTTPException)
+REQUEST_ERRORS: Final = (OSError, http.client.HTTPException)
 """The exceptions that are raised when a request receives no response."""
 
 IDLE_S_MAX: Final = 5.0
@@ -50,13 +50,13 @@ class HttpResponse(NamedTuple):
     """An HTTP response.
 
     Attributes:
-        is_whole: whether `body` is the complete body.
+        is_complete: whether `body` is the complete body.
         headers: the response headers, with case-insensitive names.
     """
 
     status: int
     body: bytes
-    is_whole: bool
+    is_complete: bool
     headers: http.client.HTTPMessage
 
 
@@ -82,10 +82,10 @@ class Connection(http.client.HTTPConnection):
             data = response.read(response_size_bytes_max)
         except ValueError as error:  # The library does not reject a negative chunk size.
             raise http.client.HTTPException("the response body is malformed") from error
-        is_whole = len(data) < response_size_bytes_max or response.isclosed()
-        if is_whole and response.length:
+        is_complete = len(data) < response_size_bytes_max or response.isclosed()
+        if is_complete and response.length:
             raise http.client.IncompleteRead(data, response.length)
-        return HttpResponse(response.status, data, is_whole, response.headers)
+        return HttpResponse(response.status, data, is_complete, response.headers)
 
     @contextmanager
     def corked(self, size_bytes: int) -> Iterator[None]:
@@ -97,19 +97,19 @@ class Connection(http.client.HTTPConnection):
         if size_bytes <= _TLS_RECORD_BYTES:
             yield
             return
-        connected = self.sock
-        connected.setsockopt(socket.IPPROTO_TCP, socket.TCP_CORK, 1)
+        sock = self.sock
+        sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_CORK, 1)
         yield  # no finally is needed, because a failed connection is closed
-        connected.setsockopt(socket.IPPROTO_TCP, socket.TCP_CORK, 0)
+        sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_CORK, 0)
 
     @contextmanager
-    def within(self, timeout_s: float) -> Iterator[None]:
+    def total_timeout(self, timeout_s: float) -> Iterator[None]:
         """Makes the calls inside the context raise `TimeoutError` after a total of `timeout_s`."""
         deadline_s = time.perf_counter() + timeout_s
         try:
-            with cut_off_at(deadline_s, self.sock):
+            with shutdown_at_deadline(deadline_s, self.sock):
                 yield
-        except FAILURES as error:
+        except REQUEST_ERRORS as error:
             if time.perf_counter() < deadline_s:
                 raise
             raise TimeoutError(f"the request timed out after {timeout_s:g} s") from error
@@ -123,14 +123,14 @@ class Connection(http.client.HTTPConnection):
         poll.register(self.sock, select.POLLIN)
         return not poll.poll(0)
 
-    def cut_off(self) -> None:
+    def interrupt(self) -> None:
         """Makes a blocked call in any thread fail. That thread then closes the connection."""
-        connected = self.sock
-        if connected is None:
+        sock = self.sock
+        if sock is None:
             return  # the other thread has already closed it
         with suppress(OSError):
             # Bypass SSLSocket.shutdown, because another thread is using the TLS state.
-            socket.socket.shutdown(connected, socket.SHUT_RDWR)
+            socket.socket.shutdown(sock, socket.SHUT_RDWR)
 
 
 class PooledConnection:
@@ -147,46 +147,46 @@ class PooledConnection:
         self._client = client
         self._connection = connection
         self._lock = threading.Lock()
-        self._is_used = False
-        self._is_over = False
+        self._is_in_use = False
+        self._is_released = False
 
     @contextmanager
     def use(self) -> Iterator[Connection]:
         """Yields the connection for use by this thread.
 
         Raises:
-            ConnectionAbortedError: `end` has been called.
+            ConnectionAbortedError: `release` has been called.
         """
         with self._lock:
-            if self._is_over:
+            if self._is_released:
                 raise ConnectionAbortedError("the request was aborted")
-            self._is_used = True
+            self._is_in_use = True
         try:
             yield self._connection
         finally:
-            self._leave()
+            self._end_use()
 
-    def _leave(self) -> None:
+    def _end_use(self) -> None:
         with self._lock:
-            self._is_used = False
-            is_over = self._is_over
-        if is_over:
+            self._is_in_use = False
+            is_released = self._is_released
+        if is_released:
             self._connection.close()
 
-    def end(self, *, is_free: bool = False) -> None:
+    def release(self, *, is_reusable: bool = False) -> None:
         """Releases the connection. Calling this twice is harmless.
 
-        Set `is_free` if the last response was fully read, so that the connection is returned to the
-        pool. A call that is blocked in another thread fails.
+        Set `is_reusable` if the last response was fully read, so that the connection is returned to
+        the pool. A call that is blocked in another thread fails.
         """
         with self._lock:
-            if self._is_over:
+            if self._is_released:
                 return
-            self._is_over = True
-            if self._is_used:
-                self._connection.cut_off()
+            self._is_released = True
+            if self._is_in_use:
+                self._connection.interrupt()
                 return
-        self._client.release(self._connection, is_free=is_free)
+        self._client.release(self._connection, is_reusable=is_reusable)
 
 
 class HttpClient:
@@ -233,8 +233,8 @@ class HttpClient:
     def host_header(self) -> str:
         """The value of the ``Host`` header."""
         host = f"[{self.host}]" if ":" in self.host else self.host
-        is_usual = self.port == _PORTS["http" if self.tls is None else "https"]
-        return host if is_usual else f"{host}:{self.port}"
+        is_default_port = self.port == _PORTS["http" if self.tls is None else "https"]
+        return host if is_default_port else f"{host}:{self.port}"
 
     def send_request(
         self,
@@ -248,7 +248,7 @@ class HttpClient:
         """Sends a request and reads the response. The request may be delivered twice.
 
         Raises:
-            OSError, http.client.HTTPException: no response was received (`FAILURES`).
+            OSError, http.client.HTTPException: no response was received (`REQUEST_ERRORS`).
         """
         with begin_span("ask server", **{"server.address": self.host}):
             return self.exchange(method, target, headers, body, response_size_bytes_max)
@@ -267,14 +267,14 @@ class HttpClient:
         `timeout_s` applies to the response.
         """
         request = method, target, headers, body, response_size_bytes_max
-        connection = self._take_kept()
+        connection = self._pop_idle()
         if connection is not None:
             # The server may just have closed the pooled connection, so retry on a new connection.
             with suppress(ConnectionError, ssl.SSLError, http.client.HTTPException):
-                return self._request_over(connection, request, timeout_s)
-        return self._request_over(self.connect(), request, timeout_s)
+                return self._send_on(connection, request, timeout_s)
+        return self._send_on(self.connect(), request, timeout_s)
 
-    def _request_over(
+    def _send_on(
         self,
         connection: Connection,
         request: tuple[str, str, Mapping[str, str], bytes, int],
@@ -285,12 +285,12 @@ class HttpClient:
             if self._request_s_max is None:
                 response = connection.send_request(*request)
             else:
-                with connection.within(self._request_s_max):
+                with connection.total_timeout(self._request_s_max):
                     response = connection.send_request(*request)
         except BaseException:
             connection.close()
             raise
-        self.release(connection, is_free=response.is_whole)
+        self.release(connection, is_reusable=response.is_complete)
         return response
 
     def borrow(self, timeout_s: float | None = None) -> PooledConnection:
@@ -309,16 +309,16 @@ class HttpClient:
         Raises:
             OSError: the connection failed.
         """
-        connection = self._take_kept() or self.connect()
+        connection = self._pop_idle() or self.connect()
         connection.sock.settimeout(timeout_s or self.timeout_s)
         return connection
 
-    def release(self, connection: Connection, *, is_free: bool = True) -> None:
+    def release(self, connection: Connection, *, is_reusable: bool = True) -> None:
         """Returns a connection to the pool, or closes it.
 
-        The connection is reused only if its last response was fully read (`is_free`).
+        The connection is reused only if its last response was fully read (`is_reusable`).
         """
-        if is_free and connection.sock is not None and len(self._idle) < _IDLE_CONNECTIONS_MAX:
+        if is_reusable and connection.sock is not None and len(self._idle) < _IDLE_CONNECTIONS_MAX:
             connection.idle_since_s = self._now_s()
             self._idle.append(connection)
         else:
@@ -330,7 +330,7 @@ class HttpClient:
             while self._now_s() - self._idle[0].idle_since_s >= idle_s_min:
                 self._idle.popleft().close()
 
-    def _take_kept(self) -> Connection | None:
+    def _pop_idle(self) -> Connection | None:
         while self._idle:
             try:
                 connection = self._idle.pop()
@@ -349,14 +349,14 @@ class HttpClient:
             OSError: the connection failed.
         """
         connection = Connection(self.host, self.port)
-        connected = self.open_socket()
+        sock = self.open_socket()
         if self.tls is not None:
             try:
-                connected = self.tls.wrap_socket(connected, server_hostname=self.server_name)
+                sock = self.tls.wrap_socket(sock, server_hostname=self.server_name)
             except BaseException:
-                connected.close()
+                sock.close()
                 raise
-        connection.sock = connected
+        connection.sock = sock
         return connection
 
     def open_socket(self) -> socket.socket:
@@ -374,10 +374,10 @@ class HttpClient:
                 )
                 continue
             try:
-                connected = socket.create_connection((host, self.port), self.timeout_s)
+                sock = socket.create_connection((host, self.port), self.timeout_s)
             except OSError as error:
                 failure = error
             else:
-                connected.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-                return connected
+                sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+                return sock
         raise failure or OSError("the host name did not resolve to any address")

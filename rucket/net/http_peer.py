@@ -6,7 +6,7 @@ import http.client
 from http import HTTPStatus
 from typing import TYPE_CHECKING, Final
 
-from rucket.net.http_client import FAILURES
+from rucket.net.http_client import REQUEST_ERRORS
 from rucket.ports.http_peer import PeerLostError, PeerResponse, UnencodableRequestError
 from rucket.ports.spans import NO_SPAN, begin_span
 
@@ -44,8 +44,8 @@ class PooledPeer:
     def _begin(self, request: PeerRequest, span: Span) -> PooledCall:
         try:
             pooled = self._client.borrow()
-        except FAILURES as error:
-            raise self.lost(error) from error
+        except REQUEST_ERRORS as error:
+            raise self.lost_error(error) from error
         try:
             with pooled.use() as connection:
                 connection.putrequest(
@@ -56,14 +56,14 @@ class PooledPeer:
                 connection.putheader("content-length", str(request.size_bytes))
                 connection.endheaders()
         except (ValueError, http.client.InvalidURL) as error:
-            pooled.end()
+            pooled.release()
             raise UnencodableRequestError(str(error)) from error
-        except FAILURES as error:
-            pooled.end()
-            raise self.lost(error) from error
+        except REQUEST_ERRORS as error:
+            pooled.release()
+            raise self.lost_error(error) from error
         return PooledCall(self, pooled, request.size_bytes, span)
 
-    def lost(self, error: Exception) -> PeerLostError:
+    def lost_error(self, error: Exception) -> PeerLostError:
         """Wraps a connection failure in a `PeerLostError`."""
         return PeerLostError(f"{self.host}: {type(error).__name__} {error}")
 
@@ -79,14 +79,14 @@ class PooledCall:
         self._size_bytes_left = size_bytes
         self._span = span
 
-    def send(self, piece: Buffer) -> None:
+    def send(self, chunk: Buffer) -> None:
         """See `PeerCall.send`."""
         try:
             with self._pooled.use() as connection:
-                connection.send(piece)
-            self._size_bytes_left -= len(piece)
-        except FAILURES as error:
-            raise self._peer.lost(error) from error
+                connection.send(chunk)
+            self._size_bytes_left -= len(chunk)
+        except REQUEST_ERRORS as error:
+            raise self._peer.lost_error(error) from error
 
     def finish(self) -> PeerResponse:
         """See `PeerCall.finish`."""
@@ -94,18 +94,18 @@ class PooledCall:
             with self._pooled.use() as connection:
                 response = connection.getresponse()
                 body = response.read(_RESPONSE_SIZE_BYTES_MAX)
-        except FAILURES as error:
+        except REQUEST_ERRORS as error:
             self.close()
-            raise self._peer.lost(error) from error
+            raise self._peer.lost_error(error) from error
         self._end_span("" if response.status < HTTPStatus.BAD_REQUEST else str(response.status))
-        self._pooled.end(is_free=response.isclosed() and not self._size_bytes_left)
+        self._pooled.release(is_reusable=response.isclosed() and not self._size_bytes_left)
         headers = {name.lower(): value for name, value in response.getheaders()}
         return PeerResponse(response.status, headers, body)
 
     def close(self) -> None:
         """See `PeerCall.close`."""
         self._end_span("broken off")
-        self._pooled.end()
+        self._pooled.release()
 
     def _end_span(self, error: str) -> None:
         span, self._span = self._span, NO_SPAN

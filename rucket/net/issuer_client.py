@@ -16,8 +16,8 @@ from typing import TYPE_CHECKING, Any, Final
 from urllib.parse import urlencode, urlsplit
 
 from rucket.model.errors import ConfigurationError
-from rucket.net.http_client import FAILURES, HttpClient
-from rucket.net.socket_deadline import cut_off_at
+from rucket.net.http_client import REQUEST_ERRORS, HttpClient
+from rucket.net.socket_deadline import shutdown_at_deadline
 from rucket.ports.issuers import IssuerError
 
 if TYPE_CHECKING:
@@ -32,7 +32,7 @@ _ACCEPT: Final = "application/json, application/jwk-set+json"
 """
 
 
-def is_protected_url(url: str) -> bool:
+def is_secure_url(url: str) -> bool:
     """Returns whether a URL uses HTTPS, or uses plain HTTP with a loopback address."""
     try:
         parts = urlsplit(url)
@@ -83,7 +83,7 @@ class IssuerClient:
         url = discovery.get(name)
         if not isinstance(url, str):
             raise IssuerError(f"the discovery document of {self.url} is missing the field {name}")
-        if not is_protected_url(url) or not url.startswith(("https:", self.url[:5])):
+        if not is_secure_url(url) or not url.startswith(("https:", self.url[:5])):
             raise IssuerError(
                 f"the {name} in the discovery document of {self.url} is not an https URL"
             )
@@ -119,17 +119,20 @@ class IssuerClient:
         client = HttpClient(url, self._timeout_s, self._tls)
         all_headers = {"host": client.host_header, "accept": _ACCEPT, **headers}
         try:
-            with closing(client.connect()) as connection, cut_off_at(deadline_s, connection.sock):
+            with (
+                closing(client.connect()) as connection,
+                shutdown_at_deadline(deadline_s, connection.sock),
+            ):
                 response = connection.send_request(
                     method, client.path, all_headers, body, RESPONSE_SIZE_BYTES_MAX
                 )
-        except (*FAILURES, ValueError) as error:
+        except (*REQUEST_ERRORS, ValueError) as error:
             if time.perf_counter() < deadline_s:
                 raise IssuerError(f"the request to {url} failed: {error}") from error
             response = None
         if response is None or time.perf_counter() >= deadline_s:
             raise IssuerError(f"{url} did not respond within {self._timeout_s:g} s")
-        if not response.is_whole:
+        if not response.is_complete:
             raise IssuerError(f"the response from {url} exceeds {RESPONSE_SIZE_BYTES_MAX} bytes")
         return response.status, response.body
 

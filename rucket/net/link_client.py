@@ -48,7 +48,7 @@ if TYPE_CHECKING:
     from rucket.ports.disk import Buffer
     from rucket.ports.duplex import Dialer
 
-PIECE_SIZE_BYTES_MAX: Final = 1536 * 1024
+CHUNK_SIZE_BYTES_MAX: Final = 1536 * 1024
 UPLOAD_WINDOW_BYTES: Final = 4 * 1024 * 1024
 """The maximum number of unacknowledged bytes for a single upload. The limit prevents one upload
 from monopolizing its lane.
@@ -60,7 +60,7 @@ at least this old.
 """
 
 SPACE_WAIT_S_MAX: Final = 30.0
-READ_SILENCE_S_MAX: Final = 2.0
+READ_STALL_S_MAX: Final = 2.0
 """Reads fail if no data arrives for this long, so that another replica can be tried."""
 
 QUEUED_READS_MAX: Final = 4096
@@ -80,7 +80,7 @@ class PeerState(Protocol):
         """Whether the peer is down."""
         ...
 
-    def is_gone(self, error: Exception) -> None:
+    def mark_down(self, error: Exception) -> None:
         """Marks the peer as down."""
         ...
 
@@ -112,9 +112,9 @@ class PeerLink:
         return sum(self._windows.used_bytes.values())
 
     @property
-    def silence_s(self) -> float:
+    def stalled_s(self) -> float:
         """How long requests have been waiting without any byte from the peer."""
-        return max((session.silence_s for session in self._sessions), default=0.0)
+        return max((session.stalled_s for session in self._sessions), default=0.0)
 
     def check(self) -> None:
         """Enforces the timeouts. Call this about twice per second."""
@@ -137,10 +137,10 @@ class PeerLink:
     # --- connections
 
     def _check(self) -> None:
-        if self.silence_s > READ_SILENCE_S_MAX:
+        if self.stalled_s > READ_STALL_S_MAX:
             # The calls keep their share of the window until they are answered or aborted.
             for result in list(self._reads):
-                self._settle(result, self._unavailable())
+                self._complete_read(result, self._unavailable())
         for session in self._sessions:
             session.check()
 
@@ -152,7 +152,7 @@ class PeerLink:
             self._reading_bytes[lane_of_read(cost_bytes - CALL_COST_BYTES)] += cost_bytes
             call.fail()
         for session in self._sessions:
-            session.abort(may_repeat=False)
+            session.abort(may_retry=False)
 
     def _session(self) -> LinkSession | None:
         """Returns the session for new requests, or None if the peer is down."""
@@ -160,7 +160,7 @@ class PeerLink:
             return None
         if self._sessions and self._sessions[-1].accepts_calls:
             return self._sessions[-1]
-        session = LinkSession(self._clock, self._lost)
+        session = LinkSession(self._clock, self._on_session_lost)
         self._sessions += (session,)
         self._dialer.dial(session, partial(self._dial_failed, session))
         return session
@@ -171,14 +171,14 @@ class PeerLink:
                 "node %s refused the connection for blob transfers: %s", self._peer.name, error
             )
         elif not session.is_closed:
-            self._peer.is_gone(error)
-        session.abort(may_repeat=False)
+            self._peer.mark_down(error)
+        session.abort(may_retry=False)
 
-    def _lost(self, session: LinkSession, calls: list[Call]) -> None:
+    def _on_session_lost(self, session: LinkSession, calls: list[Call]) -> None:
         self._sessions = tuple(each for each in self._sessions if each is not session)
         for call in calls:
-            if call.may_repeat:
-                call.may_repeat = False
+            if call.may_retry:
+                call.may_retry = False
                 self._start(call)
             else:
                 call.fail()
@@ -193,21 +193,21 @@ class PeerLink:
     def _unavailable(self) -> DeviceUnavailableError:
         return DeviceUnavailableError(f"node {self._peer.name} is not responding")
 
-    def _refusal(self, body: memoryview) -> DeviceError:
+    def _peer_error(self, body: memoryview) -> DeviceError:
         reason = str(body, errors="replace")
         return DeviceError(f"node {self._peer.name} responded with an error: {reason}")
 
     # --- requests
 
-    def ping(self, answered: Callable[[], None]) -> None:
-        """Sends a heartbeat, and calls `answered` if the peer responds."""
+    def ping(self, on_response: Callable[[], None]) -> None:
+        """Sends a heartbeat, and calls `on_response` if the peer responds."""
 
-        def ended(reply: Reply | None, _: memoryview) -> None:
+        def on_done(reply: Reply | None, _: memoryview) -> None:
             if reply is not None:
-                answered()
+                on_response()
 
         number = next(self._numbers)
-        call = Call(number, Lane.CONTROL, encode_header(Ping(number)), b"", ended, may_repeat=True)
+        call = Call(number, Lane.CONTROL, encode_header(Ping(number)), b"", on_done, may_retry=True)
         self._dialer.post(partial(self._start, call))
 
     def read(self, blob_id: BlobId, offset: int, size_bytes: int, trace: str) -> Future[BlobHead]:
@@ -220,8 +220,8 @@ class PeerLink:
         number, result = next(self._numbers), Future[BlobHead]()
         lane, cost_bytes = lane_of_read(size_bytes), size_bytes + CALL_COST_BYTES
 
-        def ended(reply: Reply | None, body: memoryview) -> None:
-            self._settle(result, self._outcome(blob_id, offset, size_bytes, reply, body))
+        def on_done(reply: Reply | None, body: memoryview) -> None:
+            self._complete_read(result, self._outcome(blob_id, offset, size_bytes, reply, body))
             self._reading_bytes[lane] -= cost_bytes
             if self._queued_reads[lane]:
                 self._dialer.post(partial(self._start_reads, lane))
@@ -229,13 +229,13 @@ class PeerLink:
         def queue() -> None:
             self._reads.add(result)
             if len(self._queued_reads[lane]) >= QUEUED_READS_MAX:
-                self._settle(result, self._unavailable())
+                self._complete_read(result, self._unavailable())
                 return
             self._queued_reads[lane].append((call, cost_bytes))
             self._start_reads(lane)
 
         header = encode_header(Read(number, blob_id, offset, size_bytes, trace))
-        call = Call(number, Lane.CONTROL, header, b"", ended, may_repeat=True)
+        call = Call(number, Lane.CONTROL, header, b"", on_done, may_retry=True)
         self._dialer.post(queue)
         return result
 
@@ -254,13 +254,13 @@ class PeerLink:
         if reply.status is Status.MISSING:
             return FileNotFoundError(f"node {self._peer.name} has no blob {blob_id.hex()}")
         if reply.status is not Status.OK:
-            return self._refusal(body)
+            return self._peer_error(body)
         expected_bytes = max(0, min(size_bytes, reply.size_bytes - offset))
         if len(body) != expected_bytes or reply.crc != crc32c(body):
             return DeviceError(f"a blob from node {self._peer.name} was corrupted in transit")
         return BlobHead(reply.size_bytes, bytes(body))
 
-    def _settle(self, result: Future[BlobHead], outcome: BlobHead | Exception) -> None:
+    def _complete_read(self, result: Future[BlobHead], outcome: BlobHead | Exception) -> None:
         if result not in self._reads:
             return  # The read has already timed out.
         self._reads.remove(result)
@@ -270,7 +270,11 @@ class PeerLink:
             result.set_result(outcome)
 
     def send_batch(
-        self, batch: bytes, ended: Callable[[bool], None], may_skip: Callable[[], bool], trace: str
+        self,
+        batch: bytes,
+        on_done: Callable[[bool], None],
+        may_skip: Callable[[], bool],
+        trace: str,
     ) -> None:
         """See `BlobPeer.send_batch`."""
         number, cost_bytes = next(self._numbers), len(batch) + CALL_COST_BYTES
@@ -280,30 +284,30 @@ class PeerLink:
             if has_space:
                 windows.add(Lane.SMALL, number, cost_bytes)
         if not has_space:
-            ended(False)  # noqa: FBT003 - a port calls it
+            on_done(False)  # noqa: FBT003 - a port calls it
             return
 
-        def replied(reply: Reply | None, body: memoryview) -> None:
+        def on_reply(reply: Reply | None, body: memoryview) -> None:
             windows.remove(Lane.SMALL, number, cost_bytes)
             if reply is not None and reply.status is not Status.OK:
-                _logger.warning("failed to send replicas: %s", self._refusal(body))
-            ended(reply is not None and reply.status is Status.OK)
+                _logger.warning("failed to send replicas: %s", self._peer_error(body))
+            on_done(reply is not None and reply.status is Status.OK)
 
         header = encode_header(StoreBatch(number, trace))
-        call = Call(number, Lane.SMALL, header, batch, replied, may_repeat=True)
+        call = Call(number, Lane.SMALL, header, batch, on_reply, may_retry=True)
         self._dialer.post(partial(self._start, call))
 
     def send(
         self,
         blob_id: BlobId,
         size_bytes: int | None,
-        ended: Callable[[bool], None],
+        on_done: Callable[[bool], None],
         may_skip: Callable[[], bool],
         trace: str,
     ) -> ReplicaUpload:
         """See `BlobPeer.send`."""
         ports = _UploadPorts(self._windows, self._numbers, self._dialer, self._session)
-        return _Upload(ports, blob_id, size_bytes, ended, may_skip, trace)
+        return _Upload(ports, blob_id, size_bytes, on_done, may_skip, trace)
 
 
 class _WriteWindows:
@@ -318,9 +322,9 @@ class _WriteWindows:
         self.used_bytes = dict.fromkeys(Lane, 0)
         self._peer = peer
         self._clock = clock
-        self._began_s: dict[int, float] = {}
+        self._started_s: dict[int, float] = {}
         self._oldest_s: float | None = None
-        self._quiet_until_s = clock.monotonic_s()
+        self._next_warning_s = clock.monotonic_s()
 
     @property
     def backlog_s(self) -> float:
@@ -336,9 +340,11 @@ class _WriteWindows:
     ) -> bool:
         """Returns whether a write may be sent. The caller must hold `changed`."""
         deadline_s = self._clock.monotonic_s() + SPACE_WAIT_S_MAX
-        while not (self._peer.is_unreachable or (upload is not None and upload.is_over)):
-            has_share = upload is None or upload.unanswered_bytes < UPLOAD_WINDOW_BYTES
-            if has_share and self.used_bytes[lane] < WINDOW_BYTES:
+        while not (self._peer.is_unreachable or (upload is not None and upload.is_done)):
+            is_within_upload_window = (
+                upload is None or upload.unacknowledged_bytes < UPLOAD_WINDOW_BYTES
+            )
+            if is_within_upload_window and self.used_bytes[lane] < WINDOW_BYTES:
                 return True
             if self._clock.monotonic_s() > deadline_s or (self.backlog_s >= LAG_S and may_skip()):
                 self._report_lag()
@@ -348,8 +354,8 @@ class _WriteWindows:
 
     def _report_lag(self) -> None:
         now_s = self._clock.monotonic_s()
-        if now_s >= self._quiet_until_s:
-            self._quiet_until_s = now_s + _LAG_REPORT_INTERVAL_S
+        if now_s >= self._next_warning_s:
+            self._next_warning_s = now_s + _LAG_REPORT_INTERVAL_S
             _logger.warning(
                 "node %s has not confirmed a write for %.1f s. Check that node's disks and "
                 "network. If the node falls too far behind, new writes will skip it until it "
@@ -362,15 +368,15 @@ class _WriteWindows:
         """Counts a write. The caller must hold `changed`."""
         self.used_bytes[lane] += cost_bytes
         if is_timed:
-            self._began_s[number] = self._clock.monotonic_s()
-            self._oldest_s = next(iter(self._began_s.values()))
+            self._started_s[number] = self._clock.monotonic_s()
+            self._oldest_s = next(iter(self._started_s.values()))
 
     def remove(self, lane: Lane, number: int, cost_bytes: int) -> None:
         """Stops counting a write."""
         with self.changed:
             self.used_bytes[lane] -= cost_bytes
-            self._began_s.pop(number, None)
-            self._oldest_s = next(iter(self._began_s.values()), None)
+            self._started_s.pop(number, None)
+            self._oldest_s = next(iter(self._started_s.values()), None)
             self.changed.notify_all()
 
     def wake(self) -> None:
@@ -381,7 +387,7 @@ class _WriteWindows:
     def wait_until_empty(self, timeout_s: float) -> None:
         """Waits until all writes have been answered, for at most `timeout_s`."""
         with self.changed:
-            self.changed.wait_for(lambda: not self._began_s, timeout_s)
+            self.changed.wait_for(lambda: not self._started_s, timeout_s)
 
 
 class _UploadPorts(NamedTuple):
@@ -401,53 +407,53 @@ class _Upload(ReplicaUpload):
         ports: _UploadPorts,
         blob_id: BlobId,
         size_bytes: int | None,
-        ended: Callable[[bool], None],
+        on_done: Callable[[bool], None],
         may_skip: Callable[[], bool],
         trace: str,
     ) -> None:
-        self.is_over = False
-        self.unanswered_bytes = 0
+        self.is_done = False
+        self.unacknowledged_bytes = 0
         self._ports = ports
         self._windows = ports.windows
         self._blob_id = blob_id
         self._size_bytes = size_bytes
-        self._ended = ended
+        self._on_done = on_done
         self._may_skip = may_skip
         self._trace = trace
-        is_medium = size_bytes is not None and size_bytes <= PIECE_SIZE_BYTES_MAX
+        is_medium = size_bytes is not None and size_bytes <= CHUNK_SIZE_BYTES_MAX
         self._lane = Lane.MEDIUM if is_medium else Lane.BULK
         self._number = 0
         self._crc = 0
-        self._has_all = False
+        self._is_finished = False
         self._session: LinkSession | None = None
 
     @override
-    def write(self, piece: bytes) -> None:
-        windows, view = self._windows, memoryview(piece)
-        for start in range(0, len(view), PIECE_SIZE_BYTES_MAX):
-            part = view[start : start + PIECE_SIZE_BYTES_MAX]
+    def write(self, chunk: bytes) -> None:
+        windows, view = self._windows, memoryview(chunk)
+        for start in range(0, len(view), CHUNK_SIZE_BYTES_MAX):
+            part = view[start : start + CHUNK_SIZE_BYTES_MAX]
             self._crc = crc32c(part, self._crc)
             with windows.changed:
                 has_space = windows.wait_for_space(self._lane, self._may_skip, self)
                 call = self._new_call(part, None) if has_space else None
             if call is None:
-                self._end(has_it=False)
+                self._end(is_stored=False)
                 return
             self._ports.dialer.post(partial(self._start, call))
 
     @override
     def finish(self) -> None:
         with self._windows.changed:
-            if self.is_over or self._has_all:
+            if self.is_done or self._is_finished:
                 return
-            self._has_all = True
+            self._is_finished = True
             call = self._new_call(b"", self._crc)
         self._ports.dialer.post(partial(self._start, call))
 
     @override
     def abort(self) -> None:
-        if not self._has_all:
-            self._end(has_it=False)
+        if not self._is_finished:
+            self._end(is_stored=False)
 
     def _new_call(self, data: Buffer, crc: int | None) -> Call:
         """Creates the request for a chunk. The caller must hold the lock of the windows."""
@@ -456,53 +462,53 @@ class _Upload(ReplicaUpload):
         self._number = self._number or number
         # Deferring a whole blob lets the peer write and sync it in a single step. Deferred chunks
         # wait for their writers, so they must never fill the window that other writers wait for.
-        is_whole = crc is None and len(data) == self._size_bytes
-        is_deferred = is_whole and windows.used_bytes[lane] < WINDOW_BYTES // 2
+        is_whole_blob = crc is None and len(data) == self._size_bytes
+        is_deferred = is_whole_blob and windows.used_bytes[lane] < WINDOW_BYTES // 2
         windows.add(lane, number, cost_bytes, is_timed=not is_deferred)
-        self.unanswered_bytes += cost_bytes
+        self.unacknowledged_bytes += cost_bytes
 
-        def replied(reply: Reply | None, body: memoryview) -> None:
+        def on_reply(reply: Reply | None, body: memoryview) -> None:
             with windows.changed:
-                self.unanswered_bytes -= cost_bytes
+                self.unacknowledged_bytes -= cost_bytes
                 windows.remove(lane, number, cost_bytes)
             if reply is None or reply.status is not Status.OK:
                 _logger.debug("failed to send a replica: %s", str(body, errors="replace"))
-                self._end(has_it=False)
+                self._end(is_stored=False)
             elif crc is not None:
-                self._end(has_it=True)
+                self._end(is_stored=True)
 
-        piece = StorePiece(
+        chunk = StorePiece(
             number, self._number, self._blob_id, self._size_bytes, is_deferred, crc, self._trace
         )
-        return Call(number, lane, encode_header(piece), data, replied)
+        return Call(number, lane, encode_header(chunk), data, on_reply)
 
     def _start(self, call: Call) -> None:
-        if call.number == self._number and not self.is_over:
+        if call.number == self._number and not self.is_done:
             self._session = self._ports.session()
             if self._session is not None:
-                self._session.uploads[self._number] = partial(self._end, has_it=False)
-        if self.is_over or self._session is None or self._session.is_closed:
+                self._session.uploads[self._number] = partial(self._end, is_stored=False)
+        if self.is_done or self._session is None or self._session.is_closed:
             call.fail()
         else:
             self._session.call(call)
 
-    def _end(self, *, has_it: bool) -> None:
+    def _end(self, *, is_stored: bool) -> None:
         """Ends the upload exactly once. May be called from any thread."""
         with self._windows.changed:
-            if self.is_over:
+            if self.is_done:
                 return
-            self.is_over = True
+            self.is_done = True
             self._windows.changed.notify_all()
-        if has_it:  # Only a reply reports success, so this is the dialer's thread.
-            self._leave_session(cancels=False)
+        if is_stored:  # Only a reply reports success, so this is the dialer's thread.
+            self._leave_session(should_cancel=False)
         elif self._number:
-            self._ports.dialer.post(partial(self._leave_session, cancels=True))
-        self._ended(has_it)
+            self._ports.dialer.post(partial(self._leave_session, should_cancel=True))
+        self._on_done(is_stored)
 
-    def _leave_session(self, *, cancels: bool) -> None:
+    def _leave_session(self, *, should_cancel: bool) -> None:
         session = self._session
         if session is None or self._number not in session.uploads:
             return
         del session.uploads[self._number]
-        if cancels:
+        if should_cancel:
             session.notify(self._lane, CancelUpload(self._number))

@@ -94,23 +94,23 @@ class TlsDialer(Dialer):
         self._loop.post(work)
 
     @override
-    def dial(self, handler: DuplexHandler, failed: Callable[[Exception], None]) -> None:
-        self._loop.spawn(self._dial(handler, failed))
+    def dial(self, handler: DuplexHandler, on_failure: Callable[[Exception], None]) -> None:
+        self._loop.spawn(self._dial(handler, on_failure))
 
     async def _dial(self, handler: DuplexHandler, failed: Callable[[Exception], None]) -> None:
         loop, client = asyncio.get_running_loop(), self._client
         upgrade = _Upgrade(client.host_header, handler)
         try:
-            opening = self._threads.submit(client.open_socket)  # Name resolution blocks.
+            socket_future = self._threads.submit(client.open_socket)  # Name resolution blocks.
             try:
-                connected = await asyncio.wrap_future(opening)
+                sock = await asyncio.wrap_future(socket_future)
             except asyncio.CancelledError:
-                opening.add_done_callback(_close_unused)
+                socket_future.add_done_callback(_close_unused)
                 raise
             async with asyncio.timeout(client.timeout_s):
                 await loop.create_connection(
                     lambda: upgrade,
-                    sock=connected,
+                    sock=sock,
                     ssl=client.tls,
                     server_hostname=client.server_name,
                 )
@@ -124,9 +124,9 @@ class TlsDialer(Dialer):
             failed(error)
 
 
-def _close_unused(opening: Future[socket.socket]) -> None:
-    if not opening.cancelled() and opening.exception() is None:
-        opening.result().close()
+def _close_unused(socket_future: Future[socket.socket]) -> None:
+    if not socket_future.cancelled() and socket_future.exception() is None:
+        socket_future.result().close()
 
 
 class _Upgrade(asyncio.Protocol):

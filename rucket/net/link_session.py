@@ -31,7 +31,7 @@ if TYPE_CHECKING:
     from rucket.ports.disk import Buffer
     from rucket.ports.duplex import Duplex
 
-SILENCE_S_MAX: Final = 10.0
+STALL_S_MAX: Final = 10.0
 """A connection is closed if requests are waiting and nothing arrives for this long. This does not
 affect a busy server, which continues to send keep-alives.
 """
@@ -53,21 +53,22 @@ class Call:
     """A request that has not been answered yet.
 
     Attributes:
-        ended: called exactly once, with the reply and its body, or with None if there is no reply.
-        may_repeat: whether the request may be sent again if its connection breaks.
+        on_done: called exactly once, with the reply and its body, or with None if there is no
+            reply.
+        may_retry: whether the request may be sent again if its connection breaks.
     """
 
     number: int
     lane: Lane
     header: bytes
     body: Buffer
-    ended: Callable[[Reply | None, memoryview], None]
-    may_repeat: bool = False
+    on_done: Callable[[Reply | None, memoryview], None]
+    may_retry: bool = False
     sent_s: float = 0.0
 
     def fail(self) -> None:
         """Ends the call without a reply."""
-        self.ended(None, memoryview(b""))
+        self.on_done(None, memoryview(b""))
 
 
 class LinkSession(DuplexHandler):
@@ -76,17 +77,17 @@ class LinkSession(DuplexHandler):
     Requests may be sent while the connection is still being opened.
 
     Args:
-        lost: called once when the session ends, with the calls that are still unanswered.
+        on_lost: called once when the session ends, with the calls that are still unanswered.
 
     Attributes:
         uploads: for each unfinished upload, a function that is called if the session ends.
     """
 
-    def __init__(self, clock: Clock, lost: Callable[[LinkSession, list[Call]], None]) -> None:
+    def __init__(self, clock: Clock, on_lost: Callable[[LinkSession, list[Call]], None]) -> None:
         self.uploads: dict[int, Callable[[], None]] = {}
         self.is_closed = False
         self._clock = clock
-        self._lost = lost
+        self._on_lost = on_lost
         self._stream: Duplex | None = None
         self._reader = FrameReader()
         self._writer = FrameWriter()
@@ -100,7 +101,7 @@ class LinkSession(DuplexHandler):
         return not (self.is_closed or self._is_draining)
 
     @property
-    def silence_s(self) -> float:
+    def stalled_s(self) -> float:
         """How long requests have been waiting without any byte from the server.
 
         The time for connecting does not count, because the dialer has its own timeout.
@@ -128,15 +129,15 @@ class LinkSession(DuplexHandler):
         now_s = self._clock.monotonic_s()
         if self._calls:
             oldest = next(iter(self._calls.values()))
-            if self.silence_s > SILENCE_S_MAX or now_s - oldest.sent_s > CALL_S_MAX:
-                self.abort(may_repeat=False)
+            if self.stalled_s > STALL_S_MAX or now_s - oldest.sent_s > CALL_S_MAX:
+                self.abort(may_retry=False)
         elif self.uploads:
             if now_s - self._sent_s > KEEP_ALIVE_S:
                 self.notify(Lane.CONTROL, KeepAlive())
         elif self._is_draining or now_s - self._sent_s > IDLE_S_MAX:
-            self.abort(may_repeat=False)
+            self.abort(may_retry=False)
 
-    def abort(self, *, may_repeat: bool) -> None:
+    def abort(self, *, may_retry: bool) -> None:
         """Ends the session. Its calls fail, unless they may be repeated on another connection."""
         if self.is_closed:
             return
@@ -147,10 +148,10 @@ class LinkSession(DuplexHandler):
         if self._stream is not None:
             self._stream.abort()
         for call in calls:
-            call.may_repeat = call.may_repeat and may_repeat
+            call.may_retry = call.may_retry and may_retry
         for fail in uploads:
             fail()
-        self._lost(self, calls)
+        self._on_lost(self, calls)
 
     @override
     def opened(self, stream: Duplex) -> None:
@@ -170,7 +171,7 @@ class LinkSession(DuplexHandler):
                 self._handle(*decode_message(FROM_SERVER, message))
         except MalformedMessageError as error:
             _logger.warning("closing a blob transfer connection after a protocol error: %s", error)
-            self.abort(may_repeat=True)
+            self.abort(may_retry=True)
 
     def _handle(self, header: ServerMessage, body: memoryview) -> None:
         if isinstance(header, Closing):
@@ -181,7 +182,7 @@ class LinkSession(DuplexHandler):
                 raise MalformedMessageError(
                     f"received a reply to request {header.call}, which is not pending"
                 )
-            call.ended(header, body)
+            call.on_done(header, body)
 
     @override
     def writable(self) -> None:
@@ -191,4 +192,4 @@ class LinkSession(DuplexHandler):
 
     @override
     def closed(self) -> None:
-        self.abort(may_repeat=True)
+        self.abort(may_retry=True)

@@ -19,13 +19,13 @@ import struct
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from rucket.ports.transport import ConnectionLostError
-from rucket.state.cluster_version import NEWEST
+from rucket.state.cluster_version import NEWEST_CLUSTER_VERSION
 
 if TYPE_CHECKING:
     from rucket.net.framed_connection import FramedConnection
 
 MEMBER_PROTOCOL_FORMAT_VERSION: Final = 1
-MEMBER_FEATURE_LEVEL: Final = NEWEST
+MEMBER_FEATURE_LEVEL: Final = NEWEST_CLUSTER_VERSION
 
 _MAGIC: Final = b"RKTM"
 _HELLO: Final = struct.Struct("<4sHH")
@@ -46,7 +46,7 @@ class UnknownHelloError(ConnectionLostError):
 def encode_member_hello(feature_level: int = MEMBER_FEATURE_LEVEL) -> bytes:
     """Encodes the first message in each direction."""
     start = _HELLO.pack(_MAGIC, MEMBER_PROTOCOL_FORMAT_VERSION, feature_level)
-    return start + _NEWEST.pack(NEWEST)
+    return start + _NEWEST.pack(NEWEST_CLUSTER_VERSION)
 
 
 def decode_member_hello(message: bytes) -> MemberHello:
@@ -76,6 +76,6 @@ async def exchange_hellos(connection: FramedConnection, feature_level: int) -> M
         ConnectionLostError: the peer closed the connection.
     """
     connection.send(encode_member_hello(feature_level))
-    hello, *others = await connection.receive()
-    connection.put_back(others)
+    hello, *remaining = await connection.receive()
+    connection.put_back(remaining)
     return decode_member_hello(hello)

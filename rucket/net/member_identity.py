@@ -31,12 +31,12 @@ if TYPE_CHECKING:
 
     from rucket.ports.clock import Clock
 
-CLOCKS_APART_DAYS_MAX: Final = 365
+CLOCK_SKEW_DAYS_MAX: Final = 365
 """The amount by which certificates are backdated. A node rejects a new certificate if its clock is
 behind by more than this amount.
 """
 
-RUNNING_DAYS_MAX: Final = 10 * 365
+CERTIFICATE_LIFETIME_DAYS: Final = 10 * 365
 """The certificate lifetime. A node must restart within this time, minus any clock skew."""
 
 NO_PEER_KEY: Final = "none"
@@ -44,9 +44,9 @@ NO_PEER_KEY: Final = "none"
 
 _KEY_SIZE_BYTES: Final = 32
 _DOMAIN: Final = ".members.rucket"
-_AUTHORITY: Final = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, "rucket members")])
+_CA_NAME: Final = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, "rucket members")])
 _EPOCH: Final = dt.datetime(1970, 1, 1, tzinfo=dt.UTC)
-_FOR_EVER: Final = dt.datetime(9999, 12, 31, 23, 59, 59, tzinfo=dt.UTC)
+_NO_EXPIRY: Final = dt.datetime(9999, 12, 31, 23, 59, 59, tzinfo=dt.UTC)
 _PEM: Final = serialization.Encoding.PEM
 
 
@@ -94,16 +94,16 @@ class MemberIdentity:
         peer_keys: Sequence[str] = (NO_PEER_KEY,),
     ) -> None:
         self.name = name
-        authority_keys = [_authority_key(secret, purpose, peer_key) for peer_key in peer_keys]
+        ca_keys = [_ca_key(secret, purpose, peer_key) for peer_key in peer_keys]
         now = _EPOCH + dt.timedelta(milliseconds=clock.wall_ms())
         key = Ed25519PrivateKey.generate()
-        trusted = b"".join(_authority_certificate(one).public_bytes(_PEM) for one in authority_keys)
-        shown = key.private_bytes(
+        ca_pem = b"".join(_ca_certificate(ca_key).public_bytes(_PEM) for ca_key in ca_keys)
+        identity_pem = key.private_bytes(
             _PEM, serialization.PrivateFormat.PKCS8, serialization.NoEncryption()
-        ) + _member_certificate(name, key, authority_keys[0], now).public_bytes(_PEM)
-        self.server = _context(ssl.PROTOCOL_TLS_SERVER, trusted, shown)
+        ) + _member_certificate(name, key, ca_keys[0], now).public_bytes(_PEM)
+        self.server = _context(ssl.PROTOCOL_TLS_SERVER, ca_pem, identity_pem)
         self.server.num_tickets = 0  # no resumption, so every connection authenticates
-        self.client = _context(ssl.PROTOCOL_TLS_CLIENT, trusted, shown)
+        self.client = _context(ssl.PROTOCOL_TLS_CLIENT, ca_pem, identity_pem)
 
 
 def _derive(secret: str, info: str, salt: bytes | None = None) -> bytes:
@@ -111,7 +111,7 @@ def _derive(secret: str, info: str, salt: bytes | None = None) -> bytes:
     return derivation.derive(secret.encode())
 
 
-def _authority_key(secret: str, purpose: str, peer_key: str) -> Ed25519PrivateKey:
+def _ca_key(secret: str, purpose: str, peer_key: str) -> Ed25519PrivateKey:
     """Derives the private key of a CA.
 
     The cluster secret is always one of the inputs, because the key that encrypts stored credentials
@@ -123,37 +123,37 @@ def _authority_key(secret: str, purpose: str, peer_key: str) -> Ed25519PrivateKe
     )
 
 
-def _authority_certificate(authority_key: Ed25519PrivateKey) -> x509.Certificate:
+def _ca_certificate(ca_key: Ed25519PrivateKey) -> x509.Certificate:
     """Builds the CA certificate, which is identical on every node."""
-    public_key = authority_key.public_key()
+    public_key = ca_key.public_key()
     return (
         x509.CertificateBuilder()
-        .subject_name(_AUTHORITY)
-        .issuer_name(_AUTHORITY)
+        .subject_name(_CA_NAME)
+        .issuer_name(_CA_NAME)
         .public_key(public_key)
         .serial_number(1)
         .not_valid_before(_EPOCH)
-        .not_valid_after(_FOR_EVER)
+        .not_valid_after(_NO_EXPIRY)
         .add_extension(x509.BasicConstraints(ca=True, path_length=0), critical=True)
         .add_extension(_key_usage(signs_certificates=True), critical=True)
         .add_extension(x509.SubjectKeyIdentifier.from_public_key(public_key), critical=False)
-        .sign(authority_key, None)
+        .sign(ca_key, None)
     )
 
 
 def _member_certificate(
-    name: str, key: Ed25519PrivateKey, authority_key: Ed25519PrivateKey, now: dt.datetime
+    name: str, key: Ed25519PrivateKey, ca_key: Ed25519PrivateKey, now: dt.datetime
 ) -> x509.Certificate:
     uses = [ExtendedKeyUsageOID.SERVER_AUTH, ExtendedKeyUsageOID.CLIENT_AUTH]
-    issuer = x509.AuthorityKeyIdentifier.from_issuer_public_key(authority_key.public_key())
+    issuer = x509.AuthorityKeyIdentifier.from_issuer_public_key(ca_key.public_key())
     return (
         x509.CertificateBuilder()
         .subject_name(x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, name)]))
-        .issuer_name(_AUTHORITY)
+        .issuer_name(_CA_NAME)
         .public_key(key.public_key())
         .serial_number(x509.random_serial_number())
-        .not_valid_before(now - dt.timedelta(days=CLOCKS_APART_DAYS_MAX))
-        .not_valid_after(now + dt.timedelta(days=RUNNING_DAYS_MAX))
+        .not_valid_before(now - dt.timedelta(days=CLOCK_SKEW_DAYS_MAX))
+        .not_valid_after(now + dt.timedelta(days=CERTIFICATE_LIFETIME_DAYS))
         .add_extension(x509.BasicConstraints(ca=False, path_length=None), critical=True)
         .add_extension(_key_usage(signs_certificates=False), critical=True)
         .add_extension(x509.ExtendedKeyUsage(uses), critical=False)
@@ -161,7 +161,7 @@ def _member_certificate(
         .add_extension(
             x509.SubjectAlternativeName([x509.DNSName(server_name(name))]), critical=False
         )
-        .sign(authority_key, None)
+        .sign(ca_key, None)
     )
 
 
@@ -179,15 +179,15 @@ def _key_usage(*, signs_certificates: bool) -> x509.KeyUsage:
     )
 
 
-def _context(protocol: int, trusted: bytes, shown: bytes) -> ssl.SSLContext:
+def _context(protocol: int, ca_pem: bytes, identity_pem: bytes) -> ssl.SSLContext:
     context = ssl.SSLContext(protocol)
     context.minimum_version = ssl.TLSVersion.TLSv1_3
     context.verify_mode = ssl.CERT_REQUIRED
-    context.load_verify_locations(cadata=trusted.decode())
+    context.load_verify_locations(cadata=ca_pem.decode())
     # The ssl module loads keys only from files, and the key must not be written to disk.
     descriptor = create_memory_file("member")
     try:
-        os.write(descriptor, shown)
+        os.write(descriptor, identity_pem)
         context.load_cert_chain(f"/proc/self/fd/{descriptor}")
     finally:
         os.close(descriptor)

@@ -16,11 +16,11 @@ from typing import TYPE_CHECKING, Any, Final
 
 from typing_extensions import override
 
-from rucket.net.acceptor import ACCEPTED_AT_ONCE, Acceptor, first_bytes, for_transport
+from rucket.net.acceptor import ACCEPT_BATCH_SIZE, Acceptor, detach_for_transport, peek_first_bytes
 from rucket.net.framed_connection import FramedConnection, FramingFault
 from rucket.net.member_handshake import MEMBER_FEATURE_LEVEL, UnknownHelloError, exchange_hellos
 from rucket.net.member_identity import peer_name, server_name
-from rucket.net.refused_connections import Refusal, RefusedConnections, explain_certificate
+from rucket.net.refused_connections import Refusal, RefusedConnections, explain_certificate_error
 from rucket.ports.member_transport import MemberTransport
 from rucket.ports.transport import Connection, ConnectionLostError, Listener
 
@@ -38,7 +38,7 @@ CONNECTIONS_PER_MEMBER_MAX: Final = 8
 closed, because it is probably left over from a power failure.
 """
 
-HANDSHAKES_MAX: Final = ACCEPTED_AT_ONCE
+HANDSHAKES_MAX: Final = ACCEPT_BATCH_SIZE
 """The maximum number of concurrent handshakes. Above this limit, the oldest handshake is aborted.
 Legitimate nodes complete their handshakes long before that happens.
 """
@@ -56,8 +56,8 @@ _logger = logging.getLogger(__name__)
 class _RefusedError(Exception):
     """An incoming connection is rejected."""
 
-    def __init__(self, refusal: Refusal, why: str) -> None:
-        super().__init__(why)
+    def __init__(self, refusal: Refusal, reason: str) -> None:
+        super().__init__(reason)
         self.refusal = refusal
 
 
@@ -96,8 +96,8 @@ class MemberSockets(MemberTransport):
     async def connect(self, member: str) -> Connection:
         host, port = self.addresses[member]
         connection = FramedConnection()
-        with ExitStack() as unless_connected:
-            unless_connected.callback(connection.abort)
+        with ExitStack() as cleanup:
+            cleanup.callback(connection.abort)
             try:
                 async with asyncio.timeout(self.timeout_s):
                     await asyncio.get_running_loop().create_connection(
@@ -108,14 +108,14 @@ class MemberSockets(MemberTransport):
                         server_hostname=server_name(member),
                         ssl_shutdown_timeout=self.timeout_s,
                     )
-                    self.set_options(_of_transport(connection, "socket"))
+                    self.set_options(_transport_info(connection, "socket"))
                     await self.handshake(connection, member)
             except (OSError, ConnectionLostError) as error:
                 reason = self._explain(error)
                 raise ConnectionLostError(
                     f"can't connect to node {member} at {host}, port {port}: {reason}"
                 ) from error
-            unless_connected.pop_all()
+            cleanup.pop_all()
         return connection
 
     async def handshake(self, connection: FramedConnection, member: str) -> None:
@@ -131,7 +131,7 @@ class MemberSockets(MemberTransport):
         if isinstance(error, TimeoutError):
             return f"no response within {self.timeout_s:g} s"
         if isinstance(error, ssl.SSLCertVerificationError):
-            return explain_certificate(error)
+            return explain_certificate_error(error)
         if isinstance(error, ConnectionLostError) and not isinstance(error, UnknownHelloError):
             return "the peer closed the connection: see its log for the reason"
         return str(error)
@@ -143,20 +143,18 @@ class MemberSockets(MemberTransport):
         Raises:
             OSError: the address is not local, or the port is in use.
         """
-        listening = socket.create_server(
+        listener = socket.create_server(
             self._bind,
             family=socket.AF_INET6 if ":" in self._bind[0] else socket.AF_INET,
             backlog=_BACKLOG,
         )
-        listening.settimeout(0)
-        return MemberListener(self, handler, listening)
+        listener.settimeout(0)
+        return MemberListener(self, handler, listener)
 
-    def set_options(self, connected: socket.socket) -> None:
+    def set_options(self, sock: socket.socket) -> None:
         """Disables Nagle's algorithm and sets a timeout for peers that stop reading."""
-        connected.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-        connected.setsockopt(
-            socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT, round(self.timeout_s * 1000)
-        )
+        sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT, round(self.timeout_s * 1000))
 
 
 class MemberListener(Listener):
@@ -164,33 +162,33 @@ class MemberListener(Listener):
 
     Args:
         handler: runs as a task for each connection.
-        listening: a non-blocking listening socket, which `close` closes.
+        listener: a non-blocking listening socket, which `close` closes.
     """
 
     def __init__(
         self,
         sockets: MemberSockets,
         handler: Callable[[Connection, str], Awaitable[None]],
-        listening: socket.socket,
+        listener: socket.socket,
     ) -> None:
         self._sockets = sockets
         self._handler = handler
         self._tasks: set[asyncio.Task[None]] = set()
-        self._shaking: dict[asyncio.Task[None], str] = {}
+        self._handshakes: dict[asyncio.Task[None], str] = {}
         self._connections: defaultdict[str, dict[FramedConnection, None]] = defaultdict(dict)
         self._is_closed = False
-        self.port: int = listening.getsockname()[1]
-        self._acceptor = Acceptor(listening, self._accepted)
+        self.port: int = listener.getsockname()[1]
+        self._acceptor = Acceptor(listener, self._on_accept)
 
     @override
     def close(self) -> None:
         if not self._is_closed:
             self._is_closed = True
             self._acceptor.close()
-            for task in self._shaking:
+            for task in self._handshakes:
                 task.cancel()
 
-    def _accepted(self, client: socket.socket) -> None:
+    def _on_accept(self, client: socket.socket) -> None:
         task = asyncio.get_running_loop().create_task(self._serve(client))
         self._tasks.add(task)
         task.add_done_callback(self._tasks.discard)
@@ -207,28 +205,30 @@ class MemberListener(Listener):
             client.close()
             return
         connection = FramedConnection()
-        member = await self._let_in(connection, client, host)
+        member = await self._authenticate(connection, client, host)
         if member:
             await self._handle(connection, member, host)
         if connection.fault is not None:
             self._refuse(_FAULTS[connection.fault], host, connection.fault)
 
-    async def _let_in(self, connection: FramedConnection, client: socket.socket, host: str) -> str:
+    async def _authenticate(
+        self, connection: FramedConnection, client: socket.socket, host: str
+    ) -> str:
         """Runs the handshake and returns the peer's name, or an empty string if it is rejected."""
         task = asyncio.current_task()
         assert task is not None, "this coroutine must run in a task"
-        if len(self._shaking) >= HANDSHAKES_MAX:
-            oldest = next(iter(self._shaking))
+        if len(self._handshakes) >= HANDSHAKES_MAX:
+            oldest = next(iter(self._handshakes))
             reason = f"{HANDSHAKES_MAX} handshakes are already in progress"
-            self._refuse(Refusal.TOO_MANY, self._shaking.pop(oldest), reason)
+            self._refuse(Refusal.TOO_MANY, self._handshakes.pop(oldest), reason)
             oldest.cancel()
-        self._shaking[task] = host
-        with ExitStack() as unless_let_in:
-            unless_let_in.callback(client.close)
-            unless_let_in.callback(connection.abort)
+        self._handshakes[task] = host
+        with ExitStack() as cleanup:
+            cleanup.callback(client.close)
+            cleanup.callback(connection.abort)
             try:
                 async with asyncio.timeout(self._sockets.timeout_s):
-                    member = await self._shake_hands(connection, client)
+                    member = await self._tls_handshake(connection, client)
                     await self._sockets.handshake(connection, member)
             except TimeoutError:
                 reason = f"no TLS handshake within {self._sockets.timeout_s:g} s"
@@ -240,33 +240,33 @@ class MemberListener(Listener):
             except (OSError, ConnectionLostError) as error:
                 _logger.debug("the client at %s has closed the connection: %s", host, error)
             else:
-                unless_let_in.pop_all()
+                cleanup.pop_all()
                 return member
             finally:
-                self._shaking.pop(task, None)
+                self._handshakes.pop(task, None)
         return ""
 
-    async def _shake_hands(self, connection: FramedConnection, client: socket.socket) -> str:
+    async def _tls_handshake(self, connection: FramedConnection, client: socket.socket) -> str:
         """Runs the TLS handshake and returns the peer's name.
 
         Raises:
             _RefusedError: the peer is not a node of this cluster.
         """
-        begin = await first_bytes(client, 1)
-        if not begin:
+        first_byte = await peek_first_bytes(client, 1)
+        if not first_byte:
             raise ConnectionLostError("the client sent no data")
-        if begin != _TLS_HANDSHAKE:
+        if first_byte != _TLS_HANDSHAKE:
             raise _RefusedError(
                 Refusal.NO_TLS, "the client does not use TLS, so it is not a Rucket node"
             )
         try:
             await asyncio.get_running_loop().connect_accepted_socket(
                 lambda: connection,
-                for_transport(client),
+                detach_for_transport(client),
                 ssl=self._sockets.identity.server,
                 ssl_shutdown_timeout=self._sockets.timeout_s,
             )
-            member = peer_name(_of_transport(connection, "ssl_object"))
+            member = peer_name(_transport_info(connection, "ssl_object"))
         except TimeoutError:
             raise
         except OSError as error:
@@ -299,11 +299,11 @@ class MemberListener(Listener):
             connections.pop(connection, None)
             connection.close()
 
-    def _refuse(self, refusal: Refusal, host: str, why: str) -> None:
-        self._sockets.refused.report(refusal, host, why)
+    def _refuse(self, refusal: Refusal, host: str, reason: str) -> None:
+        self._sockets.refused.report(refusal, host, reason)
 
 
-def _of_transport(connection: FramedConnection, name: str) -> Any:
+def _transport_info(connection: FramedConnection, name: str) -> Any:
     """Returns a property of the connection's transport.
 
     Raises ConnectionResetError if the connection was closed before it was set up.

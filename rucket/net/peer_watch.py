@@ -47,7 +47,7 @@ class WatchedPeer(Protocol):
         ...
 
 
-class PeerWatch:
+class PeerMonitor:
     """Owns the threads that monitor and communicate with a process's peers.
 
     The number of threads does not depend on the number of peers.

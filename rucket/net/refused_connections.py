@@ -7,7 +7,7 @@ import enum
 import logging
 from typing import TYPE_CHECKING, Final, Protocol
 
-from rucket.net.member_identity import CLOCKS_APART_DAYS_MAX
+from rucket.net.member_identity import CLOCK_SKEW_DAYS_MAX
 
 if TYPE_CHECKING:
     import ssl
@@ -15,7 +15,7 @@ if TYPE_CHECKING:
 LOG_INTERVAL_S: Final = 10.0
 """The minimum interval between log lines for the same refusal reason."""
 
-_NOT_YET_VALID, _EXPIRED, _OTHER_NAME = 9, 10, 62  # X509_V_ERR_…
+_NOT_YET_VALID, _EXPIRED, _HOSTNAME_MISMATCH = 9, 10, 62  # X509_V_ERR_…
 
 _logger = logging.getLogger(__name__)
 
@@ -54,22 +54,22 @@ class RefusedConnections:
         self._observer = observer
         self._suppressed_until_s: dict[Refusal, float] = {}
 
-    def report(self, refusal: Refusal, host: str, why: str) -> None:
+    def report(self, refusal: Refusal, host: str, reason: str) -> None:
         """Reports that a connection from `host` was refused."""
         self._observer.refused(refusal.value)
         now_s = asyncio.get_running_loop().time()
         if now_s >= self._suppressed_until_s.get(refusal, now_s):
             self._suppressed_until_s[refusal] = now_s + LOG_INTERVAL_S
-            _logger.warning("refused a cluster connection from %s: %s", host, why)
+            _logger.warning("refused a cluster connection from %s: %s", host, reason)
 
 
-def explain_certificate(error: ssl.SSLCertVerificationError) -> str:
+def explain_certificate_error(error: ssl.SSLCertVerificationError) -> str:
     """Explains why the peer's certificate was rejected."""
-    if error.verify_code == _OTHER_NAME:
+    if error.verify_code == _HOSTNAME_MISMATCH:
         return "another node has this address: correct cluster.peers"
     if error.verify_code in {_NOT_YET_VALID, _EXPIRED}:
         return (
-            f"the clocks of the peer and this node are more than {CLOCKS_APART_DAYS_MAX} days apart"
+            f"the clocks of the peer and this node are more than {CLOCK_SKEW_DAYS_MAX} days apart"
         )
     return (
         "the peer has a different cluster.secret, or its first peer key is not in this node's "

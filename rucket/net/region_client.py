@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Final, TypeVar
 
 from typing_extensions import override
 
-from rucket.model.errors import RegionRefusesError, RegionUnreachableError
+from rucket.model.errors import RegionRejectedError, RegionUnreachableError
 from rucket.model.key_messages import KeyReply, WriteDecision
 from rucket.model.region_messages import (
     MESSAGE_SIZE_BYTES_MAX,
@@ -29,7 +29,7 @@ from rucket.model.region_messages import (
     encode_piece,
 )
 from rucket.net.forwarded_call import ForwardedCall
-from rucket.net.http_client import FAILURES
+from rucket.net.http_client import REQUEST_ERRORS
 from rucket.observe.traces import TRACE_PARENT
 from rucket.ports.regions import ForwardedResponse, PeerRegion
 from rucket.ports.spans import begin_span
@@ -44,7 +44,7 @@ if TYPE_CHECKING:
     from rucket.ports.disk import Buffer
     from rucket.ports.regions import ForwardedRequest, ForwardedStream
 
-CONNECT_S: Final = 5.0
+CONNECT_TIMEOUT_S: Final = 5.0
 RESPONSE_TIMEOUT_S: Final = 60.0
 """The response timeout, which allows for syncing changes and transferring a large piece."""
 
@@ -66,9 +66,9 @@ class RegionClient(PeerRegion):
     ) -> None:
         self._name = name
         self._nodes = nodes
-        self._first = 0
+        self._preferred_index = 0
         self._wait_s = wait_s
-        self._ended = threading.Event()
+        self._closed = threading.Event()
 
     @property
     @override
@@ -76,16 +76,16 @@ class RegionClient(PeerRegion):
         return self._name
 
     @override
-    def handshake(self, own_name: str) -> RegionHandshake:
-        return self._understood(self._send_request("GET", f"?{own_name}"), RegionHandshake)
+    def handshake(self, local_region: str) -> RegionHandshake:
+        return self._decode_response(self._send_request("GET", f"?{local_region}"), RegionHandshake)
 
     @override
-    def report(self, batch: Batch) -> BatchResponse:
-        response = self._understood(
+    def send_changes(self, batch: Batch) -> BatchResponse:
+        response = self._decode_response(
             self._send_request("POST", "/changes", encode_message(batch)), BatchResponse
         )
         if len(response.results) != len(batch.changes):
-            raise RegionRefusesError(
+            raise RegionRejectedError(
                 f"region {self._name} sent a response that does not match the request"
             )
         return response
@@ -93,7 +93,7 @@ class RegionClient(PeerRegion):
     @override
     def open_upload(self, request: UploadRequest) -> UploadState:
         data = self._send_request("POST", "/uploads", encode_message(request))
-        return self._understood(data, UploadState)
+        return self._decode_response(data, UploadState)
 
     @override
     def send_piece(self, name: str, upload_id: bytes, number: int, data: Buffer) -> None:
@@ -121,8 +121,8 @@ class RegionClient(PeerRegion):
             pooled = self._first_response(lambda node: node.borrow(RESPONSE_TIMEOUT_S))
             try:
                 return self._forward_over(pooled, request, trace)
-            except FAILURES as error:
-                self._first = (self._first + 1) % len(self._nodes)
+            except REQUEST_ERRORS as error:
+                self._preferred_index = (self._preferred_index + 1) % len(self._nodes)
                 message = f"region {self._name} did not respond: {_cause(error)}"
                 raise RegionUnreachableError(message) from error
 
@@ -145,37 +145,40 @@ class RegionClient(PeerRegion):
             return self._first_response(open_at)
 
     def _throttle(self, size_bytes: int) -> None:
-        if self._ended.wait(self._wait_s(size_bytes)):
+        if self._closed.wait(self._wait_s(size_bytes)):
             raise RegionUnreachableError(f"the client for region {self._name} is closed")
 
-    def _first_response(self, ask: Callable[[HttpClient], T]) -> T:
+    def _first_response(self, send: Callable[[HttpClient], T]) -> T:
         """Tries the nodes in turn and returns the first response."""
         reasons = []
-        for place in (*range(self._first, len(self._nodes)), *range(self._first)):
-            if self._ended.is_set():
+        for index in (
+            *range(self._preferred_index, len(self._nodes)),
+            *range(self._preferred_index),
+        ):
+            if self._closed.is_set():
                 raise RegionUnreachableError(f"the client for region {self._name} is closed")
-            node = self._nodes[place]
+            node = self._nodes[index]
             try:
-                response = ask(node)
-            except FAILURES as error:
-                self._refuse_foreign(node, error)
+                response = send(node)
+            except REQUEST_ERRORS as error:
+                self._raise_if_unauthenticated(node, error)
                 reasons.append(f"{node.host_header}: {_cause(error)}")
             else:
-                self._first = place
+                self._preferred_index = index
                 return response
         raise RegionUnreachableError(f"region {self._name} is not responding: {'; '.join(reasons)}")
 
     @override
     def close(self) -> None:
-        self._ended.set()
+        self._closed.set()
         for node in self._nodes:
             node.close()
 
-    def _understood(self, data: bytes, kind: type[T]) -> T:
+    def _decode_response(self, data: bytes, kind: type[T]) -> T:
         try:
             return decode_message(data, kind)
         except MalformedMessageError as error:
-            raise RegionRefusesError(
+            raise RegionRejectedError(
                 f"cannot decode the response from region {self._name} ({error}): check that both "
                 "regions run the same version"
             ) from error
@@ -187,7 +190,7 @@ class RegionClient(PeerRegion):
         response = self._exchange("POST", path, encode_message(message))
         if response.status == HTTPStatus.NOT_FOUND:
             return None
-        return self._understood(self._body_of(response), kind)
+        return self._decode_response(self._body_of(response), kind)
 
     def _exchange(self, method: str, path: str, body: bytes) -> HttpResponse:
         with begin_span("ask region", **{"rucket.region": self._name}) as span:
@@ -205,20 +208,20 @@ class RegionClient(PeerRegion):
 
     def _body_of(self, response: HttpResponse) -> bytes:
         if response.status == HTTPStatus.OK:
-            if not response.is_whole:
-                raise RegionRefusesError(f"region {self._name} sent a response that is too large")
+            if not response.is_complete:
+                raise RegionRejectedError(f"region {self._name} sent a response that is too large")
             return response.body
         reason = response.body.decode(errors="replace")[:500]
         if response.status == HTTPStatus.INSUFFICIENT_STORAGE:
             reason = f"the region is out of space: {reason}"
-        raise RegionRefusesError(f"region {self._name} refused the request: {reason}")
+        raise RegionRejectedError(f"region {self._name} refused the request: {reason}")
 
-    def _refuse_foreign(self, node: HttpClient, error: Exception) -> None:
+    def _raise_if_unauthenticated(self, node: HttpClient, error: Exception) -> None:
         """Raises if the peer failed authentication, which a retry cannot fix."""
         if isinstance(error, ssl.SSLCertVerificationError) or (
             isinstance(error, ssl.SSLError) and "ALERT" in str(error).upper()
         ):
-            raise RegionRefusesError(
+            raise RegionRejectedError(
                 f"the server at {node.host_header} isn't region {self._name} of this deployment, "
                 f"or its certificate has expired ({_cause(error)}). Check that geo.secret is the "
                 "same in all regions. Check that geo.peer_keys in every region includes the "

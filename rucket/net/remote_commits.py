@@ -70,7 +70,7 @@ class _PendingRequest(msgspec.Struct, eq=False):
     look_count: int = 0
     is_repeated: bool = False
 
-    def message_again(self, position: int) -> bytes:
+    def retry_message(self, position: int) -> bytes:
         """Returns the message to send on a new connection, given the node's current position."""
         if self.first_sent_at is None:
             self.first_sent_at = position
@@ -108,7 +108,7 @@ class RemoteCommits(Commits, Cluster):
         self._timeout_s = timeout_s
         self._check_disk = check_disk
         self._has_lease = has_lease
-        self._obstacle = ""
+        self._unavailable_reason = ""
         self._connection: Connection | None = None
         self._waiting: dict[int, _PendingRequest] = {}
         self._position = 0
@@ -119,7 +119,7 @@ class RemoteCommits(Commits, Cluster):
         """Starts connecting, and reconnecting as needed, in the background."""
         self._background = [
             self._tasks.spawn_essential(self._run(), "commit-connection"),
-            self._tasks.spawn_essential(self._give_up_late(), "commit-timeout"),
+            self._tasks.spawn_essential(self._expire_requests(), "commit-timeout"),
         ]
 
     def close(self) -> None:
@@ -162,8 +162,8 @@ class RemoteCommits(Commits, Cluster):
         return view
 
     async def _send_request(self, kind: RequestKind, payload: bytes) -> Any:
-        if self._obstacle:
-            raise DeviceUnavailableError(self._obstacle)
+        if self._unavailable_reason:
+            raise DeviceUnavailableError(self._unavailable_reason)
         self._last_request_id += 1
         request_id = self._last_request_id
         message, promise = encode(kind, request_id, payload), self._tasks.promise()
@@ -179,25 +179,25 @@ class RemoteCommits(Commits, Cluster):
             self._waiting.pop(request_id, None)
             raise
 
-    async def _give_up_late(self) -> NoReturn:
+    async def _expire_requests(self) -> NoReturn:
         """Fails the requests that have timed out.
 
         A periodic scan is much cheaper than a timer for each request.
         """
         while True:
             await self._tasks.sleep(self._timeout_s / _CHECKS_PER_TIMEOUT)
-            for question in self._waiting.values():
-                question.look_count += 1
-                if question.look_count > _CHECKS_PER_TIMEOUT:
+            for request in self._waiting.values():
+                request.look_count += 1
+                if request.look_count > _CHECKS_PER_TIMEOUT:
                     error = CommitUnknownError("the node process did not respond in time")
-                    question.promise.set_exception(error)
+                    request.promise.set_exception(error)
 
     async def _run(self) -> NoReturn:
         while True:
             try:
                 connection = await self._transport.connect(self._endpoint)
                 try:
-                    await self._use(connection)
+                    await self._run_connection(connection)
                 finally:
                     self._connection = None
                     connection.close()
@@ -217,39 +217,39 @@ class RemoteCommits(Commits, Cluster):
         except DeviceError as error:
             if error.is_exhaustion:
                 return
-            if not self._obstacle:
+            if not self._unavailable_reason:
                 _logger.error("writes are failing with 503: %s", error)  # noqa: TRY400
-            self._obstacle = f"this node cannot accept writes at the moment: {error}"
+            self._unavailable_reason = f"this node cannot accept writes at the moment: {error}"
         else:
-            self._obstacle = ""
-        if self._obstacle:
+            self._unavailable_reason = ""
+        if self._unavailable_reason:
             # A refused command must not be sent if the node returns before its caller runs.
             refused, self._waiting = self._waiting, {}
-            for question in refused.values():
-                was_sent = question.first_sent_at is not None
+            for request in refused.values():
+                was_sent = request.first_sent_at is not None
                 kind = CommitUnknownError if was_sent else DeviceUnavailableError
-                question.promise.set_exception(kind(self._obstacle))
+                request.promise.set_exception(kind(self._unavailable_reason))
 
-    async def _use(self, connection: Connection) -> None:
+    async def _run_connection(self, connection: Connection) -> None:
         connection.send(encode_hello())
         messages = await connection.receive()
         self._position = check_hello(messages[0])
-        self._obstacle = ""
+        self._unavailable_reason = ""
         self._connection = connection
-        for question in list(self._waiting.values()):
-            connection.send(question.message_again(self._position))
+        for request in list(self._waiting.values()):
+            connection.send(request.retry_message(self._position))
         messages = messages[1:]
         while True:
             for message in messages:
-                self._settle(message)
+                self._handle_response(message)
             messages = await connection.receive()
 
-    def _settle(self, response: bytes) -> None:
+    def _handle_response(self, response: bytes) -> None:
         kind, request_id, payload = decode(response)
-        question = self._waiting.pop(request_id, None)
-        if question is None:
+        request = self._waiting.pop(request_id, None)
+        if request is None:
             return
-        promise = question.promise
+        promise = request.promise
         if kind == ResponseKind.OUTCOME:
             try:
                 self._position, encoded = split_position(payload)
@@ -258,7 +258,7 @@ class RemoteCommits(Commits, Cluster):
                 promise.set_exception(
                     CommitUnknownError(f"cannot decode the response of the node process: {error}")
                 )
-        elif question.is_repeated:
+        elif request.is_repeated:
             # The refusal covers only this attempt. The first attempt may still be in a Raft log.
             reason = f"a retried commit was refused, but may still succeed: {str(payload, 'utf-8')}"
             promise.set_exception(CommitUnknownError(reason))

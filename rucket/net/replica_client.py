@@ -34,39 +34,46 @@ from typing_extensions import override
 
 from rucket.model.crc32c import crc32c
 from rucket.model.errors import DeviceError, DeviceUnavailableError
-from rucket.model.group_messages import decode_confirmations, decode_run, encode_digests
-from rucket.model.health import HEARTBEAT_S, Health, Heartbeats
+from rucket.model.group_messages import decode_bulk_read, decode_confirmations, encode_digests
+from rucket.model.health import HEARTBEAT_S, FailureDetector, Health
 from rucket.model.records import UNDECODABLE
 from rucket.model.replica_messages import (
+    BACKLOG,
     CRC,
     CRC_HEADER,
+    DISK_USAGE,
     HEAD_SIZE_BYTES,
     IDS_PER_REQUEST_MAX,
     NUMBER,
     PATH,
     READ_SIZE_BYTES_MAX,
-    ROOM,
-    WORK,
     MalformedMessageError,
     decode_sizes,
 )
 from rucket.net.elastic_threads import ElasticThreads
-from rucket.net.http_client import FAILURES, IDLE_S_MAX
+from rucket.net.http_client import IDLE_S_MAX, REQUEST_ERRORS
 from rucket.net.link_client import PeerLink
 from rucket.net.link_dialer import TlsDialer
-from rucket.net.peer_watch import PeerWatch
-from rucket.net.refused_connections import explain_certificate
+from rucket.net.peer_watch import PeerMonitor
+from rucket.net.refused_connections import explain_certificate_error
 from rucket.ports.cluster import NodeReport, NodeWork
 from rucket.ports.jobs import JobStatus
 from rucket.ports.log import LogEntry
-from rucket.ports.replicas import BlobHead, BlobPeer, DiskUsage, PendingRead, ReplicaUpload, never
+from rucket.ports.replicas import (
+    BlobHead,
+    BlobPeer,
+    DiskUsage,
+    PendingRead,
+    ReplicaUpload,
+    never_skip,
+)
 from rucket.ports.spans import NO_SPAN, begin_span
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping, Sequence
     from struct import Struct
 
-    from rucket.model.group_messages import GroupDigest, Run
+    from rucket.model.group_messages import BulkRead, GroupDigest
     from rucket.model.names import BlobId
     from rucket.net.http_client import Connection, HttpClient, HttpResponse
     from rucket.ports.clock import Clock
@@ -75,11 +82,11 @@ if TYPE_CHECKING:
 T = TypeVar("T")
 
 THREAD_COUNT: Final = 8
-CONNECT_S: Final = 2.0
+CONNECT_TIMEOUT_S: Final = 2.0
 """The connection timeout. It is long enough for an overloaded machine to complete a handshake."""
 
 RESPONSE_TIMEOUT_S: Final = 2.0
-DURABLE_S: Final = 30.0
+SYNC_TIMEOUT_S: Final = 30.0
 """The time that a peer has to sync a blob to disk. Large blobs get additional time. The watchdog
 detects unresponsive peers separately.
 """
@@ -91,7 +98,7 @@ UPLOAD_WAITING_BYTES_MAX: Final = 4 * 1024 * 1024
 WAITING_BYTES_MAX: Final = 32 * 1024 * 1024
 PENDING_DELETES_MAX: Final = 100_000
 
-_FAILURES: Final = (*FAILURES, ValueError)
+_REQUEST_ERRORS: Final = (*REQUEST_ERRORS, ValueError)
 """The exceptions that indicate a failed request. They include ValueError, which is raised when
 another thread has shut down the connection.
 """
@@ -109,7 +116,7 @@ class ReplicaClient(BlobPeer):
     """
 
     def __init__(
-        self, name: str, client: HttpClient, clock: Clock, watch: PeerWatch | None = None
+        self, name: str, client: HttpClient, clock: Clock, watch: PeerMonitor | None = None
     ) -> None:
         self.name = name
         self.changed = threading.Condition()
@@ -118,27 +125,27 @@ class ReplicaClient(BlobPeer):
         self._clock = clock
         self._is_unreachable = False
         self._busy: dict[Connection, float] = {}
-        self._doomed: deque[BlobId] = deque()
+        self._pending_deletes: deque[BlobId] = deque()
         self._is_deleting = False
         self._threads = ElasticThreads(THREAD_COUNT, f"copies-{name}")
         # Reads have their own pool, because they are latency-sensitive and uploads can wait on slow
         # devices.
         self._readers = ElasticThreads(THREAD_COUNT, f"fragments-{name}")
-        self._heartbeats = Heartbeats(clock.monotonic_s())
-        self._beaten_s = clock.monotonic_s()
+        self._detector = FailureDetector(clock.monotonic_s())
+        self._last_heartbeat_s = clock.monotonic_s()
         self._is_closed = threading.Event()
         self._prober = ElasticThreads(1, f"probe-{name}")
         self._probing: Future[None] | None = None
         self._reported: Health | None = None
         self._was_needed = False
         self._owns_watch = watch is None
-        self._watch = watch or PeerWatch()
+        self._watch = watch or PeerMonitor()
         self._link = PeerLink(self, TlsDialer(self._watch.loop, client), clock)
         self._watch.add(self)
 
     def close(self) -> None:
         """Waits a bounded time for requests in progress, then closes all connections."""
-        self._link.close(DURABLE_S)
+        self._link.close(SYNC_TIMEOUT_S)
         self._threads.close()
         self._readers.close()
         self._is_closed.set()
@@ -163,7 +170,7 @@ class ReplicaClient(BlobPeer):
 
     @property
     @override
-    def is_unwell(self) -> bool:
+    def is_unhealthy(self) -> bool:
         return self.health is not Health.HEALTHY
 
     @property
@@ -171,7 +178,7 @@ class ReplicaClient(BlobPeer):
         """The peer's current health."""
         if self._is_unreachable:
             return Health.FAILED
-        return self._reported or self._heartbeats.health(self._clock.monotonic_s())
+        return self._reported or self._detector.health(self._clock.monotonic_s())
 
     def check(self, reported: Health | None) -> Health:
         """See `WatchedPeer.check`."""
@@ -183,13 +190,13 @@ class ReplicaClient(BlobPeer):
             if self._needs_probe(now_s):
                 if self._probing is None or self._probing.done():
                     self._was_needed = False
-                    self._probing = self._prober.submit(self._poll)
-            elif reported is None and now_s - self._beaten_s >= HEARTBEAT_S:
-                self._beaten_s = now_s
+                    self._probing = self._prober.submit(self._probe)
+            elif reported is None and now_s - self._last_heartbeat_s >= HEARTBEAT_S:
+                self._last_heartbeat_s = now_s
                 if self._watch.uses_links:
-                    self._link.ping(partial(self._heard, now_s))
+                    self._link.ping(partial(self._record_heartbeat, now_s))
                 else:
-                    self._readers.submit(self._beat)
+                    self._readers.submit(self._send_heartbeat)
         return self.health
 
     def _needs_probe(self, now_s: float) -> bool:
@@ -198,51 +205,51 @@ class ReplicaClient(BlobPeer):
             return self._was_needed or not is_reported_down
         with self.changed:
             since_s = min(self._busy.values(), default=now_s)
-        return is_reported_down or max(now_s - since_s, self._link.silence_s) > WAIT_S_MAX
+        return is_reported_down or max(now_s - since_s, self._link.stalled_s) > WAIT_S_MAX
 
-    def _beat(self) -> None:
+    def _send_heartbeat(self) -> None:
         """Sends a heartbeat request over HTTP."""
-        began_s = self._clock.monotonic_s()
+        started_s = self._clock.monotonic_s()
         with suppress(DeviceError):
             self._send_request("GET", "")
-            self._heard(began_s)
+            self._record_heartbeat(started_s)
 
-    def _heard(self, began_s: float) -> None:
+    def _record_heartbeat(self, started_s: float) -> None:
         now_s = self._clock.monotonic_s()
-        self._heartbeats.heard(now_s, now_s - began_s)
+        self._detector.record_heartbeat(now_s, now_s - started_s)
 
-    def _poll(self) -> None:
+    def _probe(self) -> None:
         """Probes the peer on a new connection."""
         try:
             with closing(self._client.connect()) as connection:
                 connection.send_request("GET", PATH, {}, b"", READ_SIZE_BYTES_MAX)
-        except _FAILURES as error:
-            self.is_gone(error)
+        except _REQUEST_ERRORS as error:
+            self.mark_down(error)
             return
         if self._is_unreachable:
             now_s = self._clock.monotonic_s()
-            self._heartbeats.heard(now_s, 0.0)
+            self._detector.record_heartbeat(now_s, 0.0)
             self._is_unreachable = False
             _logger.warning("node %s is responding again", self.name)
 
-    def is_gone(self, error: Exception) -> None:
+    def mark_down(self, error: Exception) -> None:
         """Marks the peer as down. Requests fail immediately until it responds again."""
         with self.changed:
             was_unreachable, self._is_unreachable = self._is_unreachable, True
             busy = list(self._busy)
             self.changed.notify_all()
         for connection in busy:
-            connection.cut_off()
+            connection.interrupt()
         self._link.reset()
         self._client.close()
-        self._heartbeats.failed()
+        self._detector.mark_failed()
         if not was_unreachable:
             if isinstance(error, ssl.SSLCertVerificationError):
-                reason = explain_certificate(error)
+                reason = explain_certificate_error(error)
             else:
                 reason = f"{type(error).__name__} {error}"
-            where = f"{self._client.host}, port {self._client.port}"
-            _logger.warning("node %s at %s is not responding: %s", self.name, where, reason)
+            address = f"{self._client.host}, port {self._client.port}"
+            _logger.warning("node %s at %s is not responding: %s", self.name, address, reason)
 
     def _unavailable(self) -> DeviceUnavailableError:
         return DeviceUnavailableError(f"node {self.name} is not responding")
@@ -258,22 +265,22 @@ class ReplicaClient(BlobPeer):
         if not self.is_unreachable:
             try:
                 return self._client.acquire(timeout_s)
-            except _FAILURES as error:
-                self.is_gone(error)
+            except _REQUEST_ERRORS as error:
+                self.mark_down(error)
         raise self._unavailable()
 
-    def release(self, connection: Connection, *, is_free: bool = True) -> None:
+    def release(self, connection: Connection, *, is_reusable: bool = True) -> None:
         """See `HttpClient.release`."""
-        self._client.release(connection, is_free=is_free)
+        self._client.release(connection, is_reusable=is_reusable)
         if self._is_unreachable or self._is_closed.is_set():
             self._client.close()  # the rest of the pool is already closed
 
-    def begin(self, connection: Connection) -> None:
+    def track_request(self, connection: Connection) -> None:
         """Registers a request in progress with the watchdog."""
         with self.changed:
             self._busy[connection] = self._clock.monotonic_s()
 
-    def end(self, connection: Connection) -> None:
+    def untrack_request(self, connection: Connection) -> None:
         """Unregisters a request from the watchdog."""
         with self.changed:
             self._busy.pop(connection, None)
@@ -292,22 +299,22 @@ class ReplicaClient(BlobPeer):
             DeviceUnavailableError: the peer did not respond.
         """
         connection = self.connect(timeout_s)
-        self.begin(connection)
+        self.track_request(connection)
         try:
             response = connection.send_request(
                 method, PATH + path, headers or {}, body, READ_SIZE_BYTES_MAX + 1
             )
-        except _FAILURES as error:
+        except _REQUEST_ERRORS as error:
             connection.close()
             raise self._unavailable() from error
         finally:
-            self.end(connection)
+            self.untrack_request(connection)
         # A node that does not support a request closes the connection if the body is unread.
         is_refused = response.status == HTTPStatus.METHOD_NOT_ALLOWED
-        self.release(connection, is_free=response.is_whole and not is_refused)
+        self.release(connection, is_reusable=response.is_complete and not is_refused)
         return response
 
-    def _refusal(self, response: HttpResponse) -> DeviceError:
+    def _peer_error(self, response: HttpResponse) -> DeviceError:
         reason = response.body[:200].decode(errors="replace")
         return DeviceError(f"node {self.name} responded with status {response.status}: {reason}")
 
@@ -320,7 +327,7 @@ class ReplicaClient(BlobPeer):
             return self._read(span, blob_id, offset, size_bytes)
         with span:
             found = self._link.read(blob_id, offset, size_bytes, _trace_of(span)).result()
-            return _whole_range(self.name, size_bytes, found)
+            return _require_full_range(self.name, size_bytes, found)
 
     @override
     def read_first(self, blob_id: BlobId, offset: int, size_bytes: int) -> BlobHead | None:
@@ -347,38 +354,42 @@ class ReplicaClient(BlobPeer):
             if response.status == HTTPStatus.NOT_FOUND:
                 raise FileNotFoundError(f"node {self.name} has no blob {blob_id.hex()}")
             if response.status != HTTPStatus.PARTIAL_CONTENT:
-                raise self._refusal(response)
+                raise self._peer_error(response)
             data = response.body
             if len(data) != size_bytes or response.headers[CRC_HEADER] != str(crc32c(data)):
                 raise DeviceError(f"a blob from node {self.name} was corrupted in transit")
             return data
 
     @override
-    def read_soon(self, blob_id: BlobId, offset: int, size_bytes: int) -> PendingRead:
+    def start_read(self, blob_id: BlobId, offset: int, size_bytes: int) -> PendingRead:
         span = self._begin_span("read replica")
         if self._watch.uses_links:
             found = self._link.read(blob_id, offset, size_bytes, _trace_of(span))
-            found.add_done_callback(lambda it: span.end("failed" if it.exception() else ""))
-            return _PendingRead(lambda s: _whole_range(self.name, size_bytes, found.result(s)))
+            found.add_done_callback(lambda future: span.end("failed" if future.exception() else ""))
+            return _PendingRead(
+                lambda s: _require_full_range(self.name, size_bytes, found.result(s))
+            )
         try:
-            reading = self._readers.submit(partial(self._read, span, blob_id, offset, size_bytes))
+            pending_read = self._readers.submit(
+                partial(self._read, span, blob_id, offset, size_bytes)
+            )
         except RuntimeError:  # this client is being closed
             span.end("closed")
-            reading = Future()
-            reading.set_exception(self._unavailable())
-        return _PendingRead(reading.result)
+            pending_read = Future()
+            pending_read.set_exception(self._unavailable())
+        return _PendingRead(pending_read.result)
 
     @override
     def sizes(self, blob_ids: Sequence[BlobId]) -> list[int | None]:
         found: list[int | None] = []
         with self._begin_span("find replica") as span:
             for start in range(0, len(blob_ids), IDS_PER_REQUEST_MAX):
-                some = blob_ids[start : start + IDS_PER_REQUEST_MAX]
-                response = self._send_request("POST", "/sizes", b"".join(some), {**span.headers})
+                batch = blob_ids[start : start + IDS_PER_REQUEST_MAX]
+                response = self._send_request("POST", "/sizes", b"".join(batch), {**span.headers})
                 if response.status != HTTPStatus.OK:
-                    raise self._refusal(response)
+                    raise self._peer_error(response)
                 try:
-                    found += decode_sizes(response.body, len(some))
+                    found += decode_sizes(response.body, len(batch))
                 except MalformedMessageError as error:
                     raise DeviceError(
                         f"node {self.name} sent an invalid response: {error}"
@@ -389,28 +400,30 @@ class ReplicaClient(BlobPeer):
     def heads(self, blob_ids: Sequence[BlobId]) -> list[BlobHead | None]:
         found: list[BlobHead | None] = []
         for start in range(0, len(blob_ids), IDS_PER_REQUEST_MAX):
-            some = blob_ids[start : start + IDS_PER_REQUEST_MAX]
-            response = self._send_request("POST", "/heads", b"".join(some), timeout_s=DURABLE_S)
+            batch = blob_ids[start : start + IDS_PER_REQUEST_MAX]
+            response = self._send_request(
+                "POST", "/heads", b"".join(batch), timeout_s=SYNC_TIMEOUT_S
+            )
             if response.status == HTTPStatus.METHOD_NOT_ALLOWED:  # an earlier release
-                found += map(self._read_head, some, self.sizes(some))
+                found += map(self._read_head, batch, self.sizes(batch))
                 continue
             if response.status != HTTPStatus.OK:
-                raise self._refusal(response)
+                raise self._peer_error(response)
             try:
                 heads = msgspec.msgpack.decode(response.body, type=list[BlobHead | None])
             except UNDECODABLE as error:
                 raise DeviceError(f"node {self.name} sent invalid blob headers: {error}") from error
-            if len(heads) != len(some):
+            if len(heads) != len(batch):
                 raise DeviceError(
-                    f"node {self.name} sent {len(heads)} blob headers instead of {len(some)}"
+                    f"node {self.name} sent {len(heads)} blob headers instead of {len(batch)}"
                 )
             found += heads
         return found
 
     @override
-    def read_run(self, blob_ids: Sequence[BlobId]) -> Run:
+    def read_bulk(self, blob_ids: Sequence[BlobId]) -> BulkRead:
         return self._request_bulk(
-            "/run", b"".join(blob_ids), lambda body: decode_run(body, blob_ids)
+            "/run", b"".join(blob_ids), lambda body: decode_bulk_read(body, blob_ids)
         )
 
     @override
@@ -422,9 +435,9 @@ class ReplicaClient(BlobPeer):
 
     def _request_bulk(self, path: str, request: bytes, decode: Callable[[bytes], T]) -> T:
         """Sends a request for which the peer may have to read many blobs."""
-        response = self._send_request("POST", path, request, timeout_s=DURABLE_S)
+        response = self._send_request("POST", path, request, timeout_s=SYNC_TIMEOUT_S)
         if response.status != HTTPStatus.OK:
-            raise self._refusal(response)
+            raise self._peer_error(response)
         try:
             return decode(response.body)
         except MalformedMessageError as error:
@@ -449,7 +462,7 @@ class ReplicaClient(BlobPeer):
         if response.status == HTTPStatus.NOT_FOUND:  # an earlier release
             return None
         if response.status != HTTPStatus.OK:
-            raise self._refusal(response)
+            raise self._peer_error(response)
         try:
             return msgspec.json.decode(response.body, type=NodeReport)
         except UNDECODABLE as error:
@@ -457,27 +470,27 @@ class ReplicaClient(BlobPeer):
 
     @override
     def watermark_hlc(self) -> int:
-        return int(self._numbers("/floor", NUMBER)[0])
+        return int(self._get_struct("/floor", NUMBER)[0])
 
     @override
-    def work(self) -> NodeWork:
-        return NodeWork(*self._numbers("/work", WORK))
+    def repair_backlog(self) -> NodeWork:
+        return NodeWork(*self._get_struct("/work", BACKLOG))
 
     @override
-    def room(self) -> DiskUsage:
-        return DiskUsage(*self._numbers("/room", ROOM))
+    def disk_usage(self) -> DiskUsage:
+        return DiskUsage(*self._get_struct("/room", DISK_USAGE))
 
-    def _numbers(self, path: str, numbers: Struct) -> tuple[Any, ...]:
+    def _get_struct(self, path: str, layout: Struct) -> tuple[Any, ...]:
         response = self._send_request("GET", path)
-        if response.status != HTTPStatus.OK or len(response.body) != numbers.size:
-            raise self._refusal(response)
-        return numbers.unpack(response.body)
+        if response.status != HTTPStatus.OK or len(response.body) != layout.size:
+            raise self._peer_error(response)
+        return layout.unpack(response.body)
 
     @override
-    def log(self, after: int) -> Sequence[LogEntry]:
-        response = self._send_request("GET", f"/log/{after}", timeout_s=DURABLE_S)
+    def read_log(self, after: int) -> Sequence[LogEntry]:
+        response = self._send_request("GET", f"/log/{after}", timeout_s=SYNC_TIMEOUT_S)
         if response.status != HTTPStatus.OK:
-            raise self._refusal(response)
+            raise self._peer_error(response)
         try:
             entries = msgspec.msgpack.decode(response.body, type=list[LogEntry])
         except msgspec.DecodeError as error:
@@ -494,7 +507,7 @@ class ReplicaClient(BlobPeer):
                 return msgspec.json.decode(response.body, type=tuple[JobStatus, ...])
         except UNDECODABLE as error:
             raise DeviceError(f"node {self.name} sent an invalid job status") from error
-        raise self._refusal(response)
+        raise self._peer_error(response)
 
     @override
     def monitoring(self, query: str) -> bytes | None:
@@ -502,7 +515,7 @@ class ReplicaClient(BlobPeer):
         if response.status == HTTPStatus.NOT_FOUND:  # an earlier release
             return None
         if response.status != HTTPStatus.OK:
-            raise self._refusal(response)
+            raise self._peer_error(response)
         return bytes(response.body)
 
     # --- background operations
@@ -519,34 +532,34 @@ class ReplicaClient(BlobPeer):
         return True
 
     @override
-    def delete_soon(self, blob_ids: Sequence[BlobId]) -> None:
+    def queue_delete(self, blob_ids: Sequence[BlobId]) -> None:
         """Queues blobs for deletion on the peer.
 
         If the peer is unreachable, the request is dropped, and the peer later removes the blobs as
         orphans.
         """
         with self.changed:
-            if self._is_unreachable or len(self._doomed) > PENDING_DELETES_MAX:
+            if self._is_unreachable or len(self._pending_deletes) > PENDING_DELETES_MAX:
                 return
-            self._doomed.extend(blob_ids)
-            starts, self._is_deleting = not self._is_deleting, True
-        if starts:
+            self._pending_deletes.extend(blob_ids)
+            should_start, self._is_deleting = not self._is_deleting, True
+        if should_start:
             self.submit(self._delete)
 
     def _delete(self) -> None:
         while True:
             with self.changed:
-                count = min(len(self._doomed), IDS_PER_REQUEST_MAX)
-                some = [self._doomed.popleft() for _ in range(count)]
-                if not some:
+                count = min(len(self._pending_deletes), IDS_PER_REQUEST_MAX)
+                batch = [self._pending_deletes.popleft() for _ in range(count)]
+                if not batch:
                     self._is_deleting = False
                     return
             try:
                 response = self._send_request(
-                    "POST", "/delete", b"".join(some), timeout_s=DURABLE_S
+                    "POST", "/delete", b"".join(batch), timeout_s=SYNC_TIMEOUT_S
                 )
                 if response.status != HTTPStatus.OK:
-                    raise self._refusal(response)
+                    raise self._peer_error(response)
             except DeviceError as error:
                 _logger.info(
                     "failed to delete %d blobs, which will be removed later as orphans: %s",
@@ -556,53 +569,56 @@ class ReplicaClient(BlobPeer):
 
     @override
     def send_batch(
-        self, batch: bytes, ended: Callable[[bool], None], may_skip: Callable[[], bool] = never
+        self,
+        batch: bytes,
+        on_done: Callable[[bool], None],
+        may_skip: Callable[[], bool] = never_skip,
     ) -> None:
         span = self._begin_span("send replicas")
-        ended = _ending(span, ended)
+        on_done = _with_span_end(span, on_done)
         if self._watch.uses_links:
-            self._link.send_batch(batch, ended, may_skip, _trace_of(span))
+            self._link.send_batch(batch, on_done, may_skip, _trace_of(span))
             return
         if not self.wait_for_space(lambda: False):
-            ended(False)  # noqa: FBT003 - a port calls it
+            on_done(False)  # noqa: FBT003 - a port calls it
             return
-        self.count(len(batch))
+        self.add_waiting_bytes(len(batch))
 
         def send() -> None:
-            is_taken = False
+            is_stored = False
             try:
                 response = self._send_request(
-                    "POST", "/batch", batch, {**span.headers}, timeout_s=DURABLE_S
+                    "POST", "/batch", batch, {**span.headers}, timeout_s=SYNC_TIMEOUT_S
                 )
-                is_taken = response.status == HTTPStatus.OK
-                if not is_taken:
-                    _logger.warning("failed to send replicas: %s", self._refusal(response))
+                is_stored = response.status == HTTPStatus.OK
+                if not is_stored:
+                    _logger.warning("failed to send replicas: %s", self._peer_error(response))
             except DeviceUnavailableError as error:
                 _logger.debug("failed to send replicas: %s", error)
             finally:
-                self.count(-len(batch))
-                ended(is_taken)
+                self.add_waiting_bytes(-len(batch))
+                on_done(is_stored)
 
         if not self.submit(send):
-            self.count(-len(batch))
-            ended(False)  # noqa: FBT003 - a port calls it
+            self.add_waiting_bytes(-len(batch))
+            on_done(False)  # noqa: FBT003 - a port calls it
 
     @override
     def send(
         self,
         blob_id: BlobId,
         size_bytes: int | None,
-        ended: Callable[[bool], None],
-        may_skip: Callable[[], bool] = never,
+        on_done: Callable[[bool], None],
+        may_skip: Callable[[], bool] = never_skip,
     ) -> ReplicaUpload:
         span = self._begin_span("send replica")
         if self._watch.uses_links:
-            ended = _ending(span, ended)
-            return self._link.send(blob_id, size_bytes, ended, may_skip, _trace_of(span))
-        return _Upload(self, blob_id, size_bytes, _ending(span, ended), span.headers)
+            on_done = _with_span_end(span, on_done)
+            return self._link.send(blob_id, size_bytes, on_done, may_skip, _trace_of(span))
+        return _Upload(self, blob_id, size_bytes, _with_span_end(span, on_done), span.headers)
 
-    def wait_for_space(self, is_enough: Callable[[], bool]) -> bool:
-        """Waits until the send queue has space or the `is_enough` callback returns True.
+    def wait_for_space(self, should_stop: Callable[[], bool]) -> bool:
+        """Waits until the send queue has space or the `should_stop` callback returns True.
 
         Returns whether the peer is reachable.
 
@@ -611,13 +627,13 @@ class ReplicaClient(BlobPeer):
         with self.changed:
             while (
                 not self._is_unreachable
-                and not is_enough()
+                and not should_stop()
                 and self.waiting_bytes >= WAITING_BYTES_MAX
             ):
                 self.changed.wait()
             return not self._is_unreachable
 
-    def count(self, size_bytes: int) -> None:
+    def add_waiting_bytes(self, size_bytes: int) -> None:
         """Adjusts the number of bytes that are queued for sending."""
         with self.changed:
             self.waiting_bytes += size_bytes
@@ -629,20 +645,20 @@ def _trace_of(span: Span) -> str:
     return span.headers.get("traceparent", "")
 
 
-def _whole_range(name: str, size_bytes: int, found: BlobHead) -> bytes:
+def _require_full_range(name: str, size_bytes: int, found: BlobHead) -> bytes:
     if len(found.data) != size_bytes:
         raise DeviceError(f"the blob on node {name} has only {found.size_bytes} bytes")
     return found.data
 
 
-def _ending(span: Span, ended: Callable[[bool], None]) -> Callable[[bool], None]:
+def _with_span_end(span: Span, on_done: Callable[[bool], None]) -> Callable[[bool], None]:
     """Wraps a completion callback so that it also ends the tracing span."""
     if span is NO_SPAN:
-        return ended
+        return on_done
 
-    def end(has_it: bool) -> None:  # noqa: FBT001 - a port calls it
-        span.end("" if has_it else "refused")
-        ended(has_it)
+    def end(is_stored: bool) -> None:  # noqa: FBT001 - a port calls it
+        span.end("" if is_stored else "refused")
+        on_done(is_stored)
 
     return end
 
@@ -673,82 +689,82 @@ class _Upload(ReplicaUpload):
         client: ReplicaClient,
         blob_id: BlobId,
         size_bytes: int | None,
-        ended: Callable[[bool], None],
+        on_done: Callable[[bool], None],
         trace: Mapping[str, str],
     ) -> None:
         self._client = client
         self._blob_id = blob_id
         self._size_bytes = size_bytes
-        self._ended = ended
+        self._on_done = on_done
         self._trace = trace
-        self._pieces: deque[bytes] = deque()
+        self._chunks: deque[bytes] = deque()
         self._waiting_bytes = 0
         self._is_running = False
-        self._has_all = False
-        self._is_over = False
+        self._is_finished = False
+        self._is_done = False
         self._connection: Connection | None = None
         self._crc = 0
         self._sent_bytes = 0
 
     @override
-    def write(self, piece: bytes) -> None:
+    def write(self, chunk: bytes) -> None:
         client = self._client
-        client.wait_for_space(lambda: self._is_over)
+        client.wait_for_space(lambda: self._is_done)
         with client.changed:
-            while not self._is_over and self._waiting_bytes >= UPLOAD_WAITING_BYTES_MAX:
+            while not self._is_done and self._waiting_bytes >= UPLOAD_WAITING_BYTES_MAX:
                 client.changed.wait()
-            if self._is_over:
+            if self._is_done:
                 return
-            self._pieces.append(piece)
-            self._waiting_bytes += len(piece)
-            client.waiting_bytes += len(piece)
-        self._go_on()
+            self._chunks.append(chunk)
+            self._waiting_bytes += len(chunk)
+            client.waiting_bytes += len(chunk)
+        self._schedule_send()
 
     @override
     def finish(self) -> None:
         with self._client.changed:
-            self._has_all = True
-        self._go_on()
+            self._is_finished = True
+        self._schedule_send()
 
     @override
     def abort(self) -> None:
-        if not self._has_all:
-            self._end(has_it=False)
+        if not self._is_finished:
+            self._end(is_stored=False)
 
-    def _go_on(self) -> None:
+    def _schedule_send(self) -> None:
         with self._client.changed:
-            if self._is_running or self._is_over:
+            if self._is_running or self._is_done:
                 return
             self._is_running = True
         if not self._client.submit(self._send):
-            self._end(has_it=False)
+            self._end(is_stored=False)
 
-    def _end(self, *, has_it: bool) -> None:
+    def _end(self, *, is_stored: bool) -> None:
         """Ends the upload exactly once. May be called from any thread."""
         client = self._client
         with client.changed:
-            if self._is_over:
+            if self._is_done:
                 return
-            self._is_over = True
+            self._is_done = True
             client.waiting_bytes -= self._waiting_bytes
             self._waiting_bytes = 0
-            self._pieces.clear()
+            self._chunks.clear()
             client.changed.notify_all()
             connection = None if self._is_running else self._connection
         if connection is not None:
             connection.close()
-        self._ended(has_it)
+        self._on_done(is_stored)
 
     def _send(self) -> None:
         """Sends the queued chunks."""
         try:
             while self._send_next():
                 pass
-        except (*_FAILURES, DeviceError) as error:
+        except (*_REQUEST_ERRORS, DeviceError) as error:
             _logger.debug("failed to send a replica to node %s: %s", self._client.name, error)
-            self._end(has_it=False)
+            self._end(is_stored=False)
         finally:
-            if self._is_over and self._connection is not None:
+            if self._is_done and self._connection is not None:
                 self._connection.close()
 
     def _send_next(self) -> bool:
@@ -758,38 +774,38 @@ class _Upload(ReplicaUpload):
         """
         client = self._client
         with client.changed:
-            piece = self._pieces.popleft() if self._pieces else b""
-            if self._is_over or not (piece or self._has_all):
+            chunk = self._chunks.popleft() if self._chunks else b""
+            if self._is_done or not (chunk or self._is_finished):
                 self._is_running = False
                 return False
         connection = self._connection
         if connection is None:
-            connection = self._connection = client.connect(DURABLE_S)
-            self._send_head(connection)
+            connection = self._connection = client.connect(SYNC_TIMEOUT_S)
+            self._send_headers(connection)
         elif client.is_unreachable:  # the peer may have gone down while the upload was idle
             raise DeviceError("the node is not responding")
-        client.begin(connection)
+        client.track_request(connection)
         try:
-            if piece:
-                self._crc = crc32c(piece, self._crc)
-                self._sent_bytes += len(piece)
-                self._send_bytes(connection, piece)
+            if chunk:
+                self._crc = crc32c(chunk, self._crc)
+                self._sent_bytes += len(chunk)
+                self._send_bytes(connection, chunk)
             else:
                 self._send_end(connection)
         finally:
-            client.end(connection)
-        if not piece:
+            client.untrack_request(connection)
+        if not chunk:
             self._connection = None
             client.release(connection)
-            self._end(has_it=True)
+            self._end(is_stored=True)
         with client.changed:
-            if not self._is_over:
-                self._waiting_bytes -= len(piece)
-                client.waiting_bytes -= len(piece)
+            if not self._is_done:
+                self._waiting_bytes -= len(chunk)
+                client.waiting_bytes -= len(chunk)
                 client.changed.notify_all()
         return True
 
-    def _send_head(self, connection: Connection) -> None:
+    def _send_headers(self, connection: Connection) -> None:
         connection.putrequest("PUT", f"{PATH}/{self._blob_id.hex()}", skip_accept_encoding=True)
         if self._size_bytes is None:
             connection.putheader("transfer-encoding", "chunked")
@@ -812,7 +828,7 @@ class _Upload(ReplicaUpload):
         self._send_bytes(connection, CRC.pack(self._crc))
         if self._size_bytes is None:
             connection.send(b"0\r\n\r\n")
-        connection.sock.settimeout(DURABLE_S + self._sent_bytes / SYNCED_BYTES_PER_S_MIN)
+        connection.sock.settimeout(SYNC_TIMEOUT_S + self._sent_bytes / SYNCED_BYTES_PER_S_MIN)
         response = connection.getresponse()
         data = response.read(READ_SIZE_BYTES_MAX)
         if response.status != HTTPStatus.OK:

@@ -23,7 +23,7 @@ _CONFIGURATION_ID = "rucket"
 _MS_PER_S = 1000
 
 
-def notification(events: Sequence[Event], region: str, node_id: str) -> bytes:
+def encode_notification(events: Sequence[Event], region: str, node_id: str) -> bytes:
     """Encodes `events`, in order, as a notification message."""
     records = [
         event_record(each, region, node_id) for event in events for each in event.as_s3_events()
@@ -33,7 +33,7 @@ def notification(events: Sequence[Event], region: str, node_id: str) -> bytes:
 
 def event_record(event: Event, region: str, node_id: str) -> dict[str, Any]:
     """Describes an event as an element of ``Records``."""
-    described: dict[str, Any] = {
+    fields: dict[str, Any] = {
         "s3SchemaVersion": _SCHEMA_VERSION,
         "configurationId": _CONFIGURATION_ID,
         "bucket": {
@@ -43,12 +43,12 @@ def event_record(event: Event, region: str, node_id: str) -> dict[str, Any]:
         },
     }
     if event.kind not in {EventKind.BUCKET_CREATED, EventKind.BUCKET_DELETED}:
-        described["object"] = _object(event)
+        fields["object"] = _object_fields(event)
     return {
         "eventVersion": _EVENT_VERSION,
         "eventSource": "aws:s3",
         "awsRegion": region,
-        "eventTime": _time(event.hlc),
+        "eventTime": _format_time(event.hlc),
         "eventName": event.kind.value,
         "userIdentity": {"principalId": ""},
         "requestParameters": {"sourceIPAddress": ""},
@@ -56,23 +56,23 @@ def event_record(event: Event, region: str, node_id: str) -> dict[str, Any]:
             "x-amz-request-id": event.commit_id.hex(),
             "x-amz-id-2": node_id,
         },
-        "s3": described,
+        "s3": fields,
     }
 
 
-def _object(event: Event) -> dict[str, Any]:
-    described: dict[str, Any] = {"key": quote_plus(event.key, safe="/")}
+def _object_fields(event: Event) -> dict[str, Any]:
+    fields: dict[str, Any] = {"key": quote_plus(event.key, safe="/")}
     if event.etag:
-        described["size"] = event.size_bytes
-        described["eTag"] = event.etag
+        fields["size"] = event.size_bytes
+        fields["eTag"] = event.etag
     if event.version_id:
-        described["versionId"] = event.version_id
+        fields["versionId"] = event.version_id
     # For events on the same key, a greater sequencer means a later event.
-    described["sequencer"] = f"{event.hlc:016X}"
-    return described
+    fields["sequencer"] = f"{event.hlc:016X}"
+    return fields
 
 
-def _time(hlc: int) -> str:
+def _format_time(hlc: int) -> str:
     milliseconds = HlcTimestamp(hlc).physical_ms
     moment = datetime.fromtimestamp(milliseconds // _MS_PER_S, UTC)
     return f"{moment:%Y-%m-%dT%H:%M:%S}.{milliseconds % _MS_PER_S:03}Z"

@@ -13,7 +13,7 @@ if TYPE_CHECKING:
 
 
 @contextmanager
-def cut_off_at(deadline_s: float, connected: socket.socket) -> Iterator[None]:
+def shutdown_at_deadline(deadline_s: float, sock: socket.socket) -> Iterator[None]:
     """Shuts down a connection when a deadline is reached.
 
     A socket timeout is not enough, because it never expires while a response keeps arriving slowly.
@@ -23,13 +23,13 @@ def cut_off_at(deadline_s: float, connected: socket.socket) -> Iterator[None]:
     Args:
         deadline_s: A time on the clock of `time.perf_counter`.
     """
-    with socket.socket(fileno=socket.dup(connected.fileno())) as duplicate:
+    with socket.socket(fileno=socket.dup(sock.fileno())) as duplicate:
 
-        def cut_off() -> None:
+        def shut_down() -> None:
             with suppress(OSError):
                 duplicate.shutdown(socket.SHUT_RDWR)
 
-        timer = threading.Timer(deadline_s - time.perf_counter(), cut_off)
+        timer = threading.Timer(deadline_s - time.perf_counter(), shut_down)
         timer.daemon = True
         timer.start()
         try:

@@ -7,7 +7,7 @@ from http import HTTPStatus
 from typing import TYPE_CHECKING, Final
 
 from rucket.model.errors import DeliveryFailedError
-from rucket.net.http_client import FAILURES, HttpClient
+from rucket.net.http_client import REQUEST_ERRORS, HttpClient
 from rucket.observe.otlp import encode_spans, refused_count
 
 if TYPE_CHECKING:
@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 
 _TIMEOUT_S: Final = 5.0
 _RESPONSE_SIZE_BYTES_MAX: Final = 64 * 1024
-_PASSING: Final = frozenset(
+_RETRYABLE_STATUSES: Final = frozenset(
     {
         HTTPStatus.TOO_MANY_REQUESTS,
         HTTPStatus.BAD_GATEWAY,
@@ -70,7 +70,7 @@ class TraceCollector:
         self._resource = target.resource
         self.host = self._client.host
 
-    def take(self, spans: Sequence[FinishedSpan]) -> CollectorResponse:
+    def export(self, spans: Sequence[FinishedSpan]) -> CollectorResponse:
         """Exports spans to the collector. Blocks.
 
         Raises:
@@ -87,9 +87,9 @@ class TraceCollector:
                 body,
                 response_size_bytes_max=_RESPONSE_SIZE_BYTES_MAX,
             )
-        except FAILURES as error:
+        except REQUEST_ERRORS as error:
             raise DeliveryFailedError(f"{type(error).__name__} {error}") from error
-        if status in _PASSING:
+        if status in _RETRYABLE_STATUSES:
             raise DeliveryFailedError(f"the trace collector responded with status {status}")
         if status != HTTPStatus.OK:
             return CollectorResponse(

@@ -53,7 +53,7 @@ class UnixSockets(Transport):
         """Listens on `endpoint`, replacing any stale socket file."""
         loop = asyncio.get_running_loop()
 
-        def connected(connection: FramedConnection) -> None:
+        def on_connected(connection: FramedConnection) -> None:
             if not _is_same_user(connection):
                 connection.close()
                 return
@@ -61,19 +61,19 @@ class UnixSockets(Transport):
             self._handlers.add(task)
             task.add_done_callback(self._handlers.discard)
 
-        listening = _bind(endpoint)
+        listener = _bind(endpoint)
         return await loop.create_unix_server(
-            lambda: FramedConnection(connected), sock=listening, backlog=_BACKLOG, **_NO_CLEANUP
+            lambda: FramedConnection(on_connected), sock=listener, backlog=_BACKLOG, **_NO_CLEANUP
         )
 
 
 def _bind(endpoint: str) -> socket.socket:
     Path(endpoint).unlink(missing_ok=True)
-    listening = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
+    listener = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
     with _ShortPath(endpoint) as path:
-        listening.bind(path)
+        listener.bind(path)
     Path(endpoint).chmod(0o600)
-    return listening
+    return listener
 
 
 async def _handle(

@@ -32,7 +32,7 @@ from rucket.model.errors import (
     KMSNotFoundException,
     OperatingError,
 )
-from rucket.net.http_client import FAILURES, HttpClient
+from rucket.net.http_client import REQUEST_ERRORS, HttpClient
 from rucket.ports.key_service import KeyService
 
 if TYPE_CHECKING:
@@ -83,7 +83,7 @@ class VaultTransit(KeyService):
         self._prefix = f"{self._client.path.rstrip('/')}/v1/{quote(target.mount)}"
         self._problem = ""
         self._is_unresponsive = False
-        self._trial = threading.Lock()
+        self._probe_lock = threading.Lock()
 
     @property
     @override
@@ -100,21 +100,23 @@ class VaultTransit(KeyService):
         return key_id in self._target.keys
 
     @override
-    def new_key(self, key_id: str, context: bytes) -> tuple[bytes, bytes]:
-        made = self._send_request(f"datakey/plaintext/{quote(key_id, safe='')}", key_id, context)
+    def generate_key(self, key_id: str, context: bytes) -> tuple[bytes, bytes]:
+        generated = self._send_request(
+            f"datakey/plaintext/{quote(key_id, safe='')}", key_id, context
+        )
         try:
-            secret, sealed = _decoded(made["plaintext"]), made["ciphertext"].encode()
+            secret, sealed = _decode_key(generated["plaintext"]), generated["ciphertext"].encode()
         except (KeyError, AttributeError, ValueError) as error:
             raise self._unavailable("the response from Vault contains no key") from error
-        return _key(secret, key_id, context), sealed
+        return _derive_key(secret, key_id, context), sealed
 
     @override
-    def open_key(self, key_id: str, sealed: bytes, context: bytes) -> bytes:
+    def decrypt_key(self, key_id: str, sealed: bytes, context: bytes) -> bytes:
         ciphertext = sealed.decode("latin-1")
         path = f"decrypt/{quote(key_id, safe='')}"
-        opened = self._send_request(path, key_id, context, ciphertext=ciphertext)
+        decrypted = self._send_request(path, key_id, context, ciphertext=ciphertext)
         try:
-            return _key(_decoded(opened["plaintext"]), key_id, context)
+            return _derive_key(_decode_key(decrypted["plaintext"]), key_id, context)
         except (KeyError, ValueError) as error:
             raise self._unavailable("the response from Vault contains no key") from error
 
@@ -131,12 +133,12 @@ class VaultTransit(KeyService):
         """
         if not self._is_unresponsive:
             return self._request_now(path, key_id, context, fields)
-        if not self._trial.acquire(blocking=False):
+        if not self._probe_lock.acquire(blocking=False):
             raise KeyServiceUnavailableError(f"the KMS at {self._host} is still not responding")
         try:
             return self._request_now(path, key_id, context, fields)
         finally:
-            self._trial.release()
+            self._probe_lock.release()
 
     def _request_now(
         self, path: str, key_id: str, context: bytes, fields: dict[str, str]
@@ -157,11 +159,11 @@ class VaultTransit(KeyService):
             )
         except OperatingError as error:
             raise self._unavailable(str(error)) from error
-        except FAILURES as error:
+        except REQUEST_ERRORS as error:
             self._is_unresponsive = True
             raise self._unavailable(f"{type(error).__name__} {error}") from error
         self._is_unresponsive = False
-        response = _object(content)
+        response = _json_object(content)
         if status // 100 == 2:  # noqa: PLR2004 - 2xx
             if self._problem:
                 self._problem = ""
@@ -170,13 +172,13 @@ class VaultTransit(KeyService):
             return data if isinstance(data, dict) else {}
         text = "; ".join(map(str, response.get("errors") or [])) or f"status {status}"
         if status == _NOT_FOUND or (status == _BAD_REQUEST and _NO_KEY in text):
-            self._note(
+            self._log_problem(
                 f"the key {key_id!r} does not exist at {self._target.mount!r}. Create the key in "
                 "Vault"
             )
             raise KMSNotFoundException(f"Key '{key_id}' does not exist")
         if status == _FORBIDDEN:
-            self._note(
+            self._log_problem(
                 f"Vault rejected the token for the key {key_id!r} ({text}): renew the token, and "
                 "make sure that its policy grants the `update` capability on "
                 f"{self._target.mount}/datakey/plaintext/{key_id} and "
@@ -191,18 +193,18 @@ class VaultTransit(KeyService):
             text = f"Vault is sealed, or has no leader: unseal it ({text})"
         raise self._unavailable(text)
 
-    def _unavailable(self, trouble: str) -> KeyServiceUnavailableError:
-        self._note(trouble)
-        return KeyServiceUnavailableError(f"the KMS at {self._host} is unavailable: {trouble}")
+    def _unavailable(self, problem: str) -> KeyServiceUnavailableError:
+        self._log_problem(problem)
+        return KeyServiceUnavailableError(f"the KMS at {self._host} is unavailable: {problem}")
 
-    def _note(self, trouble: str) -> None:
+    def _log_problem(self, problem: str) -> None:
         """Logs a problem unless it is the same as the previous problem."""
-        if trouble != self._problem:
-            self._problem = trouble
-            _logger.error("the KMS at %s can't be used: %s", self._host, trouble)
+        if problem != self._problem:
+            self._problem = problem
+            _logger.error("the KMS at %s can't be used: %s", self._host, problem)
 
 
-def _object(content: bytes) -> dict[str, Any]:
+def _json_object(content: bytes) -> dict[str, Any]:
     """Decodes a JSON object from a response. Returns an empty dict for any other content."""
     try:
         response = json.loads(content)
@@ -211,7 +213,7 @@ def _object(content: bytes) -> dict[str, Any]:
     return response if isinstance(response, dict) else {}
 
 
-def _decoded(text: str) -> bytes:
+def _decode_key(text: str) -> bytes:
     try:
         secret = base64.b64decode(text, validate=True)
     except (binascii.Error, TypeError) as error:
@@ -221,5 +223,5 @@ def _decoded(text: str) -> bytes:
     return secret
 
 
-def _key(secret: bytes, key_id: str, context: bytes) -> bytes:
+def _derive_key(secret: bytes, key_id: str, context: bytes) -> bytes:
     return hmac.digest(secret, b"rucket key v1\0" + key_id.encode() + b"\0" + context, "sha256")

@@ -14,8 +14,8 @@ from http.client import BadStatusLine
 from typing import TYPE_CHECKING
 
 from rucket.model.errors import DeliveryFailedError
-from rucket.net.http_client import FAILURES, HttpClient
-from rucket.net.s3_notification import notification
+from rucket.net.http_client import REQUEST_ERRORS, HttpClient
+from rucket.net.s3_notification import encode_notification
 
 if TYPE_CHECKING:
     import ssl
@@ -60,13 +60,13 @@ class Webhook:
 
     def deliver(self, events: Sequence[Event]) -> None:
         """See `EventSink.deliver`."""
-        body = notification(events, self._target.region, self._target.node_id)
+        body = encode_notification(events, self._target.region, self._target.node_id)
         self.post(body, "application/json", "events")
 
-    def post(self, body: bytes, content_type: str, what: str) -> None:
+    def post(self, body: bytes, content_type: str, description: str) -> None:
         """Posts a signed message.
 
-        The `what` argument describes the message in error messages. Blocks.
+        The `description` argument describes the message in error messages. Blocks.
 
         Raises:
             DeliveryFailedError: the delivery failed or its outcome is unknown.
@@ -82,9 +82,9 @@ class Webhook:
             status, *_ = client.send_request(
                 "POST", client.path, headers, body, response_size_bytes_max=_RESPONSE_SIZE_BYTES_MAX
             )
-        except FAILURES as error:
+        except REQUEST_ERRORS as error:
             raise DeliveryFailedError(
-                f"cannot deliver {what} to {client.host}: {_reason_of(error)}"
+                f"cannot deliver {description} to {client.host}: {_reason_of(error)}"
             ) from error
         if status // 100 != 2:  # noqa: PLR2004 - 2xx
             raise DeliveryFailedError(

@@ -47,6 +47,6 @@ class AuditMetrics:
         """Records a failed delivery."""
         self._failures.inc()
 
-    def waits_for(self, age_s: float) -> None:
+    def set_oldest_age(self, age_s: float) -> None:
         """Records the age of the oldest undelivered change record."""
         self._age.labels(self._sink).set(age_s)

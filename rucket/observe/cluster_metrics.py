@@ -61,7 +61,7 @@ class QuorumMetrics:
             "rucket_cluster_voters_in_reach",
             "Number of voters that this node can reach, including itself.",
         )
-        self._node_in_reach = gauge(
+        self._node_reachable = gauge(
             "rucket_cluster_node_in_reach",
             "1 if this node can reach the peer named in the `node` label, otherwise 0.",
             "node",
@@ -79,7 +79,7 @@ class QuorumMetrics:
             "node",
         )
 
-    def see(self, view: ClusterView) -> None:
+    def update(self, view: ClusterView) -> None:
         """Updates the gauges from the current cluster view."""
         self._has_leader.set(bool(view.leader))
         self._is_leader.set(view.leader == view.node)
@@ -92,14 +92,14 @@ class QuorumMetrics:
         self._seen |= members.keys()
         for name in self._seen:
             member = members.get(name)
-            values = _NOTHING if member is None else _values(member)
+            values = _UNKNOWN_VALUES if member is None else _values(member)
             for metric, value in zip(
-                (self._node_in_reach, self._behind, self._clock), values, strict=True
+                (self._node_reachable, self._behind, self._clock), values, strict=True
             ):
                 metric.labels(name).set(math.nan if value is None else value)
 
 
-_NOTHING: Final = (None, None, None)
+_UNKNOWN_VALUES: Final = (None, None, None)
 
 
 def _values(member: MemberView) -> tuple[float | None, float | None, float | None]:

@@ -19,7 +19,7 @@ _MS_PER_S: Final = 1000
 _TREND_POINTS_MAX: Final = 2000
 
 
-class CounterMemory(msgspec.Struct):
+class CounterState(msgspec.Struct):
     """The last value of a counter, and when the counter last increased."""
 
     value: float = 0.0
@@ -27,7 +27,7 @@ class CounterMemory(msgspec.Struct):
 
 
 @dataclass(slots=True)
-class Moment:
+class EvaluationContext:
     """Everything that a condition can examine.
 
     Attributes:
@@ -40,21 +40,21 @@ class Moment:
     now_ms: int
     uptime_s: float
     scrub_cycle_s: float
-    counters: dict[str, CounterMemory] = field(default_factory=dict)
+    counters: dict[str, CounterState] = field(default_factory=dict)
     trends: dict[str, deque[tuple[int, float]]] = field(default_factory=dict)
 
 
-Condition: TypeAlias = "Callable[[Moment], Iterable[Series]]"
+Condition: TypeAlias = "Callable[[EvaluationContext], Iterable[Series]]"
 """Returns the series for which a condition currently holds."""
 
 
 def where(metric: str, test: Callable[[float], bool], **labels: tuple[str, ...]) -> Condition:
     """Holds for each series that has one of the given label values and passes `test`."""
 
-    def find(moment: Moment) -> Iterable[Series]:
+    def find(context: EvaluationContext) -> Iterable[Series]:
         return [
             series
-            for series in moment.readings.series(metric)
+            for series in context.readings.series(metric)
             if test(series.value) and all(series.labels[key] in labels[key] for key in labels)
         ]
 
@@ -75,15 +75,15 @@ def increased(metric: str, window_s: float, **labels: tuple[str, ...]) -> Condit
     """Corresponds to ``increase(metric[window]) > 0``, and includes a counter's first increase."""
     select = above(metric, 0, **labels)
 
-    def find(moment: Moment) -> Iterable[Series]:
+    def find(context: EvaluationContext) -> Iterable[Series]:
         found = []
-        for series in select(moment):
-            memory = moment.counters.setdefault(_key(metric, series), CounterMemory())
+        for series in select(context):
+            memory = context.counters.setdefault(_key(metric, series), CounterState())
             if series.value > memory.value:
-                memory.increased_ms = moment.now_ms
+                memory.increased_ms = context.now_ms
             memory.value = series.value
             last_ms = memory.increased_ms
-            if last_ms is not None and moment.now_ms - last_ms < window_s * _MS_PER_S:
+            if last_ms is not None and context.now_ms - last_ms < window_s * _MS_PER_S:
                 found.append(series)
         return found
 
@@ -93,12 +93,12 @@ def increased(metric: str, window_s: float, **labels: tuple[str, ...]) -> Condit
 def growing(metric: str, window_s: float) -> Condition:
     """Holds if a gauge has been above zero for the whole window and has risen during it."""
 
-    def find(moment: Moment) -> Iterable[Series]:
+    def find(context: EvaluationContext) -> Iterable[Series]:
         found = []
-        for series in moment.readings.series(metric):
-            trend = moment.trends.setdefault(_key(metric, series), deque(maxlen=_TREND_POINTS_MAX))
-            trend.append((moment.now_ms, series.value))
-            while trend[0][0] < moment.now_ms - window_s * _MS_PER_S:
+        for series in context.readings.series(metric):
+            trend = context.trends.setdefault(_key(metric, series), deque(maxlen=_TREND_POINTS_MAX))
+            trend.append((context.now_ms, series.value))
+            while trend[0][0] < context.now_ms - window_s * _MS_PER_S:
                 trend.popleft()
             if min(value for _, value in trend) > 0 and series.value > trend[0][1]:
                 found.append(series)
@@ -110,11 +110,11 @@ def growing(metric: str, window_s: float) -> Condition:
 def combined(left: str, right: str, combine: Callable[[float, float], float | None]) -> Condition:
     """Joins two metrics by their labels. Holds wherever `combine` returns a value."""
 
-    def find(moment: Moment) -> Iterable[Series]:
-        others = {_key("", each): each.value for each in moment.readings.series(right)}
+    def find(context: EvaluationContext) -> Iterable[Series]:
+        right_values = {_key("", each): each.value for each in context.readings.series(right)}
         found = []
-        for series in moment.readings.series(left):
-            other = others.get(_key("", series))
+        for series in context.readings.series(left):
+            other = right_values.get(_key("", series))
             if other is not None and (value := combine(series.value, other)) is not None:
                 found.append(Series(series.labels, value))
         return found
@@ -124,15 +124,15 @@ def combined(left: str, right: str, combine: Callable[[float, float], float | No
 
 def either(*conditions: Condition) -> Condition:
     """Corresponds to ``a or b``."""
-    return lambda moment: [series for condition in conditions for series in condition(moment)]
+    return lambda context: [series for condition in conditions for series in condition(context)]
 
 
 def both(first: Condition, second: Condition) -> Condition:
     """Corresponds to ``a and b``."""
 
-    def find(moment: Moment) -> Iterable[Series]:
-        keys = {_key("", each) for each in second(moment)}
-        return [each for each in first(moment) if _key("", each) in keys]
+    def find(context: EvaluationContext) -> Iterable[Series]:
+        keys = {_key("", each) for each in second(context)}
+        return [each for each in first(context) if _key("", each) in keys]
 
     return find
 

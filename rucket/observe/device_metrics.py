@@ -31,11 +31,11 @@ class DeviceMetrics(Collector):
     """Collects the state and usage of the devices on each scrape.
 
     Args:
-        look: returns the current device views. Runs on the metrics thread and must be cheap.
+        poll: returns the current device views. Runs on the metrics thread and must be cheap.
     """
 
-    def __init__(self, look: Callable[[], Sequence[DeviceView]]) -> None:
-        self._poll = look
+    def __init__(self, poll: Callable[[], Sequence[DeviceView]]) -> None:
+        self._poll = poll
 
     def collect(self) -> Iterator[GaugeMetricFamily]:
         """Yields the state, free space and used space of each device."""
@@ -64,7 +64,7 @@ class DeviceMetrics(Collector):
         yield from (state, free, used)
 
 
-class HangingDevices:
+class UnresponsiveDeviceMetrics:
     """Reports the devices that this process considers unresponsive."""
 
     def __init__(self) -> None:
@@ -94,7 +94,7 @@ class DrainMetrics:
             "Bytes moved to other devices while draining this device.",
             "device",
         )
-        self.left = gauge(
+        self.undrainable = gauge(
             "rucket_storage_device_undrainable",
             "Number of blobs and segments that the last drain pass could not move because of "
             "corruption.",
@@ -102,7 +102,7 @@ class DrainMetrics:
             mode="max",
         )
 
-    def of_device(self, device_number: int) -> DeviceDrainMetrics:
+    def for_device(self, device_number: int) -> DeviceDrainMetrics:
         """Returns the metrics for a device, with all series initialized to zero."""
         return DeviceDrainMetrics(self, str(device_number))
 
@@ -113,7 +113,7 @@ class DeviceDrainMetrics:
     def __init__(self, metrics: DrainMetrics, device: str) -> None:
         self._blobs = metrics.blobs.labels(device)
         self._bytes = metrics.bytes.labels(device)
-        self._left = metrics.left.labels(device)
+        self._undrainable = metrics.undrainable.labels(device)
 
     def moved(self, size_bytes: int) -> None:
         """Records that a blob was moved."""
@@ -122,7 +122,7 @@ class DeviceDrainMetrics:
 
     def passed(self, left_count: int) -> None:
         """Records the number of blobs or segments that a completed pass could not move."""
-        self._left.set(left_count)
+        self._undrainable.set(left_count)
 
 
 class PackedMetrics:
@@ -156,7 +156,7 @@ class PackedMetrics:
             "rucket_storage_packed_freed_bytes_total", "Bytes that compaction has freed.", "device"
         )
 
-    def of_device(self, device_number: int) -> DevicePackedMetrics:
+    def for_device(self, device_number: int) -> DevicePackedMetrics:
         """Returns the metrics for a device, with all series initialized to zero."""
         return DevicePackedMetrics(self, str(device_number))
 
@@ -201,7 +201,7 @@ class UnsyncedMetrics:
             mode="livesum",
         )
 
-    def of_device(self, device_number: int) -> DeviceUnsyncedMetrics:
+    def for_device(self, device_number: int) -> DeviceUnsyncedMetrics:
         """Returns the metrics for a device, with both series initialized to zero."""
         return DeviceUnsyncedMetrics(self, str(device_number))
 

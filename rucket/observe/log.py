@@ -28,7 +28,7 @@ if TYPE_CHECKING:
 
 
 @contextlib.contextmanager
-def _without(library: str) -> Iterator[None]:
+def _hide_module(library: str) -> Iterator[None]:
     """Hides `library` from imports inside the block, unless the library is already loaded."""
     if library in sys.modules:
         yield
@@ -42,7 +42,7 @@ def _without(library: str) -> Iterator[None]:
 
 # structlog imports rich for a renderer that Rucket does not use. That import would be a tenth of
 # everything the server loads.
-with _without("rich"):
+with _hide_module("rich"):
     import structlog
     from structlog.typing import FilteringBoundLogger
 
@@ -75,7 +75,7 @@ def process_name() -> str:
     return _process_names[-1] if _process_names else ""
 
 
-def name_log_lines(process: str) -> None:
+def set_process_name(process: str) -> None:
     """Sets the process name used in log lines, replacing any name inherited through a fork."""
     _process_names.append(process)
 
@@ -88,9 +88,9 @@ def configure_logging(level: str, *, pretty: bool, process: str) -> None:
         pretty: True for human-readable lines, False for JSON.
         process: the process name to include in every line.
     """
-    name_log_lines(process)
+    set_process_name(process)
     threshold = _LEVELS[level]
-    render = _render_pretty(in_color=_is_colorful()) if pretty else _render_json
+    render = _render_pretty(in_color=_supports_color()) if pretty else _render_json
     structlog.configure(
         processors=[
             structlog.contextvars.merge_contextvars,
@@ -105,7 +105,7 @@ def configure_logging(level: str, *, pretty: bool, process: str) -> None:
         logger_factory=_StandardError,
         cache_logger_on_first_use=True,
     )
-    logging.basicConfig(level=threshold, handlers=[_FromStandardLibrary()], force=True)
+    logging.basicConfig(level=threshold, handlers=[_StdlibLogHandler()], force=True)
     logging.captureWarnings(capture=True)
     # The library warns about every malformed form. That is a client error, which the access log
     # already records.
@@ -125,7 +125,7 @@ class _StandardError:
     debug = info = warning = error = critical = exception = log = msg
 
 
-class _FromStandardLibrary(logging.Handler):
+class _StdlibLogHandler(logging.Handler):
     """Forwards records from the standard ``logging`` module to structlog."""
 
     def emit(self, record: logging.LogRecord) -> None:
@@ -138,7 +138,7 @@ def _add_process(_logger: object, _method: str, event: MutableMapping[str, Any])
     return event
 
 
-def _is_colorful() -> bool:
+def _supports_color() -> bool:
     return sys.stderr.isatty() and not os.environ.get("NO_COLOR")
 
 

@@ -24,7 +24,7 @@ def empty_metric_directory(directory: Path) -> None:
         path.unlink()
 
 
-def forget_process(directory: Path, name: str) -> None:
+def remove_live_gauges(directory: Path, name: str) -> None:
     """Deletes the live gauges of the exited process `name`.
 
     If a file cannot be deleted, the stale values remain until the replacement process overwrites

@@ -40,7 +40,7 @@ class _AllocatedDict(MmapedDict):
         except OSError as error:
             if read_mode:
                 raise
-            super().__init__(_unkept(error))  # type: ignore[no-untyped-call]
+            super().__init__(_create_fallback_file(error))  # type: ignore[no-untyped-call]
 
     def _init_value(self, key: str) -> None:
         # The margin exceeds any entry's overhead. The library would extend the file without
@@ -49,14 +49,14 @@ class _AllocatedDict(MmapedDict):
             try:
                 _allocate(self._fname, 2 * self._capacity)
             except OSError as error:
-                self._go_on_in_memory(error)
+                self._fall_back_to_memory(error)
         super()._init_value(key)  # type: ignore[no-untyped-call]
 
-    def _go_on_in_memory(self, error: OSError) -> None:
-        kept = self._m[:]
+    def _fall_back_to_memory(self, error: OSError) -> None:
+        contents = self._m[:]
         self.close()  # type: ignore[no-untyped-call]
-        path = _unkept(error)
-        Path(path).write_bytes(kept)
+        path = _create_fallback_file(error)
+        Path(path).write_bytes(contents)
         super().__init__(path)  # type: ignore[no-untyped-call]
 
 
@@ -68,7 +68,7 @@ def _allocate(filename: str, size_bytes: int) -> None:
         os.close(descriptor)
 
 
-def _unkept(error: OSError) -> str:
+def _create_fallback_file(error: OSError) -> str:
     """Returns the path of a new in-memory file that exists until this process exits."""
     _logger.warning(
         "cannot write the metric files, so metrics of this process will not be exported: %s", error

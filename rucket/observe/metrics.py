@@ -22,7 +22,7 @@ if TYPE_CHECKING:
 
 
 FOLD_INTERVAL_S: Final = 1.0
-"""The interval at which `RequestMetrics.fold` should be called."""
+"""The interval at which `RequestMetrics.flush` should be called."""
 
 REQUEST_DURATIONS_S: Final = LATENCY_BOUNDS_S
 SYNC_DURATIONS_S: Final = (
@@ -34,7 +34,7 @@ BATCH_ENTRIES: Final = (1.0, 2.0, 4.0, 8.0, 16.0, 32.0, 64.0, 128.0, 256.0, 512.
 class RequestMetrics:
     """Request metrics for a gateway process.
 
-    `observe` runs for every request and only updates plain dictionaries. `fold` transfers the
+    `observe` runs for every request and only updates plain dictionaries. `flush` transfers the
     totals to the Prometheus metrics. Call both methods from the same thread.
     """
 
@@ -89,7 +89,7 @@ class RequestMetrics:
         if error_code:
             self._errors[error_code] = self._errors.get(error_code, 0) + 1
 
-    def fold(self) -> None:
+    def flush(self) -> None:
         """Adds the observations since the last call to the Prometheus metrics."""
         for (operation, status), count in self._requests.items():
             self._requests_total.labels(operation, str(status)).inc(count)

@@ -98,13 +98,13 @@ class MetricsServer:
         method, _, rest = request_line.partition(" ")
         path = rest.partition(" ")[0].partition("?")[0]
         if path != "/metrics":
-            status, kind, body = "404 Not Found", _PLAIN_TEXT, b"Not found. Use /metrics.\n"
+            status, content_type, body = "404 Not Found", _PLAIN_TEXT, b"Not found. Use /metrics.\n"
         elif method != "GET":
-            status, kind, body = "405 Method Not Allowed", _PLAIN_TEXT, b"Use GET.\n"
+            status, content_type, body = "405 Method Not Allowed", _PLAIN_TEXT, b"Use GET.\n"
         else:
-            status, kind, body = self._exposition()
+            status, content_type, body = self._exposition()
         head = (
-            f"HTTP/1.0 {status}\r\nContent-Type: {kind}\r\nContent-Length: {len(body)}\r\n"
+            f"HTTP/1.0 {status}\r\nContent-Type: {content_type}\r\nContent-Length: {len(body)}\r\n"
             "Allow: GET\r\nConnection: close\r\n\r\n"
         )
         client.settimeout(SEND_TIMEOUT_S)

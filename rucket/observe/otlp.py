@@ -30,9 +30,9 @@ def encode_spans(resource: Mapping[str, Attribute], spans: Sequence[FinishedSpan
     Args:
         resource: the attributes of the process that produced the spans.
     """
-    scope = {"scope": {"name": _SCOPE}, "spans": [_encoded(span) for span in spans]}
-    made = {"resource": {"attributes": _attributes(resource)}, "scopeSpans": [scope]}
-    return msgspec.json.encode({"resourceSpans": [made]})
+    scope = {"scope": {"name": _SCOPE}, "spans": [_encode_span(span) for span in spans]}
+    resource_spans = {"resource": {"attributes": _attributes(resource)}, "scopeSpans": [scope]}
+    return msgspec.json.encode({"resourceSpans": [resource_spans]})
 
 
 def refused_count(response: bytes) -> int:
@@ -45,7 +45,7 @@ def refused_count(response: bytes) -> int:
         return 0
 
 
-def _encoded(span: FinishedSpan) -> dict[str, Any]:
+def _encode_span(span: FinishedSpan) -> dict[str, Any]:
     attributes = {**span.attributes, "error.type": span.error} if span.error else span.attributes
     encoded: dict[str, Any] = {
         "traceId": span.trace_id,

@@ -26,7 +26,7 @@ from rucket.ports.monitoring import Severity
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
-    from rucket.observe.conditions import Condition, Moment
+    from rucket.observe.conditions import Condition, EvaluationContext
 
 _MINUTE: Final = 60
 _HOUR: Final = 60 * _MINUTE
@@ -40,7 +40,7 @@ NODE_DOWN: Final = "RucketNodeDown"
 
 PROCESS_MISSING: Final = "RucketProcessMissing"
 LEADER_MISSING: Final = "RucketLeaderMissing"
-NODE_OUT_OF_REACH: Final = "RucketNodeOutOfReach"
+NODE_UNREACHABLE: Final = "RucketNodeOutOfReach"
 
 NEEDS_PROMETHEUS: Final = {
     "RucketRegionDown": "No node of the region is running, so none can report it.",
@@ -68,13 +68,13 @@ class Rule:
     is_leader_only: bool = False
 
 
-def _recent_notification_losses(moment: Moment) -> Iterable[Series]:
-    since_s = max(0, moment.now_ms / 1000 - _HOUR)
-    return above("rucket_notification_last_loss_timestamp_seconds", since_s)(moment)
+def _recent_notification_losses(context: EvaluationContext) -> Iterable[Series]:
+    since_s = max(0, context.now_ms / 1000 - _HOUR)
+    return above("rucket_notification_last_loss_timestamp_seconds", since_s)(context)
 
 
-def _missing_processes(moment: Moment) -> Iterable[Series]:
-    running = {each.labels["role"] for each in above("rucket_process_up", 0)(moment)}
+def _missing_processes(context: EvaluationContext) -> Iterable[Series]:
+    running = {each.labels["role"] for each in above("rucket_process_up", 0)(context)}
     return [Series({"role": role}, 0) for role in _ROLES if role not in running]
 
 
@@ -86,7 +86,7 @@ def _free_share_below(limit: float) -> Condition:
     return combined(free, used, free_share)
 
 
-def _quota_share_from(share: float, unit: str) -> Condition:
+def _quota_usage_at_least(share: float, unit: str) -> Condition:
     def used_share(used: float, limit: float) -> float | None:
         return used / limit if limit and used / limit >= share else None
 
@@ -94,20 +94,20 @@ def _quota_share_from(share: float, unit: str) -> Condition:
     return combined(used, limit, used_share)
 
 
-def _scrub_is_late(moment: Moment) -> Iterable[Series]:
-    for series in moment.readings.series("rucket_scrub_last_cycle_completed_timestamp_seconds"):
-        age_s = moment.now_ms / 1000 - series.value if series.value else moment.uptime_s
-        if age_s > 2 * moment.scrub_cycle_s:
+def _scrub_is_late(context: EvaluationContext) -> Iterable[Series]:
+    for series in context.readings.series("rucket_scrub_last_cycle_completed_timestamp_seconds"):
+        age_s = context.now_ms / 1000 - series.value if series.value else context.uptime_s
+        if age_s > 2 * context.scrub_cycle_s:
             yield Series(series.labels, age_s)
 
 
-def _backup_is_overdue(moment: Moment) -> Iterable[Series]:
+def _backup_is_overdue(context: EvaluationContext) -> Iterable[Series]:
     def age_s(interval_s: float, completed_s: float) -> float | None:
-        age_s = moment.now_ms / 1000 - completed_s
+        age_s = context.now_ms / 1000 - completed_s
         return age_s if 0 < 2 * interval_s < age_s else None
 
     completed = "rucket_backup_last_completed_timestamp_seconds"
-    return combined("rucket_backup_interval_seconds", completed, age_s)(moment)
+    return combined("rucket_backup_interval_seconds", completed, age_s)(context)
 
 
 RULES: Final = (
@@ -241,7 +241,7 @@ RULES: Final = (
         "Unreachable voters: {count}. The cluster tolerates fewer node failures until they return.",
     ),
     Rule(
-        NODE_OUT_OF_REACH,
+        NODE_UNREACHABLE,
         _WARNING,
         _MINUTE,
         is_zero("rucket_cluster_node_in_reach"),
@@ -422,7 +422,7 @@ RULES: Final = (
         "RucketBucketQuotaNearlyReached",
         _WARNING,
         5 * _MINUTE,
-        either(_quota_share_from(0.9, "objects"), _quota_share_from(0.9, "bytes")),
+        either(_quota_usage_at_least(0.9, "objects"), _quota_usage_at_least(0.9, "bytes")),
         "Bucket {bucket} is close to its quota",
         "The bucket has used {percent} of its quota. Writes that would exceed it are refused.",
     ),

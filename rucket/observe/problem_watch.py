@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Final
 
 import msgspec
 
-from rucket.observe.conditions import CounterMemory, Moment
+from rucket.observe.conditions import CounterState, EvaluationContext
 from rucket.observe.problem_rules import RULES
 from rucket.observe.runbooks import RUNBOOKS
 from rucket.ports.monitoring import Problem
@@ -21,7 +21,7 @@ _MS_PER_S: Final = 1000
 _UNITS: Final = (("days", 86400), ("hours", 3600), ("minutes", 60))
 
 
-class WatchMemory(msgspec.Struct):
+class MonitorState(msgspec.Struct):
     """The state that outlives a restart of the maintenance process.
 
     Attributes:
@@ -30,14 +30,14 @@ class WatchMemory(msgspec.Struct):
     """
 
     started_ms: int
-    counters: dict[str, CounterMemory] = {}
+    counters: dict[str, CounterState] = {}
     since_ms: dict[str, int] = {}
 
 
-class ProblemWatch:
+class ProblemMonitor:
     """Finds the problems of the node named `node`, and keeps `memory` up to date."""
 
-    def __init__(self, node: str, scrub_cycle_s: float, memory: WatchMemory) -> None:
+    def __init__(self, node: str, scrub_cycle_s: float, memory: MonitorState) -> None:
         self._node = node
         self._scrub_cycle_s = scrub_cycle_s
         self._memory = memory
@@ -47,7 +47,7 @@ class ProblemWatch:
         """Returns the current problems, including those that are not confirmed yet."""
         memory = self._memory
         uptime_s = (now_ms - memory.started_ms) / _MS_PER_S
-        moment = Moment(
+        context = EvaluationContext(
             readings, now_ms, uptime_s, self._scrub_cycle_s, memory.counters, self._trends
         )
         is_follower = any(not each.value for each in readings.series("rucket_cluster_is_leader"))
@@ -55,7 +55,7 @@ class ProblemWatch:
         for rule in RULES:
             if rule.is_leader_only and is_follower:
                 continue
-            for series in list(rule.condition(moment))[:PROBLEMS_PER_RULE_MAX]:
+            for series in list(rule.condition(context))[:PROBLEMS_PER_RULE_MAX]:
                 fields = self._fields(series)
                 summary = rule.summary.format_map(fields)
                 since_ms = min(now_ms, memory.since_ms.get(summary, now_ms))

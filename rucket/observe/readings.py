@@ -15,7 +15,7 @@ if TYPE_CHECKING:
 
     from prometheus_client.registry import Collector
 
-_NOT_FROM_CLIENTS: Final = frozenset({"Admin", "Health", "MinioAdmin"})
+_INTERNAL_OPERATIONS: Final = frozenset({"Admin", "Health", "MinioAdmin"})
 """Probes and open dashboards send these operations, and would hide an idle server's real load."""
 
 
@@ -62,10 +62,10 @@ class Readings:
     def traffic(self) -> Traffic:
         """Returns the totals of the client requests since the server started."""
         by_class: dict[str, int] = defaultdict(int)
-        for labels, value in self._of_clients("rucket_requests_total"):
+        for labels, value in self._client_series("rucket_requests_total"):
             by_class[labels["status"][:1]] += round(value)
         cumulative = [0] * (len(LATENCY_BOUNDS_S) + 1)
-        for labels, value in self._of_clients("rucket_request_duration_seconds_bucket"):
+        for labels, value in self._client_series("rucket_request_duration_seconds_bucket"):
             cumulative[bisect_left(LATENCY_BOUNDS_S, float(labels["le"]))] += round(value)
         return Traffic(
             requests=sum(by_class.values()),
@@ -76,6 +76,6 @@ class Readings:
             latencies=tuple(upper - lower for lower, upper in pairwise([0, *cumulative])),
         )
 
-    def _of_clients(self, name: str) -> list[Series]:
+    def _client_series(self, name: str) -> list[Series]:
         found = self.series(name)
-        return [each for each in found if each.labels["operation"] not in _NOT_FROM_CLIENTS]
+        return [each for each in found if each.labels["operation"] not in _INTERNAL_OPERATIONS]

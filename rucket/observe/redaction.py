@@ -12,7 +12,7 @@ from urllib.parse import unquote
 
 from rucket.model.percent_escapes import unescape
 
-STARS: Final = "***"
+REDACTED: Final = "***"
 
 _SECRET_NAMES: Final = (
     "secret",
@@ -53,7 +53,7 @@ def redact_event(_logger: object, _method: str, event: MutableMapping[str, Any])
 
 def redact_text(text: str) -> str:
     """Redacts authorization headers, signatures and secrets in `text`."""
-    return _PAIR_IN_TEXT.sub(rf"\1{STARS}", _HEADER_IN_TEXT.sub(rf"\1{STARS}", text))
+    return _PAIR_IN_TEXT.sub(rf"\1{REDACTED}", _HEADER_IN_TEXT.sub(rf"\1{REDACTED}", text))
 
 
 def redact_target(target: str) -> str:
@@ -65,7 +65,7 @@ def redact_target(target: str) -> str:
     if not mark or not _may_have_secret(query):
         return target
     parameters = [
-        f"{parameter.partition('=')[0]}={STARS}" if _has_secret(parameter) else parameter
+        f"{parameter.partition('=')[0]}={REDACTED}" if _has_secret(parameter) else parameter
         for parameter in query.split("&")
     ]
     return f"{path}?{'&'.join(parameters)}"
@@ -90,7 +90,7 @@ def _has_secret(parameter: str) -> bool:
 def _redacted(name: object, value: object, depth: int) -> object:
     plain_name = str(name).lower().replace("-", "_")
     if any(marker in plain_name for marker in _SECRET_NAMES):
-        return STARS
+        return REDACTED
     match value:
         case None | bool() | int() | float():
             return value

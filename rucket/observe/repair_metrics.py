@@ -22,23 +22,23 @@ class RepairMetrics:
     `rucket.cluster.blobs.surplus_replicas` and `rucket.jobs.reencoding`.
 
     Args:
-        tell: receives this node's report at startup and whenever the report changes.
+        on_report: receives this node's report at startup and whenever the report changes.
         report_absent: receives the number of missing blobs for each node that is down.
     """
 
     def __init__(
         self,
-        tell: Callable[[NodeReport], None] = lambda _: None,
+        on_report: Callable[[NodeReport], None] = lambda _: None,
         report_absent: Callable[[dict[str, int]], None] = lambda _: None,
     ) -> None:
-        self._notify = tell
+        self._notify = on_report
         self._report = NodeReport()
         self._report_lock = threading.Lock()
-        tell(self._report)  # The report of the previous maintenance process is out of date.
+        on_report(self._report)  # The report of the previous maintenance process is out of date.
         self._report_absent = report_absent
         self._missing_count = 0
         self._absent_count = 0
-        self._unfit_count = 0
+        self._reencode_count = 0
         self._missing_blobs = gauge(
             "rucket_repair_missing_blobs",
             "Number of replicas and fragments that need repair, including those on nodes that "
@@ -67,7 +67,7 @@ class RepairMetrics:
             "Replicas and fragments stored on this node but assigned to other nodes. They are "
             "deleted after the assigned nodes have a copy.",
         )
-        self._invalid_fragment = gauge(
+        self._pending_reencode = gauge(
             "rucket_repair_unfit_blobs",
             "Blobs that this node is re-encoding because their fragment count does not match "
             "the cluster size.",
@@ -102,7 +102,7 @@ class RepairMetrics:
         with self._report_lock:
             work = msgspec.structs.replace(
                 self._report.work,
-                missing_blobs=blob_count + self._unfit_count,
+                missing_blobs=blob_count + self._reencode_count,
                 missing_bytes=size_bytes,
             )
             self._publish(work=work, counted_placement=counted_placement)
@@ -118,9 +118,9 @@ class RepairMetrics:
 
     def is_unfit(self, blob_count: int) -> None:
         """Records the number of blobs awaiting re-encoding. The backlog counts them as missing."""
-        self._invalid_fragment.set(blob_count)
-        self._unfit_count = blob_count
-        self._note(missing_blobs=self._missing_count + blob_count)
+        self._pending_reencode.set(blob_count)
+        self._reencode_count = blob_count
+        self._update_backlog(missing_blobs=self._missing_count + blob_count)
 
     def refitted(self, size_bytes: int) -> None:
         """Records that a blob was re-encoded."""
@@ -129,7 +129,7 @@ class RepairMetrics:
     def is_surplus(self, blob_count: int) -> None:
         """Records the number of local blobs that belong on other nodes and have not moved yet."""
         self._surplus.set(blob_count)
-        self._note(surplus_blobs=blob_count)
+        self._update_backlog(surplus_blobs=blob_count)
 
     def fetched(self, size_bytes: int) -> None:
         """Records that a blob was fetched from another node."""
@@ -154,9 +154,9 @@ class RepairMetrics:
         increased by 1 until the full comparison of expected and stored blobs has finished.
         """
         self._backlog.set(record_count)
-        self._note(unseen_records=record_count)
+        self._update_backlog(unseen_records=record_count)
 
-    def _note(self, **changes: int) -> None:
+    def _update_backlog(self, **changes: int) -> None:
         with self._report_lock:
             self._publish(work=msgspec.structs.replace(self._report.work, **changes))
 

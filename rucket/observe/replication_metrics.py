@@ -89,7 +89,7 @@ class ReplicationMetrics:
             "Versions and changes that the target rejected permanently.",
             "target",
         )
-        self.away = counter(
+        self.unreachable = counter(
             "rucket_bucket_replication_away_total",
             "Number of times that the target was unreachable or returned a transient error.",
             "target",
@@ -105,7 +105,7 @@ class ReplicationMetrics:
             "target",
         )
 
-    def of_target(self, name: str) -> TargetMetrics:
+    def for_target(self, name: str) -> TargetMetrics:
         """Returns the metrics for a target. An empty name means the local server."""
         return TargetMetrics(self, name or LOCAL)
 
@@ -117,7 +117,7 @@ class TargetMetrics:
         self._sent = metrics.sent.labels(target)
         self._sent_bytes = metrics.sent_bytes.labels(target)
         self._failed = metrics.failed.labels(target)
-        self._away = metrics.away.labels(target)
+        self._unreachable = metrics.unreachable.labels(target)
         self._waiting = metrics.waiting.labels(target)
         self._lag = metrics.lag.labels(target)
 
@@ -132,7 +132,7 @@ class TargetMetrics:
 
     def is_unreachable(self) -> None:
         """Records that the target was unreachable or failed. The request will be retried."""
-        self._away.inc()
+        self._unreachable.inc()
 
     def is_behind(self, record_count: int, lag_s: float) -> None:
         """Sets the number of unprocessed log records and the age of the oldest such record."""

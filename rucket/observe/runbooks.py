@@ -32,7 +32,7 @@ _LEADER_MISSING: Final = (
         "lost."
     ),
 )
-_VOTER_OUT_OF_REACH: Final = (
+_VOTER_UNREACHABLE: Final = (
     ("Run `rucket cluster list-nodes` to see which nodes are unreachable."),
     ("Start those nodes, or check that the firewall allows their cluster ports."),
     (
@@ -152,8 +152,8 @@ RUNBOOKS: Final = {
     ),
     "RucketLeaderMissing": _runbook("troubleshooting.md#alerts", *_LEADER_MISSING),
     "RucketQuorumOutOfReach": _runbook("troubleshooting.md#alerts", *_LEADER_MISSING),
-    "RucketVoterOutOfReach": _runbook("cluster.md#a-node-that-stays-away", *_VOTER_OUT_OF_REACH),
-    "RucketNodeOutOfReach": _runbook("cluster.md#a-node-that-stays-away", *_VOTER_OUT_OF_REACH),
+    "RucketVoterOutOfReach": _runbook("cluster.md#a-node-that-stays-away", *_VOTER_UNREACHABLE),
+    "RucketNodeOutOfReach": _runbook("cluster.md#a-node-that-stays-away", *_VOTER_UNREACHABLE),
     "RucketNodeNotReady": _runbook(
         "cluster.md#damaged-or-outdated-metadata",
         "Run `rucket cluster status` on the node. The output gives the reason.",

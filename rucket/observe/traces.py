@@ -110,7 +110,7 @@ class SpanQueue:
             else:
                 self._dropped_count += 1
 
-    def first(self, count_max: int) -> list[FinishedSpan]:
+    def peek(self, count_max: int) -> list[FinishedSpan]:
         """Returns the oldest spans without removing them."""
         with self._lock:
             return list(islice(self._spans, count_max))
@@ -189,13 +189,13 @@ class RecordedSpan(Span):
                 self._kind,
                 int((self._epoch_s + self._started_s) * _NS_PER_S),
                 int((self._epoch_s + ended_s) * _NS_PER_S),
-                {name: _cut(value) for name, value in self.attributes.items()},
+                {name: _truncate(value) for name, value in self.attributes.items()},
                 error,
             )
         )
 
 
-def _cut(value: Attribute) -> Attribute:
+def _truncate(value: Attribute) -> Attribute:
     """Truncates a string value, because clients can send values of any length."""
     return value[:TEXT_LENGTH_MAX] if isinstance(value, str) else value
 
@@ -211,19 +211,19 @@ class Tracer:
         self.clock = clock
         self.random = random
         self.queue = queue
-        self._random_end = int(sample_ratio * (1 << (8 * _RANDOM_SIZE_BYTES)))
+        self._sample_threshold = int(sample_ratio * (1 << (8 * _RANDOM_SIZE_BYTES)))
 
     def begin_request(
-        self, name: str, trace_parent: str, *, may_be_first: bool
+        self, name: str, trace_parent: str, *, may_start_trace: bool
     ) -> RecordedSpan | None:
         """Starts the span for an incoming request, or returns None if the request is not traced.
 
         Args:
             trace_parent: the request's ``traceparent`` header, or an empty string.
-            may_be_first: whether the request may start a new trace.
+            may_start_trace: whether the request may start a new trace.
         """
         parent = read_trace_parent(trace_parent) if trace_parent else None
-        if parent is None and may_be_first:
+        if parent is None and may_start_trace:
             parent = self._new_trace()
         if parent is None or not parent.is_sampled:
             return None
@@ -241,7 +241,7 @@ class Tracer:
     def _new_trace(self) -> TraceParent:
         trace_id = self.random.token_bytes(_TRACE_ID_SIZE_BYTES)
         chance = int.from_bytes(trace_id[-_RANDOM_SIZE_BYTES:], "big")
-        return TraceParent(trace_id.hex(), "", chance < self._random_end)
+        return TraceParent(trace_id.hex(), "", chance < self._sample_threshold)
 
     def _begin(
         self, name: str, kind: SpanKind, parent: TraceParent, attributes: Mapping[str, Attribute]

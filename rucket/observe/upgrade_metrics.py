@@ -15,6 +15,6 @@ class UpgradeMetrics:
             "release are used only after finalization.",
         )
 
-    def see(self, *, is_finished: bool) -> None:
+    def update(self, *, is_finished: bool) -> None:
         """Records whether the upgrade is finalized."""
         self._is_unfinished.set(not is_finished)

@@ -30,7 +30,7 @@ Send = Callable[[Message], Awaitable[None]]
 Application = Callable[[Scope, Receive, Send], Awaitable[None]]
 HeaderPairs = list[tuple[bytes, bytes]]
 
-IS_ONE_TOO_MANY: Final = "rucket.is_one_too_many"
+IS_OVER_CONNECTION_LIMIT: Final = "rucket.is_one_too_many"
 TLS_VERSION: Final = "rucket.tls_version"
 CIPHER_SUITE: Final = "rucket.cipher_suite"
 KEEP_HEAD_OPEN: Final = "rucket.keep_head_open"

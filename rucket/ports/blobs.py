@@ -175,10 +175,10 @@ class Blobs(DeviceBlobStore, Protocol):
         """
         self.delete(blob_id)
 
-    def device_for(self, storage_class: str, crowded: Collection[int] = ()) -> int:
+    def device_for(self, storage_class: str, busy_devices: Collection[int] = ()) -> int:
         """Chooses the device for the next blob of a storage class.
 
-        The devices listed in `crowded` are avoided if possible. Does not block.
+        The devices listed in `busy_devices` are avoided if possible. Does not block.
         """
         ...
 

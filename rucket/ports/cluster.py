@@ -185,7 +185,7 @@ class LocatedBlob(msgspec.Struct, frozen=True):
 class RepairBacklog(Protocol):
     """The repair backlog and health of all nodes."""
 
-    def work(self) -> dict[str, Backlog]:
+    def backlogs(self) -> dict[str, Backlog]:
         """The backlog of each node, by name. Blocks.
 
         This node counts the missing blobs of an unreachable node. The unreachable node is left out
@@ -219,7 +219,7 @@ class RepairBacklog(Protocol):
         """
         ...
 
-    def writable(self) -> set[str]:
+    def writable_nodes(self) -> set[str]:
         """The nodes that respond and have a device that accepts blobs. Blocks."""
         ...
 

@@ -46,7 +46,7 @@ class LostObject:
 
 
 @dataclass(frozen=True, slots=True)
-class Losses:
+class LostObjectPage:
     """A page of lost objects.
 
     Attributes:
@@ -68,13 +68,13 @@ class Devices(Protocol):
         """Returns the state and usage of a device."""
         ...
 
-    def losses(self, number: int, after: str) -> Losses:
+    def lost_objects(self, number: int, after: str) -> LostObjectPage:
         """Returns a page of the objects whose data was lost with a device.
 
         `after` is the pagination cursor.
 
         Raises:
-            ValueError: `after` is not a value of `Losses.next`.
+            ValueError: `after` is not a value of `LostObjectPage.next`.
             CorruptionError: index rows cannot be read.
         """
         ...

@@ -32,7 +32,7 @@ class Duplex(Protocol):
         """Sends the buffers, which must not be modified afterwards."""
         ...
 
-    def set_reading(self, *, wanted: bool) -> None:
+    def set_reading(self, *, enabled: bool) -> None:
         """Pauses or resumes the delivery of incoming bytes."""
         ...
 
@@ -84,8 +84,8 @@ class Dialer(Protocol):
         """Runs `work` on the connection thread, in call order. Thread-safe."""
         ...
 
-    def dial(self, handler: DuplexHandler, failed: Callable[[Exception], None]) -> None:
-        """Starts connecting. Calls either `handler.opened` or `failed` within a bounded time.
+    def dial(self, handler: DuplexHandler, on_failure: Callable[[Exception], None]) -> None:
+        """Starts connecting. Calls either `handler.opened` or `on_failure` within a bounded time.
 
         The error is a DeviceError if the peer responded but refused the connection.
         """

@@ -24,7 +24,7 @@ class LocalGroups(Protocol):
         """
         ...
 
-    def numbers_of(self, blob_ids: Sequence[BlobId]) -> list[int | None]:
+    def fragment_numbers_of(self, blob_ids: Sequence[BlobId]) -> list[int | None]:
         """Opens each blob and returns its fragment number.
 
         The value is -1 for a replica, and None for a blob that cannot be read.

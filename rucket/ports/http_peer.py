@@ -50,7 +50,7 @@ class PeerResponse(msgspec.Struct, frozen=True):
 class PeerCall(Protocol):
     """A request in progress. The caller must end it with `finish` or `close`."""
 
-    def send(self, piece: Buffer) -> None:
+    def send(self, chunk: Buffer) -> None:
         """Sends the next chunk of the body.
 
         Raises:

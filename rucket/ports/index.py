@@ -54,27 +54,27 @@ class Table(enum.IntEnum):
 Row = tuple[bytes, bytes]
 """A key and its value."""
 
-WholeRow = tuple[bytes, bytes, bytes]
+FullRow = tuple[bytes, bytes, bytes]
 """A key, its value and its attachment (empty if it has none)."""
 
 
 @dataclass(frozen=True, slots=True)
-class GroupEnd:
+class KeyGrouping:
     """Defines how keys are grouped by a common prefix.
 
     The prefix ends with the first occurrence of the delimiter at or after byte `offset`. A
     key without the delimiter forms its own group.
     """
 
-    mark: bytes
+    delimiter: bytes
     offset: int
 
     def group(self, key: bytes) -> bytes | None:
         """Returns the prefix of the group that `key` belongs to, or None if the key has no
         delimiter.
         """
-        found = key.find(self.mark, self.offset)
-        return None if found < 0 else key[: found + len(self.mark)]
+        found = key.find(self.delimiter, self.offset)
+        return None if found < 0 else key[: found + len(self.delimiter)]
 
 
 class Snapshot(Protocol):
@@ -98,7 +98,7 @@ class Snapshot(Protocol):
         """
         ...
 
-    def scan_whole(self, table: Table, start: bytes, limit: int) -> list[WholeRow]:
+    def scan_with_attachments(self, table: Table, start: bytes, limit: int) -> list[FullRow]:
         """Returns the first `limit` rows with start <= key, including their attachments."""
         ...
 
@@ -107,7 +107,7 @@ class ReadSnapshot(Snapshot, Protocol):
     """A read-only snapshot."""
 
     def scan_groups(
-        self, table: Table, start: bytes, stop: bytes, group_end: GroupEnd, limit: int
+        self, table: Table, start: bytes, stop: bytes, grouping: KeyGrouping, limit: int
     ) -> list[Row]:
         """Like `scan`, but returns only the first row of each group.
 
@@ -123,7 +123,7 @@ class Transaction(Snapshot, Protocol):
         """Inserts or replaces the row at `key`."""
         ...
 
-    def put_all(self, table: Table, rows: Sequence[WholeRow]) -> None:
+    def put_all(self, table: Table, rows: Sequence[FullRow]) -> None:
         """Inserts or replaces several rows, which must have distinct keys."""
         for row in rows:
             self.put(table, *row)

@@ -28,7 +28,7 @@ class KeyService(Protocol):
         """Whether clients may use this key. Neither this method nor `default_key_id` blocks."""
         ...
 
-    def new_key(self, key_id: str, context: bytes) -> tuple[bytes, bytes]:
+    def generate_key(self, key_id: str, context: bytes) -> tuple[bytes, bytes]:
         """Generates a random 32-byte key.
 
         Returns the key in plaintext, and encrypted under `key_id` and bound to `context`. Blocks.
@@ -40,8 +40,8 @@ class KeyService(Protocol):
         """
         ...
 
-    def open_key(self, key_id: str, sealed: bytes, context: bytes) -> bytes:
-        """Decrypts a key that `new_key` generated.
+    def decrypt_key(self, key_id: str, sealed: bytes, context: bytes) -> bytes:
+        """Decrypts a key that `generate_key` generated.
 
         Blocks. With the wrong context, a KMS may return a different key, which then fails to
         decrypt anything.

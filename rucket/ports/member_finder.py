@@ -12,11 +12,11 @@ class FoundMembers:
 
     Attributes:
         members: the IP address and port of each node, by name.
-        troubles: messages for the operator about problems that prevented finding more nodes.
+        problems: messages for the operator about problems that prevented finding more nodes.
     """
 
     members: dict[str, tuple[str, int]]
-    troubles: tuple[str, ...] = ()
+    problems: tuple[str, ...] = ()
 
 
 class MemberFinder(Protocol):
@@ -25,6 +25,6 @@ class MemberFinder(Protocol):
     def find(self) -> FoundMembers:
         """Returns the nodes that are currently advertised. Blocks for a bounded time.
 
-        Failures are reported in `troubles`. Nodes that search at the same time get the same result.
+        Failures are reported in `problems`. Nodes that search at the same time get the same result.
         """
         ...

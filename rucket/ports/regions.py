@@ -85,7 +85,7 @@ class PeerRegion(Protocol):
     """A client for a peer region.
 
     Every method raises RegionUnreachableError if the region does not respond in time, and
-    RegionRefusesError with the region's reason if the region rejects the request.
+    RegionRejectedError with the region's reason if the region rejects the request.
     """
 
     @property
@@ -93,14 +93,14 @@ class PeerRegion(Protocol):
         """The region's name."""
         ...
 
-    def handshake(self, own_name: str) -> RegionHandshake:
+    def handshake(self, local_region: str) -> RegionHandshake:
         """Performs the handshake.
 
         Returns the peer region's identity and how much of this region's log the peer has received.
         """
         ...
 
-    def report(self, batch: Batch) -> BatchResponse:
+    def send_changes(self, batch: Batch) -> BatchResponse:
         """Sends a batch of changes. Accepted changes are durable in the peer region on return."""
         ...
 

@@ -11,7 +11,7 @@ from rucket.ports.blobs import Blobs, BlobWriter
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Iterator, Sequence
 
-    from rucket.model.group_messages import GroupDigest, Run
+    from rucket.model.group_messages import BulkRead, GroupDigest
     from rucket.model.names import BlobId
     from rucket.ports.cluster import NodeReport, NodeWork
     from rucket.ports.disk import Buffer
@@ -39,7 +39,7 @@ class BlobHead(NamedTuple):
 class ReplicaStore(Blobs, Protocol):
     """A node's blob store, which also accepts replicas from peers. All methods block."""
 
-    def take_copy(self, blob_id: BlobId, size_bytes: int | None) -> BlobWriter:
+    def create_replica(self, blob_id: BlobId, size_bytes: int | None) -> BlobWriter:
         """Starts a replica or fragment of a blob that already has an ID.
 
         Stored blobs are immutable. If an intact file with this id exists when the writer finishes,
@@ -51,8 +51,8 @@ class ReplicaStore(Blobs, Protocol):
         """
         ...
 
-    def take_copies(self, copies: Sequence[tuple[BlobId, Buffer]]) -> None:
-        """Like `take_copy`, but stores complete blobs, which are durable on return.
+    def store_replicas(self, replicas: Sequence[tuple[BlobId, Buffer]]) -> None:
+        """Like `create_replica`, but stores complete blobs, which are durable on return.
 
         From cluster version 5, replicas of blobs from the same segment need a single sync, which
         concurrent callers share.
@@ -71,7 +71,7 @@ class ReplicaStore(Blobs, Protocol):
         """
         ...
 
-    def read_run(self, blob_ids: Sequence[BlobId], size_bytes_max: int) -> list[bytes | None]:
+    def read_bulk(self, blob_ids: Sequence[BlobId], size_bytes_max: int) -> list[bytes | None]:
         """Reads and verifies whole blobs in order, and stops before their total size would exceed
         `size_bytes_max`.
 
@@ -99,7 +99,7 @@ class ReplicaStore(Blobs, Protocol):
         """Checks all devices, and returns the numbers of the lost devices."""
         ...
 
-    def accepts_copies(self) -> bool:
+    def accepts_replicas(self) -> bool:
         """Whether any device is writable, regardless of its free space."""
         ...
 
@@ -109,12 +109,13 @@ class ReplicaStore(Blobs, Protocol):
         storage_class: str,
         bodies: Sequence[Buffer],
         device: int | None = None,
-        named: Callable[[list[BlobId]], None] | None = None,
+        on_ids_assigned: Callable[[list[BlobId]], None] | None = None,
     ) -> list[BlobId]:
         """See `Blobs.store_all`.
 
-        The `named` callback receives the blob IDs as soon as they are assigned, possibly before the
-        blobs are durable. If it is called more than once, the last call is authoritative.
+        The `on_ids_assigned` callback receives the blob IDs as soon as they are assigned, possibly
+        before the blobs are durable. If it is called more than once, the last call is
+        authoritative.
         """
         ...
 
@@ -125,8 +126,8 @@ class ReplicaUpload(Protocol):
     The result is reported to the caller exactly once.
     """
 
-    def write(self, piece: bytes) -> None:
-        """Queues `piece` for sending.
+    def write(self, chunk: bytes) -> None:
+        """Queues `chunk` for sending.
 
         Blocks while the send queue is full, but only briefly if the peer stops reading.
         """
@@ -152,7 +153,7 @@ class PendingRead(Protocol):
         ...
 
 
-def never() -> bool:
+def never_skip() -> bool:
     """Always returns False.
 
     Pass this function as `may_skip` if a write must wait for a slow peer.
@@ -174,7 +175,7 @@ class BlobPeer(Protocol):
         ...
 
     @property
-    def is_unwell(self) -> bool:
+    def is_unhealthy(self) -> bool:
         """Whether the peer is down, slow or erratic, so that other peers should be preferred.
 
         Does not block.
@@ -192,20 +193,23 @@ class BlobPeer(Protocol):
         self,
         blob_id: BlobId,
         size_bytes: int | None,
-        ended: Callable[[bool], None],
-        may_skip: Callable[[], bool] = never,
+        on_done: Callable[[bool], None],
+        may_skip: Callable[[], bool] = never_skip,
     ) -> ReplicaUpload:
         """Starts sending a blob. Does not block.
 
         Args:
-            ended: called on an arbitrary thread with whether the peer stored the blob durably.
+            on_done: called on an arbitrary thread with whether the peer stored the blob durably.
             may_skip: may be called while the writer waits for a peer with a long backlog. If it
                 returns True, the upload fails and the writer continues without this peer.
         """
         ...
 
     def send_batch(
-        self, batch: bytes, ended: Callable[[bool], None], may_skip: Callable[[], bool] = never
+        self,
+        batch: bytes,
+        on_done: Callable[[bool], None],
+        may_skip: Callable[[], bool] = never_skip,
     ) -> None:
         """Sends a batch of small blobs (`rucket.model.replica_messages.encode_batch`).
 
@@ -234,7 +238,7 @@ class BlobPeer(Protocol):
         """
         ...
 
-    def read_soon(self, blob_id: BlobId, offset: int, size_bytes: int) -> PendingRead:
+    def start_read(self, blob_id: BlobId, offset: int, size_bytes: int) -> PendingRead:
         """Starts a `read` without blocking."""
         ...
 
@@ -253,7 +257,7 @@ class BlobPeer(Protocol):
         """
         ...
 
-    def read_run(self, blob_ids: Sequence[BlobId]) -> Run:
+    def read_bulk(self, blob_ids: Sequence[BlobId]) -> BulkRead:
         """Reads whole replicas with a single request. Requires cluster version 5.
 
         Args:
@@ -279,7 +283,7 @@ class BlobPeer(Protocol):
         """
         ...
 
-    def delete_soon(self, blob_ids: Sequence[BlobId]) -> None:
+    def queue_delete(self, blob_ids: Sequence[BlobId]) -> None:
         """Requests that the peer delete its replicas, if it is reachable. Does not block."""
         ...
 
@@ -292,7 +296,7 @@ class BlobPeer(Protocol):
         """
         ...
 
-    def work(self) -> NodeWork:
+    def repair_backlog(self) -> NodeWork:
         """Returns the peer's repair backlog.
 
         Raises:
@@ -304,18 +308,18 @@ class BlobPeer(Protocol):
     def report(self) -> NodeReport | None:
         """Returns the peer's status report, or None if the peer's release does not provide one.
 
-        Raises the same errors as `work`.
+        Raises the same errors as `repair_backlog`.
         """
         ...
 
-    def room(self) -> DiskUsage:
+    def disk_usage(self) -> DiskUsage:
         """Returns the used and total capacity of the peer's devices.
 
-        Raises the same errors as `work`.
+        Raises the same errors as `repair_backlog`.
         """
         ...
 
-    def log(self, after: int) -> Sequence[LogEntry]:
+    def read_log(self, after: int) -> Sequence[LogEntry]:
         """Returns one or more records from the peer's log that follow the given sequence number.
 
         Sequence numbers are the same on all nodes.
@@ -328,14 +332,14 @@ class BlobPeer(Protocol):
 
     def monitoring(self, query: str) -> bytes | None:
         """Returns the JSON response to a query for the peer's monitoring data, or None if the
-        peer's release does not support the query. Raises the same errors as `work`.
+        peer's release does not support the query. Raises the same errors as `repair_backlog`.
         """
         ...
 
     def jobs(self) -> tuple[JobStatus, ...]:
         """Returns the status of the peer's background jobs.
 
-        Raises the same errors as `work`. The call also fails if the peer runs an older release that
-        does not support this request.
+        Raises the same errors as `repair_backlog`. The call also fails if the peer runs an older
+        release that does not support this request.
         """
         ...

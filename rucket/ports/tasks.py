@@ -90,19 +90,21 @@ class Tasks(Protocol):
         Each device has its own thread pool, so a hung device delays only the requests that need it.
 
         Raises:
-            DeviceHangsError: the device is unresponsive. The work was not started.
+            DeviceHungError: the device is unresponsive. The work was not started.
             OverloadedError: the device's queue is full. The work was not started.
         """
         ...
 
-    async def run_near_device(self, device: int, work: Callable[..., T], *arguments: Any) -> T:
+    async def run_cacheable_on_device(
+        self, device: int, work: Callable[..., T], *arguments: Any
+    ) -> T:
         """Like `run_on_device`, for work that may be served from memory, such as reads and
         deletions. The completion of such work does not prove that the device is responsive, whereas
         a completed sync does.
         """
         ...
 
-    async def result_of(self, device: int, awaitable: Awaitable[T]) -> T:
+    async def await_device(self, device: int, awaitable: Awaitable[T]) -> T:
         """Awaits device work on behalf of a request, with a timeout.
 
         Work that has started continues after the timeout.
@@ -129,20 +131,26 @@ class Tasks(Protocol):
 
 
 async def for_each_concurrently(
-    tasks: Tasks, items: Iterable[T], work: Callable[[T], Coroutine[Any, Any, None]], at_once: int
+    tasks: Tasks,
+    items: Iterable[T],
+    work: Callable[[T], Coroutine[Any, Any, None]],
+    concurrency: int,
 ) -> None:
-    """Runs `work` for each item, with at most `at_once` calls in progress, and waits for all calls.
+    """Runs `work` for each item, with at most `concurrency` calls in progress, and waits for all
+    calls.
 
     After a failure, no further items are started. The error is raised once the running calls
     finish.
     """
     waiting = deque(items)
 
-    async def work_on() -> None:
+    async def run_worker() -> None:
         while waiting:
             await work(waiting.popleft())
 
-    workers = [tasks.spawn(work_on(), "work through") for _ in range(min(at_once, len(waiting)))]
+    workers = [
+        tasks.spawn(run_worker(), "work through") for _ in range(min(concurrency, len(waiting)))
+    ]
     error: Exception | None = None
     try:
         for worker in workers:

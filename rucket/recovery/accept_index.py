@@ -20,11 +20,11 @@ from rucket.recovery.report import Area, VerifyReport
 from rucket.recovery.verify_index import IndexCheck
 from rucket.runtime.system import SystemRandom
 from rucket.state.rows import applied_position, put_applied_position
-from rucket.store.checkpoints.retention import CheckpointKeeper
+from rucket.store.checkpoints.retention import CheckpointManager
 from rucket.store.index.replacement import finish_replacement
 from rucket.store.index.sqlite_index import SqliteIndex, SqliteIndexReader
 from rucket.store.wal.reader import log_extent
-from rucket.store.wal.repair import begin_log, newest_seen
+from rucket.store.wal.repair import create_empty_log, highest_readable_position
 from rucket.store.wal.segment_files import segment_names, segment_number_of
 
 if TYPE_CHECKING:
@@ -43,20 +43,20 @@ class AcceptResult:
         position: the newest record that the index has applied.
         log_last: the newest log record before any gap or corruption, or None if there is none.
         log_damage: the reason why the rest of the log is unreadable.
-        given_up_last: the newest readable record beyond `position`, which is discarded. 0 if there
+        last_discarded: the newest readable record beyond `position`, which is discarded. 0 if there
             is no such record.
     """
 
     position: int
     log_last: int | None
     log_damage: str
-    given_up_last: int
+    last_discarded: int
     segment_count: int
 
     @property
     def next_sequence_number(self) -> int:
         """The sequence number of the first record of the new log."""
-        return max(self.position, self.given_up_last) + 1
+        return max(self.position, self.last_discarded) + 1
 
 
 def accept_index(
@@ -79,33 +79,33 @@ def accept_index(
         disk = OsDisk()
         directory = DataDirectory(str(data_dir), disk)
         finish_replacement(disk, directory.index)
-        key = sealing_key if sealing_key is not None else _key_of(directory)
+        key = sealing_key if sealing_key is not None else _read_sealing_key(directory)
         _refuse_damaged_index(directory, key, progress)
         earlier = _replaced_logs(disk, directory.replaced_logs)
         with closing(SqliteIndex(directory.index, disk)) as index:
             with index.snapshot() as snapshot:
                 position, hlc = applied_position(snapshot)
-            seen, seen_hlc = _newest_seen(disk, [directory.log, *earlier])
-            acceptance = _acceptance(disk, directory, position, seen)
+            newest, newest_hlc = _newest_record(disk, [directory.log, *earlier])
+            result = _plan(disk, directory, position, newest)
             if not is_confirmed:
-                return acceptance
-            if seen > position:
+                return result
+            if newest > position:
                 with index.transaction() as transaction:
-                    put_applied_position(transaction, seen, max(hlc, seen_hlc))
+                    put_applied_position(transaction, newest, max(hlc, newest_hlc))
             index.sync()
-        begin_log_behind(
+        replace_log(
             disk,
             directory.log,
             directory.replaced_logs,
-            acceptance.next_sequence_number,
+            result.next_sequence_number,
             SystemRandom(),
         )
         with closing(SqliteIndexReader(directory.index)) as reader:
-            CheckpointKeeper(disk, directory.checkpoints, reader).take()
-        return acceptance
+            CheckpointManager(disk, directory.checkpoints, reader).take()
+        return result
 
 
-def _key_of(directory: DataDirectory) -> bytes:
+def _read_sealing_key(directory: DataDirectory) -> bytes:
     try:
         return directory.read_sealing_key()
     except FileNotFoundError as error:
@@ -120,7 +120,7 @@ def _refuse_damaged_index(directory: DataDirectory, key: bytes, progress: Progre
         check = IndexCheck(key, report, progress)
         check.read(index)
     damaged = [each for each in report.problems if each.area is Area.INDEX]
-    if not check.is_whole or damaged:
+    if not check.is_intact or damaged:
         detail = f"{damaged[0].what}: {damaged[0].detail}"
         raise CorruptionError(
             "the index",
@@ -129,12 +129,12 @@ def _refuse_damaged_index(directory: DataDirectory, key: bytes, progress: Progre
         )
 
 
-def _newest_seen(disk: Disk, directories: list[str]) -> tuple[int, int]:
-    found = [newest_seen(disk, directory) for directory in directories]
+def _newest_record(disk: Disk, directories: list[str]) -> tuple[int, int]:
+    found = [highest_readable_position(disk, directory) for directory in directories]
     return max(number for number, _ in found), max(hlc for _, hlc in found)
 
 
-def _acceptance(disk: Disk, directory: DataDirectory, position: int, seen: int) -> AcceptResult:
+def _plan(disk: Disk, directory: DataDirectory, position: int, newest: int) -> AcceptResult:
     log_last: int | None = None
     damage = ""
     try:
@@ -150,7 +150,7 @@ def _acceptance(disk: Disk, directory: DataDirectory, position: int, seen: int) 
                     f"{log_last}), so this repair is not needed. Start the server normally"
                 )
     count = len(segment_names(disk, directory.log))
-    return AcceptResult(position, log_last, damage, seen if seen > position else 0, count)
+    return AcceptResult(position, log_last, damage, newest if newest > position else 0, count)
 
 
 def _replaced_logs(disk: Disk, directory: str) -> list[str]:
@@ -162,7 +162,7 @@ def _replaced_logs(disk: Disk, directory: str) -> list[str]:
     return [posixpath.join(directory, name) for name in names if name.isdecimal()]
 
 
-def begin_log_behind(
+def replace_log(
     disk: Disk, log: str, replaced_logs: str, first_sequence_number: int, random: Random
 ) -> None:
     """Moves all log segments aside and starts a new log. A crash between the two steps leaves the
@@ -180,4 +180,4 @@ def begin_log_behind(
         disk.rename(posixpath.join(log, name), posixpath.join(replaced, name))
     disk.sync_directory(replaced)
     disk.sync_directory(log)
-    begin_log(disk, log, first_sequence_number, segment_number, random)
+    create_empty_log(disk, log, first_sequence_number, segment_number, random)

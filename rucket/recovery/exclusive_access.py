@@ -17,11 +17,11 @@ if TYPE_CHECKING:
 
 
 @contextmanager
-def offline(data_dir: Path, instead: str) -> Iterator[None]:
+def offline(data_dir: Path, advice: str) -> Iterator[None]:
     """Locks a data directory for the duration of the context.
 
     Args:
-        instead: advice for the operator if a server is running on the directory.
+        advice: advice for the operator if a server is running on the directory.
 
     Raises:
         ConfigurationError: the path is not a data directory, or a server is using it.
@@ -32,7 +32,7 @@ def offline(data_dir: Path, instead: str) -> Iterator[None]:
     try:
         lock_descriptor = prepare_data_directory(data_dir)
     except DataDirectoryError as error:
-        raise ConfigurationError(f"{error}; {instead}") from error
+        raise ConfigurationError(f"{error}; {advice}") from error
     try:
         with suppress(CorruptionError, FileNotFoundError):  # reported by callers that need it
             DataDirectory(str(data_dir), OsDisk()).read_identity()

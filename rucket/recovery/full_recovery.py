@@ -35,7 +35,7 @@ the index retains.
 _logger = logging.getLogger(__name__)
 
 
-def check_fully(disk: Disk, directory: DataDirectory, sealing_key: bytes) -> None:
+def run_full_check(disk: Disk, directory: DataDirectory, sealing_key: bytes) -> None:
     """Verifies the log and the index, but not the blobs. Blocks without a time limit.
 
     Raises:
@@ -43,7 +43,7 @@ def check_fully(disk: Disk, directory: DataDirectory, sealing_key: bytes) -> Non
             problem found is also logged.
     """
     log = check_log(disk, directory.log)
-    problems = [(f"wal/{what}", detail) for what, detail in log.problems]
+    problems = [(f"wal/{subject}", detail) for subject, detail in log.problems]
     try:
         index = SqliteIndexReader(directory.index)
     except DataDirectoryError:
@@ -60,12 +60,14 @@ def check_fully(disk: Disk, directory: DataDirectory, sealing_key: bytes) -> Non
         finally:
             index.close()
     _logger.info("read %d log records and %d index rows", log.record_count, row_count)
-    for what, detail in problems:
-        _logger.error("%s: %s", what, detail)
+    for subject, detail in problems:
+        _logger.error("%s: %s", subject, detail)
     if problems:
-        what, detail = problems[0]
+        subject, detail = problems[0]
         more = f" (and {len(problems) - 1} more)" if len(problems) > 1 else ""
-        raise CorruptionError(what, f"{detail}{more}. Run `rucket verify` for repair instructions")
+        raise CorruptionError(
+            subject, f"{detail}{more}. Run `rucket verify` for repair instructions"
+        )
 
 
 def _compare(disk: Disk, directory: DataDirectory, snapshot: Snapshot) -> list[tuple[str, str]]:

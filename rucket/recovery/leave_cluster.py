@@ -14,10 +14,10 @@ from contextlib import suppress
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
-from rucket.cluster.consensus.journal import Journal
+from rucket.cluster.consensus.journal import RaftLog
 from rucket.cluster.log.committed_commands import CommittedCommands
 from rucket.cluster.log.consensus_state import forget_cluster
-from rucket.cluster.placement import has_only_share
+from rucket.cluster.placement import nodes_hold_subset
 from rucket.datadir.data_directory import DataDirectory
 from rucket.disk.os_disk import OsDisk
 from rucket.model.errors import ConfigurationError
@@ -30,7 +30,7 @@ from rucket.runtime.system import SystemClock, SystemRandom
 from rucket.state.commands import ForgetCluster, encode_command
 from rucket.state.rows import agreed_placement, applied_position, cluster_nodes
 from rucket.store.index.sqlite_index import SqliteIndex
-from rucket.store.wal.repair import begin_log
+from rucket.store.wal.repair import create_empty_log
 from rucket.store.wal.segment_files import segment_names
 from rucket.store.wal.wal import Wal
 
@@ -73,47 +73,47 @@ def leave_cluster(data_dir: Path, *, is_confirmed: bool) -> LeaveResult:
 async def _leave(data_dir: Path, *, is_confirmed: bool) -> LeaveResult:
     disk, clock, random = OsDisk(), SystemClock(), SystemRandom()
     directory = DataDirectory(str(data_dir), disk)
-    if not segment_names(disk, directory.journal):
+    if not segment_names(disk, directory.raft_log):
         raise ConfigurationError(f"{data_dir} is not the data directory of a cluster node")
     tasks = AsyncioTasks(1)
-    storage = Wal(disk, directory.journal, tasks, clock, random)
+    storage = Wal(disk, directory.raft_log, tasks, clock, random)
     commands = CommittedCommands(Wal(disk, directory.log, tasks, clock, random))
     index = SqliteIndex(directory.index, disk)
     try:
         storage.open()
-        journal = Journal()
+        journal = RaftLog()
         records = storage.replay(storage.first_sequence_number() - 1)
         journal.load(record for batch in records for record in batch)
         with index.snapshot() as snapshot:
             position = applied_position(snapshot)
             nodes = [each for each in cluster_nodes(snapshot) if each.state is not NodeState.GONE]
-            is_share = has_only_share(len(nodes), agreed_placement(snapshot).choice)
+            is_partial = nodes_hold_subset(len(nodes), agreed_placement(snapshot).choice)
         commands.open(*position)
-        before = max(position[0], commands.last)
+        last_committed = max(position[0], commands.last)
         # Entries recently fetched from peers supersede the node's uncommitted entries.
-        end = journal.commit_index if journal.is_overtaken else journal.last_index
-        last = max(before, journal.sequence_number_at(end))
+        end = journal.commit_index if journal.is_behind_wal else journal.last_index
+        last = max(last_committed, journal.sequence_number_at(end))
         members = sorted(name.partition("/")[0] for name in journal.members_at(journal.last_index))
-        kept = f"{directory.journal}-left-{random.token_bytes(4).hex()}"
-        leaving = LeaveResult(tuple(members), last, last - before, kept, is_share)
+        destination = f"{directory.raft_log}-left-{random.token_bytes(4).hex()}"
+        result = LeaveResult(tuple(members), last, last - last_committed, destination, is_partial)
         if not is_confirmed:
-            return leaving
+            return result
         commands.catch_up(journal, end)
         forget = encode_command(ForgetCluster(random.token_bytes(ID_SIZE_BYTES)))
         entry = LogEntry(commands.last + 1, commands.last_hlc + 1, forget)
-        commands.log.take_over_at_once([entry])
+        commands.log.append_entries_blocking([entry])
     finally:
         tasks.close()
         storage.close()
         commands.log.close()
         index.close()
-    forget_cluster(disk, directory.journal)
-    disk.rename(directory.journal, kept)
-    disk.sync_directory(posixpath.dirname(kept))
-    return leaving
+    forget_cluster(disk, directory.raft_log)
+    disk.rename(directory.raft_log, destination)
+    disk.sync_directory(posixpath.dirname(destination))
+    return result
 
 
-def keep_blobs_alone(data_dir: Path, *, is_confirmed: bool) -> str:
+def keep_only_blobs(data_dir: Path, *, is_confirmed: bool) -> str:
     """Sets aside everything except the blobs of a surviving node, so that it can join a cluster
     that was recovered from another node. After a crash, calling this again completes the operation.
 
@@ -126,20 +126,22 @@ def keep_blobs_alone(data_dir: Path, *, is_confirmed: bool) -> str:
     disk, random = OsDisk(), SystemRandom()
     directory = DataDirectory(str(data_dir), disk)
     with offline(data_dir, "this command requires a stopped server"):
-        if not segment_names(disk, directory.journal):
+        if not segment_names(disk, directory.raft_log):
             raise ConfigurationError(f"{data_dir} is not the data directory of a cluster node")
-        kept = posixpath.join(directory.root, f"forgotten-{random.token_bytes(4).hex()}")
+        destination = posixpath.join(directory.root, f"forgotten-{random.token_bytes(4).hex()}")
         if not is_confirmed:
-            return kept
-        disk.make_directory(kept)
+            return destination
+        disk.make_directory(destination)
         index = posixpath.dirname(directory.index)
-        for path in (index, directory.checkpoints, directory.seed, directory.log):
+        for path in (index, directory.checkpoints, directory.incoming_snapshot, directory.log):
             with suppress(FileNotFoundError):
-                disk.rename(path, posixpath.join(kept, posixpath.basename(path)))
-        begin_log(disk, directory.log, 1, 1, random)
-        forget_cluster(disk, directory.journal)
+                disk.rename(path, posixpath.join(destination, posixpath.basename(path)))
+        create_empty_log(disk, directory.log, 1, 1, random)
+        forget_cluster(disk, directory.raft_log)
         # Move the Raft log last, because its presence shows that the operation is incomplete.
-        disk.rename(directory.journal, posixpath.join(kept, posixpath.basename(directory.journal)))
-        disk.sync_directory(kept)
+        disk.rename(
+            directory.raft_log, posixpath.join(destination, posixpath.basename(directory.raft_log))
+        )
+        disk.sync_directory(destination)
         disk.sync_directory(directory.root)
-    return kept
+    return destination

@@ -25,11 +25,11 @@ from rucket.store.index.sqlite_index import SqliteIndexReader
 from rucket.store.wal.reader import check_log
 from rucket.store.wal.repair import (
     FoundFrame,
-    Salvage,
+    SalvagePlan,
     find_frames,
     first_header,
     plan_salvage,
-    records_of,
+    reread_frames,
     write_log,
 )
 from rucket.store.wal.segment_files import segment_names, segment_number_of
@@ -58,8 +58,8 @@ class LogRepair:
     problems: list[tuple[str, str]]
     applied: int | None
     index_problem: str = ""
-    salvage: Salvage | None = None
-    given_up: list[LogEntry] = field(default_factory=list)
+    salvage: SalvagePlan | None = None
+    discarded: list[LogEntry] = field(default_factory=list)
     replaced: str = ""
 
 
@@ -82,16 +82,16 @@ class LogRepairer:
                 applied,
                 index_problem,
                 self._salvage_of(self._directory.repaired_log, applied),
-                replaced=self._replaced(self._replaced_count()),
+                replaced=self._replaced_path(self._replaced_count()),
             )
         problems = check_log(self._disk, self._directory.log).problems
         frames = find_frames(self._disk, self._directory.log)
         salvage = plan_salvage(frames, applied)
-        if not problems and not salvage.given_up and not self._is_behind(frames, applied):
+        if not problems and not salvage.discarded and not self._is_behind(frames, applied):
             return LogRepair([], applied, index_problem)
-        given_up = [
+        discarded = [
             entry
-            for frame in records_of(self._disk, self._directory.log, salvage.given_up)
+            for frame in reread_frames(self._disk, self._directory.log, salvage.discarded)
             for entry in frame.entries
         ]
         return LogRepair(
@@ -99,8 +99,8 @@ class LogRepairer:
             applied,
             index_problem,
             salvage,
-            given_up,
-            self._replaced(self._replaced_count() + 1),
+            discarded,
+            self._replaced_path(self._replaced_count() + 1),
         )
 
     def execute(self, repair: LogRepair) -> None:
@@ -124,7 +124,7 @@ class LogRepairer:
         self._disk.sync_directory(self._data_dir)
         self._disk.remove(posixpath.join(log, _COMPLETE))
 
-    def _write(self, salvage: Salvage) -> None:
+    def _write(self, salvage: SalvagePlan) -> None:
         log, repaired = self._directory.log, self._directory.repaired_log
         self._disk.make_directory(repaired)
         marker = posixpath.join(repaired, _COMPLETE)
@@ -133,7 +133,7 @@ class LogRepairer:
         number = max(map(segment_number_of, segment_names(self._disk, log)), default=0) + 1
 
         def batches() -> Iterator[tuple[LogEntry, ...]]:
-            for frame in records_of(self._disk, log, salvage.kept):
+            for frame in reread_frames(self._disk, log, salvage.kept):
                 yield frame.entries
 
         write_log(
@@ -155,7 +155,7 @@ class LogRepairer:
             return False
         return _COMPLETE in self._disk.list_directory(self._directory.repaired_log)
 
-    def _salvage_of(self, directory: str, applied: int | None) -> Salvage:
+    def _salvage_of(self, directory: str, applied: int | None) -> SalvagePlan:
         return plan_salvage(find_frames(self._disk, directory), applied)
 
     def _is_behind(self, frames: list[FoundFrame], applied: int | None) -> bool:
@@ -163,20 +163,20 @@ class LogRepairer:
         last = frames[-1].last_sequence_number if frames else 0
         return applied is not None and applied > last
 
-    def _replaced(self, number: int) -> str:
+    def _replaced_path(self, number: int) -> str:
         return f"{posixpath.basename(self._directory.replaced_logs)}/{number}"
 
     def _replaced_count(self) -> int:
         """Returns the number of replaced logs. Their directories are numbered from 1."""
         try:
-            taken = self._disk.list_directory(self._directory.replaced_logs)
+            names = self._disk.list_directory(self._directory.replaced_logs)
         except FileNotFoundError:
-            taken = []
-        return max((int(name) for name in taken if name.isdigit()), default=0)
+            names = []
+        return max((int(name) for name in names if name.isdigit()), default=0)
 
     def _applied(self) -> tuple[int | None, str]:
         try:
-            index = SqliteIndexReader(self._directory.index, is_inspection=True)
+            index = SqliteIndexReader(self._directory.index, is_read_only=True)
         except (CorruptionError, DataDirectoryError, UnknownFormatError) as error:
             return None, str(error)
         try:

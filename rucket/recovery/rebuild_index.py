@@ -23,15 +23,15 @@ from rucket.model.errors import (
 from rucket.recovery.exclusive_access import offline
 from rucket.state.rows import applied_position
 from rucket.store.checkpoints.files import describe_checkpoint, list_checkpoints, verify_checkpoint
-from rucket.store.checkpoints.retention import forget_checkpoints_after
+from rucket.store.checkpoints.retention import remove_checkpoints_after
 from rucket.store.index.replacement import (
-    discard_unfinished,
+    discard_staged_index,
     finish_replacement,
     replace_index,
-    unfinished_path,
+    staging_path,
 )
 from rucket.store.index.sqlite_index import SqliteIndex, SqliteIndexReader
-from rucket.store.rebuilding import is_reached, load_checkpoint, replay_entries
+from rucket.store.rebuilding import is_replayable_from, load_checkpoint, replay_entries
 from rucket.store.wal.reader import LogExtent, log_extent, read_entries
 
 if TYPE_CHECKING:
@@ -40,11 +40,11 @@ if TYPE_CHECKING:
     from rucket.recovery.report import Progress
     from rucket.store.checkpoints.files import CheckpointFile
 
-_NOT_RUNNING = "this command requires a stopped server"
+_STOP_SERVER_ADVICE = "this command requires a stopped server"
 
 
 @dataclass(frozen=True, slots=True)
-class RebuildChoice:
+class RebuildOptions:
     """The operator's options for a rebuild.
 
     Attributes:
@@ -53,7 +53,7 @@ class RebuildChoice:
     """
 
     checkpoint: Path | None = None
-    from_log_alone: bool = False
+    from_log_only: bool = False
     accept_loss: bool = False
 
 
@@ -72,7 +72,7 @@ class RebuildResult:
     old_position: int | None
 
 
-def rebuild_index(data_dir: Path, choice: RebuildChoice, progress: Progress) -> RebuildResult:
+def rebuild_index(data_dir: Path, choice: RebuildOptions, progress: Progress) -> RebuildResult:
     """Builds a new index next to the old index and then swaps it in. A crash at any point leaves
     either the old or the new index.
 
@@ -83,31 +83,31 @@ def rebuild_index(data_dir: Path, choice: RebuildChoice, progress: Progress) -> 
             writes. Nothing was changed.
         StorageFullError, DeviceError: a disk operation failed. Nothing was changed.
     """
-    with offline(data_dir, _NOT_RUNNING):
+    with offline(data_dir, _STOP_SERVER_ADVICE):
         return rebuild_locked_index(DataDirectory(str(data_dir), OsDisk()), choice, progress)
 
 
 def rebuild_locked_index(
-    directory: DataDirectory, choice: RebuildChoice, progress: Progress
+    directory: DataDirectory, choice: RebuildOptions, progress: Progress
 ) -> RebuildResult:
     """Like `rebuild_index`, for a caller that already holds the lock on the data directory."""
     disk = OsDisk()
     disk.make_directory(posixpath.dirname(directory.index))
     finish_replacement(disk, directory.index)
     log = log_extent(disk, directory.log)
-    checkpoint = _choose(disk, directory, log, choice)
+    checkpoint = _choose_checkpoint(disk, directory, log, choice)
     position = _position_after(log, checkpoint)
-    old_position = _position_shown(directory.index)
+    old_position = _applied_position_of(directory.index)
     if not choice.accept_loss:
         _refuse_loss(disk, directory, position, old_position)
     start = 0 if checkpoint is None else checkpoint.position
     try:
         _build(disk, directory, checkpoint, position, progress)
     except BaseException:
-        discard_unfinished(disk, directory.index)
+        discard_staged_index(disk, directory.index)
         raise
     replace_index(disk, directory.index)
-    forget_checkpoints_after(disk, directory.checkpoints, position)
+    remove_checkpoints_after(disk, directory.checkpoints, position)
     return RebuildResult(position, start, old_position)
 
 
@@ -120,23 +120,23 @@ def _build(
 ) -> None:
     """Builds and closes a new index next to the old index."""
     start = 0
-    with closing(SqliteIndex(unfinished_path(directory.index), disk)) as new:
+    with closing(SqliteIndex(staging_path(directory.index), disk)) as new:
         if checkpoint is not None:
             load_checkpoint(new, disk, checkpoint, progress)
             start = checkpoint.position
         if position > start:
             replay_entries(new, read_entries(disk, directory.log, start), position, progress)
         with new.snapshot() as snapshot:
-            shown, _ = applied_position(snapshot)
-    if shown != position:
+            applied, _ = applied_position(snapshot)
+    if applied != position:
         raise CorruptionError(
             directory.log,
-            f"replay ended at record {shown}, but should have reached record {position}",
+            f"replay ended at record {applied}, but should have reached record {position}",
         )
 
 
-def _choose(
-    disk: OsDisk, directory: DataDirectory, log: LogExtent | None, choice: RebuildChoice
+def _choose_checkpoint(
+    disk: OsDisk, directory: DataDirectory, log: LogExtent | None, choice: RebuildOptions
 ) -> CheckpointFile | None:
     """Returns the checkpoint to start from, or None to rebuild from the log alone."""
     if choice.checkpoint is not None:
@@ -144,7 +144,7 @@ def _choose(
             chosen = describe_checkpoint(disk, str(choice.checkpoint))
         except FileNotFoundError as error:
             raise ConfigurationError(f"there is no checkpoint {choice.checkpoint}") from error
-        if log is not None and not is_reached(chosen, log) and not choice.accept_loss:
+        if log is not None and not is_replayable_from(chosen, log) and not choice.accept_loss:
             raise ConfigurationError(
                 f"cannot rebuild from {choice.checkpoint}: the log does not continue from that "
                 f"checkpoint. The checkpoint is at record {chosen.position}, but the log contains "
@@ -153,10 +153,10 @@ def _choose(
             )
         verify_checkpoint(disk, chosen.path)
         return chosen
-    if not choice.from_log_alone:
+    if not choice.from_log_only:
         for checkpoint in reversed(list_checkpoints(disk, directory.checkpoints)):
             is_lost = log is None or checkpoint.position > log.last_sequence_number
-            if (log is not None and is_reached(checkpoint, log)) or (
+            if (log is not None and is_replayable_from(checkpoint, log)) or (
                 is_lost and choice.accept_loss
             ):
                 try:
@@ -165,21 +165,21 @@ def _choose(
                     continue  # an older checkpoint may be intact
                 return checkpoint
     if log is None or log.first_sequence_number > 1:
-        begin = (
+        reason = (
             "there is no log"
             if log is None
             else f"the log begins with record {log.first_sequence_number}"
         )
         raise CorruptionError(
             directory.log,
-            f"{begin}, and no checkpoint covers the earlier records: restore the data directory "
+            f"{reason}, and no checkpoint covers the earlier records: restore the data directory "
             "from a backup",
         )
     return None
 
 
 def _position_after(log: LogExtent | None, checkpoint: CheckpointFile | None) -> int:
-    if checkpoint is not None and (log is None or not is_reached(checkpoint, log)):
+    if checkpoint is not None and (log is None or not is_replayable_from(checkpoint, log)):
         return checkpoint.position
     return 0 if log is None else log.last_sequence_number
 
@@ -191,23 +191,23 @@ def _refuse_loss(
         (each.position for each in list_checkpoints(disk, directory.checkpoints)), default=0
     )
     if max(known, old_position or 0) > position:
-        shown = (
+        evidence = (
             f"the index has applied record {old_position}"
             if (old_position or 0) >= known
             else (f"a checkpoint is at record {known}")
         )
         raise CorruptionError(
             "the log",
-            f"the log is readable only up to record {position}, but {shown}. A rebuild would "
+            f"the log is readable only up to record {position}, but {evidence}. A rebuild would "
             "lose acknowledged records. Run `rucket repair accept-index` to keep the current "
             "index, or pass --accept-loss to rebuild without the unreadable records",
         )
 
 
-def _position_shown(index_path: str) -> int | None:
+def _applied_position_of(index_path: str) -> int | None:
     """Returns the newest record that an index has applied, or None if the index is unreadable."""
     try:
-        reader = SqliteIndexReader(index_path, is_inspection=True)
+        reader = SqliteIndexReader(index_path, is_read_only=True)
     except (
         CorruptionError,
         DataDirectoryError,

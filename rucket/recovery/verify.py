@@ -38,7 +38,7 @@ from rucket.store.blobs.mirrors.mirror_inspection import check_mirrors
 from rucket.store.blobs.packed.segment_inspection import check_all_segments
 from rucket.store.checkpoints.files import SUFFIX, describe_checkpoint, verify_checkpoint
 from rucket.store.index.sqlite_index import SqliteIndexReader
-from rucket.store.rebuilding import is_reached
+from rucket.store.rebuilding import is_replayable_from
 from rucket.store.wal.reader import LogCheck, LogExtent, check_log
 
 if TYPE_CHECKING:
@@ -83,8 +83,8 @@ def _verify(data_dir: Path, sealing_key: bytes | None, progress: Progress) -> Ve
         progress("log segments", done, total)
 
     log = check_log(disk, directory.log, log_progress)
-    for what, detail in log.problems:
-        report.add(Area.LOG, what, detail)
+    for subject, detail in log.problems:
+        report.add(Area.LOG, subject, detail)
     report.figures["log"] = {
         "segments": log.segment_count,
         "records": log.record_count,
@@ -100,16 +100,16 @@ def _verify(data_dir: Path, sealing_key: bytes | None, progress: Progress) -> Ve
     checkpoints = check_checkpoints(disk, directory.checkpoints, report, progress)
     is_rebuildable = can_be_rebuilt(log, checkpoints)
     index = IndexCheck(key, report, progress)
-    is_index_there = _check_index(directory, index, log, report)
+    has_index = _check_index(directory, index, log, report)
     devices = _open_devices(directory, disk, report)
-    if devices is not None and is_index_there:
+    if devices is not None and has_index:
         for device in devices.by_number.values():
             check_segments(device, index, report, progress)
         check_blobs(devices.blobs, index, report, progress)
-    _check_master_keys(KeyRegistry(disk, directory.key_register), index, report)
+    _check_master_keys(KeyRegistry(disk, directory.key_registry), index, report)
     if devices is not None:
         for quarantine in devices.quarantine_directories.values():
-            _note_quarantine(Path(quarantine), report)
+            _report_quarantine(Path(quarantine), report)
     _describe_repairs(report, is_rebuildable=is_rebuildable)
     return report
 
@@ -178,7 +178,7 @@ def _check_index(
     """
     report.figures["index"] = {}
     try:
-        index = SqliteIndexReader(directory.index, is_inspection=True)
+        index = SqliteIndexReader(directory.index, is_read_only=True)
     except DataDirectoryError:
         if log.is_complete:
             report.notes.append(
@@ -195,19 +195,19 @@ def _check_index(
         check.read(index)
         check_position(index, log, report)
     except CorruptionError as error:
-        report.add(Area.INDEX, error.what, error.detail)
-        check.is_whole = False
+        report.add(Area.INDEX, error.subject, error.detail)
+        check.is_intact = False
     finally:
         index.close()
     return True
 
 
-def _check_master_keys(register: KeyRegistry, index: IndexCheck, report: VerifyReport) -> None:
+def _check_master_keys(registry: KeyRegistry, index: IndexCheck, report: VerifyReport) -> None:
     """Compares the master keys that objects need with the key registry. This decrypts nothing, so
     it needs no master key.
     """
     try:
-        listed = {key.id for key in register.read()}
+        listed = {key.id for key in registry.read()}
     except (CorruptionError, UnknownFormatError) as error:
         report.add(Area.DIRECTORY, "keys/encryption.json", str(error))
         return
@@ -221,7 +221,7 @@ def _check_master_keys(register: KeyRegistry, index: IndexCheck, report: VerifyR
         report.add(Area.DIRECTORY, "keys/encryption.json", detail)
 
 
-def _note_quarantine(directory: Path, report: VerifyReport) -> None:
+def _report_quarantine(directory: Path, report: VerifyReport) -> None:
     if directory.is_dir():
         count = sum(1 for path in directory.iterdir() if path.suffix != _REPORT_SUFFIX)
         if count:
@@ -280,7 +280,7 @@ def check_checkpoints(
         names = [name for name in disk.list_directory(directory) if name.endswith(SUFFIX)]
     except FileNotFoundError:
         names = []
-    whole: list[CheckpointFile] = []
+    intact: list[CheckpointFile] = []
     for done, name in enumerate(names, start=1):
         path = posixpath.join(directory, name)
         try:
@@ -291,13 +291,13 @@ def check_checkpoints(
         except UnknownFormatError as error:
             report.add(Area.CHECKPOINTS, name, str(error))
         else:
-            whole.append(checkpoint)
+            intact.append(checkpoint)
         progress("checkpoints", done, len(names))
     report.figures["checkpoints"] = {
         "checkpoints": len(names),
-        "newest_record": whole[-1].position if whole else 0,
+        "newest_record": intact[-1].position if intact else 0,
     }
-    return whole
+    return intact
 
 
 def can_be_rebuilt(log: LogCheck, checkpoints: list[CheckpointFile]) -> bool:
@@ -305,7 +305,9 @@ def can_be_rebuilt(log: LogCheck, checkpoints: list[CheckpointFile]) -> bool:
     if log.problems:
         return False
     extent = LogExtent(log.first_sequence_number, log.last_sequence_number)
-    return log.is_complete or any(is_reached(checkpoint, extent) for checkpoint in checkpoints)
+    return log.is_complete or any(
+        is_replayable_from(checkpoint, extent) for checkpoint in checkpoints
+    )
 
 
 def check_segments(
@@ -314,55 +316,60 @@ def check_segments(
     """Checks the structure of all segments and mirrors. `check_blobs` verifies the data."""
     check = check_all_segments(device.packed, lambda done, total: progress("segments", done, total))
     check_mirrors(device.mirrors, check)
-    for what, detail in check.problems:
-        report.add(Area.SEGMENTS, what, detail)
+    for subject, detail in check.problems:
+        report.add(Area.SEGMENTS, subject, detail)
     for segment_id, blob_ids in sorted(check.lost.items()):
-        named = sum(
+        referenced = sum(
             blob_id in index.references or blob_id in index.reference_rows for blob_id in blob_ids
         )
-        if named:
-            what = f"map of segment {segment_id.hex()}"
+        if referenced:
+            subject = f"map of segment {segment_id.hex()}"
             report.add(
                 Area.SEGMENTS,
-                what,
-                f"the segment's relocation map has no entry for {named} blobs that are still in "
-                "use",
+                subject,
+                f"the segment's relocation map has no entry for {referenced} blobs that are "
+                "still in use",
             )
     if check.unreadable_count:
         report.notes.append(
             f"{check.unreadable_count} segment records cannot be read, possibly because of a "
             "crash. Any affected objects are reported separately"
         )
-    seen = report.figures.setdefault("segments", {})  # totals from previous devices
+    totals = report.figures.setdefault("segments", {})  # totals from previous devices
     for name, figure in (
         ("segments", check.segment_count),
         ("live_bytes", check.live_bytes),
         ("dead_bytes", check.dead_bytes),
     ):
-        seen[name] = seen.get(name, 0) + figure
+        totals[name] = totals.get(name, 0) + figure
 
 
 def check_blobs(blobs: Blobs, index: IndexCheck, report: VerifyReport, progress: Progress) -> None:
     """Reads and verifies every referenced blob in full."""
-    named = sorted(index.references.keys() | index.reference_rows.keys())
+    referenced = sorted(index.references.keys() | index.reference_rows.keys())
     size_bytes = 0
-    for done, blob_id in enumerate(named, start=1):
+    for done, blob_id in enumerate(referenced, start=1):
         size_bytes += _check_blob(blobs, BlobId(blob_id), index, report)
-        progress("blobs", done, len(named))
+        progress("blobs", done, len(referenced))
     orphans = garbage = 0
     for blob_id in _stored_ids(blobs, report):
         if blob_id in index.garbage:
             garbage += 1
         elif blob_id not in index.references and blob_id not in index.reference_rows:
             orphans += 1
-    figures = {"blobs": len(named), "bytes": size_bytes, "garbage": garbage, "orphans": orphans}
+    figures = {
+        "blobs": len(referenced),
+        "bytes": size_bytes,
+        "garbage": garbage,
+        "orphans": orphans,
+    }
     report.figures["blobs"] = figures
     if index.has_only_share:
         report.notes.append(
             f"the cluster has {index.cluster_node_count} nodes, and this node stores only its "
             "share of the blobs: blobs on other nodes were not checked"
         )
-    if orphans and index.is_whole:
+    if orphans and index.is_intact:
         report.notes.append(
             f"{orphans} blobs belong to no object and will be removed by the server"
         )
@@ -370,25 +377,25 @@ def check_blobs(blobs: Blobs, index: IndexCheck, report: VerifyReport, progress:
 
 def _check_blob(blobs: Blobs, blob_id: BlobId, index: IndexCheck, report: VerifyReport) -> int:
     """Verifies a blob and returns its size, or 0 if it is missing or corrupt."""
-    what = f"blob {blob_id.hex()}"
+    subject = f"blob {blob_id.hex()}"
     try:
         with closing(blobs.open(blob_id)) as reader:
             verify_blob(reader, 0, reader.size_bytes)
             size_bytes = reader.size_bytes
     except FileNotFoundError:
         if not index.has_only_share:  # otherwise a peer may store it
-            report.add(Area.BLOBS, what, "the blob is missing")
+            report.add(Area.BLOBS, subject, "the blob is missing")
         return 0
     except DeviceUnavailableError:
         return 0  # the lost device has already been reported
     except OperatingError as error:
-        report.add(Area.BLOBS, what, str(error))
+        report.add(Area.BLOBS, subject, str(error))
         return 0
     needed = index.needed_size_bytes.get(blob_id, 0)
     if size_bytes < needed and coding_of(blob_id) is None:
         report.add(
             Area.BLOBS,
-            what,
+            subject,
             f"the blob has {size_bytes} bytes, but an object's metadata requires at least "
             f"{needed} bytes",
         )

@@ -6,7 +6,7 @@ import contextlib
 from collections import Counter
 from typing import TYPE_CHECKING, Final
 
-from rucket.cluster.placement import has_only_share
+from rucket.cluster.placement import nodes_hold_subset
 from rucket.model.encryption import SSE_S3, decode_encryption_record
 from rucket.model.entities import Entity
 from rucket.model.errors import CorruptionError, UnknownFormatError
@@ -25,7 +25,7 @@ from rucket.recovery.report import Area
 from rucket.service.identity.sealed_secrets import sealer_of
 from rucket.service.identity.service_key_secrets import open_secret
 from rucket.state.recount import recount_quota
-from rucket.state.row_contents import extents_of, read_whole_row, row_problems
+from rucket.state.row_contents import extents_of, read_full_row, row_problems
 from rucket.state.row_scan import read_rows
 from rucket.state.rows import applied_position
 from rucket.state.service_keys import SERVICE_KEY
@@ -66,12 +66,12 @@ class IndexCheck:
         self.garbage: set[bytes] = set()
         self.cluster_node_count = 0
         self._placement: PlacementChoice | None = None
-        self.is_whole = True
+        self.is_intact = True
 
     @property
     def has_only_share(self) -> bool:
         """Whether this node stores only a subset of the cluster's blobs."""
-        return has_only_share(self.cluster_node_count, self._placement)
+        return nodes_hold_subset(self.cluster_node_count, self._placement)
 
     def read(self, index: SqliteIndexReader) -> None:
         """Reads every row, then compares the totals with the stored counters.
@@ -84,9 +84,9 @@ class IndexCheck:
         with index.snapshot() as snapshot:
             for table in Table:
                 self._read_table(snapshot, table)
-            if self.is_whole:
+            if self.is_intact:
                 self._compare_parts(snapshot)
-        if self.is_whole:
+        if self.is_intact:
             self._compare()
         self._report.figures["index"] = {
             "rows": self._row_count,
@@ -101,31 +101,31 @@ class IndexCheck:
             for key, value in read.rows:
                 self._read_row(snapshot, table, key, value)
             if read.damage is not None:
-                self._found_damage(read.damage)
+                self._record_damage(read.damage)
             self._row_count += len(read.rows)
             self._progress("rows", self._row_count, None)
             position = read.position
 
-    def _found_damage(self, damage: CorruptionError) -> None:
-        self.is_whole = False
-        self._report.add(Area.INDEX, damage.what, damage.detail)
+    def _record_damage(self, damage: CorruptionError) -> None:
+        self.is_intact = False
+        self._report.add(Area.INDEX, damage.subject, damage.detail)
 
     def _read_row(self, snapshot: Snapshot, table: Table, key: bytes, value: bytes) -> None:
         name = f"a row of {table.name}"
         try:
-            row = read_whole_row(snapshot, table, key, value)
+            row = read_full_row(snapshot, table, key, value)
         except CorruptionError as error:
-            self._found_damage(error)
+            self._record_damage(error)
             return
         except UnknownFormatError as error:
-            self._found_damage(CorruptionError(name, str(error)))
+            self._record_damage(CorruptionError(name, str(error)))
             return
         self._count(table, row)
         self._count_key(row.value)
-        for problem in self._relations(snapshot, table, row):
+        for problem in self._consistency_problems(snapshot, table, row):
             self._report.add(Area.INDEX, name, f"the row with key {key!r}: {problem}")
 
-    def _relations(self, snapshot: Snapshot, table: Table, row: DecodedRow) -> list[str]:
+    def _consistency_problems(self, snapshot: Snapshot, table: Table, row: DecodedRow) -> list[str]:
         try:
             self._open_secret(row.value)
         except (CorruptionError, UnknownFormatError) as error:
@@ -175,10 +175,10 @@ class IndexCheck:
 
     def _count_key(self, value: object) -> None:
         """Counts the master key that a row needs. An unreadable record is reported elsewhere."""
-        described = value.template if isinstance(value, MultipartUpload) else value
-        if isinstance(described, ObjectMetadata) and described.encryption is not None:
+        metadata = value.template if isinstance(value, MultipartUpload) else value
+        if isinstance(metadata, ObjectMetadata) and metadata.encryption is not None:
             with contextlib.suppress(CorruptionError, UnknownFormatError):
-                record = decode_encryption_record(described.encryption)
+                record = decode_encryption_record(metadata.encryption)
                 if record.method == SSE_S3:
                     self.key_ids[record.key_id.hex()] += 1
 
@@ -194,7 +194,7 @@ class IndexCheck:
 
     def _compare(self) -> None:
         for bucket_id, counters in self._counters.items():
-            for what, counted in (
+            for counter_name, counted in (
                 ("objects", counters.object_count),
                 ("bytes", counters.size_bytes),
                 ("uploads", counters.upload_count),
@@ -202,15 +202,21 @@ class IndexCheck:
                 ("noncurrent bytes", counters.noncurrent_size_bytes),
                 ("delete markers", counters.delete_marker_count),
             ):
-                there = self._counts[bucket_id, what]
-                if there != counted:
-                    detail = f"the counter has {counted} {what}, but the index contains {there}"
+                actual = self._counts[bucket_id, counter_name]
+                if actual != counted:
+                    detail = (
+                        f"the counter has {counted} {counter_name}, but the index contains {actual}"
+                    )
                     self._report.add(Area.INDEX, f"the counters of bucket {bucket_id}", detail)
         for blob_id in sorted(self.references.keys() | self.reference_rows.keys()):
-            named, counted = self.references[blob_id], self.reference_rows.get(blob_id, 0)
-            if named != counted:
+            referencing_rows, counted = (
+                self.references[blob_id],
+                self.reference_rows.get(blob_id, 0),
+            )
+            if referencing_rows != counted:
                 detail = (
-                    f"the stored reference count is {counted}, but {named} rows reference the blob"
+                    f"the stored reference count is {counted}, but {referencing_rows} rows "
+                    "reference the blob"
                 )
                 self._report.add(Area.INDEX, f"blob {blob_id.hex()}", detail)
 

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any, Final, TypeVar
 
 import msgspec
 
-from rucket.model.errors import DeviceHangsError, DeviceUnavailableError, OverloadedError
+from rucket.model.errors import DeviceHungError, DeviceUnavailableError, OverloadedError
 from rucket.runtime.deadlines import Deadlines
 from rucket.runtime.worker_threads import WorkerThreads
 
@@ -91,7 +91,7 @@ class AsyncioTasks:
     def spawn_essential(self, coroutine: Coroutine[Any, Any, T], name: str) -> asyncio.Task[T]:
         """See `Tasks.spawn_essential`."""
         task = self.spawn(coroutine, name)
-        task.add_done_callback(_end_process_of_failed)
+        task.add_done_callback(_exit_if_failed)
         return task
 
     def promise(self) -> AsyncioPromise:
@@ -112,9 +112,11 @@ class AsyncioTasks:
         result: T = await self._threads_of(device).call(work, arguments)
         return result
 
-    async def run_near_device(self, device: int, work: Callable[..., T], *arguments: Any) -> T:
-        """See `Tasks.run_near_device`."""
-        result: T = await self._threads_of(device).call_inconclusive(work, arguments)
+    async def run_cacheable_on_device(
+        self, device: int, work: Callable[..., T], *arguments: Any
+    ) -> T:
+        """See `Tasks.run_cacheable_on_device`."""
+        result: T = await self._threads_of(device).call_cacheable(work, arguments)
         return result
 
     def _threads_of(self, device: int) -> WorkerThreads:
@@ -122,8 +124,8 @@ class AsyncioTasks:
         threads = self._devices.get(device)
         if threads is None:
             threads = self._devices[device] = WorkerThreads(self._loop, self._thread_count)
-        if threads.silence_s >= self._device_timeout_s:
-            raise DeviceHangsError(
+        if threads.stalled_s >= self._device_timeout_s:
+            raise DeviceHungError(
                 f"device {device} is unresponsive: its I/O requests have stopped completing"
             )
         if threads.waiting_count >= self._waiting_count_max:
@@ -132,27 +134,27 @@ class AsyncioTasks:
             )
         return threads
 
-    async def result_of(self, device: int, awaitable: Awaitable[T]) -> T:
-        """See `Tasks.result_of`."""
+    async def await_device(self, device: int, awaitable: Awaitable[T]) -> T:
+        """See `Tasks.await_device`."""
         try:
             return await self.within(self._device_timeout_s, awaitable)
         except TimeoutError as error:
-            if self.silence_s(device) >= self._device_timeout_s:
-                refusal = DeviceHangsError(
+            if self.stalled_s(device) >= self._device_timeout_s:
+                hung_error = DeviceHungError(
                     f"device {device} is unresponsive: its I/O requests have stopped completing"
                 )
-                self._devices[device].refuse_waiting(refusal)
+                self._devices[device].fail_queued(hung_error)
             raise DeviceUnavailableError(
                 f"device {device} has not responded for {self._device_timeout_s:g} s"
             ) from error
 
-    def silence_s(self, device: int) -> float:
+    def stalled_s(self, device: int) -> float:
         """Returns how long a device has had pending work without completing any.
 
         Work served from memory does not count. Thread-safe.
         """
         threads = self._devices.get(device)
-        return 0.0 if threads is None else threads.silence_s
+        return 0.0 if threads is None else threads.stalled_s
 
     async def run_briefly(self, work: Callable[..., T], *arguments: Any) -> T:
         """See `Tasks.run_briefly`."""
@@ -162,11 +164,11 @@ class AsyncioTasks:
         """Waits for blocking work in progress, except on unresponsive devices."""
         self._threads.close()
         for threads in self._devices.values():
-            if threads.silence_s < self._device_timeout_s:
+            if threads.stalled_s < self._device_timeout_s:
                 threads.close()
 
 
-def _end_process_of_failed(task: asyncio.Task[Any]) -> None:
+def _exit_if_failed(task: asyncio.Task[Any]) -> None:
     error: BaseException | None
     if task.cancelled():
         if task.cancelling():

@@ -27,5 +27,7 @@ class ContextTasks(AsyncioTasks):
         return await super().run_on_device(device, copy_context().run, work, *arguments)
 
     @override
-    async def run_near_device(self, device: int, work: Callable[..., T], *arguments: Any) -> T:
-        return await super().run_near_device(device, copy_context().run, work, *arguments)
+    async def run_cacheable_on_device(
+        self, device: int, work: Callable[..., T], *arguments: Any
+    ) -> T:
+        return await super().run_cacheable_on_device(device, copy_context().run, work, *arguments)

@@ -37,20 +37,22 @@ class CpuLoad:
         now_s = self._clock.monotonic_s()
         if now_s - self._sampled_s >= SAMPLE_S:
             idle_ticks, all_ticks = self._read_ticks()
-            passed_ticks = all_ticks - self._all_ticks
-            busy_ticks = passed_ticks - (idle_ticks - self._idle_ticks)
-            self._is_saturated = passed_ticks > 0 and busy_ticks > SATURATED_SHARE * passed_ticks
+            elapsed_ticks = all_ticks - self._all_ticks
+            busy_ticks = elapsed_ticks - (idle_ticks - self._idle_ticks)
+            self._is_saturated = elapsed_ticks > 0 and busy_ticks > SATURATED_SHARE * elapsed_ticks
             self._sampled_s, self._idle_ticks, self._all_ticks = now_s, idle_ticks, all_ticks
         return self._is_saturated
 
     def _read_ticks(self) -> tuple[int, int]:
         """Returns the idle and total ticks since boot."""
-        own = {f"cpu{number}" for number in os.sched_getaffinity(0)}
+        allowed_cpus = {f"cpu{number}" for number in os.sched_getaffinity(0)}
         try:
             lines = [line.split() for line in self._path.read_text().splitlines()]
         except OSError:
             return 0, 0
-        rows = [[int(field) for field in line[1:]] for line in lines if line and line[0] in own]
+        rows = [
+            [int(field) for field in line[1:]] for line in lines if line and line[0] in allowed_cpus
+        ]
         return (
             sum(sum(row[_IDLE_FIELDS]) for row in rows),
             sum(sum(row[_ALL_FIELDS]) for row in rows),

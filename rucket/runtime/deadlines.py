@@ -50,7 +50,7 @@ class Deadlines:
         self._waits.add(wait)
         if not self._is_watching:
             self._is_watching = True
-            self._loop.call_later(RESOLUTION_S, self._strike)
+            self._loop.call_later(RESOLUTION_S, self._cancel_expired)
         try:
             return await awaitable
         except asyncio.CancelledError as error:
@@ -63,7 +63,7 @@ class Deadlines:
             if wait.has_struck:
                 task.uncancel()
 
-    def _strike(self) -> None:
+    def _cancel_expired(self) -> None:
         now_s = time.monotonic()
         for wait in self._waits:
             if wait.deadline_s <= now_s and not wait.has_struck:
@@ -71,4 +71,4 @@ class Deadlines:
                 wait.task.cancel()
         self._is_watching = bool(self._waits)
         if self._is_watching:
-            self._loop.call_later(RESOLUTION_S, self._strike)
+            self._loop.call_later(RESOLUTION_S, self._cancel_expired)

@@ -43,8 +43,8 @@ class WorkerThreads:
         self._calls: deque[_Call | None] = deque()
         self._idle: list[threading.Lock] = []
         self._threads: list[threading.Thread] = []
-        self._unsettled: dict[asyncio.Future[Any], float] = {}
-        self._inconclusive: set[asyncio.Future[Any]] = set()
+        self._pending: dict[asyncio.Future[Any], float] = {}
+        self._cacheable: set[asyncio.Future[Any]] = set()
         self._responded_s = 0.0
 
     def call(self, work: Callable[..., Any], arguments: tuple[Any, ...]) -> asyncio.Future[Any]:
@@ -53,24 +53,24 @@ class WorkerThreads:
         The work runs to completion even if the future is cancelled.
         """
         if not self._idle and len(self._threads) < self._count:
-            self._start_another()
+            self._start_thread()
         future: asyncio.Future[Any] = self._loop.create_future()
-        self._unsettled[future] = time.monotonic()
+        self._pending[future] = time.monotonic()
         self._submit((future, work, arguments))
         return future
 
-    def call_inconclusive(
+    def call_cacheable(
         self, work: Callable[..., Any], arguments: tuple[Any, ...]
     ) -> asyncio.Future[Any]:
         """Like `call`, for work that may be served from memory.
 
         Completion counts as a sign of device health only if the work had to wait for the device.
         """
-        future = self.call(self._watch, (work, arguments))
-        self._inconclusive.add(future)
+        future = self.call(self._run_and_detect_io, (work, arguments))
+        self._cacheable.add(future)
         return future
 
-    def _watch(self, work: Callable[..., Any], arguments: tuple[Any, ...]) -> Any:
+    def _run_and_detect_io(self, work: Callable[..., Any], arguments: tuple[Any, ...]) -> Any:
         count, started_s = disk_read_count(), time.monotonic()
         try:
             return work(*arguments)
@@ -85,31 +85,31 @@ class WorkerThreads:
         return len(self._calls)
 
     @property
-    def silence_s(self) -> float:
+    def stalled_s(self) -> float:
         """How long the oldest pending call has waited since the device last completed any I/O.
 
         Thread-safe.
         """
         while True:
             try:
-                oldest_s = next(iter(self._unsettled.values()))
+                oldest_s = next(iter(self._pending.values()))
             except StopIteration:
                 return 0.0
             except RuntimeError:  # the event loop modified the dict concurrently
                 continue
             return time.monotonic() - max(oldest_s, self._responded_s)
 
-    def refuse_waiting(self, error: Exception) -> None:
+    def fail_queued(self, error: Exception) -> None:
         """Fails all calls that have not started with `error`. These calls never run."""
         for _ in range(len(self._calls)):
             with suppress(IndexError):  # a worker took the call first
                 if (call := self._calls.popleft()) is None:
                     self._calls.append(call)
                 else:
-                    self._forget(call[0])
-                    _settle(call[0], None, error)
+                    self._untrack(call[0])
+                    _resolve(call[0], None, error)
 
-    def _start_another(self) -> None:
+    def _start_thread(self) -> None:
         name = f"blocking-{len(self._threads)}"
         thread = threading.Thread(target=self._run, name=name, daemon=True)
         try:
@@ -159,21 +159,23 @@ class WorkerThreads:
             except BaseException as raised:  # noqa: BLE001 - passed to the awaiting task
                 error = raised
             with suppress(RuntimeError):  # the loop is closed, so nothing awaits the result
-                self._loop.call_soon_threadsafe(self._ended, future, result, error)
+                self._loop.call_soon_threadsafe(self._on_done, future, result, error)
             # Release the call's buffers, which would otherwise live until the next call.
             del call, future, work, arguments, result, error
 
-    def _ended(self, future: asyncio.Future[Any], result: Any, error: BaseException | None) -> None:
-        if self._forget(future):
+    def _on_done(
+        self, future: asyncio.Future[Any], result: Any, error: BaseException | None
+    ) -> None:
+        if self._untrack(future):
             self._responded_s = time.monotonic()
-        _settle(future, result, error)
+        _resolve(future, result, error)
 
-    def _forget(self, future: asyncio.Future[Any]) -> bool:
+    def _untrack(self, future: asyncio.Future[Any]) -> bool:
         """Stops tracking a call. Returns whether its completion proves that the device responds."""
-        self._unsettled.pop(future, None)
-        is_conclusive = future not in self._inconclusive
-        self._inconclusive.discard(future)
-        return is_conclusive
+        self._pending.pop(future, None)
+        has_used_device = future not in self._cacheable
+        self._cacheable.discard(future)
+        return has_used_device
 
     def close(self) -> None:
         """Waits for all submitted calls. No calls may be submitted afterwards."""
@@ -183,7 +185,7 @@ class WorkerThreads:
             thread.join()
 
 
-def _settle(future: asyncio.Future[Any], result: Any, error: BaseException | None) -> None:
+def _resolve(future: asyncio.Future[Any], result: Any, error: BaseException | None) -> None:
     if future.done():
         return  # cancelled
     if error is None:

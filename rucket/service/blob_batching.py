@@ -35,16 +35,16 @@ class _SmallBlob:
     """A body that is queued or being written.
 
     Attributes:
-        ended: Resolved when `blob_id` or `error` is set.
+        done: Resolved when `blob_id` or `error` is set.
         is_abandoned: Whether the request has been cancelled.
     """
 
-    __slots__ = ("blob_id", "data", "ended", "error", "is_abandoned", "span", "storage_class")
+    __slots__ = ("blob_id", "data", "done", "error", "is_abandoned", "span", "storage_class")
 
-    def __init__(self, storage_class: str, data: Buffer, ended: Promise[None], span: Span) -> None:
+    def __init__(self, storage_class: str, data: Buffer, done: Promise[None], span: Span) -> None:
         self.storage_class = storage_class
         self.data = data
-        self.ended = ended
+        self.done = done
         self.span = span
         self.blob_id: BlobId | None = None
         self.error: BaseException | None = None
@@ -58,8 +58,8 @@ class BlobBatcher:
         self._blobs = blobs
         self._tasks = tasks
         # Has an entry for each device with a write in progress.
-        self._gathered: dict[int, list[_SmallBlob]] = {}
-        self._crowded: set[int] = set()
+        self._queues: dict[int, list[_SmallBlob]] = {}
+        self._saturated_devices: set[int] = set()
 
     async def store(self, storage_class: str, data: Buffer) -> BlobId:
         """Stores `data` as a blob, with the durability of `BlobWriter.finish`, and returns the ID.
@@ -70,17 +70,17 @@ class BlobBatcher:
             StorageFullError, DeviceError: The batch could not be written.
         """
         blob = _SmallBlob(storage_class, data, self._tasks.promise(), CURRENT_SPAN.get())
-        device = self._blobs.device_for(storage_class, self._crowded)
-        gathered = self._gathered.get(device)
-        if gathered is None:
-            self._gathered[device] = [blob]
-            self._tasks.spawn_essential(self._write_gathered(device), "write small blobs")
+        device = self._blobs.device_for(storage_class, self._saturated_devices)
+        queue = self._queues.get(device)
+        if queue is None:
+            self._queues[device] = [blob]
+            self._tasks.spawn_essential(self._drain_queue(device), "write small blobs")
         else:
-            gathered.append(blob)
-            if len(gathered) == BATCH_COUNT_MAX:
-                self._crowded.add(device)
+            queue.append(blob)
+            if len(queue) == BATCH_COUNT_MAX:
+                self._saturated_devices.add(device)
         try:
-            await blob.ended
+            await blob.done
         except BaseException:
             blob.is_abandoned = True
             if blob.blob_id is not None:
@@ -91,24 +91,24 @@ class BlobBatcher:
         assert blob.blob_id is not None, "the blob has been written"
         return blob.blob_id
 
-    async def _write_gathered(self, device: int) -> None:
+    async def _drain_queue(self, device: int) -> None:
         try:
-            while self._gathered[device]:
+            while self._queues[device]:
                 await self._write(device, self._take_batch(device))
         finally:
-            del self._gathered[device]
+            del self._queues[device]
 
     def _take_batch(self, device: int) -> list[_SmallBlob]:
         """Dequeues the first blob and the following blobs of the same storage class."""
         batch: list[_SmallBlob] = []
-        left: list[_SmallBlob] = []
-        storage_class = self._gathered[device][0].storage_class
-        for blob in self._gathered[device]:
+        remaining: list[_SmallBlob] = []
+        storage_class = self._queues[device][0].storage_class
+        for blob in self._queues[device]:
             fits = blob.storage_class == storage_class and len(batch) < BATCH_COUNT_MAX
-            (batch if fits else left).append(blob)
-        self._gathered[device] = left
-        if len(left) < BATCH_COUNT_MAX:
-            self._crowded.discard(device)
+            (batch if fits else remaining).append(blob)
+        self._queues[device] = remaining
+        if len(remaining) < BATCH_COUNT_MAX:
+            self._saturated_devices.discard(device)
         return batch
 
     async def _write(self, device: int, batch: Sequence[_SmallBlob]) -> None:
@@ -118,16 +118,16 @@ class BlobBatcher:
         writing = self._tasks.run_on_device(device, store_all, storage_class, bodies, device)
         try:
             # After a timeout, any blobs that are still written become orphans.
-            blob_ids = await self._tasks.result_of(device, writing)
+            blob_ids = await self._tasks.await_device(device, writing)
         except BaseException as error:  # noqa: BLE001 -- re-raised in each waiting request
             for blob in batch:
                 blob.error = error
-                blob.ended.set_result(None)
+                blob.done.set_result(None)
             return
         abandoned = []
         for blob, blob_id in zip(batch, blob_ids, strict=True):
             blob.blob_id = blob_id
-            blob.ended.set_result(None)
+            blob.done.set_result(None)
             if blob.is_abandoned:
                 abandoned.append(blob_id)
         await self._remove(abandoned)
@@ -136,7 +136,7 @@ class BlobBatcher:
         for blob_id in blob_ids:
             device = self._blobs.device_of(blob_id)
             try:
-                await self._tasks.run_near_device(
+                await self._tasks.run_cacheable_on_device(
                     device, removal.remove_unpublished, self._blobs, [blob_id]
                 )
             except OperatingError as error:

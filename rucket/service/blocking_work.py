@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any, Final, Generic, TypeVar
 
-from rucket.model.errors import DeviceHangsError, OverloadedError
+from rucket.model.errors import DeviceHungError, OverloadedError
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -28,7 +28,7 @@ class BlockingWork(Generic[T]):
         device: The device that the work accesses, or None for pure computation.
     """
 
-    __slots__ = ("_device", "_ended", "_error", "_results", "_task", "_tasks")
+    __slots__ = ("_device", "_done", "_error", "_results", "_task", "_tasks")
 
     def __init__(
         self,
@@ -42,7 +42,7 @@ class BlockingWork(Generic[T]):
         self._device = device
         self._results: list[T] = []
         self._error: BaseException | None = None
-        self._ended: Promise[Any] = tasks.promise()
+        self._done: Promise[Any] = tasks.promise()
         self._task: Task[None] = tasks.spawn(self._run(work, arguments), name)
 
     async def result(self) -> T:
@@ -53,14 +53,14 @@ class BlockingWork(Generic[T]):
             OverloadedError: Too many operations are queued for the device.
         """
         if self._device is None:
-            await self._ended
+            await self._done
         else:
-            await self._tasks.result_of(self._device, self._ended)
+            await self._tasks.await_device(self._device, self._done)
         if self._error is not None:
             raise self._error
         return self._results[0]
 
-    async def ended(self) -> None:
+    async def wait(self) -> None:
         """Waits until `work` has finished or failed. Used for cleanup."""
         await self._task
 
@@ -69,17 +69,17 @@ class BlockingWork(Generic[T]):
             if self._device is None:
                 result = await self._tasks.run_blocking(work, *arguments)
             else:
-                result = await self._tasks.run_near_device(self._device, work, *arguments)
+                result = await self._tasks.run_cacheable_on_device(self._device, work, *arguments)
             self._results.append(result)
         except BaseException as error:  # noqa: BLE001 - for whoever awaits the result
             self._error = error
-        self._ended.set_result(None)
+        self._done.set_result(None)
 
 
 async def clean_up(tasks: Tasks, device: int, work: Callable[[], None]) -> None:
     """Runs cleanup work for a request, retrying until the device responds."""
     while True:
         try:
-            return await tasks.run_near_device(device, work)
-        except (DeviceHangsError, OverloadedError):
+            return await tasks.run_cacheable_on_device(device, work)
+        except (DeviceHungError, OverloadedError):
             await tasks.sleep(CLEAN_UP_RETRY_S)

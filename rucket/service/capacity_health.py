@@ -23,29 +23,34 @@ class CapacityHealth:
     """Checks the capacity periodically, starting with the first readiness probe.
 
     Args:
-        is_full_alone: Returns whether this node is full while most other nodes are not. Blocks.
+        is_full_unlike_peers: Returns whether this node is full while most other nodes are not.
+            Blocks.
     """
 
-    def __init__(self, is_full_alone: Callable[[], bool], tasks: Tasks) -> None:
-        self._is_full_alone = is_full_alone
+    def __init__(self, is_full_unlike_peers: Callable[[], bool], tasks: Tasks) -> None:
+        self._is_full_unlike_peers = is_full_unlike_peers
         self._tasks = tasks
         self._is_checking = False
-        self._was_full_alone = False
+        self._was_full_unlike_peers = False
 
-    def is_good(self) -> bool:
+    def is_healthy(self) -> bool:
         """Returns whether the last check found no reason to send clients elsewhere."""
         if not self._is_checking:
             self._is_checking = True
             self._tasks.spawn(self._check_periodically(), "room-health")
-        return not self._was_full_alone
+        return not self._was_full_unlike_peers
 
     async def _check_periodically(self) -> NoReturn:
         try:
             while True:
                 try:
-                    self._was_full_alone = await self._tasks.run_blocking(self._is_full_alone)
+                    self._was_full_unlike_peers = await self._tasks.run_blocking(
+                        self._is_full_unlike_peers
+                    )
                 except OperatingError:
-                    self._was_full_alone = False  # The next write will hit the error and report it.
+                    self._was_full_unlike_peers = (
+                        False  # The next write will hit the error and report it.
+                    )
                 await self._tasks.sleep(CHECK_INTERVAL_S)
         finally:
             self._is_checking = False

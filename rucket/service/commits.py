@@ -18,13 +18,13 @@ if TYPE_CHECKING:
     from rucket.service.gateway import ServiceContext
 
 
-def new_commit_id(gateway: ServiceContext, *, is_replicated: bool = True) -> bytes:
+def new_commit_id(context: ServiceContext, *, is_replicated: bool = True) -> bytes:
     """Generates a command ID, which also identifies any version that the command creates.
 
     See `rucket.model.commit_ids`.
     """
-    commit_id = gateway.random.token_bytes(ID_SIZE_BYTES)
-    rank = gateway.settings.region_rank
+    commit_id = context.random.token_bytes(ID_SIZE_BYTES)
+    rank = context.settings.region_rank
     if rank is not None:
         commit_id = ranked_id(commit_id, rank)
     return commit_id if is_replicated else unreplicated_id(commit_id)

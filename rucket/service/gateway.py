@@ -87,7 +87,7 @@ class ServiceSettings:
         replication_targets: The remote replication targets, each with the users who may use it.
         notification_targets: The targets that bucket notification rules may refer to.
         uses_aws_bucket_defaults: Whether new buckets have ACLs disabled and public access blocked.
-        takes_customer_keys_without_tls: Whether SSE-C is allowed on unencrypted connections.
+        allows_customer_keys_without_tls: Whether SSE-C is allowed on unencrypted connections.
         offers_local_reads: Whether clients may read from this node's possibly stale index.
         other_regions: The regions that replicate the same objects.
         signing_regions: The space-separated regions accepted in signatures, starting with this
@@ -114,7 +114,7 @@ class ServiceSettings:
     body_bytes_per_s_min: int = 1024
     commit_timeout_s: float = 30.0
     uses_aws_bucket_defaults: bool = False
-    takes_customer_keys_without_tls: bool = False
+    allows_customer_keys_without_tls: bool = False
     offers_local_reads: bool = False
     other_regions: tuple[str, ...] = ()
     signing_regions: str = ""
@@ -128,7 +128,7 @@ class ServiceSettings:
     notification_targets: tuple[NotificationTarget, ...] = ()
     issuers: Mapping[str, Issuer] = field(default_factory=dict)
 
-    def offers(self, storage_class: str) -> bool:
+    def offers_storage_class(self, storage_class: str) -> bool:
         """Returns whether a storage class is available. Only some archive classes are
         configured.
         """
@@ -150,12 +150,13 @@ class ServiceContext:
             memory.
         cluster: The connection to the other nodes. None for a standalone server.
         repair_backlog: The repair backlog of all nodes.
-        distant: Clients for the other regions, by name. Set only in gateway processes.
+        peer_regions: Clients for the other regions, by name. Set only in gateway processes.
         open_log: Opens this node's log, which the caller must close. Set only in gateway processes.
         devices: This node's blob devices. Set only in gateway processes.
         jobs: The background jobs of all nodes. Set only in gateway processes.
         monitoring: The status and history that each node records.
-        is_full_alone: Returns whether this node is full while most other nodes are not. Blocks.
+        is_full_unlike_peers: Returns whether this node is full while most other nodes are not.
+            Blocks.
         has_declared_state: Returns whether readiness no longer waits for the declarations.
     """
 
@@ -174,11 +175,11 @@ class ServiceContext:
     cluster: Cluster | None = None
     repair_backlog: RepairBacklog | None = None
     open_log: Callable[[], LogReader] | None = None
-    distant: Mapping[str, PeerRegion] = field(default_factory=dict)
+    peer_regions: Mapping[str, PeerRegion] = field(default_factory=dict)
     devices: Devices | None = None
     jobs: Jobs | None = None
     monitoring: Monitoring | None = None
-    is_full_alone: Callable[[], bool] | None = None
+    is_full_unlike_peers: Callable[[], bool] | None = None
     has_declared_state: Callable[[], bool] = field(default_factory=lambda: lambda: True)
     new_blobs: NewBlobs = field(default_factory=NewBlobs)
     identities: AuthorizationCache = field(init=False, default_factory=AuthorizationCache)

@@ -15,7 +15,7 @@ if TYPE_CHECKING:
     from rucket.service.gateway import ServiceContext
 
 PUBLISH_INTERVAL_S: Final = 1.0
-QUIET_S: Final = 3.0
+IDLE_THRESHOLD_S: Final = 3.0
 """If the index has not advanced for this long, a read barrier checks whether the node is
 stalled.
 """
@@ -41,8 +41,8 @@ class WatermarkPublisher(Protocol):
 class StallDetector:
     """Distinguishes a stalled node from a node whose cluster is idle."""
 
-    def __init__(self, gateway: ServiceContext) -> None:
-        self._gateway = gateway
+    def __init__(self, context: ServiceContext) -> None:
+        self._context = context
         self._applied_hlc: int | None = None
         self._current_s = 0.0
 
@@ -50,14 +50,14 @@ class StallDetector:
         """Returns how long the node has been stalled at `applied_hlc`, or None if it is not
         stalled.
         """
-        cluster, clock = self._gateway.cluster, self._gateway.clock
+        cluster, clock = self._context.cluster, self._context.clock
         if cluster is None or applied_hlc != self._applied_hlc:
             self._applied_hlc, self._current_s = applied_hlc, clock.monotonic_s()
             return None
-        if clock.monotonic_s() - self._current_s < QUIET_S:
+        if clock.monotonic_s() - self._current_s < IDLE_THRESHOLD_S:
             return None
         try:
-            await self._gateway.tasks.within(BARRIER_S_MAX, cluster.read_barrier())
+            await self._context.tasks.within(BARRIER_S_MAX, cluster.read_barrier())
         except (OperatingError, TimeoutError):
             return clock.monotonic_s() - self._current_s
         self._current_s = clock.monotonic_s()
@@ -65,20 +65,20 @@ class StallDetector:
 
 
 async def publish_watermark(
-    gateway: ServiceContext, lease: WatermarkPublisher, stalls: StallDetector | None = None
+    context: ServiceContext, publisher: WatermarkPublisher, stalls: StallDetector | None = None
 ) -> None:
     """Advances this process's watermark as far as possible and publishes it.
 
     If the index cannot be read or publishing fails, the previous watermark stays in effect.
     """
     try:
-        with gateway.index.snapshot() as snapshot:
+        with context.index.snapshot() as snapshot:
             _, applied_hlc = applied_position(snapshot)
         stalled_s = None if stalls is None else await stalls.stalled_s(applied_hlc)
-        watermark_hlc = gateway.readers.raise_watermark(
-            applied_hlc, gateway.clock.monotonic_s(), stalled_s
+        watermark_hlc = context.readers.raise_watermark(
+            applied_hlc, context.clock.monotonic_s(), stalled_s
         )
-        await gateway.tasks.run_blocking(lease.publish, watermark_hlc)
+        await context.tasks.run_blocking(publisher.publish, watermark_hlc)
     except OperatingError as error:
         _logger.warning(
             "this process cannot publish its garbage collection watermark, which delays the "
@@ -88,10 +88,10 @@ async def publish_watermark(
 
 
 async def publish_watermark_periodically(
-    gateway: ServiceContext, lease: WatermarkPublisher
+    context: ServiceContext, publisher: WatermarkPublisher
 ) -> NoReturn:
     """Runs forever, publishing the watermark periodically."""
-    stalls = StallDetector(gateway)
+    stalls = StallDetector(context)
     while True:
-        await gateway.tasks.sleep(PUBLISH_INTERVAL_S)
-        await publish_watermark(gateway, lease, stalls)
+        await context.tasks.sleep(PUBLISH_INTERVAL_S)
+        await publish_watermark(context, publisher, stalls)

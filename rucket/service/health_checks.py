@@ -33,11 +33,11 @@ class _SharedCheck:
     """A check that concurrent requests share. An error or a timeout counts as a failure."""
 
     def __init__(
-        self, gateway: ServiceContext, name: str, check: Callable[[], Awaitable[bool]]
+        self, context: ServiceContext, name: str, check: Callable[[], Awaitable[bool]]
     ) -> None:
         self._check = check
         self._has_passed = False
-        self._work = SharedWork(gateway.tasks, name, self._run)
+        self._work = SharedWork(context.tasks, name, self._run)
 
     async def passes(self, timeout_s: float = _TIMEOUT_S) -> bool:
         return await self._work.wait(timeout_s) and self._has_passed
@@ -54,36 +54,36 @@ class _SharedCheck:
 class HealthChecks:
     """Reports whether this node and its cluster can serve requests."""
 
-    def __init__(self, gateway: ServiceContext) -> None:
-        self._gateway = gateway
-        cluster, is_full_alone = gateway.cluster, gateway.is_full_alone
+    def __init__(self, context: ServiceContext) -> None:
+        self._context = context
+        cluster, is_full_alone = context.cluster, context.is_full_unlike_peers
         self._quorum = (
-            None if cluster is None else QuorumHealth(cluster, gateway.tasks, gateway.clock)
+            None if cluster is None else QuorumHealth(cluster, context.tasks, context.clock)
         )
         self._capacity = (
-            None if is_full_alone is None else CapacityHealth(is_full_alone, gateway.tasks)
+            None if is_full_alone is None else CapacityHealth(is_full_alone, context.tasks)
         )
-        self._barrier = _SharedCheck(gateway, "read-health", self._passes_barrier)
-        self._storage = _SharedCheck(gateway, "write-health", self._has_storage)
-        self._survey = _SharedCheck(gateway, "maintenance-health", self._is_ok_to_stop)
+        self._barrier = _SharedCheck(context, "read-health", self._passes_barrier)
+        self._storage = _SharedCheck(context, "write-health", self._has_storage)
+        self._survey = _SharedCheck(context, "maintenance-health", self._is_ok_to_stop)
         self._next_survey_s = 0.0
 
     async def is_ready(self) -> bool:
         """Returns whether a load balancer should send requests to this node."""
         if self._quorum is not None and not self._quorum.has_quorum():
             return False
-        if self._capacity is not None and not self._capacity.is_good():
+        if self._capacity is not None and not self._capacity.is_healthy():
             return False
-        return self._gateway.has_declared_state() and await self._accepts_commands()
+        return self._context.has_declared_state() and await self._accepts_commands()
 
     async def can_read(self) -> bool:
         """Returns whether this node can serve consistent reads."""
-        return self._gateway.has_declared_state() and await self._barrier.passes()
+        return self._context.has_declared_state() and await self._barrier.passes()
 
     async def can_write(self) -> bool:
         """Returns whether the metadata and the data of a write would both reach a quorum."""
         return (
-            self._gateway.has_declared_state()
+            self._context.has_declared_state()
             and await self._accepts_commands()
             and await self._barrier.passes()
             and await self._storage.passes()
@@ -91,38 +91,38 @@ class HealthChecks:
 
     async def can_stop(self) -> bool:
         """Returns whether the cluster would serve all reads and writes without this node."""
-        if self._gateway.cluster is None:
+        if self._context.cluster is None:
             return False
         return await self._survey.passes(_MAINTENANCE_TIMEOUT_S)
 
     async def _accepts_commands(self) -> bool:
         try:
-            return await self._gateway.tasks.within(_TIMEOUT_S, self._gateway.commits.ready())
+            return await self._context.tasks.within(_TIMEOUT_S, self._context.commits.ready())
         except TimeoutError:
             return False
 
     async def _passes_barrier(self) -> bool:
-        if self._gateway.cluster is not None:
-            await self._gateway.cluster.read_barrier()
+        if self._context.cluster is not None:
+            await self._context.cluster.read_barrier()
         return True
 
     async def _has_storage(self) -> bool:
-        gateway = self._gateway
-        if gateway.repair_backlog is not None:
-            return await has_replica_quorum(gateway)
-        if gateway.devices is not None:
-            return await gateway.tasks.run_blocking(_has_working_device, gateway.devices)
+        context = self._context
+        if context.repair_backlog is not None:
+            return await has_replica_quorum(context)
+        if context.devices is not None:
+            return await context.tasks.run_blocking(_has_working_device, context.devices)
         return True
 
     async def _is_ok_to_stop(self) -> bool:
-        gateway = self._gateway
-        assert gateway.cluster is not None, "only the nodes of clusters are checked"
-        await gateway.tasks.sleep(max(0.0, self._next_survey_s - gateway.clock.monotonic_s()))
-        name = (await gateway.cluster.view()).node
-        started_s = gateway.clock.monotonic_s()
-        verdict = await check_nodes(gateway, [name], Check.STOP)
+        context = self._context
+        assert context.cluster is not None, "only the nodes of clusters are checked"
+        await context.tasks.sleep(max(0.0, self._next_survey_s - context.clock.monotonic_s()))
+        name = (await context.cluster.view()).node
+        started_s = context.clock.monotonic_s()
+        verdict = await check_nodes(context, [name], Check.STOP)
         if verdict.checked_blobs:
-            ended_s = gateway.clock.monotonic_s()
+            ended_s = context.clock.monotonic_s()
             self._next_survey_s = ended_s + (ended_s - started_s) * _PAUSE_FACTOR
         return verdict.is_safe
 

@@ -16,21 +16,21 @@ if TYPE_CHECKING:
 T = TypeVar("T")
 
 
-async def look(gateway: ServiceContext, find: Callable[[ReadSnapshot], T]) -> T:
+async def read_index(context: ServiceContext, find: Callable[[ReadSnapshot], T]) -> T:
     """Runs a lookup on a new snapshot, in a worker thread if the lookup might block.
 
     Other threads must not use any objects that the lookup modifies.
     """
-    offloading = gateway.offloading_index
+    offloading = context.offloading_index
     if offloading is not None and offloading.is_needed():
-        return await gateway.tasks.run_blocking(offloading.read, find)
-    with gateway.index.snapshot() as snapshot:
+        return await context.tasks.run_blocking(offloading.read, find)
+    with context.index.snapshot() as snapshot:
         return find(snapshot)
 
 
-async def fetch(gateway: ServiceContext, find: Callable[[ReadSnapshot], object]) -> None:
+async def prefetch(context: ServiceContext, find: Callable[[ReadSnapshot], object]) -> None:
     """Prefetches the rows that `find` reads, before they are read on the event loop."""
-    offloading = gateway.offloading_index
+    offloading = context.offloading_index
     if offloading is not None and offloading.is_needed():
         with suppress(OperatingError):  # The read on the loop will report the error.
-            await gateway.tasks.run_blocking(offloading.read, find)
+            await context.tasks.run_blocking(offloading.read, find)

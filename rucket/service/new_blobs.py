@@ -40,6 +40,6 @@ class NewBlobs:
         """Returns a timestamp at which none of the blobs existed, or 0 if there are no blobs."""
         return min((self._begun_hlc.get(each, _OLDEST_HLC) for each in blob_ids), default=0)
 
-    def take(self, blob_ids: Iterable[BlobId]) -> list[BlobId]:
+    def untrack(self, blob_ids: Iterable[BlobId]) -> list[BlobId]:
         """Stops tracking the blobs, and returns those that were tracked."""
         return [each for each in blob_ids if self._begun_hlc.pop(each, None) is not None]

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from rucket.model.errors import InvalidRequest
-from rucket.state.cluster_version import NEWEST, cluster_version
+from rucket.state.cluster_version import NEWEST_CLUSTER_VERSION, cluster_version
 
 if TYPE_CHECKING:
     from rucket.ports.index import Snapshot
@@ -16,21 +16,21 @@ _POLL_INTERVAL_S: Final = 0.1
 _POLL_COUNT_MAX: Final = 30
 
 
-async def await_startup_version(gateway: ServiceContext) -> None:
+async def await_startup_version(context: ServiceContext) -> None:
     """Waits up to 3 s for the cluster to reach the newest version, if this node has just started.
 
     This applies during the first minute after startup. A new cluster is ready about a second before
     its leader raises the version. A script that sets up identities as soon as the cluster is ready
     would otherwise be told to finish an upgrade.
     """
-    if gateway.cluster is None:
+    if context.cluster is None:
         return
-    if not 0 <= gateway.clock.wall_ms() - gateway.settings.started_at_ms < _STARTUP_MS:
+    if not 0 <= context.clock.wall_ms() - context.settings.started_at_ms < _STARTUP_MS:
         return
     for _ in range(_POLL_COUNT_MAX):
-        if gateway.index.read(cluster_version) >= NEWEST:
+        if context.index.read(cluster_version) >= NEWEST_CLUSTER_VERSION:
             return
-        await gateway.tasks.sleep(_POLL_INTERVAL_S)
+        await context.tasks.sleep(_POLL_INTERVAL_S)
 
 
 def require_version(snapshot: Snapshot, version: int) -> None:

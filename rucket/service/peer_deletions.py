@@ -17,21 +17,21 @@ BARRIER_S_MAX: Final = 2.0
 
 
 async def permit_peer_deletion(
-    gateway: ServiceContext, blob_ids: Sequence[BlobId]
+    context: ServiceContext, blob_ids: Sequence[BlobId]
 ) -> removal.Permit:
     """Permits the deletion of the requested blobs, except those that the index still references.
 
     If the node cannot bring its index up to date, it deletes all requested blobs. If its disk is
     full, the node needs the space before it can apply the commands that dropped the references.
     """
-    assert gateway.cluster is not None, "only nodes of a cluster have peers"
-    with gateway.index.snapshot() as snapshot:
+    assert context.cluster is not None, "only nodes of a cluster have peers"
+    with context.index.snapshot() as snapshot:
         permit = removal.permit_peer_request(snapshot, blob_ids)
     if len(permit.blob_ids) == len(blob_ids):
         return permit
     try:
-        await gateway.tasks.within(BARRIER_S_MAX, gateway.cluster.read_barrier())
+        await context.tasks.within(BARRIER_S_MAX, context.cluster.read_barrier())
     except (OperatingError, TimeoutError):
         return removal.permit_peer_request(None, blob_ids)
-    with gateway.index.snapshot() as snapshot:
+    with context.index.snapshot() as snapshot:
         return removal.permit_peer_request(snapshot, blob_ids)

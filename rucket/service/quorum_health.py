@@ -38,10 +38,10 @@ class QuorumHealth:
         now_s = self._clock.monotonic_s()
         if self._requested_s is None:
             self._requested_s = now_s
-            self._tasks.spawn(self._send_request(), "region-pulse")
+            self._tasks.spawn(self._run_barrier(), "region-pulse")
         return not self._has_failed and now_s - self._requested_s < WAIT_S_MAX
 
-    async def _send_request(self) -> None:
+    async def _run_barrier(self) -> None:
         try:
             await self._cluster.read_barrier()
         except OperatingError:

@@ -129,8 +129,8 @@ async def open_content(
         piece = cursor.next_piece_cached()
         if piece is None:
             device = cursor.device
-            reading = tasks.run_near_device(device, cursor.next_piece)
-            piece = await tasks.result_of(device, reading)
+            reading = tasks.run_cacheable_on_device(device, cursor.next_piece)
+            piece = await tasks.await_device(device, reading)
         return piece
     stream = ContentStream(tasks, cursor)
     await stream.read_first()
@@ -163,24 +163,24 @@ async def scan_content(
     tasks: Tasks,
     content: Content,
     span: ByteSpan,
-    take: Callable[[Piece], None],
+    consume: Callable[[Piece], None],
     opener: ContentOpener | None = None,
 ) -> None:
-    """Reads `span` and passes the pieces to `take` in order, in a worker thread.
+    """Reads `span` and passes the pieces to `consume` in order, in a worker thread.
 
     Raises:
         FileNotFoundError: A blob is missing, possibly because the snapshot is stale.
         CorruptionError, DeviceError: See `open_content`.
     """
     if content.inline is not None:
-        take(_inline_bytes(content.inline, span, opener))
+        consume(_inline_bytes(content.inline, span, opener))
         return
     cursor = _BlobCursor(blobs, _spans_to_read(content, span, opener))
     work: BlockingWork[None] | None = None
     try:
         while not cursor.is_at_end:
             work = BlockingWork(
-                tasks, "scan blob", cursor.device, lambda: take(cursor.next_piece())
+                tasks, "scan blob", cursor.device, lambda: consume(cursor.next_piece())
             )
             await work.result()
     except BaseException:
@@ -190,7 +190,7 @@ async def scan_content(
 
 
 async def _close_after(tasks: Tasks, cursor: _BlobCursor, work: BlockingWork[Any]) -> None:
-    await work.ended()
+    await work.wait()
     if cursor.is_open:
         await clean_up(tasks, cursor.device, cursor.close)
 
@@ -198,22 +198,22 @@ async def _close_after(tasks: Tasks, cursor: _BlobCursor, work: BlockingWork[Any
 class ContentStream:
     """An async iterator over the pieces of an object. The caller must always close the stream."""
 
-    __slots__ = ("_ahead", "_at_end", "_cursor", "_is_closed", "_ready", "_tasks")
+    __slots__ = ("_cursor", "_is_closed", "_on_close", "_prefetch", "_ready", "_tasks")
 
     def __init__(self, tasks: Tasks, cursor: _BlobCursor) -> None:
         self._tasks = tasks
         self._cursor = cursor
         self._ready: Piece | None = None
-        self._ahead: BlockingWork[Piece] | None = None
+        self._prefetch: BlockingWork[Piece] | None = None
         self._is_closed = False
-        self._at_end: Callable[[], None] | None = None
+        self._on_close: Callable[[], None] | None = None
 
-    def at_end(self, call: Callable[[], None]) -> None:
+    def on_close(self, callback: Callable[[], None]) -> None:
         """Registers a callback that runs once when the stream is closed. The stream must still be
         open.
         """
         assert not self._is_closed
-        self._at_end = call
+        self._on_close = callback
 
     async def read_first(self) -> None:
         """Reads the first piece. `open_content` calls this before it returns the stream.
@@ -238,7 +238,7 @@ class ContentStream:
             CorruptionError: The piece is corrupt, or its blob is missing.
             DeviceError: The piece could not be read.
         """
-        if self._is_closed or (self._ready is None and self._ahead is None):
+        if self._is_closed or (self._ready is None and self._prefetch is None):
             raise StopAsyncIteration
         try:
             piece = await self._take()
@@ -255,10 +255,10 @@ class ContentStream:
             return
         self._is_closed = True
         self._ready = None
-        if self._at_end is not None:
-            self._at_end()
-        if self._ahead is not None:
-            self._tasks.spawn(_close_after(self._tasks, self._cursor, self._ahead), "close blob")
+        if self._on_close is not None:
+            self._on_close()
+        if self._prefetch is not None:
+            self._tasks.spawn(_close_after(self._tasks, self._cursor, self._prefetch), "close blob")
         elif self._cursor.is_open:
             closing = clean_up(self._tasks, self._cursor.device, self._cursor.close)
             self._tasks.spawn(closing, "close blob")
@@ -269,7 +269,7 @@ class ContentStream:
             return
         self._ready = self._cursor.next_piece_cached()
         if self._ready is None:
-            self._ahead = BlockingWork(
+            self._prefetch = BlockingWork(
                 self._tasks, "read piece", self._cursor.device, self._cursor.next_piece
             )
 
@@ -277,9 +277,9 @@ class ContentStream:
         if self._ready is not None:
             piece, self._ready = self._ready, None
             return piece
-        assert self._ahead is not None, "the next piece has been requested"
-        piece = await self._ahead.result()
-        self._ahead = None
+        assert self._prefetch is not None, "the next piece has been requested"
+        piece = await self._prefetch.result()
+        self._prefetch = None
         return piece
 
 
@@ -380,9 +380,9 @@ class _BlobCursor:
 
     def _next_size_bytes(self) -> int:
         span = self._spans[0]
-        left = span.size_bytes - self._position
-        if left <= LAST_PIECE_SIZE_BYTES_MAX:
-            return left
+        remaining_bytes = span.size_bytes - self._position
+        if remaining_bytes <= LAST_PIECE_SIZE_BYTES_MAX:
+            return remaining_bytes
         return PIECE_SIZE_BYTES - (span.offset + self._position) % PIECE_SIZE_BYTES
 
     def _advance(self, size_bytes: int) -> None:

@@ -22,7 +22,7 @@ A large upload uses up to 3 MiB, so about 80 uploads can run at full speed.
 UNCOUNTED_BYTES_MAX: Final = 128 * 1024
 """Buffers up to this size are not counted."""
 
-_SHARE_FOR_PIECES: Final = 7 / 8
+_STREAMING_SHARE: Final = 7 / 8
 
 
 class UploadMemory:
@@ -37,17 +37,17 @@ class UploadMemory:
 
     def __init__(self, size_bytes_max: int = BODY_MEMORY_BYTES_MAX) -> None:
         self._size_bytes_max = size_bytes_max
-        self._in_pieces_bytes_max = int(size_bytes_max * _SHARE_FOR_PIECES)
+        self._streaming_bytes_max = int(size_bytes_max * _STREAMING_SHARE)
         self.held_bytes = 0
 
     @property
     def is_full(self) -> bool:
         """Whether request bodies must be received in small pieces."""
-        return self.held_bytes >= self._in_pieces_bytes_max
+        return self.held_bytes >= self._streaming_bytes_max
 
     def acquire(self, size_bytes: int) -> bool:
         """Reserves memory for a buffer. Returns False if the limit does not allow the buffer."""
-        if self.held_bytes + _counted(size_bytes) > self._in_pieces_bytes_max:
+        if self.held_bytes + _counted(size_bytes) > self._streaming_bytes_max:
             return False
         self.held_bytes += _counted(size_bytes)
         return True
@@ -70,7 +70,7 @@ class UploadMemory:
             self.held_bytes -= size_bytes_before
         if size_bytes > UNCOUNTED_BYTES_MAX:
             self.held_bytes += size_bytes
-        return self.held_bytes < self._in_pieces_bytes_max
+        return self.held_bytes < self._streaming_bytes_max
 
     def release(self, size_bytes: int) -> None:
         """Releases the memory of a buffer of the given size."""

@@ -71,7 +71,7 @@ from rucket.state.commands import (
 from rucket.state.deferred_deletions import REMOVAL_LIMITS, Removal
 from rucket.state.entity_kinds import KINDS
 from rucket.state.notification_streams import activate_stored_rules, save_replaced_rules
-from rucket.state.outcomes import Committed, idle_row
+from rucket.state.outcomes import Committed, noop_row
 from rucket.state.rows import put_applied_position
 from rucket.state.rules import (
     bucket_merging,
@@ -116,7 +116,7 @@ def apply_entries(
         decoded = decode_envelope(entry.payload)
         command = enclosed_command(decoded) if isinstance(decoded, Envelope) else decoded
         outcome = recent.get(command.commit_id)
-        is_idle = outcome is not None
+        is_noop = outcome is not None
         if outcome is None:
             removal = Removal(entry.hlc, rows, REMOVAL_LIMITS[entry.payload[0]])
             outcome = late_commit_refusal(command, rows)
@@ -128,14 +128,14 @@ def apply_entries(
                 if rows.replaced_buckets:
                     save_replaced_rules(rows, rows.replaced_buckets, entry)
                     rows.replaced_buckets.clear()
-            recent.remember(rows, entry.sequence_number, command.commit_id, outcome)
-            is_idle = not changes_something(command, outcome)
-            if isinstance(decoded, Audited) and not is_idle:
+            recent.record(rows, entry.sequence_number, command.commit_id, outcome)
+            is_noop = not took_effect(command, outcome)
+            if isinstance(decoded, Audited) and not is_noop:
                 store_record(decoded, entry.hlc, rows)
-            if isinstance(command, RaiseClusterVersion) and not is_idle:
+            if isinstance(command, RaiseClusterVersion) and not is_noop:
                 activate_stored_rules(rows, entry)
-        if is_idle:
-            rows.put(Table.OUTCOMES, *idle_row(entry.sequence_number))
+        if is_noop:
+            rows.put(Table.OUTCOMES, *noop_row(entry.sequence_number))
         recent.advance(rows, entry.sequence_number)
         outcomes.append((command.commit_id, outcome))
     if entries:
@@ -144,7 +144,7 @@ def apply_entries(
     return outcomes
 
 
-def changes_something(command: Command, outcome: Outcome) -> bool:
+def took_effect(command: Command, outcome: Outcome) -> bool:
     """Returns whether a command created, changed or removed anything, judging by its result."""
     if not isinstance(outcome, Committed):
         return False
@@ -192,7 +192,7 @@ def apply_command(
         case PutBucketConfiguration():
             return bucket_rules.put_configuration(command, hlc, transaction)
         case GiveBucket():
-            return bucket_rules.give_bucket(command, hlc, transaction)
+            return bucket_rules.transfer_bucket(command, hlc, transaction)
         case PutBucketVersioning():
             return bucket_rules.put_versioning(command, hlc, transaction)
         case ChangeObject():
@@ -224,9 +224,9 @@ def apply_command(
         case ChangeClusterNode():
             return cluster_rules.change_node(command, hlc, transaction)
         case PauseMoving():
-            return cluster_rules.pause_moving(command, hlc, transaction)
+            return cluster_rules.pause_rebalancing(command, hlc, transaction)
         case RaiseClusterVersion():
-            return user_conversion.raise_and_convert(command, hlc, transaction)
+            return user_conversion.raise_version_and_convert(command, hlc, transaction)
         case ConvertUsers():
             return user_conversion.convert_users(hlc, transaction)
         case PutEntities():
@@ -252,8 +252,8 @@ def apply_command(
         case ForgetHistory():
             return tombstones.forget_history(command, hlc, transaction, removal)
         case NoteStream():
-            return stream_rules.note_stream(command, hlc, transaction)
+            return stream_rules.update_stream(command, hlc, transaction)
         case EndStream():
             return stream_rules.end_stream(command, hlc, transaction)
         case ClearLeftovers():
-            return Committed(hlc, existed=removal.clear_leftovers())
+            return Committed(hlc, existed=removal.process_deferred())

@@ -35,16 +35,18 @@ def is_archived(metadata: ObjectMetadata, now_ms: int) -> bool:
     return found is None or found.available_ms > now_ms
 
 
-def restored(metadata: ObjectMetadata, wanted: Restoration, hlc: int) -> Restoration | Rejected:
+def request_restoration(
+    metadata: ObjectMetadata, requested: Restoration, hlc: int
+) -> Restoration | Rejected:
     """Returns an object's restore state after a restore request, or the request's rejection."""
     if metadata.storage_class not in ARCHIVE_CLASSES:
         message = "Restore is not allowed for the object's current storage class"
         details = {"StorageClass": metadata.storage_class}
         return Rejected(InvalidObjectState.code, message, details)
     now_ms = physical_ms_of(hlc)
-    present = restoration_at(metadata, now_ms)
-    if present is None:
-        return wanted
-    if present.available_ms > now_ms:
+    current = restoration_at(metadata, now_ms)
+    if current is None:
+        return requested
+    if current.available_ms > now_ms:
         return Rejected(RestoreAlreadyInProgress.code)
-    return Restoration(present.available_ms, wanted.expires_ms)
+    return Restoration(current.available_ms, requested.expires_ms)

@@ -31,7 +31,7 @@ _STREAM: Final = "audit/"
 _HLC_BYTES: Final = 8
 
 
-class WaitingRecord(NamedTuple):
+class PendingAuditRecord(NamedTuple):
     """An undelivered record, and the timestamp at which its change was committed."""
 
     key: bytes
@@ -46,15 +46,15 @@ def store_record(audited: Audited, hlc: int, transaction: Transaction) -> None:
         transaction.put(Table.STREAMS, ordered(_STREAM + sink) + key, audited.record)
 
 
-def waiting_records(snapshot: Snapshot, sink: str, limit: int) -> list[WaitingRecord]:
+def pending_audit_records(snapshot: Snapshot, sink: str, limit: int) -> list[PendingAuditRecord]:
     """Returns the oldest undelivered records of a sink, in log order."""
     return [
-        WaitingRecord(key, int.from_bytes(key[:_HLC_BYTES], "big"), record)
+        PendingAuditRecord(key, int.from_bytes(key[:_HLC_BYTES], "big"), record)
         for key, record in stream_notes(snapshot, _STREAM + sink, b"", limit)
     ]
 
 
-def acknowledge(commit_id: bytes, sink: str, records: Sequence[WaitingRecord]) -> NoteStream:
+def acknowledge(commit_id: bytes, sink: str, records: Sequence[PendingAuditRecord]) -> NoteStream:
     """Builds the command that removes delivered records."""
     notes = tuple(StreamNote(record.key, None) for record in records)
     return NoteStream(commit_id, _STREAM + sink, None, notes)

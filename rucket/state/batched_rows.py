@@ -14,7 +14,7 @@ from typing_extensions import override
 from rucket.ports.index import Table, Transaction
 
 if TYPE_CHECKING:
-    from rucket.ports.index import Row, WholeRow
+    from rucket.ports.index import FullRow, Row
 
 _TABLES = tuple(Table)  # Iterating over an enum would be the slowest operation here.
 
@@ -35,7 +35,7 @@ class BatchedRows(Transaction):
         self.watched_writes: list[tuple[Table, bytes]] = []
         self.replaced_buckets: dict[bytes, bytes | None] = {}
         # None marks a deleted row.
-        self._changes: dict[Table, dict[bytes, WholeRow | None]] = {table: {} for table in _TABLES}
+        self._changes: dict[Table, dict[bytes, FullRow | None]] = {table: {} for table in _TABLES}
 
     @override
     def get(self, table: Table, key: bytes) -> bytes | None:
@@ -60,10 +60,10 @@ class BatchedRows(Transaction):
         return self._transaction.scan(table, start, stop, limit)
 
     @override
-    def scan_whole(self, table: Table, start: bytes, limit: int) -> list[WholeRow]:
+    def scan_with_attachments(self, table: Table, start: bytes, limit: int) -> list[FullRow]:
         """Flushes the table's pending writes, then scans."""
         self._flush(table)
-        return self._transaction.scan_whole(table, start, limit)
+        return self._transaction.scan_with_attachments(table, start, limit)
 
     @override
     def put(self, table: Table, key: bytes, value: bytes, attachment: bytes = b"") -> None:

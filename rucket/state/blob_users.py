@@ -10,7 +10,7 @@ from rucket.model.names import BlobId
 from rucket.model.records import ObjectMetadata
 from rucket.model.version_ids import NULL_VERSION_ID, version_id_of
 from rucket.ports.index import Table
-from rucket.state.row_contents import WITH_ATTACHMENT, extents_of, read_whole_row
+from rucket.state.row_contents import TABLES_WITH_ATTACHMENT, extents_of, read_full_row
 from rucket.state.row_scan import read_rows
 from rucket.state.rows import BUCKET
 
@@ -53,7 +53,8 @@ class BlobUserSearch:
 
     Attributes:
         users: The references found so far, by blob. Unreferenced blobs have no entry.
-        missed: Whether any rows were unreadable. Such rows may also reference the blobs.
+        has_unreadable_rows: Whether any rows were unreadable. Such rows may also reference the
+            blobs.
     """
 
     def __init__(
@@ -66,8 +67,8 @@ class BlobUserSearch:
         self._index = index
         self._blob_ids = frozenset(blob_ids)
         self.users: dict[BlobId, list[BlobUser]] = {}
-        self.missed = False
-        self._tables = sorted(WITH_ATTACHMENT)
+        self.has_unreadable_rows = False
+        self._tables = sorted(TABLES_WITH_ATTACHMENT)
         self._position = b""
 
     @property
@@ -82,16 +83,16 @@ class BlobUserSearch:
             read = read_rows(snapshot, table, self._position, None, _ROWS_PER_SNAPSHOT)
             for key, value in read.rows:
                 self._examine(snapshot, table, key, value)
-        self.missed = self.missed or read.damage is not None
+        self.has_unreadable_rows = self.has_unreadable_rows or read.damage is not None
         self._position = read.position or b""
         if read.position is None:
             del self._tables[0]
 
     def _examine(self, snapshot: Snapshot, table: Table, key: bytes, value: bytes) -> None:
         try:
-            row = read_whole_row(snapshot, table, key, value)
+            row = read_full_row(snapshot, table, key, value)
         except (CorruptionError, UnknownFormatError):
-            self.missed = True
+            self.has_unreadable_rows = True
             return
         user: BlobUser | None = None
         for blob_id in dict.fromkeys(BlobId(extent.blob_id) for extent in extents_of(row)):

@@ -17,24 +17,24 @@ from rucket.model.records import Tombstone, VersionHistory
 if TYPE_CHECKING:
     from rucket.model.records import ObjectMetadata
 
-IN_PLACE: Final = ("tags", "acl", "retention", "legal_hold")
+REPLICATED_MUTABLE_ATTRIBUTES: Final = ("tags", "acl", "retention", "legal_hold")
 """Version attributes that can change in place and are replicated to all regions and replicas."""
 
-IN_PLACE_HERE: Final = ("restoration",)
+LOCAL_MUTABLE_ATTRIBUTES: Final = ("restoration",)
 """Attributes that change in place but are not replicated, because each site has its own archive."""
 
 _encode = msgspec.msgpack.Encoder(order="deterministic").encode
-_NOTHING: Final[dict[str, int]] = {}
+_EMPTY_VERSION_VECTOR: Final[dict[str, int]] = {}
 
 
-def order_of(value: object) -> bytes:
+def tie_breaker(value: object) -> bytes:
     """Returns a tie-breaker for values set at the same timestamp. The greater value wins."""
     return _encode(value)
 
 
-def is_newer(one: ObjectMetadata, other: ObjectMetadata) -> bool:
-    """Returns whether `one` is newer than `other` in the order that all regions agree on."""
-    return (one.hlc, other.version_id) > (other.hlc, one.version_id)
+def is_newer(version: ObjectMetadata, other: ObjectMetadata) -> bool:
+    """Returns whether `version` is newer than `other` in the order that all regions agree on."""
+    return (version.hlc, other.version_id) > (other.hlc, version.version_id)
 
 
 def newest_timestamp(metadata: ObjectMetadata) -> int:
@@ -43,19 +43,19 @@ def newest_timestamp(metadata: ObjectMetadata) -> int:
     return max(metadata.hlc, *changed) if changed else metadata.hlc
 
 
-def seen_of(metadata: ObjectMetadata) -> dict[str, int]:
+def version_vector_of(metadata: ObjectMetadata) -> dict[str, int]:
     """Returns, per region, the newest timestamp that the version's writer had seen."""
-    return _NOTHING if metadata.history is None else metadata.history.seen
+    return _EMPTY_VERSION_VECTOR if metadata.history is None else metadata.history.seen
 
 
-def seen_in(region: str, current: ObjectMetadata | None) -> dict[str, int]:
+def version_vector_for_write(region: str, current: ObjectMetadata | None) -> dict[str, int]:
     """Returns, for each other region, the newest timestamp that a writer has seen.
 
     The writer is in the given region and is replacing the given current version.
     """
     if current is None:
         return {}
-    seen = dict(seen_of(current))
+    seen = dict(version_vector_of(current))
     if current.home_region:
         seen[current.home_region] = max(current.hlc, seen.get(current.home_region, 0))
     seen.pop(region, None)  # A region has seen all of its own earlier writes.
@@ -67,22 +67,24 @@ def had_seen(later: ObjectMetadata | Tombstone, earlier: ObjectMetadata) -> bool
     if isinstance(later, Tombstone):
         region, seen = later.region, later.seen
     else:
-        region, seen = later.home_region, seen_of(later)
+        region, seen = later.home_region, version_vector_of(later)
     return earlier.home_region in ("", region) or seen.get(earlier.home_region, 0) >= earlier.hlc
 
 
-def written_in(
+def with_causal_history(
     region: str, metadata: ObjectMetadata, current: ObjectMetadata | None
 ) -> ObjectMetadata:
     """Adds the causal history to a new version, unless there is only one region."""
     if not region:
         return metadata
-    seen = seen_in(region, current)
+    seen = version_vector_for_write(region, current)
     history = VersionHistory(seen=seen) if seen else None
     return msgspec.structs.replace(metadata, home_region=region, history=history)
 
 
-def changed_in_place(metadata: ObjectMetadata, attributes: list[str], hlc: int) -> ObjectMetadata:
+def with_change_timestamps(
+    metadata: ObjectMetadata, attributes: list[str], hlc: int
+) -> ObjectMetadata:
     """Returns a copy of a version that records when the given attributes were last changed."""
     history = metadata.history or VersionHistory()
     changed = {**history.changed, **dict.fromkeys(attributes, hlc)}

@@ -35,10 +35,10 @@ from rucket.state.commands import (
 )
 from rucket.state.iam.user_facts import USER_KINDS, USER_NAME
 from rucket.state.object_versions import find_version, name_of
-from rucket.state.registers import Kind, find_register
+from rucket.state.registers import RegisterKind, find_register
 from rucket.state.rows import OBJECT, find_object_with_content, prefix_end, versions_prefix
 from rucket.state.rules.bucket_merging import bucket_state, removed_hlc_of
-from rucket.state.rules.user_commands import is_resent
+from rucket.state.rules.user_commands import needs_resend
 from rucket.state.tombstones import find_conflict, find_tombstone
 
 if TYPE_CHECKING:
@@ -132,9 +132,9 @@ def changes_of(command: Record, hlc: int) -> tuple[Change, ...]:
             removed = RemovalChange(command.bucket_id, command.bucket_name, command.source_key)
             return removed, _version_created(command, hlc)
         case ChangeObject():
-            place = command.bucket_id, command.bucket_name, command.key
-            is_named = command.version not in (None, NULL_VERSION)
-            return (VersionChange(*place, command.version if is_named else None, hlc),)
+            location = command.bucket_id, command.bucket_name, command.key
+            has_version_id = command.version not in (None, NULL_VERSION)
+            return (VersionChange(*location, command.version if has_version_id else None, hlc),)
         case CreateBucket() | DeleteBucket():
             return (BucketChange(command.name, hlc),)
         case PutBucketConfiguration() | PutBucketVersioning():
@@ -172,28 +172,28 @@ def _version_created(
     return VersionChange(command.bucket_id, command.bucket_name, command.key, version)
 
 
-def is_replicated_from_here(snapshot: Snapshot, command: Command) -> bool:
+def should_replicate(snapshot: Snapshot, command: Command) -> bool:
     """Returns whether this region is responsible for replicating a command's changes.
 
     Changes from other regions are not forwarded, except for a bucket or user whose merged state
     differs from the received state.
     """
     if isinstance(command, MergeUser):
-        return is_resent(snapshot, command)
+        return needs_resend(snapshot, command)
     if not isinstance(command, MergeBucket):
         return True
-    here, there = bucket_state(snapshot, command.state.name), command.state
-    if here is None or here.bucket is None or there.bucket is None:
-        return here != there
-    bucket = msgspec.structs.replace(here.bucket, bucket_id=there.bucket.bucket_id)
-    return msgspec.structs.replace(here, bucket=bucket) != there
+    local, remote = bucket_state(snapshot, command.state.name), command.state
+    if local is None or local.bucket is None or remote.bucket is None:
+        return local != remote
+    bucket = msgspec.structs.replace(local.bucket, bucket_id=remote.bucket.bucket_id)
+    return msgspec.structs.replace(local, bucket=bucket) != remote
 
 
 def has_renamed_bucket(snapshot: Snapshot, command: Command, hlc: int) -> bool:
     """Returns whether a command renamed a bucket, which affects all of the bucket's objects."""
     if not isinstance(command, MergeBucket):
         return False
-    register = find_register(snapshot, Kind.CLASH, command.state.name)
+    register = find_register(snapshot, RegisterKind.CLASH, command.state.name)
     return register is not None and register.hlc == hlc
 
 
@@ -217,7 +217,7 @@ def find_changed_versions(snapshot: Snapshot, change: VersionChange) -> list[Ver
     contains every version modified at that timestamp, which is usually a single version.
     """
     if change.version is None:
-        return _changed_at(snapshot, change)
+        return _versions_changed_at(snapshot, change)
     found = find_version(snapshot, change.bucket_id, change.key, change.version)
     if found is not None:
         return [found]
@@ -227,7 +227,7 @@ def find_changed_versions(snapshot: Snapshot, change: VersionChange) -> list[Ver
     return [(conflict.metadata, conflict.content)]
 
 
-def _changed_at(snapshot: Snapshot, change: VersionChange) -> list[Version]:
+def _versions_changed_at(snapshot: Snapshot, change: VersionChange) -> list[Version]:
     found = []
     current = find_object_with_content(snapshot, change.bucket_id, change.key)
     if current is not None and _was_changed(current[0].history, change.changed_hlc):
@@ -249,10 +249,10 @@ def _was_changed(history: VersionHistory | None, hlc: int) -> bool:
 
 def find_removal(snapshot: Snapshot, change: RemovalChange) -> tuple[VersionName, Tombstone] | None:
     """Returns the tombstone of a deleted version, or None if the tombstone no longer exists."""
-    place = change.bucket_name, change.key
+    location = change.bucket_name, change.key
     # A null version may have been specified by its ID.
     for version in (change.version, NULL_VERSION):
-        stone = find_tombstone(snapshot, *place, version)
-        if stone is not None:
-            return version, stone
+        tombstone = find_tombstone(snapshot, *location, version)
+        if tombstone is not None:
+            return version, tombstone
     return None

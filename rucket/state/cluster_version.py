@@ -21,10 +21,10 @@ if TYPE_CHECKING:
     from rucket.state.commands import RaiseClusterVersion
     from rucket.state.outcomes import Outcome
 
-OLDEST: Final = 2
+OLDEST_CLUSTER_VERSION: Final = 2
 """The version of a log that has never raised the cluster version."""
 
-NEWEST: Final = 5
+NEWEST_CLUSTER_VERSION: Final = 5
 """The newest cluster version that this release supports. Earlier versions are supported too.
 
 Increment this in every release that changes the rules, or that stores a table, command or field
@@ -40,20 +40,20 @@ _U16 = struct.Struct(">H")
 def cluster_version(snapshot: Snapshot) -> int:
     """Returns the active cluster version."""
     value = snapshot.get(Table.META, CLUSTER_VERSION)
-    return OLDEST if value is None else int(_U16.unpack(value)[0])
+    return OLDEST_CLUSTER_VERSION if value is None else int(_U16.unpack(value)[0])
 
 
-def require_known(version: int, what: str) -> None:
+def require_supported_version(version: int, source: str) -> None:
     """Checks that this release supports a cluster version.
 
     Args:
-        what: The name of the log or index that uses the version, for the error message.
+        source: The name of the log or index that uses the version, for the error message.
 
     Raises:
         UnknownFormatError: The version is newer than this release supports.
     """
-    if version > NEWEST:
-        raise UnknownFormatError(what, version, NEWEST, "cluster version")
+    if version > NEWEST_CLUSTER_VERSION:
+        raise UnknownFormatError(source, version, NEWEST_CLUSTER_VERSION, "cluster version")
 
 
 def raise_cluster_version(
@@ -64,7 +64,7 @@ def raise_cluster_version(
     Raises:
         UnknownFormatError: This release does not support the new version.
     """
-    require_known(command.version, "the log")
+    require_supported_version(command.version, "the log")
     current = cluster_version(transaction)
     if command.version > current:
         transaction.put(Table.META, CLUSTER_VERSION, _U16.pack(command.version))

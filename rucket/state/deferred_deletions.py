@@ -22,12 +22,12 @@ from rucket.state.quota_counters import count_uploads
 from rucket.state.references import release
 from rucket.state.rows import (
     CONTENT,
+    deferred_content_key,
+    deferred_rows_key,
     key_of_upload_row,
-    left_content_key,
-    left_rows_key,
-    left_table_and_prefix,
     parts_range,
     prefix_end,
+    split_deferred_key,
 )
 
 if TYPE_CHECKING:
@@ -58,76 +58,78 @@ class Removal:
         self._hlc = hlc
         self._transaction = transaction
         self._limit = limit
-        self._left = limit
+        self._remaining_budget = limit
 
-    def give_up(self, content: Content, row_id: bytes) -> None:
+    def release_content(self, content: Content, row_id: bytes) -> None:
         """Releases the blobs of a deleted row, or defers all of them if there are too many.
 
         `row_id` must be unique among the rows that the same command releases.
         """
         extents = content.extents
         if not extents:
-            self._left -= 1
+            self._remaining_budget -= 1
             return
         if len(extents) <= max(1, self._limit // _CONTENTS_PER_LIMIT):
             release(content, self._hlc, self._transaction)
-            self._left -= len(extents)
+            self._remaining_budget -= len(extents)
             return
         for number, start in enumerate(range(0, len(extents), _EXTENTS_PER_ROW)):
-            some = Content(extents=extents[start : start + _EXTENTS_PER_ROW])
-            key = left_content_key(self._hlc, row_id, number)
-            self._transaction.put(Table.LEFTOVERS, key, CONTENT.encode(some))
-            self._left -= 1
+            chunk = Content(extents=extents[start : start + _EXTENTS_PER_ROW])
+            key = deferred_content_key(self._hlc, row_id, number)
+            self._transaction.put(Table.LEFTOVERS, key, CONTENT.encode(chunk))
+            self._remaining_budget -= 1
 
-    def give_up_parts(self, upload_id: bytes) -> None:
+    def remove_parts(self, upload_id: bytes) -> None:
         """Removes the parts of a completed or aborted upload."""
         start, stop = parts_range(upload_id)
-        while self._left > 0:
-            wanted = min(self._left, _ROWS_PER_SCAN)
-            rows = self._transaction.scan_whole(Table.PARTS, start, wanted)
+        while self._remaining_budget > 0:
+            scan_limit = min(self._remaining_budget, _ROWS_PER_SCAN)
+            rows = self._transaction.scan_with_attachments(Table.PARTS, start, scan_limit)
             parts = [row for row in rows if row[0] < stop]
             removed = 0
-            while removed < len(parts) and self._left > 0:
+            while removed < len(parts) and self._remaining_budget > 0:
                 row_key, _, attachment = parts[removed]
-                self.give_up(CONTENT.decode(attachment), row_key)
+                self.release_content(CONTENT.decode(attachment), row_key)
                 removed += 1
             if removed:
                 self._transaction.delete_range(Table.PARTS, start, parts[removed - 1][0] + b"\0")
-            if removed == len(parts) < wanted:
+            if removed == len(parts) < scan_limit:
                 return
-        self._transaction.put(Table.LEFTOVERS, left_rows_key(Table.PARTS, upload_id), b"")
+        self._transaction.put(Table.LEFTOVERS, deferred_rows_key(Table.PARTS, upload_id), b"")
 
-    def give_up_uploads(self, prefix: bytes) -> None:
+    def remove_uploads(self, prefix: bytes) -> None:
         """Removes the uploads of a deleted bucket, whose row keys start with `prefix`."""
-        while self._left > 0:
+        while self._remaining_budget > 0:
             uploads = self._transaction.scan(Table.UPLOADS, prefix, prefix_end(prefix), 1)
             if not uploads:
                 return
             row_key = uploads[0][0]
             self._transaction.delete(Table.UPLOADS, row_key)
-            self._left -= 1
-            self.give_up_parts(key_of_upload_row(row_key)[1])
-        self._transaction.put(Table.LEFTOVERS, left_rows_key(Table.UPLOADS, prefix), b"")
+            self._remaining_budget -= 1
+            self.remove_parts(key_of_upload_row(row_key)[1])
+        self._transaction.put(Table.LEFTOVERS, deferred_rows_key(Table.UPLOADS, prefix), b"")
 
-    def clear_leftovers(self) -> bool:
+    def process_deferred(self) -> bool:
         """Processes a batch of deferred deletions. Returns whether there were any."""
         found = False
-        while self._left > 0:
-            leftovers = self._transaction.scan(Table.LEFTOVERS, b"", None, 1)
-            if not leftovers:
+        while self._remaining_budget > 0:
+            deferred_rows = self._transaction.scan(Table.LEFTOVERS, b"", None, 1)
+            if not deferred_rows:
                 break
             found = True
-            row_key, value = leftovers[0]
+            row_key, value = deferred_rows[0]
             self._transaction.delete(Table.LEFTOVERS, row_key)
-            table, prefix = left_table_and_prefix(row_key)
+            table, prefix = split_deferred_key(row_key)
             if table is Table.UPLOADS:
-                self.give_up_uploads(prefix)
+                self.remove_uploads(prefix)
             elif table is Table.PARTS:
-                self.give_up_parts(prefix)
+                self.remove_parts(prefix)
             elif table is Table.BUCKET_STATISTICS:
-                self._left -= 1 + count_uploads(int.from_bytes(prefix), self._transaction)
+                self._remaining_budget -= 1 + count_uploads(
+                    int.from_bytes(prefix), self._transaction
+                )
             else:
                 content = CONTENT.decode(value)
                 release(content, self._hlc, self._transaction)
-                self._left -= len(content.extents)
+                self._remaining_budget -= len(content.extents)
         return found

@@ -18,7 +18,7 @@ from typing import TYPE_CHECKING, Any, Final, Generic, TypeVar
 from rucket.model.entities import Entity, EntityKey, EntityWrite
 from rucket.ports.index import Table
 from rucket.state.cluster_version import cluster_version
-from rucket.state.rows import Codec, ordered, prefix_end, unordered
+from rucket.state.rows import Codec, decode_ordered, ordered, prefix_end
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -98,7 +98,7 @@ class EntityKind(Generic[T]):
         return True
 
 
-def has_entities(snapshot: Snapshot) -> bool:
+def supports_entities(snapshot: Snapshot) -> bool:
     """Returns whether the active cluster version supports entities."""
     return cluster_version(snapshot) >= ENTITIES_VERSION
 
@@ -115,7 +115,7 @@ def entity_row_key(key: EntityKey) -> bytes:
 
 def key_of_entity_row(row_key: bytes) -> EntityKey:
     """The inverse of `entity_row_key`."""
-    owner, end = unordered(row_key, _KIND.size)
+    owner, end = decode_ordered(row_key, _KIND.size)
     return EntityKey(_KIND.unpack_from(row_key)[0], owner, row_key[end:].decode())
 
 
@@ -130,7 +130,7 @@ def put_entity(transaction: Transaction, entity: Entity) -> None:
     transaction.put(Table.ENTITIES, entity_row_key(entity.key), ENTITY.encode(entity))
 
 
-def forget_entity(transaction: Transaction, key: EntityKey) -> None:
+def purge_entity(transaction: Transaction, key: EntityKey) -> None:
     """Removes an entity without leaving a tombstone.
 
     The caller must ensure that some other row prevents replication from restoring the entity.

@@ -100,7 +100,7 @@ def is_storable(entity: Entity | EntityWrite, version: int) -> bool:
     return KINDS[entity.key.kind].since_version <= version
 
 
-def newest_version_stored(snapshot: Snapshot) -> int:
+def required_cluster_version(snapshot: Snapshot) -> int:
     """Returns the cluster version that the entities in an index require, or 0 if there are none."""
     versions = [
         kind.since_version

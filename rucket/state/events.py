@@ -93,8 +93,14 @@ class Event:
         """Splits a rename into a copy and a deletion, because S3 has no rename event."""
         if not self.renamed_from:
             return (self,)
-        place = self.sequence_number, self.hlc, self.commit_id, self.bucket, self.renamed_from
-        return self, Event(EventKind.OBJECT_DELETED, *place, origin=self.origin)
+        common_fields = (
+            self.sequence_number,
+            self.hlc,
+            self.commit_id,
+            self.bucket,
+            self.renamed_from,
+        )
+        return self, Event(EventKind.OBJECT_DELETED, *common_fields, origin=self.origin)
 
 
 def event_of(entry: LogEntry) -> Event | None:
@@ -115,13 +121,13 @@ def event_of(entry: LogEntry) -> Event | None:
 
 
 def _event_of(command: Command, entry: LogEntry) -> Event | None:
-    place = entry.sequence_number, entry.hlc, command.commit_id
+    common_fields = entry.sequence_number, entry.hlc, command.commit_id
     match command:
         case PutObject():
             kind = EventKind.OBJECT_COPIED if command.is_copy else EventKind.OBJECT_PUT
-            return _object_created(kind, place, command)
+            return _object_created(kind, common_fields, command)
         case CompleteMultipartUpload():
-            return _object_created(EventKind.OBJECT_COMPLETED, place, command)
+            return _object_created(EventKind.OBJECT_COMPLETED, common_fields, command)
         case DeleteObject():
             kind = EventKind.OBJECT_DELETED
             if command.versioning and command.version is None:
@@ -129,11 +135,13 @@ def _event_of(command: Command, entry: LogEntry) -> Event | None:
             version_id = _id_of(command.version)
             if command.version is None or not command.versioning:
                 version_id = _version_id(command.versioning, entry.hlc, command.commit_id)
-            return Event(kind, *place, command.bucket_name, command.key, version_id=version_id)
+            return Event(
+                kind, *common_fields, command.bucket_name, command.key, version_id=version_id
+            )
         case RenameObject():
             return Event(
                 EventKind.OBJECT_COPIED,
-                *place,
+                *common_fields,
                 command.bucket_name,
                 command.key,
                 command.size_bytes,
@@ -142,29 +150,31 @@ def _event_of(command: Command, entry: LogEntry) -> Event | None:
                 renamed_from=command.source_key,
             )
         case MergeVersion():
-            return _version_merged(place, command)
+            return _version_merged(common_fields, command)
         case MergeRemoval():
-            where, version_id = (command.bucket_name, command.key), _id_of(command.version)
+            bucket_and_key, version_id = (command.bucket_name, command.key), _id_of(command.version)
             kind = EventKind.OBJECT_DELETED
-            return Event(kind, *place, *where, version_id=version_id, is_replicated=True)
+            return Event(
+                kind, *common_fields, *bucket_and_key, version_id=version_id, is_replicated=True
+            )
         case ChangeObject():
-            return _object_changed(place, command)
+            return _object_changed(common_fields, command)
         case CreateBucket():
             owner_id = command.owner_id
-            return Event(EventKind.BUCKET_CREATED, *place, command.name, owner_id=owner_id)
+            return Event(EventKind.BUCKET_CREATED, *common_fields, command.name, owner_id=owner_id)
         case DeleteBucket():
-            return Event(EventKind.BUCKET_DELETED, *place, command.name)
+            return Event(EventKind.BUCKET_DELETED, *common_fields, command.name)
         case _:
             return None
 
 
-def _version_merged(place: tuple[int, int, bytes], command: MergeVersion) -> Event:
+def _version_merged(common_fields: tuple[int, int, bytes], command: MergeVersion) -> Event:
     """Returns the event for a version from another region. S3 also emits events for replicas."""
     metadata = command.metadata
     is_marker = metadata.is_delete_marker
     return Event(
         EventKind.DELETE_MARKER_CREATED if is_marker else EventKind.OBJECT_PUT,
-        *place,
+        *common_fields,
         command.bucket_name,
         command.key,
         metadata.size_bytes,
@@ -190,7 +200,7 @@ def _version_id(versioning: str, hlc: int, version_id: bytes) -> str:
     return format_version_id(hlc, version_id, is_null_version=versioning != VERSIONING_ENABLED)
 
 
-def _object_changed(place: tuple[int, int, bytes], command: ChangeObject) -> Event | None:
+def _object_changed(common_fields: tuple[int, int, bytes], command: ChangeObject) -> Event | None:
     """Returns the event for an in-place change. S3 reports only tag, ACL and restore changes."""
     changes = command.changes
     if changes.tags is not None:
@@ -201,20 +211,22 @@ def _object_changed(place: tuple[int, int, bytes], command: ChangeObject) -> Eve
         kind = EventKind.RESTORE_POSTED
     else:
         return None
-    where, version_id = (command.bucket_name, command.key), _id_of(command.version)
-    return Event(kind, *place, *where, version_id=version_id)
+    bucket_and_key, version_id = (command.bucket_name, command.key), _id_of(command.version)
+    return Event(kind, *common_fields, *bucket_and_key, version_id=version_id)
 
 
 def _object_created(
-    kind: EventKind, place: tuple[int, int, bytes], command: PutObject | CompleteMultipartUpload
+    kind: EventKind,
+    common_fields: tuple[int, int, bytes],
+    command: PutObject | CompleteMultipartUpload,
 ) -> Event:
     return Event(
         kind,
-        *place,
+        *common_fields,
         command.bucket_name,
         command.key,
         command.metadata.size_bytes,
         command.metadata.etag,
         command.metadata.owner_id,
-        _version_id(command.versioning, place[1], command.commit_id),
+        _version_id(command.versioning, common_fields[1], command.commit_id),
     )

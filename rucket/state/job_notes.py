@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 from rucket.ports.index import Table
 from rucket.ports.jobs import JobName
 from rucket.state.commands import NoteStream, StreamNote
-from rucket.state.rows import MOVING_PAUSED
+from rucket.state.rows import REBALANCE_PAUSED
 from rucket.state.rules.stream_rules import stream_notes
 
 if TYPE_CHECKING:
@@ -30,7 +30,7 @@ _START: Final = b"start/"
 _NOTES_MAX: Final = 1000
 
 
-class JobSwitches(NamedTuple):
+class JobControls(NamedTuple):
     """The job controls that operators have set.
 
     Attributes:
@@ -41,18 +41,18 @@ class JobSwitches(NamedTuple):
     starts: Mapping[str, bytes] = {}
 
 
-def job_switches(snapshot: Snapshot) -> JobSwitches:
+def read_job_controls(snapshot: Snapshot) -> JobControls:
     """Returns the job controls, which apply to all nodes of the cluster."""
     notes = dict(stream_notes(snapshot, JOBS_STREAM, b"", _NOTES_MAX))
     paused = {key.removeprefix(_PAUSED).decode() for key in notes if key.startswith(_PAUSED)}
-    if snapshot.get(Table.META, MOVING_PAUSED) is not None:
+    if snapshot.get(Table.META, REBALANCE_PAUSED) is not None:
         paused.add(JobName.REBALANCE)
     starts = {
         key.removeprefix(_START).decode(): token
         for key, token in notes.items()
         if key.startswith(_START)
     }
-    return JobSwitches(frozenset(paused), starts)
+    return JobControls(frozenset(paused), starts)
 
 
 def pause_job(commit_id: bytes, name: str, *, is_paused: bool) -> NoteStream:

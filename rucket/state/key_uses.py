@@ -58,7 +58,7 @@ def instance_of(snapshot: Snapshot, access_key_id: str) -> str | None:
     return None if record is None else record.instance
 
 
-def is_news(use: KeyUse, stored: KeyUse | None) -> bool:
+def is_newer_use(use: KeyUse, stored: KeyUse | None) -> bool:
     """Returns whether a use of a key should replace the stored use.
 
     This is the case if the new use is in a later hour or belongs to a newer key with the same ID.
@@ -93,7 +93,7 @@ class KeyUseView:
         del region
         for entity in entities:
             stored = KEY_USE.get(transaction, entity.key.owner, entity.key.name)
-            if entity.value is None or is_news(KEY_USE.codec.decode(entity.value), stored):
+            if entity.value is None or is_newer_use(KEY_USE.codec.decode(entity.value), stored):
                 put_entity(transaction, entity)
 
     def merge(self, entities: Sequence[Entity], transaction: Transaction) -> bool:

@@ -106,7 +106,7 @@ def corrected_documents(state: BucketState) -> dict[str, bytes]:
 def is_carried_over(state: BucketState, name: str) -> bool:
     """Returns whether a document got its timestamp when the bucket was restored."""
     bucket = state.bucket
-    is_back = (
+    was_restored = (
         bucket is not None and bucket.owner_id in state.removed and state.hlc > bucket.created_hlc
     )
-    return is_back and state.changed.get(name) == state.hlc
+    return was_restored and state.changed.get(name) == state.hlc

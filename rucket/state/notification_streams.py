@@ -38,7 +38,7 @@ from rucket.state.rows import (
     prefix_end,
 )
 from rucket.state.rules.stream_rules import (
-    forget_stream,
+    delete_stream,
     stream_note,
     stream_notes,
     stream_position,
@@ -115,9 +115,9 @@ def activate_stored_rules(transaction: Transaction, entry: LogEntry) -> None:
             _create_positions(transaction, current_rules(bucket), entry)
 
 
-def _create_positions(transaction: Transaction, in_force: BucketRules, entry: LogEntry) -> None:
+def _create_positions(transaction: Transaction, active_rules: BucketRules, entry: LogEntry) -> None:
     try:
-        targets = sorted({rule.target for rule in in_force.rules})
+        targets = sorted({rule.target for rule in active_rules.rules})
     except (CorruptionError, UnknownFormatError):
         return  # An unreadable document must not stop the node. Delivery reports it.
     for target in targets:
@@ -162,7 +162,7 @@ def last_loss_ms(snapshot: Snapshot, target: str) -> int:
 
 def skip_pending_notifications(transaction: Transaction) -> None:
     """Moves every target to the end of the log. A restore calls this, because it has no log."""
-    forget_stream(RULES_STREAM, transaction)
+    delete_stream(RULES_STREAM, transaction)
     for target in target_positions(transaction):
         _put_position(transaction, target, StreamPosition(*applied_position(transaction)))
 

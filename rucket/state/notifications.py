@@ -29,14 +29,14 @@ class Notification:
     Attributes:
         name: The event name, without the ``s3:`` prefix.
         bucket_owner_id: The canonical ID of the bucket's owner at the time of the event.
-        place: The sequence number of the log record, and the event's index within that record.
+        position: The sequence number of the log record, and the event's index within that record.
     """
 
     event: Event
     name: str
     rule_id: str
     bucket_owner_id: str
-    place: tuple[int, int]
+    position: tuple[int, int]
 
 
 def notifications_for(
@@ -50,15 +50,15 @@ def notifications_for(
         event = event_of(entry)
         if event is None or not event.key or event.is_replicated:
             continue
-        in_force = rules_at(snapshot, event.bucket, entry.sequence_number)
-        rules = [rule for rule in in_force.rules if rule.target == target]
-        for index, each in enumerate(event.as_s3_events() if rules else ()):
-            name = _name_of(each)
+        active_rules = rules_at(snapshot, event.bucket, entry.sequence_number)
+        rules = [rule for rule in active_rules.rules if rule.target == target]
+        for index, s3_event in enumerate(event.as_s3_events() if rules else ()):
+            name = _name_of(s3_event)
             # Rules for the same target never overlap.
-            rule = next((rule for rule in rules if rule.matches(f"s3:{name}", each.key)), None)
+            rule = next((rule for rule in rules if rule.matches(f"s3:{name}", s3_event.key)), None)
             if rule is not None:
-                place = entry.sequence_number, index
-                yield Notification(each, name, rule.id, in_force.owner_id, place)
+                position = entry.sequence_number, index
+                yield Notification(s3_event, name, rule.id, active_rules.owner_id, position)
 
 
 def _name_of(event: Event) -> str:

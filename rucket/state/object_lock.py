@@ -27,14 +27,14 @@ NO_RETENTION = Retention("", 0)
 """The value that removes a retention in `ObjectChanges`."""
 
 
-def lock_clock_ms(hlc: int, asked_at_ms: int) -> int:
+def lock_clock_ms(hlc: int, requested_at_ms: int) -> int:
     """Returns the time against which retention is checked.
 
     This is the entry's timestamp or the wall-clock time of the request, whichever is earlier. Older
     commands have no wall-clock time.
     """
-    stamped_ms = physical_ms_of(hlc)
-    return min(stamped_ms, asked_at_ms) if asked_at_ms else stamped_ms
+    entry_time_ms = physical_ms_of(hlc)
+    return min(entry_time_ms, requested_at_ms) if requested_at_ms else entry_time_ms
 
 
 def removal_refusal(
@@ -50,26 +50,30 @@ def removal_refusal(
 
 
 def retention_refusal(
-    metadata: ObjectMetadata, wanted: Retention, now_ms: int, *, bypasses_governance: bool
+    metadata: ObjectMetadata, requested: Retention, now_ms: int, *, bypasses_governance: bool
 ) -> Rejected | None:
     """Returns a rejection if a retention change is forbidden, or None if it is allowed.
 
     Extending a retention is always allowed.
     """
-    present = metadata.retention
-    if present is None or present.retain_until_ms <= now_ms:
+    current = metadata.retention
+    if current is None or current.retain_until_ms <= now_ms:
         return None
-    if wanted.mode == present.mode and wanted.retain_until_ms >= present.retain_until_ms:
+    if requested.mode == current.mode and requested.retain_until_ms >= current.retain_until_ms:
         return None
-    return None if present.mode == GOVERNANCE and bypasses_governance else _locked()
+    return None if current.mode == GOVERNANCE and bypasses_governance else _locked()
 
 
-def is_stricter(one: Retention, other: Retention | None) -> bool:
+def is_stricter(retention: Retention, other: Retention | None) -> bool:
     """Returns whether a retention is strictly more protective than another."""
     if other is None:
         return True
-    is_strong = one.mode == COMPLIANCE or other.mode == GOVERNANCE
-    return is_strong and one != other and one.retain_until_ms >= other.retain_until_ms
+    is_mode_as_strict = retention.mode == COMPLIANCE or other.mode == GOVERNANCE
+    return (
+        is_mode_as_strict
+        and retention != other
+        and retention.retain_until_ms >= other.retain_until_ms
+    )
 
 
 def _locked() -> Rejected:

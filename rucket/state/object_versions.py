@@ -57,7 +57,7 @@ def find_version(
     """Looks up a version or delete marker. Returns the newest one if no version is specified."""
     current = find_object_with_content(snapshot, bucket_id, key)
     if current is not None:
-        if wanted is None or is_named(current[0], wanted):
+        if wanted is None or matches_version(current[0], wanted):
             return current
     elif wanted is None:
         return _newest_noncurrent(snapshot, bucket_id, key)
@@ -77,7 +77,7 @@ def has_other_null_version(
     return null is not None and not null[0].is_delete_marker and name_of(null[0]) != name_of(known)
 
 
-def is_named(metadata: ObjectMetadata, wanted: VersionName) -> bool:
+def matches_version(metadata: ObjectMetadata, wanted: VersionName) -> bool:
     """Returns whether a version name refers to the version that has this metadata."""
     if wanted == NULL_VERSION:
         return metadata.is_null_version
@@ -111,7 +111,7 @@ def put_newest(
             if metadata.is_delete_marker:
                 transaction.delete(Table.OBJECTS, object_row_key(bucket_id, key))
     if current is not None:
-        removal.give_up(current[1], current[0].version_id)
+        removal.release_content(current[1], current[0].version_id)
         counts.remove_current(current[0])
     if metadata.is_delete_marker:
         if current is not None:
@@ -171,7 +171,7 @@ def rename_current(
     transaction.delete(Table.OBJECTS, object_row_key(bucket_id, keys[0]))
     counts.remove_current(renamed[0])
     if replaced is not None:
-        removal.give_up(replaced[1], replaced[0].version_id)
+        removal.release_content(replaced[1], replaced[0].version_id)
         counts.remove_current(replaced[0])
     _put_current(transaction, bucket_id, keys[1], renamed, counts)
     counts.write()
@@ -197,7 +197,7 @@ def remove_version(
         counts.remove_current(metadata)
     else:
         _remove_noncurrent(transaction, bucket_id, key, metadata, counts)
-    removal.give_up(content, metadata.version_id)
+    removal.release_content(content, metadata.version_id)
     if statistics.versioning and (is_current or metadata.is_delete_marker):
         newest = None
         if is_current or transaction.get(Table.OBJECTS, object_row_key(bucket_id, key)) is None:
@@ -252,12 +252,12 @@ class _Counts:
         self.object_count -= 1
         self.size_bytes -= metadata.size_bytes
 
-    def add_noncurrent(self, metadata: ObjectMetadata, step: int = 1) -> None:
+    def add_noncurrent(self, metadata: ObjectMetadata, delta: int = 1) -> None:
         if metadata.is_delete_marker:
-            self.delete_marker_count += step
+            self.delete_marker_count += delta
         else:
-            self.noncurrent_count += step
-            self.noncurrent_size_bytes += step * metadata.size_bytes
+            self.noncurrent_count += delta
+            self.noncurrent_size_bytes += delta * metadata.size_bytes
 
     def write(self) -> None:
         changed = msgspec.structs.replace(
@@ -310,7 +310,7 @@ def _drop_noncurrent_null(
     replaced = _version_at(transaction, row_key)
     if replaced is not None:
         _remove_noncurrent(transaction, bucket_id, key, replaced[0], counts)
-        removal.give_up(replaced[1], replaced[0].version_id)
+        removal.release_content(replaced[1], replaced[0].version_id)
 
 
 def _noncurrent_row_key(

@@ -8,7 +8,7 @@ kept longer.
 
 New rows are appended at the end of the table, and old rows are deleted from the start in bulk, so
 the cost per commit is negligible. Retention depends only on the log position, never on batching or
-restarts (`first_kept`).
+restarts (`oldest_retained`).
 """
 
 from __future__ import annotations
@@ -36,13 +36,13 @@ This is far more than all gateways can have in flight. If a command is retried a
 expired, the result is reported as unknown (`rucket.store.store`).
 """
 
-IDLE_COUNT_MIN = 4_194_304
+NOOP_COUNT_MIN = 4_194_304
 """Minimum number of recent commands for which the index records whether they had an effect.
 
 Consumers that read the log later need this information (`rucket.state.events`).
 """
 
-_FORGOTTEN_AT_ONCE = 1024
+_EXPIRY_BATCH_SIZE = 1024
 _ROWS_PER_SCAN = 4096
 
 
@@ -98,7 +98,7 @@ class MalformedOutcomeError(ValueError):
 OUTCOME_ROW_FORMAT_VERSION = 2
 _PREFIX = bytes([OUTCOME_ROW_FORMAT_VERSION])
 _KEY = struct.Struct(">Q")
-_IDLE = b"\xff"
+_NOOP_PREFIX = b"\xff"
 _OUTCOME_OFFSET = len(_PREFIX) + ID_SIZE_BYTES
 
 _encoder = msgspec.msgpack.Encoder()
@@ -154,84 +154,84 @@ def decode_outcome_row(key: bytes, value: bytes) -> OutcomeRow:
     return OutcomeRow(_KEY.unpack(key)[0], value[len(_PREFIX) : _OUTCOME_OFFSET], outcome)
 
 
-def first_kept(sequence_number: int, count_min: int = OUTCOME_COUNT_MIN) -> int:
+def oldest_retained(sequence_number: int, count_min: int = OUTCOME_COUNT_MIN) -> int:
     """Returns the oldest log position whose result is still kept after a given entry is applied."""
-    return max(1, _newest_step(sequence_number) - count_min + 1)
+    return max(1, _last_expiry_position(sequence_number) - count_min + 1)
 
 
-def _newest_step(sequence_number: int) -> int:
-    return sequence_number // _FORGOTTEN_AT_ONCE * _FORGOTTEN_AT_ONCE
+def _last_expiry_position(sequence_number: int) -> int:
+    return sequence_number // _EXPIRY_BATCH_SIZE * _EXPIRY_BATCH_SIZE
 
 
-def idle_row(sequence_number: int) -> tuple[bytes, bytes]:
+def noop_row(sequence_number: int) -> tuple[bytes, bytes]:
     """Returns the key and value of the row that marks a command as having had no effect."""
-    return _IDLE + _KEY.pack(sequence_number), _PREFIX
+    return _NOOP_PREFIX + _KEY.pack(sequence_number), _PREFIX
 
 
-def decode_idle_row(key: bytes, value: bytes) -> int:
-    """Returns the log position from a row that `idle_row` produced.
+def decode_noop_row(key: bytes, value: bytes) -> int:
+    """Returns the log position from a row that `noop_row` produced.
 
     Raises:
         UnknownFormatError: The row was written by a newer version of Rucket.
         CorruptionError: The row is invalid.
     """
-    if len(key) != len(_IDLE) + _KEY.size or not key.startswith(_IDLE) or not value:
+    if len(key) != len(_NOOP_PREFIX) + _KEY.size or not key.startswith(_NOOP_PREFIX) or not value:
         raise CorruptionError("a stored command result", "the content is invalid")
     if value[:1] != _PREFIX:
         raise unknown_format("a stored command result", value[0], [OUTCOME_ROW_FORMAT_VERSION])
-    sequence_number: int = _KEY.unpack_from(key, len(_IDLE))[0]
+    sequence_number: int = _KEY.unpack_from(key, len(_NOOP_PREFIX))[0]
     return sequence_number
 
 
-def is_idle_key(key: bytes) -> bool:
+def is_noop_key(key: bytes) -> bool:
     """Returns whether an OUTCOMES key marks a command that had no effect."""
-    return key.startswith(_IDLE)
+    return key.startswith(_NOOP_PREFIX)
 
 
-def idle_between(snapshot: Snapshot, first: int, last: int) -> frozenset[int]:
+def noops_between(snapshot: Snapshot, first: int, last: int) -> frozenset[int]:
     """Returns the log positions, within an inclusive range, whose commands had no effect.
 
     Raises:
-        CorruptionError, UnknownFormatError: See `decode_idle_row`.
+        CorruptionError, UnknownFormatError: See `decode_noop_row`.
         ValueError: Part of the range has expired or has not been applied yet.
     """
     applied, _ = applied_position(snapshot)
-    if first < first_kept(applied, IDLE_COUNT_MIN) or last > applied:
+    if first < oldest_retained(applied, NOOP_COUNT_MIN) or last > applied:
         raise ValueError(
             f"the index does not have the results of log records {first} to {last} (the last "
             f"applied record is {applied})"
         )
-    start, stop = idle_row(first)[0], idle_row(last)[0] + b"\0"
+    start, stop = noop_row(first)[0], noop_row(last)[0] + b"\0"
     rows = snapshot.scan(Table.OUTCOMES, start, stop, last - first + 1)
-    return frozenset(decode_idle_row(*row) for row in rows)
+    return frozenset(decode_noop_row(*row) for row in rows)
 
 
 class RecentOutcomes:
     """The results of the most recent commands, by commit ID.
 
     Attributes:
-        first_kept: The result of every executed command from this log position onwards is
+        oldest_retained: The result of every executed command from this log position onwards is
             available.
     """
 
     def __init__(self, snapshot: Snapshot) -> None:
         self._by_commit_id: dict[bytes, tuple[int, Outcome]] = {}  # In log order.
-        self.first_kept = 1
-        self._next_step = 0  # The log position at which outcomes next expire.
+        self.oldest_retained = 1
+        self._next_expiry_position = 0  # The log position at which outcomes next expire.
         start = b""
-        while rows := snapshot.scan(Table.OUTCOMES, start, _IDLE, _ROWS_PER_SCAN):
+        while rows := snapshot.scan(Table.OUTCOMES, start, _NOOP_PREFIX, _ROWS_PER_SCAN):
             for key, value in rows:
                 row = decode_outcome_row(key, value)
                 self._by_commit_id[row.commit_id] = row.sequence_number, row.outcome
             start = rows[-1][0] + b"\0"
-        self.first_kept = first_kept(applied_position(snapshot)[0])
+        self.oldest_retained = oldest_retained(applied_position(snapshot)[0])
 
     def get(self, commit_id: bytes) -> Outcome | None:
         """Returns the result of a recent command, or None if the command is unknown."""
         found = self._by_commit_id.get(commit_id)
         return None if found is None else found[1]
 
-    def remember(
+    def record(
         self, transaction: Transaction, sequence_number: int, commit_id: bytes, outcome: Outcome
     ) -> None:
         """Stores the result of a command that has just been executed."""
@@ -241,17 +241,19 @@ class RecentOutcomes:
 
     def advance(self, transaction: Transaction, sequence_number: int) -> None:
         """Expires old results after a log entry is applied, even if that entry was a duplicate."""
-        if sequence_number < self._next_step:
+        if sequence_number < self._next_expiry_position:
             return
-        self._next_step = _newest_step(sequence_number) + _FORGOTTEN_AT_ONCE
-        first = first_kept(sequence_number)
-        if first == self.first_kept:
+        self._next_expiry_position = _last_expiry_position(sequence_number) + _EXPIRY_BATCH_SIZE
+        first = oldest_retained(sequence_number)
+        if first == self.oldest_retained:
             return
         transaction.delete_range(Table.OUTCOMES, b"", _KEY.pack(first))
-        first_idle = first_kept(sequence_number, IDLE_COUNT_MIN)
-        if first_idle > 1:
-            transaction.delete_range(Table.OUTCOMES, _IDLE, _IDLE + _KEY.pack(first_idle))
+        first_noop = oldest_retained(sequence_number, NOOP_COUNT_MIN)
+        if first_noop > 1:
+            transaction.delete_range(
+                Table.OUTCOMES, _NOOP_PREFIX, _NOOP_PREFIX + _KEY.pack(first_noop)
+            )
         items = self._by_commit_id.items()
         for commit_id, _ in list(takewhile(lambda item: item[1][0] < first, items)):
             del self._by_commit_id[commit_id]
-        self.first_kept = first
+        self.oldest_retained = first

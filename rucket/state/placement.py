@@ -21,6 +21,6 @@ _HASH_SIZE_BYTES = 8
 
 def placement_group(bucket_id: int, key: str) -> int:
     """Returns the placement group of an object."""
-    named = _BUCKET_ID.pack(bucket_id) + key.encode()
-    digest = hashlib.blake2b(named, digest_size=_HASH_SIZE_BYTES).digest()
+    hash_input = _BUCKET_ID.pack(bucket_id) + key.encode()
+    digest = hashlib.blake2b(hash_input, digest_size=_HASH_SIZE_BYTES).digest()
     return int.from_bytes(digest, "big") % PLACEMENT_GROUP_COUNT

@@ -20,9 +20,9 @@ from rucket.state.cluster_version import cluster_version
 from rucket.state.rows import (
     PART,
     bucket_prefix,
+    deferred_rows_key,
     find_statistics,
     key_of_upload_row,
-    left_rows_key,
     parts_range,
     prefix_end,
     put_statistics,
@@ -43,31 +43,31 @@ a whole. The number is part of the state machine.
 _ROWS_PER_SCAN: Final = 1000
 
 
-def adopt_quota(bucket: BucketInfo, transaction: Transaction) -> None:
+def sync_quota_counters(bucket: BucketInfo, transaction: Transaction) -> None:
     """Updates the counters of a bucket after its quota document may have changed."""
     statistics = find_statistics(transaction, bucket.bucket_id)
     if statistics is None:
         return
-    wanted, old = quota_of(bucket), statistics.quota
-    if wanted is None:
+    configured, old = quota_of(bucket), statistics.quota
+    if configured is None:
         if old is not None:
             _store(transaction, bucket.bucket_id, statistics, None)
     elif old is not None:
         new = QuotaCounters(
-            wanted.max_bytes, wanted.max_objects, old.upload_bytes, old.uncounted_from
+            configured.max_bytes, configured.max_objects, old.upload_bytes, old.uncounted_from
         )
         _store(transaction, bucket.bucket_id, statistics, new)
     elif cluster_version(transaction) >= QUOTAS_VERSION:
         start = bucket_prefix(bucket.bucket_id)
-        new = QuotaCounters(wanted.max_bytes, wanted.max_objects, 0, start)
+        new = QuotaCounters(configured.max_bytes, configured.max_objects, 0, start)
         _store(transaction, bucket.bucket_id, statistics, new)
         count_uploads(bucket.bucket_id, transaction)
 
 
-def adopt_all_quotas(transaction: Transaction) -> None:
+def sync_all_quota_counters(transaction: Transaction) -> None:
     """Activates the quotas that other regions sent before this cluster supported quotas."""
     for bucket in buckets_with(transaction, QUOTA):
-        adopt_quota(bucket, transaction)
+        sync_quota_counters(bucket, transaction)
 
 
 def count_uploads(bucket_id: int, transaction: Transaction) -> int:
@@ -88,7 +88,7 @@ def count_uploads(bucket_id: int, transaction: Transaction) -> int:
     counted = msgspec.structs.replace(quota, upload_bytes=upload_bytes, uncounted_from=position)
     _store(transaction, bucket_id, statistics, counted)
     if position is not None:
-        transaction.put(Table.LEFTOVERS, left_rows_key(Table.BUCKET_STATISTICS, prefix), b"")
+        transaction.put(Table.LEFTOVERS, deferred_rows_key(Table.BUCKET_STATISTICS, prefix), b"")
     return row_count
 
 
@@ -125,10 +125,10 @@ def quota_problems(snapshot: Snapshot, bucket: BucketInfo) -> list[str]:
     statistics = find_statistics(snapshot, bucket.bucket_id)
     if statistics is None:
         return []
-    wanted = quota_of(bucket) if cluster_version(snapshot) >= QUOTAS_VERSION else None
+    configured = quota_of(bucket) if cluster_version(snapshot) >= QUOTAS_VERSION else None
     expected, enforced = (
         None if each is None else (each.max_bytes, each.max_objects)
-        for each in (wanted, statistics.quota)
+        for each in (configured, statistics.quota)
     )
     if expected == enforced:
         return []

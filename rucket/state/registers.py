@@ -26,7 +26,7 @@ if TYPE_CHECKING:
 
 
 @enum.unique
-class Kind(enum.StrEnum):
+class RegisterKind(enum.StrEnum):
     """The kinds of register. The values are stored on disk."""
 
     BUCKET = "bucket"
@@ -51,28 +51,30 @@ _CHANGES_MAX: Final = 1000
 _ROWS_PER_SCAN: Final = 1000
 
 
-def _row_key(kind: Kind, name: str, document: str = "") -> bytes:
+def _row_key(kind: RegisterKind, name: str, document: str = "") -> bytes:
     return ordered(kind) + ordered(name) + document.encode()
 
 
-def find_register(snapshot: Snapshot, kind: Kind, name: str, document: str = "") -> Register | None:
+def find_register(
+    snapshot: Snapshot, kind: RegisterKind, name: str, document: str = ""
+) -> Register | None:
     """Returns the register of an item, or None if no change was ever recorded."""
     value = snapshot.get(Table.REGISTERS, _row_key(kind, name, document))
     return None if value is None else REGISTER.decode(value)
 
 
 def put_register(
-    transaction: Transaction, kind: Kind, name: str, register: Register, document: str = ""
+    transaction: Transaction, kind: RegisterKind, name: str, register: Register, document: str = ""
 ) -> None:
     """Writes a register."""
     transaction.put(Table.REGISTERS, _row_key(kind, name, document), REGISTER.encode(register))
 
 
-def note_change(
+def record_change(
     transaction: Transaction,
     region: str,
     hlc: int,
-    register: tuple[Kind, str] | tuple[Kind, str, str],
+    register: tuple[RegisterKind, str] | tuple[RegisterKind, str, str],
     *,
     is_removed: bool = False,
 ) -> None:
@@ -82,7 +84,7 @@ def note_change(
         put_register(transaction, kind, name, Register(hlc, is_removed), *document)
 
 
-def changes_noted(snapshot: Snapshot, kind: Kind, name: str) -> dict[str, int]:
+def recorded_changes(snapshot: Snapshot, kind: RegisterKind, name: str) -> dict[str, int]:
     """Returns the timestamps of all registers under a name.
 
     Depending on `kind`, the keys are document names, bucket owners or canonical user IDs.
@@ -92,21 +94,23 @@ def changes_noted(snapshot: Snapshot, kind: Kind, name: str) -> dict[str, int]:
     return {key[len(prefix) :].decode(): REGISTER.decode(value).hlc for key, value in rows}
 
 
-def forget_bucket(transaction: Transaction, bucket_name: str) -> None:
+def delete_bucket_registers(transaction: Transaction, bucket_name: str) -> None:
     """Removes the registers for the settings of a deleted bucket."""
-    transaction.delete(Table.REGISTERS, _row_key(Kind.VERSIONING, bucket_name))
-    prefix = _row_key(Kind.DOCUMENT, bucket_name)
+    transaction.delete(Table.REGISTERS, _row_key(RegisterKind.VERSIONING, bucket_name))
+    prefix = _row_key(RegisterKind.DOCUMENT, bucket_name)
     stop = prefix_end(prefix)
     assert stop is not None, "the prefix ends in zero bytes, so it has an upper bound"
     transaction.delete_range(Table.REGISTERS, prefix, stop)
 
 
-def forget_user(transaction: Transaction, name: str) -> None:
+def delete_user_register(transaction: Transaction, name: str) -> None:
     """Removes the register of a renamed user."""
-    transaction.delete(Table.REGISTERS, _row_key(Kind.USER, name))
+    transaction.delete(Table.REGISTERS, _row_key(RegisterKind.USER, name))
 
 
-def registers_of(snapshot: Snapshot, kind: Kind, after: str = "") -> list[tuple[str, Register]]:
+def registers_of(
+    snapshot: Snapshot, kind: RegisterKind, after: str = ""
+) -> list[tuple[str, Register]]:
     """Returns the next batch of registers of a kind in name order, starting after a given name."""
     prefix = ordered(kind)
     start = prefix + ordered(after) + b"\xff" if after else prefix

@@ -17,7 +17,7 @@ if TYPE_CHECKING:
 REVISIONS_VERSION: Final = 5
 """The first cluster version whose nodes all evaluate `revision_condition`."""
 
-_MARK: Final = "\0"
+_REVISION_PREFIX: Final = "\0"
 """Neither a header nor an XML document can contain this character, so no client can send it."""
 
 
@@ -40,9 +40,9 @@ def revision_of(metadata: ObjectMetadata) -> str:
 
 def revision_condition(metadata: ObjectMetadata) -> str:
     """Returns an `if_match` value that matches only this revision."""
-    return _MARK + revision_of(metadata)
+    return _REVISION_PREFIX + revision_of(metadata)
 
 
 def is_revision_of(condition: str, metadata: ObjectMetadata) -> bool:
     """Returns whether an `if_match` value is the `revision_condition` of this metadata."""
-    return condition.startswith(_MARK) and condition == revision_condition(metadata)
+    return condition.startswith(_REVISION_PREFIX) and condition == revision_condition(metadata)

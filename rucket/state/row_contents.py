@@ -34,12 +34,12 @@ from rucket.state.entity_kinds import KINDS, VIEWS, decode_value
 from rucket.state.iam.indexing import link_row_problems
 from rucket.state.iam.links import decode_link_row
 from rucket.state.outcomes import (
-    IDLE_COUNT_MIN,
+    NOOP_COUNT_MIN,
     OUTCOME_COUNT_MIN,
-    decode_idle_row,
+    decode_noop_row,
     decode_outcome_row,
-    first_kept,
-    is_idle_key,
+    is_noop_key,
+    oldest_retained,
 )
 from rucket.state.quota_counters import quota_problems
 from rucket.state.tombstones import decode_history_key
@@ -51,7 +51,7 @@ if TYPE_CHECKING:
     from rucket.model.records import Extent
     from rucket.ports.index import Snapshot
 
-WITH_ATTACHMENT = frozenset({Table.OBJECTS, Table.OBJECT_VERSIONS, Table.PARTS})
+TABLES_WITH_ATTACHMENT = frozenset({Table.OBJECTS, Table.OBJECT_VERSIONS, Table.PARTS})
 """The tables whose rows have a `Content` attachment in addition to their value."""
 
 _U16 = struct.Struct(">H")
@@ -88,7 +88,7 @@ def decode_row(table: Table, key: bytes, value: bytes, attachment: bytes = b"") 
     """
     try:
         row = _DECODERS[table](key, value)
-        if table in WITH_ATTACHMENT:
+        if table in TABLES_WITH_ATTACHMENT:
             return DecodedRow(row.key, row.value, rows.CONTENT.decode(attachment))
     except (ValueError, struct.error, msgspec.DecodeError) as error:
         detail = f"the row with key {key!r} is unreadable: {error}"
@@ -96,19 +96,19 @@ def decode_row(table: Table, key: bytes, value: bytes, attachment: bytes = b"") 
     return row
 
 
-def read_whole_row(snapshot: Snapshot, table: Table, key: bytes, value: bytes) -> DecodedRow:
+def read_full_row(snapshot: Snapshot, table: Table, key: bytes, value: bytes) -> DecodedRow:
     """Decodes a row from a scan, and also loads its attachment.
 
     Raises:
         CorruptionError, UnknownFormatError: See `decode_row`.
     """
-    if table not in WITH_ATTACHMENT:
+    if table not in TABLES_WITH_ATTACHMENT:
         return decode_row(table, key, value)
-    whole = snapshot.get_with_attachment(table, key)
-    if whole is None:
+    full_row = snapshot.get_with_attachment(table, key)
+    if full_row is None:
         detail = f"the row with key {key!r} was listed, but a lookup does not find it"
         raise CorruptRowError(table.name, key, detail)
-    return decode_row(table, key, *whole)
+    return decode_row(table, key, *full_row)
 
 
 def extents_of(row: DecodedRow) -> tuple[Extent, ...]:
@@ -138,7 +138,7 @@ def _u64(value: bytes) -> int:
 
 
 def _bucket_by_owner(key: bytes, value: bytes) -> DecodedRow:
-    owner_id, end = rows.unordered(key, 0)
+    owner_id, end = rows.decode_ordered(key, 0)
     return DecodedRow({"owner_id": owner_id, "name": key[end:].decode()}, value)
 
 
@@ -183,9 +183,9 @@ def _part(key: bytes, value: bytes) -> DecodedRow:
 
 
 def _user_attribute(key: bytes, value: bytes) -> DecodedRow:
-    attribute, end = rows.unordered(key, 0)
+    attribute, end = rows.decode_ordered(key, 0)
     if attribute == _ACCESS_KEY:
-        user_name, end = rows.unordered(key, end)
+        user_name, end = rows.decode_ordered(key, end)
         parts: Fields = {
             "attribute": attribute,
             "user_name": user_name,
@@ -196,15 +196,15 @@ def _user_attribute(key: bytes, value: bytes) -> DecodedRow:
 
 
 def _outcome(key: bytes, value: bytes) -> DecodedRow:
-    if is_idle_key(key):
-        return DecodedRow({"sequence_number": decode_idle_row(key, value)}, "changed nothing")
+    if is_noop_key(key):
+        return DecodedRow({"sequence_number": decode_noop_row(key, value)}, "changed nothing")
     row = decode_outcome_row(key, value)
     fields = {"commit_id": row.commit_id, "outcome": row.outcome}
     return DecodedRow({"sequence_number": row.sequence_number}, fields)
 
 
-def _leftover(key: bytes, value: bytes) -> DecodedRow:
-    table, prefix = rows.left_table_and_prefix(key)
+def _deferred_deletion(key: bytes, value: bytes) -> DecodedRow:
+    table, prefix = rows.split_deferred_key(key)
     parts: Fields = {"table": table.name, "prefix": prefix}
     if table in (Table.UPLOADS, Table.PARTS, Table.BUCKET_STATISTICS):
         return DecodedRow(parts, value)
@@ -212,7 +212,7 @@ def _leftover(key: bytes, value: bytes) -> DecodedRow:
 
 
 def _stream(key: bytes, value: bytes) -> DecodedRow:
-    name, end = rows.unordered(key, 0)
+    name, end = rows.decode_ordered(key, 0)
     if end == len(key):
         return DecodedRow({"name": name}, rows.STREAM_POSITION.decode(value))
     return DecodedRow({"name": name, "note": key[end:]}, value)
@@ -232,9 +232,9 @@ def _conflict(key: bytes, value: bytes) -> DecodedRow:
 
 
 def _register(key: bytes, value: bytes) -> DecodedRow:
-    kind, at = rows.unordered(key, 0)
-    name, at = rows.unordered(key, at)
-    parts: Fields = {"kind": kind, "name": name, "document": key[at:].decode()}
+    kind, offset = rows.decode_ordered(key, 0)
+    name, offset = rows.decode_ordered(key, offset)
+    parts: Fields = {"kind": kind, "name": name, "document": key[offset:].decode()}
     return DecodedRow(parts, rows.REGISTER.decode(value))
 
 
@@ -273,7 +273,7 @@ _DECODERS: dict[Table, Callable[[bytes, bytes], DecodedRow]] = {
         {"access_key_id": key.decode()}, rows.ACCESS_KEY.decode(value)
     ),
     Table.OUTCOMES: _outcome,
-    Table.LEFTOVERS: _leftover,
+    Table.LEFTOVERS: _deferred_deletion,
     Table.REGION_NODES: lambda key, value: DecodedRow(
         {"name": key.decode()}, rows.REGION_NODE.decode(value)
     ),
@@ -292,8 +292,8 @@ def row_problems(snapshot: Snapshot, table: Table, row: DecodedRow) -> list[str]
     Raises:
         CorruptionError: A related row cannot be read.
     """
-    look = _RELATIONS.get(table)
-    return [] if look is None else look(snapshot, row)
+    check = _CONSISTENCY_CHECKS.get(table)
+    return [] if check is None else check(snapshot, row)
 
 
 def _bucket_problems(snapshot: Snapshot, row: DecodedRow) -> list[str]:
@@ -330,8 +330,8 @@ def _outcome_problems(snapshot: Snapshot, row: DecodedRow) -> list[str]:
                 f"has applied only {position} records)"
             )
         ]
-    count_min = OUTCOME_COUNT_MIN if isinstance(row.value, dict) else IDLE_COUNT_MIN
-    if sequence_number < first_kept(position, count_min):
+    count_min = OUTCOME_COUNT_MIN if isinstance(row.value, dict) else NOOP_COUNT_MIN
+    if sequence_number < oldest_retained(position, count_min):
         return [
             "this command result is older than the retention window and should have been deleted"
         ]
@@ -344,7 +344,7 @@ def _owned_bucket_problems(snapshot: Snapshot, row: DecodedRow) -> list[str]:
     return [] if is_owner else ["the row refers to a bucket that does not exist"]
 
 
-def _unreferenced(snapshot: Snapshot, row: DecodedRow) -> list[str]:
+def _reference_problems(snapshot: Snapshot, row: DecodedRow) -> list[str]:
     return [
         f"blob {extent.blob_id.hex()} is in use but has no reference count"
         for extent in extents_of(row)
@@ -353,21 +353,21 @@ def _unreferenced(snapshot: Snapshot, row: DecodedRow) -> list[str]:
 
 
 def _content_problems(snapshot: Snapshot, row: DecodedRow) -> list[str]:
-    described = row.value
-    assert isinstance(described, ObjectMetadata | Part)
-    problems = _unreferenced(snapshot, row)
-    if isinstance(described, ObjectMetadata):
-        problems += _without_statistics(snapshot, row)
+    metadata = row.value
+    assert isinstance(metadata, ObjectMetadata | Part)
+    problems = _reference_problems(snapshot, row)
+    if isinstance(metadata, ObjectMetadata):
+        problems += _statistics_problems(snapshot, row)
     assert row.content is not None
     inline_size_bytes = len(row.content.inline or b"")
     size_bytes = inline_size_bytes + sum(extent.size_bytes for extent in extents_of(row))
     try:
-        expected = _content_size_bytes(described)
+        expected = _content_size_bytes(metadata)
     except (CorruptionError, UnknownFormatError) as error:
         return [*problems, str(error)]
     if expected is not None and size_bytes != expected:
         problems.append(
-            f"the recorded size is {described.size_bytes} bytes, but the content has {size_bytes} "
+            f"the recorded size is {metadata.size_bytes} bytes, but the content has {size_bytes} "
             "bytes"
         )
     return problems
@@ -393,27 +393,27 @@ def _null_version_problems(snapshot: Snapshot, row: DecodedRow) -> list[str]:
     name = row.value
     assert isinstance(name, VersionName)
     row_key = rows.version_row_key(int(row.key["bucket_id"]), str(row.key["key"]), name)
-    is_there = snapshot.get(Table.OBJECT_VERSIONS, row_key) is not None
-    return [] if is_there else ["the row refers to a version that does not exist"]
+    exists = snapshot.get(Table.OBJECT_VERSIONS, row_key) is not None
+    return [] if exists else ["the row refers to a version that does not exist"]
 
 
-def _content_size_bytes(described: ObjectMetadata | Part) -> int | None:
+def _content_size_bytes(metadata: ObjectMetadata | Part) -> int | None:
     """Returns the expected stored size of an object or part.
 
     Returns None for an encrypted part, because the encryption parameters are stored with the
     upload.
     """
-    if isinstance(described, Part):
-        return None if described.stream_id else described.size_bytes
-    if described.encryption is None:
-        return described.size_bytes
-    chunk_size_bytes = decode_encryption_record(described.encryption).chunk_size_bytes
+    if isinstance(metadata, Part):
+        return None if metadata.stream_id else metadata.size_bytes
+    if metadata.encryption is None:
+        return metadata.size_bytes
+    chunk_size_bytes = decode_encryption_record(metadata.encryption).chunk_size_bytes
     return sum(
-        stream_size_bytes(stream.size_bytes, chunk_size_bytes) for stream in streams_of(described)
+        stream_size_bytes(stream.size_bytes, chunk_size_bytes) for stream in streams_of(metadata)
     )
 
 
-def _without_statistics(snapshot: Snapshot, row: DecodedRow) -> list[str]:
+def _statistics_problems(snapshot: Snapshot, row: DecodedRow) -> list[str]:
     bucket_id = int(row.key["bucket_id"])
     found = rows.find_statistics(snapshot, bucket_id)
     return [] if found is not None else [f"the counters of bucket {bucket_id} are missing"]
@@ -421,9 +421,9 @@ def _without_statistics(snapshot: Snapshot, row: DecodedRow) -> list[str]:
 
 def _upload_problems(snapshot: Snapshot, row: DecodedRow) -> list[str]:
     bucket = rows.bucket_prefix(int(row.key["bucket_id"]))
-    if snapshot.get(Table.LEFTOVERS, rows.left_rows_key(Table.UPLOADS, bucket)) is not None:
+    if snapshot.get(Table.LEFTOVERS, rows.deferred_rows_key(Table.UPLOADS, bucket)) is not None:
         return []  # The bucket was deleted, and the upload awaits deferred deletion.
-    return _without_statistics(snapshot, row)
+    return _statistics_problems(snapshot, row)
 
 
 def _user_problems(snapshot: Snapshot, row: DecodedRow) -> list[str]:
@@ -481,7 +481,7 @@ def _blob_problems(snapshot: Snapshot, row: DecodedRow) -> list[str]:
     return [] if is_garbage or count else ["the blob is neither referenced nor marked as garbage"]
 
 
-_RELATIONS: dict[Table, Callable[[Snapshot, DecodedRow], list[str]]] = {
+_CONSISTENCY_CHECKS: dict[Table, Callable[[Snapshot, DecodedRow], list[str]]] = {
     Table.BUCKETS: _bucket_problems,
     Table.BUCKETS_BY_OWNER: _owned_bucket_problems,
     Table.OBJECTS: _content_problems,
@@ -495,8 +495,8 @@ _RELATIONS: dict[Table, Callable[[Snapshot, DecodedRow], list[str]]] = {
     Table.USER_ATTRIBUTES: _attribute_problems,
     Table.ACCESS_KEYS: _access_key_problems,
     Table.OUTCOMES: _outcome_problems,
-    Table.LEFTOVERS: _unreferenced,
-    Table.CONFLICTS: _unreferenced,
+    Table.LEFTOVERS: _reference_problems,
+    Table.CONFLICTS: _reference_problems,
     Table.ENTITIES: _entity_problems,
     Table.IAM_LINKS: lambda snapshot, row: link_row_problems(snapshot, row.key, row.value),
 }

@@ -12,7 +12,7 @@ if TYPE_CHECKING:
 
 
 @dataclass(frozen=True, slots=True)
-class RowsRead:
+class ScanResult:
     """A batch of rows in key order.
 
     Attributes:
@@ -28,39 +28,39 @@ class RowsRead:
 
 def read_rows(
     snapshot: Snapshot, table: Table, position: bytes, stop: bytes | None, limit: int
-) -> RowsRead:
+) -> ScanResult:
     """Reads up to `limit` rows with position <= key < stop, stopping at the first damaged row."""
     try:
         rows = snapshot.scan(table, position, stop, limit)
     except CorruptionError as error:
-        return _before_damage(snapshot, table, position, stop, (limit, error))
-    return RowsRead(rows, None, rows[-1][0] + b"\0" if len(rows) == limit else None)
+        return _read_until_damage(snapshot, table, position, stop, (limit, error))
+    return ScanResult(rows, None, rows[-1][0] + b"\0" if len(rows) == limit else None)
 
 
-def _before_damage(
+def _read_until_damage(
     snapshot: Snapshot,
     table: Table,
     position: bytes,
     stop: bytes | None,
     failed: tuple[int, CorruptionError],
-) -> RowsRead:
+) -> ScanResult:
     """Uses bisection to find the readable rows that precede a damaged row.
 
     `failed` holds the row limit of a scan that failed, and that scan's error.
     """
-    too_many, damage = failed
+    failing_limit, damage = failed
     rows: list[Row] = []
-    while too_many - len(rows) > 1:
-        middle = (len(rows) + too_many) // 2
+    while failing_limit - len(rows) > 1:
+        middle = (len(rows) + failing_limit) // 2
         try:
             rows = snapshot.scan(table, position, stop, middle)
         except CorruptionError as error:
-            too_many, damage = middle, error
+            failing_limit, damage = middle, error
         else:
             if len(rows) < middle:
-                return RowsRead(rows, None, None)  # The damage has disappeared.
+                return ScanResult(rows, None, None)  # The damage has disappeared.
     last = rows[-1][0] if rows else position
     # A damaged key can have any value, so resuming after it may skip some rows.
     if isinstance(damage, CorruptRowError) and damage.key >= last:
-        return RowsRead(rows, damage, damage.key + b"\0")
-    return RowsRead(rows, damage, None)
+        return ScanResult(rows, damage, damage.key + b"\0")
+    return ScanResult(rows, damage, None)

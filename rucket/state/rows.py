@@ -99,9 +99,9 @@ _APPLIED_VALUE = struct.Struct(">QQ")
 
 APPLIED = b"applied"
 NEXT_BUCKET_ID = b"next_bucket_id"
-MOVING_PAUSED = b"moving_paused"
+REBALANCE_PAUSED = b"moving_paused"
 PLACEMENT = b"placement"
-JOINED_AS = b"joined_as"
+JOINED_REGION_NAME = b"joined_as"
 
 _encoder = msgspec.msgpack.Encoder()
 T = TypeVar("T")
@@ -111,15 +111,15 @@ class Codec(Generic[T]):
     """Encodes and decodes the values of a table.
 
     Args:
-        earlier: One decoder for each earlier `format_version`, oldest first. Each decoder converts
-            MessagePack to the current record type. New values are written in the next higher format
-            version.
+        legacy_decoders: One decoder for each earlier `format_version`, oldest first. Each decoder
+            converts MessagePack to the current record type. New values are written in the next
+            higher format version.
     """
 
-    def __init__(self, record_type: type[T], *earlier: Callable[[bytes], T]) -> None:
-        self._what = f"a row of {record_type.__name__}"
-        self._earlier = dict(enumerate(earlier, ROW_FORMAT_VERSION))
-        self._format_version = ROW_FORMAT_VERSION + len(earlier)
+    def __init__(self, record_type: type[T], *legacy_decoders: Callable[[bytes], T]) -> None:
+        self._description = f"a row of {record_type.__name__}"
+        self._legacy_decoders = dict(enumerate(legacy_decoders, ROW_FORMAT_VERSION))
+        self._format_version = ROW_FORMAT_VERSION + len(legacy_decoders)
         self._prefix = bytes([self._format_version])
         self._decoder: msgspec.msgpack.Decoder[T] = msgspec.msgpack.Decoder(record_type)
 
@@ -138,16 +138,18 @@ class Codec(Generic[T]):
             if value[:1] == self._prefix:
                 # Copying a few hundred bytes is cheaper than creating a memoryview.
                 return self._decoder.decode(value[1:])
-            return self._decode_earlier(value)
+            return self._decode_legacy(value)
         except UNDECODABLE as error:
-            raise CorruptionError(self._what, str(error)) from error
+            raise CorruptionError(self._description, str(error)) from error
 
-    def _decode_earlier(self, value: bytes) -> T:
+    def _decode_legacy(self, value: bytes) -> T:
         if not value:
-            raise CorruptionError(self._what, "the row is empty")
-        decode = self._earlier.get(value[0])
+            raise CorruptionError(self._description, "the row is empty")
+        decode = self._legacy_decoders.get(value[0])
         if decode is None:
-            raise unknown_format(self._what, value[0], [*self._earlier, self._format_version])
+            raise unknown_format(
+                self._description, value[0], [*self._legacy_decoders, self._format_version]
+            )
         return decode(value[1:])
 
     def decode_all(self, values: Sequence[bytes]) -> list[T]:
@@ -170,19 +172,21 @@ class ExtensibleCodec(Codec[T]):
 
     Args:
         record_type: The msgspec struct type of the values.
-        old_count: The number of fields that all nodes support.
+        base_field_count: The number of fields that all nodes support.
     """
 
-    def __init__(self, record_type: type[T], old_count: int) -> None:
+    def __init__(self, record_type: type[T], base_field_count: int) -> None:
         super().__init__(record_type)
         fields = msgspec.structs.fields(record_type)  # type: ignore[arg-type]
         self._defaults = [field.default for field in fields]
-        self._old_count = old_count
+        self._base_field_count = base_field_count
 
     @override
     def encode(self, record: T) -> bytes:
         values = [getattr(record, name) for name in record.__struct_fields__]  # type: ignore[attr-defined]
-        while len(values) > self._old_count and values[-1] == self._defaults[len(values) - 1]:
+        while (
+            len(values) > self._base_field_count and values[-1] == self._defaults[len(values) - 1]
+        ):
             values.pop()
         return self._prefix + _encoder.encode(values)
 
@@ -229,7 +233,7 @@ def ordered(text: str) -> bytes:
     return text.encode().replace(b"\0", b"\0\xff") + b"\0\0"
 
 
-def unordered(key: bytes, start: int) -> tuple[str, int]:
+def decode_ordered(key: bytes, start: int) -> tuple[str, int]:
     """Decodes the `ordered` string at `start`. Returns the string and the following offset."""
     end = key.index(b"\0\0", start)
     return key[start:end].replace(b"\0\xff", b"\0").decode(), end + 2
@@ -269,7 +273,7 @@ def version_row_key(bucket_id: int, key: str, version: VersionName) -> bytes:
 
 def name_of_version_row(row_key: bytes) -> tuple[str, VersionName]:
     """Extracts the object key and the version from the key of an OBJECT_VERSIONS row."""
-    key, end = unordered(row_key, _U64.size)
+    key, end = decode_ordered(row_key, _U64.size)
     (inverse_hlc,) = _U64.unpack_from(row_key, end)
     return key, VersionName(_U64_MAX - inverse_hlc, row_key[end + _U64.size :])
 
@@ -301,7 +305,7 @@ def upload_row_key(bucket_id: int, key: str, upload_id: bytes) -> bytes:
 
 def key_of_upload_row(row_key: bytes) -> tuple[str, bytes]:
     """Extracts the object key and the upload ID from the key of an UPLOADS row."""
-    key, end = unordered(row_key, _U64.size)
+    key, end = decode_ordered(row_key, _U64.size)
     return key, row_key[end:]
 
 
@@ -321,12 +325,12 @@ def part_number_of_row(row_key: bytes) -> int:
     return number
 
 
-def left_rows_key(table: Table, prefix: bytes) -> bytes:
+def deferred_rows_key(table: Table, prefix: bytes) -> bytes:
     """The key of the LEFTOVERS row that schedules the rows under `prefix` for deletion."""
     return bytes([table]) + prefix
 
 
-def left_content_key(hlc: int, row_id: bytes, number: int) -> bytes:
+def deferred_content_key(hlc: int, row_id: bytes, number: int) -> bytes:
     """The key of a LEFTOVERS row that holds some content of a deleted object or part.
 
     `row_id` identifies the deleted row, and `hlc` is the timestamp of the deleting command.
@@ -334,7 +338,7 @@ def left_content_key(hlc: int, row_id: bytes, number: int) -> bytes:
     return bytes([Table.OBJECTS]) + _U64.pack(hlc) + row_id + _U32.pack(number)
 
 
-def left_table_and_prefix(row_key: bytes) -> tuple[Table, bytes]:
+def split_deferred_key(row_key: bytes) -> tuple[Table, bytes]:
     """Splits the key of a LEFTOVERS row into the table and the remainder."""
     return Table(row_key[0]), row_key[1:]
 
@@ -344,7 +348,7 @@ def owner_prefix(owner_id: str) -> bytes:
     return ordered(owner_id)
 
 
-def name_below(account_id: str, name: str) -> str:
+def qualified_user_name(account_id: str, name: str) -> str:
     """Returns the qualified name of an IAM user.
 
     The name cannot collide with a root user's name, and is case-insensitive.
@@ -517,7 +521,7 @@ def next_bucket_id(snapshot: Snapshot) -> int:
     return 1
 
 
-def take_bucket_id(transaction: Transaction) -> int:
+def allocate_bucket_id(transaction: Transaction) -> int:
     """Allocates the next bucket ID."""
     bucket_id = next_bucket_id(transaction)
     transaction.put(Table.META, NEXT_BUCKET_ID, _U64.pack(bucket_id + 1))

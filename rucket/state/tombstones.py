@@ -23,10 +23,10 @@ from rucket.state.outcomes import Committed, Outcome
 from rucket.state.rows import (
     CONFLICT,
     TOMBSTONE,
+    decode_ordered,
     find_bucket,
     ordered,
     prefix_end,
-    unordered,
 )
 
 if TYPE_CHECKING:
@@ -50,12 +50,12 @@ def history_key(bucket_name: str, key: str, version: VersionName = NULL_VERSION)
 
 def decode_history_key(row_key: bytes) -> tuple[str, str, VersionName]:
     """Decodes a `history_key` into the bucket name, object key and version."""
-    bucket_name, at = unordered(row_key, 0)
-    key, at = unordered(row_key, at)
-    if at == len(row_key):
+    bucket_name, offset = decode_ordered(row_key, 0)
+    key, offset = decode_ordered(row_key, offset)
+    if offset == len(row_key):
         return bucket_name, key, NULL_VERSION
-    (inverse_hlc,) = _U64.unpack_from(row_key, at)
-    return bucket_name, key, VersionName(_U64_MAX - inverse_hlc, row_key[at + _U64.size :])
+    (inverse_hlc,) = _U64.unpack_from(row_key, offset)
+    return bucket_name, key, VersionName(_U64_MAX - inverse_hlc, row_key[offset + _U64.size :])
 
 
 def find_tombstone(
@@ -63,26 +63,30 @@ def find_tombstone(
 ) -> Tombstone | None:
     """Returns the tombstone of a version, or None if the version was not deleted."""
     value = snapshot.get(Table.TOMBSTONES, history_key(bucket_name, key, version))
-    stone = None if value is None else TOMBSTONE.decode(value)
-    return stone if stone is not None and is_of_bucket(snapshot, bucket_name, stone) else None
+    tombstone = None if value is None else TOMBSTONE.decode(value)
+    return (
+        tombstone
+        if tombstone is not None and applies_to_bucket(snapshot, bucket_name, tombstone)
+        else None
+    )
 
 
-def is_of_bucket(snapshot: Snapshot, bucket_name: str, stone: Tombstone) -> bool:
+def applies_to_bucket(snapshot: Snapshot, bucket_name: str, tombstone: Tombstone) -> bool:
     """Returns whether a tombstone applies to the bucket that now has this name, if any."""
     bucket = find_bucket(snapshot, bucket_name)
-    return bucket is None or stone.owner_id in ("", bucket.owner_id)
+    return bucket is None or tombstone.owner_id in ("", bucket.owner_id)
 
 
 def put_tombstone(
-    transaction: Transaction, bucket_name: str, key: str, version: VersionName, stone: Tombstone
+    transaction: Transaction, bucket_name: str, key: str, version: VersionName, tombstone: Tombstone
 ) -> None:
     """Writes a tombstone."""
     row_key = history_key(bucket_name, key, version)
-    transaction.put(Table.TOMBSTONES, row_key, TOMBSTONE.encode(stone))
+    transaction.put(Table.TOMBSTONES, row_key, TOMBSTONE.encode(tombstone))
 
 
 def keep_foreign_tombstone(
-    transaction: Transaction, bucket_name: str, key: str, version: VersionName, stone: Tombstone
+    transaction: Transaction, bucket_name: str, key: str, version: VersionName, tombstone: Tombstone
 ) -> None:
     """Stores a tombstone that belongs to another owner's bucket of the same name.
 
@@ -93,8 +97,8 @@ def keep_foreign_tombstone(
         return
     value = transaction.get(Table.TOMBSTONES, history_key(bucket_name, key, version))
     known = None if value is None else TOMBSTONE.decode(value)
-    if known is None or (known.owner_id == stone.owner_id and known.hlc < stone.hlc):
-        put_tombstone(transaction, bucket_name, key, version, stone)
+    if known is None or (known.owner_id == tombstone.owner_id and known.hlc < tombstone.hlc):
+        put_tombstone(transaction, bucket_name, key, version, tombstone)
 
 
 def find_conflict(
@@ -105,7 +109,7 @@ def find_conflict(
     return None if value is None else CONFLICT.decode(value)
 
 
-def winner_over(
+def conflict_winner(
     snapshot: Snapshot, bucket_name: str, key: str, version: VersionName
 ) -> VersionName | None:
     """Returns the version that won against a hidden version, or None for any other version."""
@@ -122,9 +126,9 @@ def put_conflict(transaction: Transaction, bucket_name: str, key: str, conflict:
     transaction.put(Table.CONFLICTS, row_key, CONFLICT.encode(conflict))
 
 
-def note_conflict(
+def record_conflict(
     transaction: Transaction,
-    place: tuple[str, str],
+    location: tuple[str, str],
     loser: tuple[ObjectMetadata, Content],
     winner: VersionName,
     hlc: int,
@@ -134,26 +138,28 @@ def note_conflict(
     """Records a conflict, unless the loser is a delete marker and so has no data to lose."""
     metadata, content = loser
     if not metadata.is_delete_marker:
-        kept = content if is_hidden else type(content)()
-        put_conflict(transaction, *place, Conflict(metadata, kept, winner, is_hidden, hlc))
+        retained_content = content if is_hidden else type(content)()
+        put_conflict(
+            transaction, *location, Conflict(metadata, retained_content, winner, is_hidden, hlc)
+        )
 
 
 def forget_history(
     command: ForgetHistory, hlc: int, transaction: Transaction, removal: Removal
 ) -> Outcome:
     """Removes the listed rows if they are unchanged, and releases the data of hidden versions."""
-    for forgotten in command.tombstones:
-        value = transaction.get(Table.TOMBSTONES, forgotten.key)
-        if value is not None and TOMBSTONE.decode(value).noted_hlc == forgotten.noted_hlc:
-            transaction.delete(Table.TOMBSTONES, forgotten.key)
-    for forgotten in command.conflicts:
-        value = transaction.get(Table.CONFLICTS, forgotten.key)
+    for expired in command.tombstones:
+        value = transaction.get(Table.TOMBSTONES, expired.key)
+        if value is not None and TOMBSTONE.decode(value).noted_hlc == expired.noted_hlc:
+            transaction.delete(Table.TOMBSTONES, expired.key)
+    for expired in command.conflicts:
+        value = transaction.get(Table.CONFLICTS, expired.key)
         if value is None:
             continue
         conflict = CONFLICT.decode(value)
-        if conflict.noted_hlc == forgotten.noted_hlc:
-            transaction.delete(Table.CONFLICTS, forgotten.key)
-            removal.give_up(conflict.content, conflict.metadata.version_id)
+        if conflict.noted_hlc == expired.noted_hlc:
+            transaction.delete(Table.CONFLICTS, expired.key)
+            removal.release_content(conflict.content, conflict.metadata.version_id)
     return Committed(hlc)
 
 

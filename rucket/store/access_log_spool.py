@@ -17,7 +17,7 @@ from contextlib import closing, suppress
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final
 
-from rucket.store.small_documents import names_in, read_small_file
+from rucket.store.small_documents import list_directory_or_empty, read_small_file
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -57,7 +57,7 @@ class AccessLogWriter:
         self._limits = limits
         self._file: File | None = None
         self._size_bytes = 0
-        self._began_s = 0.0
+        self._opened_at_s = 0.0
 
     def write(self, lines: Sequence[bytes]) -> bool:
         """Appends lines to the spool. Returns False if the spool is full.
@@ -69,7 +69,7 @@ class AccessLogWriter:
         if self._file is None:
             if spooled_size_bytes(self._disk, self._directory) >= self._limits.size_bytes:
                 return False
-            self._file = self._begin()
+            self._file = self._create_file()
         self._file.write_at(self._size_bytes, lines)
         self._size_bytes += sum(map(len, lines))
         return True
@@ -78,7 +78,7 @@ class AccessLogWriter:
         """Closes the current file if it has reached the age or size limit."""
         if self._file is None:
             return
-        age_s = self._clock.monotonic_s() - self._began_s
+        age_s = self._clock.monotonic_s() - self._opened_at_s
         if age_s >= self._limits.age_s or self._size_bytes >= self._limits.file_size_bytes:
             self.finish()
 
@@ -88,7 +88,7 @@ class AccessLogWriter:
             self._file.close()
             self._file = None
 
-    def _begin(self) -> File:
+    def _create_file(self) -> File:
         unique = self._random.token_bytes(_UNIQUE_SIZE_BYTES).hex()
         file = self._disk.create_unnamed(self._directory)
         try:
@@ -99,7 +99,7 @@ class AccessLogWriter:
             file.close()
             raise
         self._size_bytes = 0
-        self._began_s = self._clock.monotonic_s()
+        self._opened_at_s = self._clock.monotonic_s()
         return file
 
 
@@ -110,12 +110,12 @@ class AccessLogSpool:
         self._disk = disk
         self._directory = directory
 
-    def finished(self) -> Sequence[str]:
+    def completed_files(self) -> Sequence[str]:
         """Returns the names of the completed files, oldest first."""
-        names = names_in(self._disk, self._directory)
+        names = list_directory_or_empty(self._disk, self._directory)
         return [name for name in names if self._is_finished(name)]
 
-    def begun_ms(self, name: str) -> int:
+    def started_ms(self, name: str) -> int:
         """Returns the time of a file's first line, or 0 if Rucket did not create the file."""
         begun_ms = name.partition("-")[0]
         return int(begun_ms) if begun_ms.isdecimal() else 0

@@ -43,12 +43,12 @@ class BackupManifest:
     missing_blobs: list[str] = field(default_factory=list)
 
 
-def _interpret(content: dict[str, Any]) -> BackupManifest:
+def _parse_manifest(content: dict[str, Any]) -> BackupManifest:
     known = {each.name for each in fields(BackupManifest)}
     return BackupManifest(**{name: value for name, value in content.items() if name in known})
 
 
-BACKUP_MANIFEST: Final = DocumentFormat(BACKUP_FORMAT_VERSION, "backup", asdict, _interpret)
+BACKUP_MANIFEST: Final = DocumentFormat(BACKUP_FORMAT_VERSION, "backup", asdict, _parse_manifest)
 
 
 def read_manifest(disk: Disk, directory: str) -> BackupManifest:

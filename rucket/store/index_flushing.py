@@ -29,7 +29,7 @@ CHECK_INTERVAL_S: Final = 0.25
 _logger = logging.getLogger(__name__)
 
 
-class FlushedStore(Protocol):
+class FlushableStore(Protocol):
     """The subset of `Store` that flushing needs."""
 
     @property
@@ -47,7 +47,7 @@ class FlushedStore(Protocol):
         ...
 
 
-async def flush_often(store: FlushedStore, tasks: Tasks) -> NoReturn:
+async def run_index_flusher(store: FlushableStore, tasks: Tasks) -> NoReturn:
     """Runs forever, flushing the index whenever a flush is due.
 
     If the disk is full, the flush is retried after the interval. The first flush is immediate,
@@ -57,26 +57,26 @@ async def flush_often(store: FlushedStore, tasks: Tasks) -> NoReturn:
     while True:
         await tasks.sleep(CHECK_INTERVAL_S)
         waited_s += CHECK_INTERVAL_S
-        shown = store.applied_sequence_number
-        if store.replay_s >= SYNC_AFTER_S or (waited_s >= INTERVAL_S and shown != durable):
-            has_free_space = await try_flush(store, is_notified=not has_free_space)
+        applied = store.applied_sequence_number
+        if store.replay_s >= SYNC_AFTER_S or (waited_s >= INTERVAL_S and applied != durable):
+            has_free_space = await try_flush(store, is_already_logged=not has_free_space)
             if has_free_space:
-                durable = shown
+                durable = applied
             waited_s = 0.0
 
 
-async def try_flush(store: FlushedStore, *, is_notified: bool = False) -> bool:
+async def try_flush(store: FlushableStore, *, is_already_logged: bool = False) -> bool:
     """Flushes the index. Returns False if the disk is full.
 
     Until a flush succeeds, the WAL retains the records that the index could lose.
 
     Args:
-        is_notified: Whether the lack of space has already been logged.
+        is_already_logged: Whether the lack of space has already been logged.
     """
     try:
         await store.flush()
     except StorageFullError as error:
-        if not is_notified:
+        if not is_already_logged:
             _logger.warning("cannot flush the index: %s", error)
         return False
     return True

@@ -18,31 +18,33 @@ from typing import TYPE_CHECKING, Final
 
 from rucket.model.crc32c import crc32c
 from rucket.model.errors import DeviceError
-from rucket.store.small_documents import names_in
+from rucket.store.small_documents import list_directory_or_empty
 
 if TYPE_CHECKING:
     from rucket.ports.clock import Clock
     from rucket.ports.disk import Disk, File
 
-_LEASE: Final = struct.Struct("<QQ")
+_WATERMARK: Final = struct.Struct("<QQ")
 _CRC: Final = struct.Struct("<I")
-LEASE_SIZE_BYTES: Final = _LEASE.size + _CRC.size
+WATERMARK_FILE_SIZE_BYTES: Final = _WATERMARK.size + _CRC.size
 
 _logger = logging.getLogger(__name__)
 
 
-def encode_lease(watermark_hlc: int, publication: int) -> bytes:
+def encode_watermark(watermark_hlc: int, publication: int) -> bytes:
     """Encodes the contents of a watermark file."""
-    content = _LEASE.pack(watermark_hlc, publication)
+    content = _WATERMARK.pack(watermark_hlc, publication)
     return content + _CRC.pack(crc32c(content))
 
 
-def decode_lease(data: bytes) -> tuple[int, int] | None:
+def decode_watermark(data: bytes) -> tuple[int, int] | None:
     """Decodes the watermark and publication count. Returns None for a torn or invalid file."""
-    content = data[: _LEASE.size]
-    if len(data) != LEASE_SIZE_BYTES or _CRC.unpack_from(data, _LEASE.size)[0] != crc32c(content):
+    content = data[: _WATERMARK.size]
+    if len(data) != WATERMARK_FILE_SIZE_BYTES or _CRC.unpack_from(data, _WATERMARK.size)[
+        0
+    ] != crc32c(content):
         return None
-    watermark_hlc, publication = _LEASE.unpack(content)
+    watermark_hlc, publication = _WATERMARK.unpack(content)
     return watermark_hlc, publication
 
 
@@ -64,7 +66,7 @@ class WatermarkFile:
     def publish(self, watermark_hlc: int) -> None:
         """See `WatermarkPublisher.publish`."""
         self._publication += 1
-        content = encode_lease(watermark_hlc, self._publication)
+        content = encode_watermark(watermark_hlc, self._publication)
         if self._file is not None:
             self._file.write_at(0, [content])
             return
@@ -90,7 +92,7 @@ class WatermarkFile:
 
 
 @dataclass(slots=True)
-class _Seen:
+class _Observation:
     """The last observed contents of a watermark file, and when they were first observed."""
 
     watermark_hlc: int
@@ -103,15 +105,15 @@ class WatermarkFiles:
     """Reads all watermark files of a node. All calls block.
 
     Args:
-        silence_s_max: A process that has published nothing for this long is ignored.
+        timeout_s: A process that has published nothing for this long is ignored.
     """
 
-    def __init__(self, disk: Disk, directory: str, clock: Clock, silence_s_max: float) -> None:
+    def __init__(self, disk: Disk, directory: str, clock: Clock, timeout_s: float) -> None:
         self._disk = disk
         self._directory = directory
         self._clock = clock
-        self._silence_s_max = silence_s_max
-        self._seen: dict[str, _Seen] = {}
+        self._timeout_s = timeout_s
+        self._observations: dict[str, _Observation] = {}
 
     def lowest_watermark_hlc(self) -> int | None:
         """Returns the lowest watermark of all processes, or None if none is published.
@@ -119,8 +121,10 @@ class WatermarkFiles:
         Raises:
             DeviceError: The watermark files cannot be read.
         """
-        names = names_in(self._disk, self._directory)
-        self._seen = {name: seen for name, seen in self._seen.items() if name in names}
+        names = list_directory_or_empty(self._disk, self._directory)
+        self._observations = {
+            name: observation for name, observation in self._observations.items() if name in names
+        }
         watermarks = [
             watermark for name in names if (watermark := self._watermark_of(name)) is not None
         ]
@@ -137,29 +141,29 @@ class WatermarkFiles:
                 with contextlib.suppress(FileNotFoundError):
                     self._disk.remove(path)
                 return None
-            lease = decode_lease(file.read_at(0, LEASE_SIZE_BYTES))
+            decoded = decode_watermark(file.read_at(0, WATERMARK_FILE_SIZE_BYTES))
         finally:
             file.close()
-        if lease is None:
+        if decoded is None:
             return 0  # The file is being written. Remove nothing until the next check.
-        return self._watermark_unless_unresponsive(name, *lease)
+        return self._watermark_unless_unresponsive(name, *decoded)
 
     def _watermark_unless_unresponsive(
         self, name: str, watermark_hlc: int, publication: int
     ) -> int | None:
         now_s = self._clock.monotonic_s()
-        seen = self._seen.get(name)
-        if seen is None or seen.publication != publication:
-            self._seen[name] = _Seen(watermark_hlc, publication, now_s)
+        observation = self._observations.get(name)
+        if observation is None or observation.publication != publication:
+            self._observations[name] = _Observation(watermark_hlc, publication, now_s)
             return watermark_hlc
-        if now_s - seen.since_s < self._silence_s_max:
+        if now_s - observation.since_s < self._timeout_s:
             return watermark_hlc
-        if not seen.is_reported:
-            seen.is_reported = True
+        if not observation.is_reported:
+            observation.is_reported = True
             _logger.error(
                 "process %s is running but has been unresponsive for %.0f s. Garbage collection "
                 "no longer waits for it, so its long-running reads may fail",
                 name,
-                self._silence_s_max,
+                self._timeout_s,
             )
         return None

@@ -19,8 +19,8 @@ from typing import TYPE_CHECKING, Final, Protocol
 
 from rucket.model.errors import CorruptionError, UnknownFormatError
 from rucket.ports.index import IndexReader
-from rucket.state.rules.stream_rules import OF_OTHER_LOGS, stream_positions
-from rucket.store.small_documents import DocumentFormat, names_in
+from rucket.state.rules.stream_rules import REMOTE_LOG_PREFIX, stream_positions
+from rucket.store.small_documents import DocumentFormat, list_directory_or_empty
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
@@ -49,7 +49,7 @@ class LogCursors:
 
     def names(self) -> list[str]:
         """Returns the names of the consumers that have a cursor."""
-        found = names_in(self._disk, self._directory)
+        found = list_directory_or_empty(self._disk, self._directory)
         return [name.removesuffix(_SUFFIX) for name in found if name.endswith(_SUFFIX)]
 
     def load(self, name: str) -> int | None:
@@ -101,12 +101,12 @@ class CursorLogRetention:
 
     def first_needed(self) -> int | None:
         """Returns the first record that is still needed, or None without consumers. Blocks."""
-        wanted = [self._wanted(name) for name in self._cursors.names()]
-        if not wanted:
+        needed = [self._first_needed_by(name) for name in self._cursors.names()]
+        if not needed:
             return None
-        return max(min(wanted), self._log.first_within(self._backlog_bytes_max))
+        return max(min(needed), self._log.oldest_record_within(self._backlog_bytes_max))
 
-    def _wanted(self, name: str) -> int:
+    def _first_needed_by(self, name: str) -> int:
         try:
             position = self._cursors.load(name)
         except (CorruptionError, UnknownFormatError) as error:
@@ -133,8 +133,8 @@ class StreamLogRetention:
     Args:
         open_index: Opens a separate index reader, because this class runs in another thread.
         backlog_bytes_max: See `CursorLogRetention`.
-        own_backlogs: Overrides of `backlog_bytes_max`, keyed by stream name. A key that ends with
-            a slash applies to all streams whose names start with it.
+        backlog_overrides: Overrides of `backlog_bytes_max`, keyed by stream name. A key that ends
+            with a slash applies to all streams whose names start with it.
     """
 
     def __init__(
@@ -142,12 +142,12 @@ class StreamLogRetention:
         open_index: Callable[[], ClosableIndex],
         log: Wal,
         backlog_bytes_max: int,
-        own_backlogs: Mapping[str, int] = MappingProxyType({}),
+        backlog_overrides: Mapping[str, int] = MappingProxyType({}),
     ) -> None:
         self._open_index = open_index
         self._log = log
         self._backlog_bytes_max = backlog_bytes_max
-        self._own_backlogs = own_backlogs
+        self._backlog_overrides = backlog_overrides
 
     def first_needed(self) -> int | None:
         """See `CursorLogRetention.first_needed`."""
@@ -155,13 +155,16 @@ class StreamLogRetention:
             found = stream_positions(snapshot)
         first_by_backlog: dict[int, int] = {}
         for name, position in found.items():
-            if not name.startswith(OF_OTHER_LOGS):
+            if not name.startswith(REMOTE_LOG_PREFIX):
                 group, slash, _ = name.partition("/")
-                backlog = self._own_backlogs.get(group + slash, self._backlog_bytes_max)
-                backlog = self._own_backlogs.get(name, backlog)
+                backlog = self._backlog_overrides.get(group + slash, self._backlog_bytes_max)
+                backlog = self._backlog_overrides.get(name, backlog)
                 first = position.sequence_number + 1
                 first_by_backlog[backlog] = min(first, first_by_backlog.get(backlog, first))
         return min(
-            (max(first, self._log.first_within(size)) for size, first in first_by_backlog.items()),
+            (
+                max(first, self._log.oldest_record_within(size))
+                for size, first in first_by_backlog.items()
+            ),
             default=None,
         )

@@ -10,7 +10,7 @@ from typing import Final
 
 SIZE_BYTES: Final = 8
 
-_MICROSECONDS: Final = 1_000_000
+_US_PER_S: Final = 1_000_000
 
 
 class ReadLease:
@@ -31,20 +31,20 @@ class ReadLease:
 
     def is_valid(self, now_s: float) -> bool:
         """Returns whether the index is known to contain all acknowledged writes."""
-        return now_s * _MICROSECONDS < self._word[0]
+        return now_s * _US_PER_S < self._word[0]
 
-    def last_until(self, until_s: float) -> None:
+    def extend_until(self, until_s: float) -> None:
         """Extends the lease until `until_s`, unless leases are being withheld."""
-        self._word[0] = 0 if self._is_withheld else int(until_s * _MICROSECONDS)
+        self._word[0] = 0 if self._is_withheld else int(until_s * _US_PER_S)
 
-    def end(self) -> None:
+    def revoke(self) -> None:
         """Revokes the lease, because the index may be missing a committed write."""
         self._word[0] = 0
 
-    def withhold(self, *, is_so: bool) -> None:
+    def set_withheld(self, *, is_withheld: bool) -> None:
         """Revokes the current lease, and sets whether new leases are blocked.
 
         Leases must be blocked while the index has no space to apply new writes.
         """
-        self._is_withheld = is_so
-        self.end()
+        self._is_withheld = is_withheld
+        self.revoke()

@@ -19,7 +19,7 @@ from rucket.store.checkpoints.files import (
     read_checkpoint,
     verify_checkpoint,
 )
-from rucket.store.checkpoints.retention import forget_checkpoints_after
+from rucket.store.checkpoints.retention import remove_checkpoints_after
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Sequence
@@ -44,7 +44,7 @@ does not depend on the number of objects.
 """
 
 
-def is_reached(checkpoint: CheckpointFile, log: LogExtent) -> bool:
+def is_replayable_from(checkpoint: CheckpointFile, log: LogExtent) -> bool:
     """Returns whether the WAL continues from a checkpoint's position without a gap."""
     return log.first_sequence_number - 1 <= checkpoint.position <= log.last_sequence_number
 
@@ -62,9 +62,9 @@ def load_checkpoint(
     frames = read_checkpoint(disk, checkpoint.path)
     last_rows: list[TableRow] = []
     row_count = 0
-    more = True
-    while more:
-        more = False
+    has_more = True
+    while has_more:
+        has_more = False
         with index.transaction() as transaction:
             written = 0
             for rows in frames:
@@ -72,7 +72,7 @@ def load_checkpoint(
                 put_rows(transaction, (row for row in rows if row[0] not in _LOADED_LAST))
                 written += len(rows)
                 if written >= _ROWS_PER_TRANSACTION:
-                    more = True
+                    has_more = True
                     break
             else:
                 put_rows(transaction, last_rows)
@@ -80,11 +80,11 @@ def load_checkpoint(
         row_count += written
         progress("checkpoint rows", row_count, checkpoint.row_count)
     with index.snapshot() as snapshot:
-        shown = applied_position(snapshot)
-    if shown != (checkpoint.position, checkpoint.hlc):
+        applied = applied_position(snapshot)
+    if applied != (checkpoint.position, checkpoint.hlc):
         raise CorruptionError(
             checkpoint.path,
-            f"the checkpoint's contents end at log record {shown[0]}, but its header specifies a "
+            f"the checkpoint's contents end at log record {applied[0]}, but its header specifies a "
             "different position",
         )
 
@@ -124,11 +124,11 @@ class CheckpointSource:
         self._disk = disk
         self._directory = directory
 
-    def forget_after(self, position: int) -> None:
+    def remove_after(self, position: int) -> None:
         """Durably removes the checkpoints after `position`, which include lost records."""
-        forget_checkpoints_after(self._disk, self._directory, position)
+        remove_checkpoints_after(self._disk, self._directory, position)
 
-    def fill(self, transaction: Transaction, log: LogExtent) -> None:
+    def load_into(self, transaction: Transaction, log: LogExtent) -> None:
         """Replaces all rows with the newest checkpoint from which the WAL can be replayed.
 
         If there is no such checkpoint but the WAL is complete, the index is just cleared.
@@ -137,7 +137,7 @@ class CheckpointSource:
             CorruptionError: The WAL is incomplete, and no checkpoint covers the missing part.
         """
         for checkpoint in reversed(list_checkpoints(self._disk, self._directory)):
-            if is_reached(checkpoint, log):
+            if is_replayable_from(checkpoint, log):
                 verify_checkpoint(self._disk, checkpoint.path)
                 clear_rows(transaction)
                 for rows in read_checkpoint(self._disk, checkpoint.path):
@@ -159,17 +159,17 @@ def replay_entries(
     with index.snapshot() as snapshot:
         position, _ = applied_position(snapshot)
         recent = RecentOutcomes(snapshot)
-    waiting: list[LogEntry] = []
+    pending: list[LogEntry] = []
 
     def apply() -> int:
         with index.transaction() as transaction:
-            apply_entries(waiting, transaction, recent)
-        progress("log records", waiting[-1].sequence_number, last)
-        return waiting[-1].sequence_number
+            apply_entries(pending, transaction, recent)
+        progress("log records", pending[-1].sequence_number, last)
+        return pending[-1].sequence_number
 
     for entries in batches:
-        waiting.extend(entries)
-        if len(waiting) >= _ENTRIES_PER_TRANSACTION:
+        pending.extend(entries)
+        if len(pending) >= _ENTRIES_PER_TRANSACTION:
             position = apply()
-            waiting.clear()
-    return apply() if waiting else position
+            pending.clear()
+    return apply() if pending else position

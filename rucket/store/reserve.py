@@ -51,10 +51,10 @@ RESERVE_NAME: Final = "reserve"
 RESERVE_BYTES_MAX: Final = 64 * 1024 * 1024
 CHECK_INTERVAL_S: Final = 0.25
 
-_RESERVE_SHARE: Final = 16
+_CAPACITY_DIVISOR: Final = 16
 """On a small disk, the reserve is 1/16 of the capacity."""
 
-_STORING: Final = (
+_SPACE_CONSUMING_COMMANDS: Final = (
     CompleteMultipartUpload,
     ConvertUsers,
     CreateBucket,
@@ -79,7 +79,7 @@ _logger = logging.getLogger(__name__)
 
 def reserve_bytes(capacity_bytes: int) -> int:
     """Returns the size of the reserve for a disk of the given capacity."""
-    return min(RESERVE_BYTES_MAX, capacity_bytes // _RESERVE_SHARE)
+    return min(RESERVE_BYTES_MAX, capacity_bytes // _CAPACITY_DIVISOR)
 
 
 def free_beyond_reserve(disk: Disk, path: str) -> int:
@@ -92,7 +92,7 @@ def free_beyond_reserve(disk: Disk, path: str) -> int:
     return disk.free_bytes(path) - 2 * reserve_bytes(disk.capacity_bytes(path))
 
 
-def stores(command: Record) -> bool:
+def consumes_space(command: Record) -> bool:
     """Returns whether a command must be refused when the remaining space is reserved for deletes.
 
     All other commands eventually free space, are needed to free space, or keep the cluster running.
@@ -102,7 +102,7 @@ def stores(command: Record) -> bool:
     # Lock changes are allowed, because a lock may block a delete.
     if isinstance(command, ChangeObject):
         return command.changes.tags is not None or command.changes.acl is not None
-    return isinstance(command, _STORING)
+    return isinstance(command, _SPACE_CONSUMING_COMMANDS)
 
 
 class Reserve:
@@ -140,21 +140,21 @@ class Reserve:
     def _poll(self) -> bool:
         free_bytes = self._disk.free_bytes(self._directory)
         size_bytes = reserve_bytes(self._disk.capacity_bytes(self._directory))
-        if not self._is_there():
+        if not self._file_exists():
             if free_bytes < 2 * size_bytes:
                 return False
-            self._make(size_bytes)
+            self._create_file(size_bytes)
             free_bytes -= size_bytes
         return free_bytes >= size_bytes
 
-    def _is_there(self) -> bool:
+    def _file_exists(self) -> bool:
         try:
             self._disk.modified_ms(self._path)
         except FileNotFoundError:
             return False
         return True
 
-    def _make(self, size_bytes: int) -> None:
+    def _create_file(self, size_bytes: int) -> None:
         with closing(self._disk.create_unnamed(self._directory)) as file:
             file.allocate(size_bytes)
             with suppress(FileExistsError):

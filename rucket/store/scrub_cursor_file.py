@@ -36,7 +36,7 @@ def _to_json(cursor: ScrubCursor) -> dict[str, Any]:
     return fields
 
 
-def _of_json(fields: dict[str, Any]) -> ScrubCursor:
+def _from_json(fields: dict[str, Any]) -> ScrubCursor:
     return ScrubCursor(
         cycle_started_ms=int(fields["cycle_started_ms"]),
         stage=ScrubStage(fields["stage"]),
@@ -49,7 +49,7 @@ def _of_json(fields: dict[str, Any]) -> ScrubCursor:
     )
 
 
-SCRUB_CURSOR: Final = DocumentFormat(SCRUB_CURSOR_FORMAT_VERSION, "cursor", _to_json, _of_json)
+SCRUB_CURSOR: Final = DocumentFormat(SCRUB_CURSOR_FORMAT_VERSION, "cursor", _to_json, _from_json)
 
 
 class ScrubCursorFile:

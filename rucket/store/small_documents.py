@@ -25,7 +25,7 @@ if TYPE_CHECKING:
 
     from rucket.ports.disk import Buffer, Disk
 
-_UNFINISHED_SUFFIX: Final = ".new"
+_TEMPORARY_SUFFIX: Final = ".new"
 
 T = TypeVar("T")
 
@@ -38,21 +38,21 @@ class DocumentFormat(Generic[T]):
         format_version: The version that is written, and the only version that is accepted.
         content_name: The JSON key of the content.
         to_json: Converts a value to JSON-compatible content.
-        of_json: Converts content to a value. May raise ValueError, KeyError or TypeError for
+        from_json: Converts content to a value. May raise ValueError, KeyError or TypeError for
             invalid content.
     """
 
     format_version: int
     content_name: str
     to_json: Callable[[T], object]
-    of_json: Callable[[Any], T]
+    from_json: Callable[[Any], T]
 
     def encode(self, value: T) -> bytes:
         """Encodes a value as a document."""
         content = self.to_json(value)
         document = {
             "format_version": self.format_version,
-            "check": _check(content),
+            "check": _checksum(content),
             self.content_name: content,
         }
         return json.dumps(document, indent=2).encode() + b"\n"
@@ -70,9 +70,9 @@ class DocumentFormat(Generic[T]):
             if format_version != self.format_version:
                 raise unknown_format(name, format_version, [self.format_version])
             content = document[self.content_name]
-            if document["check"] != _check(content):
+            if document["check"] != _checksum(content):
                 raise CorruptionError(name, "checksum mismatch")
-            return self.of_json(content)
+            return self.from_json(content)
         except (ValueError, KeyError, TypeError, RecursionError) as error:
             raise CorruptionError(name, "the content is invalid") from error
 
@@ -91,7 +91,7 @@ class DocumentFormat(Generic[T]):
         replace_small_file(disk, path, self.encode(value))
 
 
-def _check(content: object) -> int:
+def _checksum(content: object) -> int:
     return crc32c(json.dumps(content, sort_keys=True).encode())
 
 
@@ -106,7 +106,7 @@ def read_small_file(disk: Disk, path: str) -> bytes:
         return file.read_at(0, file.size_bytes())
 
 
-def make_small_file(disk: Disk, path: str, data: Buffer) -> None:
+def create_small_file(disk: Disk, path: str, data: Buffer) -> None:
     """Atomically and durably creates a file that does not exist yet. Blocks.
 
     Raises:
@@ -127,8 +127,8 @@ def replace_small_file(disk: Disk, path: str, data: Buffer) -> None:
         StorageFullError, DeviceError: The file cannot be written. The old file is kept.
     """
     # The file is renamed only after the sync, so a file at `path` is always complete.
-    rewrite_file(disk, path + _UNFINISHED_SUFFIX, data)
-    disk.rename(path + _UNFINISHED_SUFFIX, path)
+    rewrite_file(disk, path + _TEMPORARY_SUFFIX, data)
+    disk.rename(path + _TEMPORARY_SUFFIX, path)
     disk.sync_directory(posixpath.dirname(path))
 
 
@@ -144,7 +144,7 @@ def rewrite_file(disk: Disk, path: str, data: Buffer) -> None:
         file.sync_data()
 
 
-def names_in(disk: Disk, directory: str) -> list[str]:
+def list_directory_or_empty(disk: Disk, directory: str) -> list[str]:
     """Returns the sorted names in a directory, or an empty list if it is missing. Blocks."""
     try:
         return disk.list_directory(directory)

@@ -31,7 +31,7 @@ from rucket.state.outcomes import Outcome, RecentOutcomes
 from rucket.state.rows import applied_position
 from rucket.store.index_flushing import REPLAY_S_MAX
 from rucket.store.read_lease import ReadLease
-from rucket.store.reserve import stores
+from rucket.store.reserve import consumes_space
 from rucket.store.wal.reader import LogExtent
 
 if TYPE_CHECKING:
@@ -45,7 +45,7 @@ if TYPE_CHECKING:
     from rucket.store.rebuilding import CheckpointSource
     from rucket.store.reserve import Reserve
 
-    Done = Callable[[Outcome | OperatingError], None]
+    CommitCallback = Callable[[Outcome | OperatingError], None]
 
 _REPLAY_ENTRIES_PER_TRANSACTION = 2000
 _SPACE_POLL_INTERVAL_S = 0.5
@@ -69,7 +69,7 @@ class Store:
     """The metadata store of a node. Call `recover` and then `run`, which serves until cancelled.
 
     Args:
-        log_users: The log retains every record that any of these consumers needs.
+        log_consumers: The log retains every record that any of these consumers needs.
         row_source: Used to rebuild the index if a log with deferred syncs has lost records that the
             index has already applied.
         reserve: Space reserved for deletes on the disk of the log and the index.
@@ -82,7 +82,7 @@ class Store:
         index: Index,
         tasks: Tasks,
         clock: Clock,
-        log_users: Sequence[LogRetention] = (),
+        log_consumers: Sequence[LogRetention] = (),
         row_source: CheckpointSource | None = None,
         reserve: Reserve | None = None,
         before_commit: Callable[[Transaction], None] | None = None,
@@ -92,20 +92,20 @@ class Store:
         self._index = index
         self._tasks = tasks
         self._clock = clock
-        self._log_users = tuple(log_users)
+        self._log_consumers = tuple(log_consumers)
         self._row_source = row_source
         self._reserve = reserve
         self._before_commit = before_commit
         # Refused for lack of space, and waiting for the reserve to be released.
         self._refused: list[bytes] = []
         self._lease = lease or ReadLease()
-        self._waiting: dict[bytes, list[Done]] = {}
+        self._waiting: dict[bytes, list[CommitCallback]] = {}
         self._recent: RecentOutcomes | None = None
         self._running = False
         self._refusing = False
         self._unapplied: list[LogEntry] = []
         self._unapplied_ids: set[bytes] = set()
-        self._applying_s = self._durable_s = 0.0
+        self._total_apply_s = self._flushed_apply_s = 0.0
         self._is_syncing_index = False
         self._pause: Promise[None] | None = None
         self.applied_sequence_number = 0
@@ -132,10 +132,10 @@ class Store:
             applied, hlc = applied_position(snapshot)
         last = self._log.last_sequence_number()
         if last >= acknowledged and self._row_source is not None:
-            self._row_source.forget_after(last)
+            self._row_source.remove_after(last)
             if applied > last:
-                applied = self._build_again(self._row_source, applied)
-        self._refuse_lost_records(applied, acknowledged)
+                applied = self._rebuild_index(self._row_source, applied)
+        self._check_no_lost_records(applied, acknowledged)
         with self._index.snapshot() as snapshot:
             self._recent = RecentOutcomes(snapshot)
         self._log.observe(hlc)
@@ -156,7 +156,7 @@ class Store:
             )
         return self.applied_sequence_number - applied
 
-    def _build_again(self, source: CheckpointSource, applied: int) -> int:
+    def _rebuild_index(self, source: CheckpointSource, applied: int) -> int:
         """Reloads the index from a checkpoint and returns the new applied position."""
         extent = LogExtent(self._log.first_sequence_number(), self._log.last_sequence_number())
         _logger.error(
@@ -166,31 +166,31 @@ class Store:
             applied,
         )
         with self._index.transaction() as transaction:
-            source.fill(transaction, extent)
+            source.load_into(transaction, extent)
             position, _ = applied_position(transaction)
         # New records reuse the lost sequence numbers. If another power cut restored the old index,
         # that index would no longer be ahead of the log, so nothing would notice that it is wrong.
         self._index.sync()
         return position
 
-    def _refuse_lost_records(self, applied: int, acknowledged: int) -> None:
+    def _check_no_lost_records(self, applied: int, acknowledged: int) -> None:
         first, last = self._log.first_sequence_number(), self._log.last_sequence_number()
         known = max(applied, acknowledged)
         if known > last:
-            holds = f"ends with record {last}" if last >= first else "contains no records"
-            shows = f"the index has applied record {applied}"
+            log_state = f"ends with record {last}" if last >= first else "contains no records"
+            index_state = f"the index has applied record {applied}"
             repair = (
                 "run `rucket repair accept-index` to start a new log after the last record of "
                 "the index"
             )
             if applied < known:
-                shows = f"record {acknowledged} was acknowledged, and {shows}"
+                index_state = f"record {acknowledged} was acknowledged, and {index_state}"
                 repair = "restore a backup, or see `rucket rebuild-index --help`"
             raise CorruptionError(
                 "the log",
-                f"the log {holds}, but {shows}, so acknowledged records are lost. Nothing was "
-                "changed. If segments were moved, put them back into wal/ and restart. "
-                f"Otherwise, {repair}",
+                f"the log {log_state}, but {index_state}, so acknowledged records are lost. "
+                "Nothing was changed. If segments were moved, put them back into wal/ and "
+                f"restart. Otherwise, {repair}",
             )
         if applied + 1 < first:
             raise CorruptionError(
@@ -245,7 +245,9 @@ class Store:
         outcome: Record = await promise
         return outcome
 
-    def submit(self, payload: bytes, done: Done, first_sent_at: int | None = None) -> None:
+    def submit(
+        self, payload: bytes, done: CommitCallback, first_sent_at: int | None = None
+    ) -> None:
         """Submits an encoded command. A command with a known commit ID is not executed again.
 
         `done` is called exactly once, with the command's result or with the reason for the refusal.
@@ -264,7 +266,7 @@ class Store:
             return
         commit_id = command.commit_id
         if commit_id in self._unapplied_ids:
-            done(_not_applied_yet())
+            done(_unapplied_error())
             return
         outcome = self._recent.get(commit_id)
         if outcome is not None:
@@ -274,19 +276,23 @@ class Store:
         if waiting is not None:
             waiting.append(done)
             return
-        if first_sent_at is not None and first_sent_at + 1 < self._recent.first_kept:
+        if first_sent_at is not None and first_sent_at + 1 < self._recent.oldest_retained:
             done(
                 CommitUnknownError(
                     "the result of the retried command is unknown, because the original attempt "
                     f"is too old. The command was first sent at log position {first_sent_at}, and "
-                    f"results are kept only from position {self._recent.first_kept} onward"
+                    f"results are kept only from position {self._recent.oldest_retained} onward"
                 )
             )
             return
         if self._unapplied:
             done(StorageFullError("no space left for the index. Free up or add disk space"))
             return
-        if self._reserve is not None and not self._reserve.has_free_space and stores(command):
+        if (
+            self._reserve is not None
+            and not self._reserve.has_free_space
+            and consumes_space(command)
+        ):
             done(
                 StorageFullError(
                     "the disk is almost full, and the remaining space is reserved for "
@@ -308,7 +314,7 @@ class Store:
         This is the time spent applying records since the last flush, or 0 if the last flush failed
         for lack of space.
         """
-        return max(0.0, self._applying_s - self._durable_s)
+        return max(0.0, self._total_apply_s - self._flushed_apply_s)
 
     def _apply(self, entries: Sequence[LogEntry]) -> None:
         assert self._recent is not None
@@ -317,7 +323,7 @@ class Store:
             outcomes = apply_entries(entries, transaction, self._recent)
             if self._before_commit is not None:
                 self._before_commit(transaction)
-        self._applying_s += self._clock.monotonic_s() - started_s
+        self._total_apply_s += self._clock.monotonic_s() - started_s
         self.applied_sequence_number = entries[-1].sequence_number
         self._refusing = False
         for commit_id, outcome in outcomes:
@@ -346,29 +352,29 @@ class Store:
         except StorageFullError:
             if self._reserve is None or not self._reserve.release():
                 raise
-            self._forget_unapplied_outcomes()
+            self._reload_outcomes()
             self._apply(entries)
 
-    def _forget_unapplied_outcomes(self) -> None:
+    def _reload_outcomes(self) -> None:
         """Reloads the recent command results from the index after a failed transaction."""
         with self._index.snapshot() as snapshot:
             self._recent = RecentOutcomes(snapshot)
 
     def _postpone(self, entries: Sequence[LogEntry]) -> None:
-        self._lease.withhold(is_so=True)
+        self._lease.set_withheld(is_withheld=True)
         self._unapplied.extend(entries)
         for entry in entries:
             commit_id = decode_command(entry.payload).commit_id
             self._unapplied_ids.add(commit_id)
             for done in self._waiting.pop(commit_id, ()):
-                done(_not_applied_yet())
+                done(_unapplied_error())
 
     async def _apply_later(self) -> None:
         while self._unapplied:
             await self._tasks.sleep(_SPACE_POLL_INTERVAL_S)
             batch = self._unapplied[:_REPLAY_ENTRIES_PER_TRANSACTION]
             try:
-                self._forget_unapplied_outcomes()
+                self._reload_outcomes()
                 self._apply(batch)
             except StorageFullError:
                 continue
@@ -379,7 +385,7 @@ class Store:
                 self._unapplied_ids.difference_update(
                     decode_command(entry.payload).commit_id for entry in batch
                 )
-        self._lease.withhold(is_so=False)
+        self._lease.set_withheld(is_withheld=False)
         _logger.warning("the index has caught up with the log")
 
     def _refuse(self, payloads: Sequence[bytes], error: OperatingError) -> None:
@@ -399,7 +405,7 @@ class Store:
             self._refuse_all(refused, error)
             return
         for payload in refused:
-            self._submit_removal_again(payload, error)
+            self._resubmit_deletion(payload, error)
 
     def _refuse_all(self, payloads: Sequence[bytes], error: OperatingError) -> None:
         _logger.error("the log is rejecting commands: %s", error)
@@ -407,8 +413,8 @@ class Store:
         for payload in payloads:
             self._respond_refused(payload, error)
 
-    def _submit_removal_again(self, payload: bytes, error: OperatingError) -> None:
-        if not stores(decode_command(payload)):
+    def _resubmit_deletion(self, payload: bytes, error: OperatingError) -> None:
+        if not consumes_space(decode_command(payload)):
             try:
                 return self._log.submit(payload)
             except (OverloadedError, MajorityLostError) as refusal:
@@ -449,7 +455,7 @@ class Store:
                 await run_blocking(self.flush_index)
         except StorageFullError:
             # Writers must not wait for a flush until space is available.
-            self._durable_s = math.inf
+            self._flushed_apply_s = math.inf
             raise
         finally:
             self._is_syncing_index = False
@@ -458,10 +464,10 @@ class Store:
 
     def flush_index(self) -> None:
         """The blocking part of `flush`."""
-        durable, durable_s = self.applied_sequence_number, self._applying_s
+        durable, flushed_apply_s = self.applied_sequence_number, self._total_apply_s
         self._index.sync()
-        self._durable_s = durable_s
-        needed = [user.first_needed() for user in self._log_users]
+        self._flushed_apply_s = flushed_apply_s
+        needed = [consumer.first_needed() for consumer in self._log_consumers]
         bounds = [first for first in needed if first is not None]
         self._log.discard_before(min([durable + 1, *bounds]))
 
@@ -475,7 +481,7 @@ async def _notify(awaited: Awaitable[None], done: Callable[[OperatingError | Non
         done(None)
 
 
-def _not_applied_yet() -> CommitUnknownError:
+def _unapplied_error() -> CommitUnknownError:
     return CommitUnknownError(
         "the command is in the log, but there is no disk space to apply it to the index"
     )

@@ -93,7 +93,7 @@ class SyncSchedule:
         """The total size of the writes that a power failure could lose at this moment."""
         return self.size_bytes + self._syncing_size_bytes
 
-    def wrote(self, operation_count: int, size_bytes: int, now_s: float) -> None:
+    def record_write(self, operation_count: int, size_bytes: int, now_s: float) -> None:
         """Counts an unsynced write."""
         if not self.operation_count:
             self._oldest_s = now_s
@@ -101,13 +101,13 @@ class SyncSchedule:
         self.operation_count += operation_count
         self.size_bytes += size_bytes
 
-    def began(self) -> None:
+    def record_sync_start(self) -> None:
         """Records the start of a sync that covers all writes so far."""
         self._syncing_operation_count += self.operation_count
         self._syncing_size_bytes += self.size_bytes
         self.operation_count = self.size_bytes = 0
 
-    def ended(self) -> None:
+    def record_sync_end(self) -> None:
         """Records that the sync has succeeded."""
         self._syncing_operation_count = self._syncing_size_bytes = 0
 

@@ -32,7 +32,7 @@ from rucket.ports.asgi import FORWARDED_BUCKET, KEEP_HEAD_OPEN, ClientGoneError
 from rucket.service.authorization.requester import ANONYMOUS
 from rucket.service.geo.placement import placement_of
 from rucket.service.health_checks import HealthChecks
-from rucket.service.index_prefetch import fetch
+from rucket.service.index_prefetch import prefetch
 from rucket.service.node_versions import await_startup_version
 from rucket.service.notifications.origins import caused_by
 from rucket.service.s3.buckets import check_expected_owner
@@ -43,26 +43,31 @@ from rucket.wire.admin.monitoring import PATHS_WITHOUT_QUORUM, try_to_catch_up
 from rucket.wire.health import HEALTH_PREFIX, health_response
 from rucket.wire.http.request_target import (
     NO_PARAMETERS,
-    NamedBucket,
+    HostBucket,
     RequestTarget,
     bucket_of_host,
     parse_query,
     resolve_path,
 )
-from rucket.wire.http.url_headers import with_carried_headers
+from rucket.wire.http.url_headers import with_query_headers
 from rucket.wire.iam import api as iam
-from rucket.wire.iam.sts import refuse_by_name
+from rucket.wire.iam.sts import reject_unsupported_action
 from rucket.wire.minio import api as minio
 from rucket.wire.minio import errors as minio_errors
 from rucket.wire.s3 import s3_control
-from rucket.wire.s3.authentication import authenticate, authenticate_account
+from rucket.wire.s3.authentication import authenticate, authenticate_iam_request
 from rucket.wire.s3.cross_region.request_routing import execute_in_responsible_region
 from rucket.wire.s3.early_headers import early_headers
-from rucket.wire.s3.exchange import Exchange, close_pieces
+from rucket.wire.s3.exchange import Exchange, close_chunks
 from rucket.wire.s3.minio_extensions import refuse_minio_extensions
-from rucket.wire.s3.objects.object_request import read_rows_of
+from rucket.wire.s3.objects.object_request import prefetch_rows
 from rucket.wire.s3.operational_errors import transient_error_response
-from rucket.wire.s3.protocol.body import NO_BODY, RequestBody, parse_declared_digests, read_small
+from rucket.wire.s3.protocol.body import (
+    NO_BODY,
+    RequestBody,
+    parse_declared_digests,
+    read_small_body,
+)
 from rucket.wire.s3.protocol.cors import cors_headers
 from rucket.wire.s3.protocol.error_document import marker_headers, render, status_of
 from rucket.wire.s3.protocol.event_origin import origin_of
@@ -77,8 +82,8 @@ from rucket.wire.s3.protocol.request_observer import (
 from rucket.wire.s3.protocol.unsupported_headers import refuse_unsupported_headers
 from rucket.wire.s3.requester_check import confirm_requester
 from rucket.wire.s3.routing import PREFLIGHT, find_route
-from rucket.wire.s3.slow_responses import SILENCE_S_MAX, respond_with_keepalive
-from rucket.wire.s3.website.endpoint import show_error, show_page
+from rucket.wire.s3.slow_responses import KEEPALIVE_INTERVAL_S, respond_with_keepalive
+from rucket.wire.s3.website.endpoint import serve_error, serve_page
 from rucket.wire.s3.website.error_pages import error_page
 from rucket.wire.sigv4.canonical_request import SignedRequest
 
@@ -98,7 +103,7 @@ _RETRY_AFTER_S = "1"
 _RETRY_AFTER_STATUS = 503
 _SERVICE_KEYS_PATH = b"/_admin/v1/service-keys"
 _ADMIN_OPERATION = "Admin"
-_WITHOUT_CORS = frozenset({_ADMIN_OPERATION, minio.OPERATION, *iam.IAM_OPERATIONS})
+_OPERATIONS_WITHOUT_CORS = frozenset({_ADMIN_OPERATION, minio.OPERATION, *iam.IAM_OPERATIONS})
 _EXPECTED_OWNER = "x-amz-expected-bucket-owner"
 _CONSISTENCY = "x-rucket-consistency"
 _METHODS_WITHOUT_BODY = frozenset({"GET", "HEAD", "DELETE"})
@@ -109,48 +114,48 @@ upload completes.
 
 
 def make_app(
-    gateway: ServiceContext,
+    context: ServiceContext,
     observer: RequestObserver | None = None,
-    silence_s_max: float = SILENCE_S_MAX,
+    keepalive_interval_s: float = KEEPALIVE_INTERVAL_S,
     audit: RequestAudit | None = None,
 ) -> Application:
     """Builds the ASGI application.
 
     Args:
-        silence_s_max: the keepalive interval during a slow copy or multipart completion.
+        keepalive_interval_s: the keepalive interval during a slow copy or multipart completion.
         audit: None if the audit log is off.
     """
-    return _S3Application(gateway, observer or QuietObserver(), silence_s_max, audit)
+    return _S3Application(context, observer or QuietObserver(), keepalive_interval_s, audit)
 
 
 class _S3Application:
     def __init__(
         self,
-        gateway: ServiceContext,
+        context: ServiceContext,
         observer: RequestObserver,
-        silence_s_max: float,
+        keepalive_interval_s: float,
         audit: RequestAudit | None,
     ) -> None:
         self._audit = audit
-        self._gateway = gateway
-        self._silence_s_max = silence_s_max
+        self._context = context
+        self._keepalive_interval_s = keepalive_interval_s
         self._observer = observer
-        self._admin = admin.AdminApi(gateway)
-        self._minio = minio.MinioApi(gateway)
-        self._region = gateway.settings.region.encode()
-        self._host_id = base64.b64encode(gateway.settings.node_id.encode()).decode()
+        self._admin = admin.AdminApi(context)
+        self._minio = minio.MinioApi(context)
+        self._region = context.settings.region.encode()
+        self._host_id = base64.b64encode(context.settings.node_id.encode()).decode()
         self._in_flight_count = 0
-        self._health = HealthChecks(gateway)
+        self._health = HealthChecks(context)
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
-        exchange = Exchange(self._gateway, scope, receive, send)
+        exchange = Exchange(self._context, scope, receive, send)
         if self._audit is not None:
             self._audit.begin(exchange)
         try:
             response = await self._response_for(exchange, self._dispatch(exchange))
-            if "origin" in exchange.headers and exchange.operation not in _WITHOUT_CORS:
+            if "origin" in exchange.headers and exchange.operation not in _OPERATIONS_WITHOUT_CORS:
                 response.headers += cors_headers(
-                    self._gateway, exchange.bucket, exchange.method, exchange.headers
+                    self._context, exchange.bucket, exchange.method, exchange.headers
                 )
             await self._respond(exchange, response)
         finally:
@@ -159,7 +164,7 @@ class _S3Application:
                 self._audit.finish(exchange)
             self._observer.finished(
                 RequestReport(
-                    finished_ms=self._gateway.clock.wall_ms(),
+                    finished_ms=self._context.clock.wall_ms(),
                     request_id=exchange.request_id,
                     remote=exchange.remote,
                     access_key_id=exchange.access_key_id,
@@ -170,7 +175,7 @@ class _S3Application:
                     error_code=exchange.error_code,
                     request_bytes=exchange.incoming.received_bytes,
                     response_bytes=exchange.response_bytes,
-                    duration_s=self._gateway.clock.monotonic_s() - exchange.started_s,
+                    duration_s=self._context.clock.monotonic_s() - exchange.started_s,
                     turnaround_s=exchange.turnaround_s,
                     bucket=exchange.bucket or "",
                     requester_id=exchange.requester_id,
@@ -190,20 +195,22 @@ class _S3Application:
         except S3Error as error:
             return self._error_response(exchange, error)
         except Exception as error:  # noqa: BLE001 - top-level handler, which must send a response
-            passing = transient_error_response(error) if isinstance(error, OperatingError) else None
-            if passing is None:
+            transient_error = (
+                transient_error_response(error) if isinstance(error, OperatingError) else None
+            )
+            if transient_error is None:
                 self._observer.crashed(exchange.request_id, exchange.operation, error)
-            if isinstance(error, StorageFullError) and self._gateway.cluster is not None:
+            if isinstance(error, StorageFullError) and self._context.cluster is not None:
                 exchange.closes_connection = True  # so that a retry can reach another node
-            return self._error_response(exchange, passing or InternalError())
+            return self._error_response(exchange, transient_error or InternalError())
 
     async def _respond(self, exchange: Exchange, response: S3Response) -> None:
-        exchange.turnaround_s = self._gateway.clock.monotonic_s() - exchange.started_s
+        exchange.turnaround_s = self._context.clock.monotonic_s() - exchange.started_s
         try:
             if exchange.method == "HEAD" and not isinstance(
                 response.body, bytes | bytearray | memoryview
             ):
-                await close_pieces(response.body)
+                await close_chunks(response.body)
                 response.body = b""
             await exchange.respond(response, self._host_id)
         except ClientGoneError:
@@ -213,11 +220,11 @@ class _S3Application:
             self._observer.crashed(exchange.request_id, exchange.operation, error)
 
     async def _dispatch(self, exchange: Exchange) -> S3Response:
-        named = self._bucket_of_host(exchange)
-        if named is not None:
-            exchange.host_bucket = named.name
-        exchange.is_for_website = named is not None and named.is_website
-        if named is None and exchange.raw_path.startswith(HEALTH_PREFIX):
+        host_bucket = self._bucket_of_host(exchange)
+        if host_bucket is not None:
+            exchange.host_bucket = host_bucket.name
+        exchange.is_for_website = host_bucket is not None and host_bucket.is_website
+        if host_bucket is None and exchange.raw_path.startswith(HEALTH_PREFIX):
             exchange.operation = "Health"
             return await health_response(
                 self._health, exchange.method, exchange.raw_path, exchange.raw_query
@@ -228,41 +235,41 @@ class _S3Application:
         if exchange.is_for_control:
             target = s3_control.resource_of(exchange.raw_path)
         else:
-            target = resolve_path(exchange.raw_path, named)
-        is_named_by_path = not (target.is_virtual_host or target.is_control)
-        if is_named_by_path and target.bucket == minio.BUCKET and target.key:
+            target = resolve_path(exchange.raw_path, host_bucket)
+        is_path_style = not (target.is_virtual_host or target.is_control)
+        if is_path_style and target.bucket == minio.BUCKET and target.key:
             return await self._serve_minio_api(exchange, target.key)
-        is_for_admin = is_named_by_path and target.bucket in admin.ADMIN_BUCKETS
+        is_for_admin = is_path_style and target.bucket in admin.ADMIN_BUCKETS
         if is_for_admin:
             exchange.operation = _ADMIN_OPERATION
         is_for_s3 = not (is_for_admin or exchange.is_for_website or exchange.is_for_control)
         if exchange.method == "PUT" and target.key and is_for_s3:
             return await self._put(exchange, target)
-        cluster = self._gateway.cluster
+        cluster = self._context.cluster
         if is_for_admin and exchange.raw_path in PATHS_WITHOUT_QUORUM:
-            await try_to_catch_up(self._gateway)
+            await try_to_catch_up(self._context)
         elif cluster is not None and not self._is_local_read(exchange, target.bucket):
             await cluster.read_barrier()
         if exchange.is_for_website:
-            return await self._show_website(exchange, target)
+            return await self._serve_website(exchange, target)
         if is_for_admin:
             if exchange.raw_path.startswith(_SERVICE_KEYS_PATH):
-                await await_startup_version(self._gateway)
-            return await self._administer(exchange, target)
+                await await_startup_version(self._context)
+            return await self._serve_admin_api(exchange, target)
         is_form = target.bucket is None and exchange.method == "POST"
         if is_form and (not exchange.raw_query or b"&Action=" in b"&" + exchange.raw_query):
-            await await_startup_version(self._gateway)
-            return await self._serve_account_api(exchange, target)
-        return await self._operate(exchange, target)
+            await await_startup_version(self._context)
+            return await self._serve_iam_api(exchange, target)
+        return await self._serve_s3_operation(exchange, target)
 
-    def _bucket_of_host(self, exchange: Exchange) -> NamedBucket | None:
+    def _bucket_of_host(self, exchange: Exchange) -> HostBucket | None:
         """Returns the bucket that the Host header addresses. For a forwarded request, this uses the
         bucket that the forwarding region resolved, because regions can have different domains.
         """
         forwarded: str | None = exchange.scope.get(FORWARDED_BUCKET)
         if forwarded is not None:
-            return NamedBucket(forwarded, is_website=False) if forwarded else None
-        return bucket_of_host(exchange.headers.get("host", ""), self._gateway.settings.host_names)
+            return HostBucket(forwarded, is_website=False) if forwarded else None
+        return bucket_of_host(exchange.headers.get("host", ""), self._context.settings.host_names)
 
     def _is_local_read(self, exchange: Exchange, bucket_name: str | None) -> bool:
         """Whether a read may be served from this node's local state, which may be stale. Either the
@@ -270,19 +277,19 @@ class _S3Application:
         """
         if exchange.method not in {"GET", "HEAD"}:
             return False
-        if exchange.raw_path == admin.REGION_STATUS_PATH:
+        if exchange.raw_path == admin.CLUSTER_STATUS_PATH:
             return True
         if exchange.headers.get(_CONSISTENCY) == "local":
-            return self._gateway.settings.offers_local_reads
-        if not bucket_name or not self._gateway.distant:
+            return self._context.settings.offers_local_reads
+        if not bucket_name or not self._context.peer_regions:
             return False
-        bucket = self._gateway.index.read(lambda snapshot: find_bucket(snapshot, bucket_name))
+        bucket = self._context.index.read(lambda snapshot: find_bucket(snapshot, bucket_name))
         return bucket is not None and placement_of(bucket).consistency == "Local"
 
     def _admit(self, exchange: Exchange) -> None:
         """Admits a request, or raises SlowDown if the request or connection limit is exceeded."""
-        is_one_too_many = self._in_flight_count >= self._gateway.settings.requests_in_flight_max
-        if is_one_too_many or exchange.closes_connection:
+        is_over_limit = self._in_flight_count >= self._context.settings.requests_in_flight_max
+        if is_over_limit or exchange.closes_connection:
             exchange.operation = "Shed"
             exchange.discarded_bytes_max = _DISCARDED_WHEN_SHEDDING_BYTES_MAX
             raise SlowDown
@@ -290,29 +297,29 @@ class _S3Application:
         self._in_flight_count += 1
         exchange.is_admitted = True
 
-    async def _show_website(self, exchange: Exchange, target: RequestTarget) -> S3Response:
+    async def _serve_website(self, exchange: Exchange, target: RequestTarget) -> S3Response:
         """Serves a page of a bucket's website."""
         exchange.operation = WEBSITE_OPERATION
         exchange.bucket = target.bucket
-        gateway = self._gateway
+        context = self._context
         request = self._request(
             exchange, target, NO_PARAMETERS, exchange.headers, ANONYMOUS, NO_BODY
         )
         try:
-            return await show_page(request, gateway, exchange.raw_query.decode(errors="replace"))
+            return await serve_page(request, context, exchange.raw_query.decode(errors="replace"))
         except S3Error as error:
             exchange.error_code = error.code
-            return await show_error(request, gateway, error, self._host_id)
+            return await serve_error(request, context, error, self._host_id)
 
     async def _put(self, exchange: Exchange, target: RequestTarget) -> S3Response:
         """Executes a PUT to an object, without a read barrier if possible (`PutGuard`)."""
-        cluster = self._gateway.cluster
+        cluster = self._context.cluster
         if cluster is not None:
             if may_skip_barrier(exchange.raw_query, exchange.headers) and (
                 guard := self._put_guard(exchange, is_provisional=True)
             ):
                 try:
-                    return await self._operate(exchange, target, guard)
+                    return await self._serve_s3_operation(exchange, target, guard)
                 except S3Error:
                     if guard.is_accepted:
                         raise
@@ -322,7 +329,7 @@ class _S3Application:
                 if self._audit is not None:  # Discard the audit data of the provisional attempt.
                     self._audit.begin(exchange)
             await cluster.read_barrier()
-        return await self._operate(
+        return await self._serve_s3_operation(
             exchange, target, self._put_guard(exchange, is_provisional=False)
         )
 
@@ -330,18 +337,18 @@ class _S3Application:
         """Creates the guard for a PUT by reading the authorization epoch. The epoch must be read
         before any index row that is used to check the request.
         """
-        gateway = self._gateway
+        context = self._context
 
-        def authenticate_again() -> Requester:
+        def reauthenticate() -> Requester:
             signed = SignedRequest("PUT", exchange.raw_path, exchange.raw_query, exchange.headers)
             return authenticate(
-                gateway, signed, exchange.received_ms, exchange.host_bucket
+                context, signed, exchange.received_ms, exchange.host_bucket
             ).requester
 
-        epoch = gateway.index.read(authorization_epoch)
-        return PutGuard(epoch, is_provisional, authenticate_again) if epoch else None
+        epoch = context.index.read(authorization_epoch)
+        return PutGuard(epoch, is_provisional, reauthenticate) if epoch else None
 
-    async def _operate(
+    async def _serve_s3_operation(
         self, exchange: Exchange, target: RequestTarget, put_guard: PutGuard | None = None
     ) -> S3Response:
         """Authenticates, routes and executes an S3 operation."""
@@ -350,7 +357,7 @@ class _S3Application:
             # A client that is configured for another region needs this header to redirect itself,
             # especially after a failed HEAD, which has no body.
             exchange.bucket_region = self._region
-        gateway, method = self._gateway, exchange.method
+        context, method = self._context, exchange.method
         headers: Mapping[str, str] = exchange.headers
         query = parse_query(exchange.raw_query) if exchange.raw_query else NO_PARAMETERS
         if query and target.key is None and method != PREFLIGHT:
@@ -362,13 +369,13 @@ class _S3Application:
             signed = SignedRequest(method, exchange.raw_path, exchange.raw_query, headers)
         epoch = 0
         if method not in _METHODS_WITHOUT_BODY:
-            epoch = put_guard.epoch if put_guard else gateway.index.read(authorization_epoch)
-        authenticated = authenticate(gateway, signed, exchange.received_ms, exchange.host_bucket)
+            epoch = put_guard.epoch if put_guard else context.index.read(authorization_epoch)
+        authenticated = authenticate(context, signed, exchange.received_ms, exchange.host_bucket)
         exchange.access_key_id = authenticated.access_key_id
         if authenticated.access_key_id:
             exchange.requester_id = authenticated.requester.logged_name
         if signed.raw_query:
-            headers = with_carried_headers(headers, query, exchange.raw_query)
+            headers = with_query_headers(headers, query, exchange.raw_query)
         route = find_route(method, target, query, headers)
         exchange.operation = route.name
         refuse_unsupported_headers(method, route.name, headers)
@@ -383,29 +390,31 @@ class _S3Application:
             checksum_covers_body=route.checksum_covers_body,
         )
         if epoch and route.name not in _OBJECT_UPLOADS and isinstance(body, RequestBody):
-            again = partial(
-                authenticate, gateway, signed, exchange.received_ms, exchange.host_bucket
+            reauthenticate = partial(
+                authenticate, context, signed, exchange.received_ms, exchange.host_bucket
             )
-            body.at_end = partial(confirm_requester, gateway, epoch, authenticated.requester, again)
+            body.on_complete = partial(
+                confirm_requester, context, epoch, authenticated.requester, reauthenticate
+            )
         request = self._request(
             exchange, target, query, headers, authenticated.requester, body, put_guard
         )
         if request.bucket is not None:
-            await fetch(gateway, partial(read_rows_of, request))
-        if gateway.distant:
+            await prefetch(context, partial(prefetch_rows, request))
+        if context.peer_regions:
             work: Awaitable[S3Response] = execute_in_responsible_region(
-                exchange, request, gateway, route
+                exchange, request, context, route
             )
         else:
-            work = route.run(request, gateway)
-        if gateway.settings.notification_targets and method not in {"GET", "HEAD"}:
+            work = route.run(request, context)
+        if context.settings.notification_targets and method not in {"GET", "HEAD"}:
             work = caused_by(origin_of(request, route.name), work)
-        if route.may_take_long:
+        if route.is_long_running:
             return await respond_with_keepalive(
-                gateway.tasks,
+                context.tasks,
                 self._response_for(exchange, work),
-                self._silence_s_max,
-                partial(early_headers, request, gateway, route.name),
+                self._keepalive_interval_s,
+                partial(early_headers, request, context, route.name),
                 exchange.scope.get(KEEP_HEAD_OPEN),
             )
         return await work
@@ -429,7 +438,7 @@ class _S3Application:
             requester=requester,
             body=body,
             put_guard=put_guard,
-            region=self._gateway.settings.region,
+            region=self._context.settings.region,
             trail=exchange.trail,
             raw_path=exchange.raw_path.decode("latin-1"),
             scheme=exchange.scheme,
@@ -450,36 +459,36 @@ class _S3Application:
     ) -> Body:
         if exchange.incoming.has_ended and exchange.method in _METHODS_WITHOUT_BODY:
             return NO_BODY
-        promises = parse_declared_digests(
+        declared_digests = parse_declared_digests(
             headers, context, checksum_covers_body=checksum_covers_body
         )
         return RequestBody(
             exchange.incoming,
             headers,
             context,
-            promises,
-            self._gateway.settings,
-            self._gateway.tasks,
-            self._gateway.upload_memory,
+            declared_digests,
+            self._context.settings,
+            self._context.tasks,
+            self._context.upload_memory,
         )
 
     def _check_expected_owner(self, expected: str, target: RequestTarget) -> None:
         """Raises AccessDenied if the bucket's owner is not the owner that the client expects."""
         if target.bucket is None:
             return
-        with self._gateway.index.snapshot() as snapshot:
+        with self._context.index.snapshot() as snapshot:
             bucket = find_bucket(snapshot, target.bucket)
             if bucket is not None:
-                check_expected_owner(self._gateway.settings, snapshot, bucket, expected)
+                check_expected_owner(self._context.settings, snapshot, bucket, expected)
 
-    async def _administer(self, exchange: Exchange, target: RequestTarget) -> S3Response:
+    async def _serve_admin_api(self, exchange: Exchange, target: RequestTarget) -> S3Response:
         """Serves the admin API, which has its own error format."""
-        admin.require_network(exchange.remote, self._gateway.settings.admin_networks)
+        admin.require_network(exchange.remote, self._context.settings.admin_networks)
         headers = exchange.headers
         signed = SignedRequest(exchange.method, exchange.raw_path, exchange.raw_query, headers)
 
         def authorize() -> SigningContext | None:
-            authenticated = authenticate(self._gateway, signed, exchange.received_ms)
+            authenticated = authenticate(self._context, signed, exchange.received_ms)
             exchange.access_key_id = authenticated.access_key_id
             request = self._request(
                 exchange, target, NO_PARAMETERS, headers, authenticated.requester, NO_BODY
@@ -488,10 +497,10 @@ class _S3Application:
             return authenticated.context
 
         body = self._body(exchange, headers, authorize(), checksum_covers_body=True)
-        document = await read_small(body, admin.BODY_SIZE_BYTES_MAX)
+        document = await read_small_body(body, admin.BODY_SIZE_BYTES_MAX)
         if body is not NO_BODY:
             authorize()  # The permission may have been revoked while the body was arriving.
-        return await self._admin.answer(exchange.scope, document)
+        return await self._admin.handle(exchange.scope, document)
 
     async def _serve_minio_api(self, exchange: Exchange, path: str) -> S3Response:
         exchange.operation = minio.OPERATION
@@ -502,22 +511,24 @@ class _S3Application:
         )
         return await self._minio.serve(exchange, path, parts)
 
-    async def _serve_account_api(self, exchange: Exchange, target: RequestTarget) -> S3Response:
+    async def _serve_iam_api(self, exchange: Exchange, target: RequestTarget) -> S3Response:
         """Serves the IAM API. The body is read first, because the signature covers it."""
         exchange.operation = iam.UNKNOWN
         body = self._body(exchange, exchange.headers, None, checksum_covers_body=False)
-        document = await read_small(body, iam.BODY_SIZE_BYTES_MAX)
+        document = await read_small_body(body, iam.BODY_SIZE_BYTES_MAX)
         exchange.form = form = iam.read_form(document, exchange.raw_query)
         exchange.operation = iam.operation_of(form)
-        refuse_by_name(form.get("Action", ""))
+        reject_unsupported_action(form.get("Action", ""))
         headers = exchange.headers
         signed = SignedRequest(exchange.method, exchange.raw_path, exchange.raw_query, headers)
         digest = hashlib.sha256(document).hexdigest()
-        authenticated = authenticate_account(self._gateway, signed, digest, exchange.received_ms)
+        authenticated = authenticate_iam_request(
+            self._context, signed, digest, exchange.received_ms
+        )
         exchange.access_key_id = authenticated.access_key_id
         requester = authenticated.requester
         request = self._request(exchange, target, NO_PARAMETERS, headers, requester, NO_BODY)
-        return await iam.answer(request, self._gateway, form, authenticated.access_key_id)
+        return await iam.handle(request, self._context, form, authenticated.access_key_id)
 
     def _error_response(self, exchange: Exchange, error: S3Error) -> S3Response:
         exchange.error_code = error.code

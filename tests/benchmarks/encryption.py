@@ -68,7 +68,7 @@ def cost_of_small_us(round_count: int) -> tuple[float, float]:
     """Microseconds for a new object of 1 KiB: all of its keys and its bytes; and for opening it."""
     random = SystemRandom()
     ring = KeyRing(MasterKey(bytes(32)))
-    encryption = ObjectEncryption(ring, is_on=True)
+    encryption = ObjectEncryption(ring, is_enabled=True)
     body = random.token_bytes(SMALL_SIZE_BYTES)
     made: list[tuple[bytes, bytes]] = []
 

@@ -21,12 +21,12 @@ import lmdb
 from rucket.disk.os_disk import OsDisk
 from rucket.model.hlc import HlcTimestamp
 from rucket.ports.index import (
+    FullRow,
     Index,
     IndexReader,
     Row,
     Table,
     Transaction,
-    WholeRow,
 )
 from rucket.ports.log import LogEntry
 from rucket.state.apply import apply_entries
@@ -90,9 +90,9 @@ class TimedRows(Transaction):
         """See `Snapshot.scan`."""
         return self._timed(lambda: self._rows.scan(table, start, stop, limit))
 
-    def scan_whole(self, table: Table, start: bytes, limit: int) -> list[WholeRow]:
-        """See `Snapshot.scan_whole`."""
-        return self._timed(lambda: self._rows.scan_whole(table, start, limit))
+    def scan_with_attachments(self, table: Table, start: bytes, limit: int) -> list[FullRow]:
+        """See `Snapshot.scan_with_attachments`."""
+        return self._timed(lambda: self._rows.scan_with_attachments(table, start, limit))
 
     def put(self, table: Table, key: bytes, value: bytes, attachment: bytes = b"") -> None:
         """See `Transaction.put`."""

@@ -21,13 +21,13 @@ from urllib.parse import urlencode
 from rucket.daemon.process import tune_memory
 from rucket.model.entities import EntityWrite
 from rucket.ports.index import Index
-from rucket.service.authorization.decision import NOTHING_KNOWN, Access
+from rucket.service.authorization.decision import EMPTY_CONTEXT, Access
 from rucket.service.commits import committed, new_commit_id
 from rucket.service.gateway import ServiceContext
 from rucket.service.identity import iam
 from rucket.service.identity.users import find_credentials
 from rucket.service.s3.buckets import head_bucket
-from rucket.state.cluster_version import NEWEST
+from rucket.state.cluster_version import NEWEST_CLUSTER_VERSION
 from rucket.state.commands import RaiseClusterVersion
 from rucket.state.iam.kinds import RecordType
 from rucket.state.iam.lookups import find_by_name
@@ -92,7 +92,11 @@ async def _populate(
     policy_count: int,
 ) -> _Account:
     """Creates the identities. Active users are in the group ``g0``, which may use ``shared/``."""
-    committed(await gateway.commits.commit(RaiseClusterVersion(new_commit_id(gateway), NEWEST)))
+    committed(
+        await gateway.commits.commit(
+            RaiseClusterVersion(new_commit_id(gateway), NEWEST_CLUSTER_VERSION)
+        )
+    )
     root = find_credentials(gateway, CREDENTIALS.access_key_id)
     assert root is not None
     account_id, group_count = root.requester.account_id, max(2, policy_count // _POLICIES_PER_GROUP)
@@ -190,7 +194,7 @@ def _decision_us(account: _Account, keys: list[SigningCredentials]) -> float:
     for key in keys:
         found = find_credentials(account.gateway, key.access_key_id)
         assert found is not None
-        access = Access(found.requester, "s3:GetObject", "shared/a", NOTHING_KNOWN)
+        access = Access(found.requester, "s3:GetObject", "shared/a", EMPTY_CONTEXT)
         head_bucket(account.gateway, access, "bucket")
     return (time.process_time() - started_s) / len(keys) * 1e6
 

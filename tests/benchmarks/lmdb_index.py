@@ -13,13 +13,13 @@ from typing import TYPE_CHECKING
 
 import lmdb
 
-from rucket.ports.index import GroupEnd, Index, Row, Table, Transaction, WholeRow
+from rucket.ports.index import FullRow, Index, KeyGrouping, Row, Table, Transaction
 from rucket.state.rows import prefix_end
 from rucket.store.index.row_check import (
-    attachment_with_check,
-    checked_attachment,
-    checked_value,
-    value_with_check,
+    attachment_with_checksum,
+    value_with_checksum,
+    verified_attachment,
+    verified_value,
 )
 
 if TYPE_CHECKING:
@@ -45,18 +45,18 @@ class LmdbRows(Transaction):
     def get(self, table: Table, key: bytes) -> bytes | None:
         """See `Snapshot.get`."""
         stored = self._transaction.get(key, db=self._rows[table])
-        return None if stored is None else checked_value(table, key, stored)
+        return None if stored is None else verified_value(table, key, stored)
 
     def get_with_attachment(self, table: Table, key: bytes) -> tuple[bytes, bytes] | None:
         """See `Snapshot.get_with_attachment`."""
         stored = self._transaction.get(key, db=self._rows[table])
         if stored is None:
             return None
-        return checked_value(table, key, stored), self._attachment(table, key, stored)
+        return verified_value(table, key, stored), self._attachment(table, key, stored)
 
     def _attachment(self, table: Table, key: bytes, stored: bytes) -> bytes:
         attachment = self._transaction.get(key, db=self._attachments[table])
-        return b"" if attachment is None else checked_attachment(table, key, stored, attachment)
+        return b"" if attachment is None else verified_attachment(table, key, stored, attachment)
 
     def scan(self, table: Table, start: bytes, stop: bytes | None, limit: int) -> list[Row]:
         """See `Snapshot.scan`."""
@@ -67,11 +67,11 @@ class LmdbRows(Transaction):
             for key, stored in cursor:
                 if (stop is not None and key >= stop) or len(found) == limit:
                     break
-                found.append((key, checked_value(table, key, stored)))
+                found.append((key, verified_value(table, key, stored)))
         return found
 
     def scan_groups(
-        self, table: Table, start: bytes, stop: bytes, group_end: GroupEnd, limit: int
+        self, table: Table, start: bytes, stop: bytes, grouping: KeyGrouping, limit: int
     ) -> list[Row]:
         """See `ReadSnapshot.scan_groups`."""
         found: list[Row] = []
@@ -79,26 +79,26 @@ class LmdbRows(Transaction):
             is_there = cursor.set_range(start)
             while is_there and cursor.key() < stop and len(found) < limit:
                 key, stored = cursor.item()
-                found.append((key, checked_value(table, key, stored)))
-                group = group_end.group(key)
+                found.append((key, verified_value(table, key, stored)))
+                group = grouping.group(key)
                 behind = None if group is None else prefix_end(group)
                 is_there = cursor.set_range(behind or key + b"\0")
         return found
 
-    def scan_whole(self, table: Table, start: bytes, limit: int) -> list[WholeRow]:
-        """See `Snapshot.scan_whole`."""
+    def scan_with_attachments(self, table: Table, start: bytes, limit: int) -> list[FullRow]:
+        """See `Snapshot.scan_with_attachments`."""
         rows = self.scan(table, start, None, limit)
         return [
-            (key, value, self._attachment(table, key, value_with_check(table, key, value)))
+            (key, value, self._attachment(table, key, value_with_checksum(table, key, value)))
             for key, value in rows
         ]
 
     def put(self, table: Table, key: bytes, value: bytes, attachment: bytes = b"") -> None:
         """See `Transaction.put`."""
-        stored = value_with_check(table, key, value)
+        stored = value_with_checksum(table, key, value)
         self._transaction.put(key, stored, db=self._rows[table])
         if attachment:
-            checked = attachment_with_check(table, key, stored, attachment)
+            checked = attachment_with_checksum(table, key, stored, attachment)
             self._transaction.put(key, checked, db=self._attachments[table])
         else:
             self._transaction.delete(key, db=self._attachments[table])

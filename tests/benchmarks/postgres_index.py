@@ -17,7 +17,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from rucket.ports.index import GroupEnd, Index, Row, Table, Transaction, WholeRow
+from rucket.ports.index import FullRow, Index, KeyGrouping, Row, Table, Transaction
 from rucket.state.rows import prefix_end
 
 if TYPE_CHECKING:
@@ -80,18 +80,18 @@ class PostgresRows(Transaction):
         """See `Snapshot.scan`."""
         return [(key, value) for key, value, _ in self._scan(table, start, stop, limit)]
 
-    def scan_whole(self, table: Table, start: bytes, limit: int) -> list[WholeRow]:
-        """See `Snapshot.scan_whole`."""
+    def scan_with_attachments(self, table: Table, start: bytes, limit: int) -> list[FullRow]:
+        """See `Snapshot.scan_with_attachments`."""
         return self._scan(table, start, None, limit)
 
     def scan_groups(
-        self, table: Table, start: bytes, stop: bytes, group_end: GroupEnd, limit: int
+        self, table: Table, start: bytes, stop: bytes, grouping: KeyGrouping, limit: int
     ) -> list[Row]:
         """See `ReadSnapshot.scan_groups`."""
         found: list[Row] = []
         while len(found) < limit and (rows := self.scan(table, start, stop, 1)):
             found += rows
-            group = group_end.group(rows[0][0])
+            group = grouping.group(rows[0][0])
             start = (group and prefix_end(group)) or rows[0][0] + b"\0"
         return found
 
@@ -99,7 +99,7 @@ class PostgresRows(Transaction):
         """See `Transaction.put`."""
         self.put_all(table, [(key, value, attachment)])
 
-    def put_all(self, table: Table, rows: Sequence[WholeRow]) -> None:
+    def put_all(self, table: Table, rows: Sequence[FullRow]) -> None:
         """See `Transaction.put_all`."""
         self.round_trip_count += 1
         with self._connection.cursor() as cursor:

@@ -24,7 +24,7 @@ from rucket.disk.os_disk import OsDisk
 from rucket.state.apply import apply_entries
 from rucket.state.outcomes import RecentOutcomes
 from rucket.state.rows import applied_position
-from rucket.store.index_flushing import flush_often
+from rucket.store.index_flushing import run_index_flusher
 from rucket.store.store import Store
 from tests.benchmarks.small_objects import SmallObjects
 from tests.benchmarks.small_objects_store import FullSync, Node, fill_elsewhere
@@ -144,7 +144,7 @@ async def overwrite(directory: Path, object_count: int, seconds: float) -> Cut:
         for generation in count(1):
             await FullSync(node.store, SmallObjects(object_count, generation=generation)).run()
 
-    work = [node.store.run(), flush_often(store, node.tasks), overwrite_all()]
+    work = [node.store.run(), run_index_flusher(store, node.tasks), overwrite_all()]
     tasks = [asyncio.ensure_future(coroutine) for coroutine in work]
     await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
     cut = store.cut()

@@ -21,7 +21,7 @@ from contextlib import asynccontextmanager
 from dataclasses import dataclass
 from pathlib import Path
 
-from loadtests.bench.calibration import measure_yardstick_s
+from loadtests.bench.calibration import measure_calibration_s
 from loadtests.bench.gate import Cost
 from rucket.config.sources import load_settings
 from rucket.daemon.process import tune_memory
@@ -197,15 +197,15 @@ async def serve(data_dir: Path) -> AsyncIterator[tuple[Client, ServiceContext, I
     while not await parts.commits.ready():
         await asyncio.sleep(0.01)
     recorder = RequestRecorder(
-        parts.gateway.clock,
+        parts.context.clock,
         log_requests=True,
         pretty=False,
-        bucket_logs=build_bucket_logs(settings, parts.gateway),
+        bucket_logs=build_bucket_logs(settings, parts.context),
     )
     try:
-        assert parts.gateway.offloading_index is not None
-        client = Client(make_app(parts.gateway, recorder), parts.gateway.offloading_index.is_needed)
-        yield client, parts.gateway, node.index
+        assert parts.context.offloading_index is not None
+        client = Client(make_app(parts.context, recorder), parts.context.offloading_index.is_needed)
+        yield client, parts.context, node.index
     finally:
         parts.commits.close()
         running.cancel()
@@ -251,7 +251,7 @@ async def _round(client: Client, case: Case, profile: cProfile.Profile | None) -
     scopes = [signed_scope(*request) for request in made]
     while client.is_cold():
         await asyncio.sleep(0.1)
-    yard_s = measure_yardstick_s() / 1000
+    yard_s = measure_calibration_s() / 1000
     if profile is not None:
         profile.enable()
     started_s = time.process_time()

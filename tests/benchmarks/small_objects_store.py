@@ -24,13 +24,13 @@ import msgspec
 
 from rucket.disk.os_disk import OsDisk
 from rucket.model.errors import OperatingError
-from rucket.ports.index import GroupEnd, IndexReader, ReadSnapshot, Table
+from rucket.ports.index import IndexReader, KeyGrouping, ReadSnapshot, Table
 from rucket.runtime.asyncio_tasks import AsyncioTasks
 from rucket.runtime.system import SystemClock, SystemRandom
 from rucket.state.outcomes import Committed, Outcome
 from rucket.state.rows import bucket_prefix, object_row_key
 from rucket.store.index.sqlite_index import SqliteIndex, SqliteIndexReader
-from rucket.store.index_flushing import flush_often
+from rucket.store.index_flushing import run_index_flusher
 from rucket.store.store import LogRetention, Store
 from rucket.store.wal.wal import Wal
 from tests.benchmarks.small_objects import SmallObjects
@@ -161,7 +161,7 @@ async def fill(node: Node, objects: SmallObjects) -> Filled:
     made = asyncio.get_running_loop().create_future()
     node.store.submit(objects.bucket(), made.set_result)
     await made
-    flushes = asyncio.ensure_future(flush_often(node.store, node.tasks))
+    flushes = asyncio.ensure_future(run_index_flusher(node.store, node.tasks))
     filling = FullSync(node.store, objects)
     cpu_before_s = time.process_time()
     filled = asyncio.ensure_future(filling.run())
@@ -197,7 +197,7 @@ def page_times_ms(index: IndexReader, objects: SmallObjects) -> dict[str, float]
     common prefixes under a delimiter, likewise.
     """
     first, end = bucket_prefix(1), bucket_prefix(2)
-    folder_end = GroupEnd(b"/", len(first))
+    folder_end = KeyGrouping(b"/", len(first))
     choose = random.Random(3)
     places = [choose.randrange(objects.count) for _ in range(PAGE_COUNT)]
     others = [object_row_key(1, objects.key(place)) for place in places]

@@ -7,11 +7,11 @@ import prepare_pod
 import pytest
 from admin_api import OK_TO_STOP, SAFE_TO_DESTROY, AccessError, AdminError, Verdict
 from background_check import BackgroundCheck
-from evictions import DOWN_S, IDLE_POLL_S, TOLERANCE_S, Evictions
+from evictions import DOWN_S, IDLE_POLL_S, TOLERANCE_S, EvictionController
 from kubernetes_api import KubernetesError
 from prepare_pod import open_gate_outside_rollouts, pod_settings
 from reporting import Warnings
-from rollouts import STUCK_S, Rollouts
+from rollouts import STUCK_S, RolloutController
 
 from rucket_platform.wait import wait_until
 from tests.charts.fakes import FakeCluster, FakeKubernetes, ImmediateCheck
@@ -27,8 +27,8 @@ class Guarded:
         warnings = Warnings(self.api)
         destroy, stop = (ImmediateCheck(self.cluster, c) for c in (SAFE_TO_DESTROY, OK_TO_STOP))
         self._controllers = (
-            Evictions(self.api, self.cluster, destroy, warnings),
-            Rollouts(self.api, stop, warnings),
+            EvictionController(self.api, self.cluster, destroy, warnings),
+            RolloutController(self.api, stop, warnings),
         )
         assert self.reconcile(-IDLE_POLL_S) == [IN_SYNC] * count
 
@@ -266,7 +266,7 @@ def test_a_verdict_is_discarded_if_a_pod_was_replaced_during_the_check() -> None
         verdicts.append(check.poll(api.workload(), "store-1"))
         return verdicts[-1] is not None
 
-    wait_until(has_verdict, timeout_s=60, what="a verdict")
+    wait_until(has_verdict, timeout_s=60, description="a verdict")
     assert not verdicts[-1].is_safe
 
 

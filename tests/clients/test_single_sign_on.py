@@ -90,7 +90,7 @@ def sign_in(terminal: Terminal, command: str, name: str, expect: int = 0) -> Ans
     prompt.write_text("")
     with ThreadPoolExecutor(1) as pool:
         typed = pool.submit(terminal.type, f"{command.strip()} 2>{prompt}", expect=expect)
-        wait_until(lambda: "\n" in prompt.read_text(), timeout_s=120, what="the device code")
+        wait_until(lambda: "\n" in prompt.read_text(), timeout_s=120, description="the device code")
         shown = re.match(r"Open (\S+) and confirm the code", prompt.read_text())
         assert shown is not None, prompt.read_text()
         confirm_code(shown[1], name)
@@ -167,6 +167,8 @@ def test_a_token_in_the_url_needs_the_right_audience_and_is_not_logged(company: 
     assert "Incorrect token audience" in exchange(other).text
     log = company.server.log_path
     wait_until(
-        lambda: log.read_text().count("WebIdentityToken=") >= 2, timeout_s=60, what="the log lines"
+        lambda: log.read_text().count("WebIdentityToken=") >= 2,
+        timeout_s=60,
+        description="the log lines",
     )
     assert token.rpartition(".")[2] not in log.read_text()

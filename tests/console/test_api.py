@@ -126,7 +126,7 @@ def test_a_response_is_produced_only_as_fast_as_it_is_read():
 
     async def read_one_piece():
         stream = Stream(endless, {}, b"")
-        await stream.begin()
+        await stream.wait_for_headers()
         async for _ in stream:
             break
         for _ in range(100):

@@ -6,7 +6,7 @@ import pytest
 
 from rucket.console.downloads import untrusted_response
 from rucket.console.responses import ResponseSender
-from rucket.daemon.wiring.listeners import refuse_head
+from rucket.daemon.wiring.listeners import malformed_request_response
 from rucket.net.http.limits import HttpLimits
 from rucket.net.http.server import HttpServer
 from rucket.runtime.system import SystemClock
@@ -27,7 +27,9 @@ def _exchange(request_line, **options):
 
     async def main():
         limits = HttpLimits(10, 8192, 60, 60)
-        server = HttpServer(application, refuse_head, limits, SystemClock(), UploadMemory())
+        server = HttpServer(
+            application, malformed_request_response, limits, SystemClock(), UploadMemory()
+        )
         reader, writer = await asyncio.open_connection(*await server.listen("127.0.0.1", 0))
         writer.write(request_line + b"\r\nhost: a\r\nconnection: close\r\n\r\n")
         received = b""

@@ -103,7 +103,7 @@ def _engine(progress: Progress) -> Iterator[None]:
             start_new_session=True,
         )
     try:
-        with progress.step("starting a container engine", usually="3 seconds"):
+        with progress.step("starting a container engine", typical_duration="3 seconds"):
             _wait_for_engine(daemon, folder / "dockerd.log")
         yield
     finally:
@@ -121,7 +121,7 @@ def _wait_for_engine(daemon: "subprocess.Popen[bytes]", log: Path) -> None:
             return True
         return False
 
-    wait_until(answers, timeout_s=_START_TIMEOUT_S, what="dockerd to answer")
+    wait_until(answers, timeout_s=_START_TIMEOUT_S, description="dockerd to answer")
 
 
 def _stop(daemon: "subprocess.Popen[bytes]") -> None:
@@ -141,14 +141,14 @@ def _base(progress: Progress) -> str:
             with contextlib.suppress(ImageNotFound):
                 client.images.get(name)
                 return name
-        with progress.step(f"pulling {_OFFICIAL_BASE}", usually="20 seconds"):
+        with progress.step(f"pulling {_OFFICIAL_BASE}", typical_duration="20 seconds"):
             if _pulled(client):
                 return _OFFICIAL_BASE
         archive = _CACHE / f"base-{_SUITE}-{client.version()['Arch']}.tar"
         if not archive.exists():
             _make_base(progress, archive)
         repository, tag = _OWN_BASE.split(":")
-        with progress.step(f"importing {_OWN_BASE}", usually="5 seconds"):
+        with progress.step(f"importing {_OWN_BASE}", typical_duration="5 seconds"):
             client.api.import_image_from_file(str(archive), repository, tag)
     finally:
         client.close()
@@ -173,7 +173,7 @@ def _make_base(progress: Progress, archive: Path) -> None:
     with tempfile.TemporaryDirectory(prefix="base-", dir=_made(_CACHE)) as temporary:
         root, draft = Path(temporary) / "root", Path(temporary) / "base.tar"
         packages = "--include=python3,ca-certificates"
-        with progress.step("making a base image by debootstrap", usually="40 seconds"):
+        with progress.step("making a base image by debootstrap", typical_duration="40 seconds"):
             _checked(["debootstrap", "--variant=minbase", packages, _SUITE, root, *_mirror()])
             out = [f"--exclude=./{name}/*" for name in ("proc", "sys", "dev", "var/cache/apt")]
             _checked(
@@ -196,7 +196,7 @@ def _install(progress: Progress, *programs: str) -> None:
     if shutil.which("apt-get") is None:
         raise BedError(f"please install {', '.join(missing)}, or start a container engine")
     quiet = {"DEBIAN_FRONTEND": "noninteractive"}
-    with progress.step(f"installing {' '.join(missing)}", usually="30 seconds"):
+    with progress.step(f"installing {' '.join(missing)}", typical_duration="30 seconds"):
         install = ["apt-get", "install", "--yes", "--no-install-recommends", *missing]
         try:
             _checked(install, quiet)

@@ -68,7 +68,7 @@ def test_each_file_brings_up_a_store(image: str, name: str, node_count: int) -> 
     with _up(name, RUCKET_IMAGE=image, RUCKET_CLUSTER_SECRET=secret, **variables):
         clients = [_client(port) for port in ports]
         for client in clients:
-            wait_until(lambda client=client: _answers(client), timeout_s=90, what="a node")
+            wait_until(lambda client=client: _answers(client), timeout_s=90, description="a node")
         clients[0].create_bucket(Bucket="first")
         clients[0].put_object(Bucket="first", Key="a", Body=b"hello")
         assert clients[-1].get_object(Bucket="first", Key="a")["Body"].read() == b"hello"

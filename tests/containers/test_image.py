@@ -63,7 +63,7 @@ def test_the_engine_sees_that_it_is_healthy(rucket: RucketContainer) -> None:
         health = _inspect(rucket)["State"]["Health"]
         return health["Status"] == "healthy" and "200" in health["Log"][-1]["Output"]
 
-    wait_until(has_passed, timeout_s=120, what="the health check to pass")
+    wait_until(has_passed, timeout_s=120, description="the health check to pass")
 
 
 def test_it_says_what_it_is(rucket: RucketContainer, engine: DockerClient, image: str) -> None:
@@ -151,7 +151,7 @@ def test_sigterm_finishes_what_was_begun(image: str) -> None:
                 wait_until(
                     lambda: any("shutting down" in line for line in container.log_tail()),
                     timeout_s=30,
-                    what="the server to drain",
+                    description="the server to drain",
                 )
                 connection.sendall(body)
                 answer = connection.recv(1024)

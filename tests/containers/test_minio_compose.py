@@ -41,7 +41,7 @@ def _await_success(container: Any, command: str) -> None:
         assert container.status != "exited", container.logs().decode()
         return container.exec_run(["sh", "-c", command]).exit_code == 0
 
-    wait_until(succeeds, timeout_s=180, what=command)
+    wait_until(succeeds, timeout_s=180, description=command)
 
 
 def test_the_example_serves_its_buckets_and_the_console(image: str) -> None:
@@ -57,9 +57,9 @@ def test_the_example_serves_its_buckets_and_the_console(image: str) -> None:
 
     with _up("minio", RUCKET_IMAGE=image, **ports):
         client = _client(port)
-        wait_until(lambda: _answers(client), timeout_s=180, what="the server to respond")
+        wait_until(lambda: _answers(client), timeout_s=180, description="the server to respond")
         assert [each["Name"] for each in client.list_buckets()["Buckets"]] == ["site", "uploads"]
-        wait_until(shows_console, timeout_s=180, what="the console to respond")
+        wait_until(shows_console, timeout_s=180, description="the console to respond")
 
 
 def test_a_shell_entrypoint_passes_the_usual_health_checks(

@@ -20,7 +20,7 @@ from rucket_platform.clients.connection import Connection
 from rucket_platform.clients.s3 import Buckets
 from rucket_platform.errors import EngineUnavailable, NodeStartFailed, PortInUse, SubstrateError
 from rucket_platform.settings_file.server_config import ServerSettings
-from rucket_platform.substrates.by_image import ByImage
+from rucket_platform.substrates.by_image import LocalSubstrate
 from rucket_platform.substrates.container_files import ContainerFiles
 from rucket_platform.substrates.containers import Containers
 from rucket_platform.substrates.node_files import NodeFiles
@@ -54,7 +54,7 @@ def plan(image: str, tmp_path: Path) -> Iterator[PlanMaker]:
         return NodePlan("eu", "eu-1", directory, ("rucket",), settings, 120, image)
 
     yield make
-    ByImage().remove(directory, directory / "data", delete_data=True)
+    LocalSubstrate().remove(directory, directory / "data", delete_data=True)
 
 
 def _container(engine: DockerClient, plan: NodePlan) -> Container:
@@ -92,7 +92,7 @@ def test_no_secret_can_be_asked_of_the_engine(plan: PlanMaker, engine: DockerCli
     def log() -> str:
         return Terminal(plan().directory).type(f"docker logs {container.name}").all
 
-    wait_until(lambda: " is ready." in log(), timeout_s=60, what="the server's greeting")
+    wait_until(lambda: " is ready." in log(), timeout_s=60, description="the server's greeting")
     assert str(container.name).startswith("rucket-eu-eu-1-")
     assert _SECRET in config.read_text()
     assert stat.S_IMODE(config.stat().st_mode) == 0o600
@@ -192,7 +192,7 @@ def test_failures_say_what_to_do_and_leave_nothing(plan: PlanMaker, engine: Dock
 
 def test_a_process_becomes_a_container_with_its_data(plan: PlanMaker, engine: DockerClient) -> None:
     """And back, and again; one ends before the other takes its ports and its data."""
-    substrate = ByImage()
+    substrate = LocalSubstrate()
     as_process = replace(plan(), image=None, command=_server_command())
     substrate.ensure(as_process)
     with _buckets(plan()) as buckets:
@@ -219,7 +219,7 @@ def test_a_process_becomes_a_container_with_its_data(plan: PlanMaker, engine: Do
 
 def test_removal_keeps_data_until_told_otherwise(plan: PlanMaker, engine: DockerClient) -> None:
     """Kept data and settings serve the next start; a second removal is fine."""
-    substrate, node = ByImage(), plan()
+    substrate, node = LocalSubstrate(), plan()
     data_dir = Path(node.settings.data_dir)
     substrate.ensure(node)
 
@@ -247,10 +247,10 @@ def test_processes_need_no_engine(
     monkeypatch.setenv("DOCKER_HOST", f"unix://{tmp_path}/nobody.sock")
     as_process = replace(plan(), image=None, command=_server_command())
 
-    assert ByImage().ensure(as_process).status is NodeStatus.RUNNING
-    ByImage().remove(plan().directory, Path(plan().settings.data_dir), delete_data=True)
+    assert LocalSubstrate().ensure(as_process).status is NodeStatus.RUNNING
+    LocalSubstrate().remove(plan().directory, Path(plan().settings.data_dir), delete_data=True)
     with pytest.raises(EngineUnavailable, match="DOCKER_HOST"):
-        ByImage().ensure(plan())
+        LocalSubstrate().ensure(plan())
     monkeypatch.undo()
     gc.collect()
 

@@ -97,7 +97,9 @@ def test_a_disk_change_under_load_continues_after_a_killed_up(project: Project) 
             start_new_session=True,
         ) as up:
             try:
-                wait_until(lambda: bool(moved()), timeout_s=COMMAND_TIMEOUT_S, what="a new disk")
+                wait_until(
+                    lambda: bool(moved()), timeout_s=COMMAND_TIMEOUT_S, description="a new disk"
+                )
             finally:
                 os.killpg(up.pid, signal.SIGKILL)
         assert len(moved()) == 1

@@ -61,7 +61,7 @@ def test_an_interrupted_up_can_be_repeated(project: Project) -> None:
         wait_until(
             lambda: project.is_started("eu", "eu-1") and project.is_started("us", "us-1"),
             timeout_s=COMMAND_TIMEOUT_S,
-            what="both nodes to be started",
+            description="both nodes to be started",
         )
         family = psutil.Process(interrupted.pid).children(recursive=True)
         for process in family:

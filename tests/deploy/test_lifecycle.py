@@ -11,7 +11,7 @@ import httpx
 import psutil
 import pytest
 
-from rucket_platform.substrates.process_identity import identify, living_process
+from rucket_platform.substrates.process_identity import identify, live_process
 from tests.deploy.long_runs import on_every_substrate_in_long_runs
 from tests.deploy.project import (
     STACK,
@@ -100,7 +100,7 @@ def test_preview_tells_a_restart_from_a_replacement(project: Project) -> None:
     assert "~ 1 to update" in in_place.out
     assert "logging" in in_place.out
     assert "1 to replace" in replaced.out
-    assert living_process(old) is None
+    assert live_process(old) is None
     assert project.regions()["eu"]["endpoints"] == [f"http://127.0.0.1:{eu['nodes'][0]['port']}"]
     assert project.pid("us", "us-1") == us_pid
     assert (project.node_directory("eu", "eu-1") / "elsewhere").is_dir()

@@ -231,7 +231,7 @@ def test_peer_keys_are_rotated_while_clients_write(project: Project) -> None:
     wait_until(
         lambda: in_away.list_objects_v2(Bucket="photos", Prefix=written[-1])["KeyCount"] > 0,
         timeout_s=60,
-        what="the last object to reach the other region",
+        description="the last object to reach the other region",
     )
     clients = _clients(project)
     refused = up(["none"], [key], start_timeout_s=15, expect=1)

@@ -60,7 +60,7 @@ def test_dashboards_and_alerts_find_what_they_ask_for_while_a_stack_runs(project
         wait_until(
             lambda: _nodes([labels for labels, _ in prometheus.now("up == 1")]) == NODES,
             timeout_s=WAIT_S_MAX,
-            what="metrics of all nodes",
+            description="metrics of all nodes",
         )
         offered = queries.choices(prometheus, queries.dashboards()["node"])
         panels = queries.panel_queries(prometheus)
@@ -193,7 +193,7 @@ def _insist(request: Callable[..., object], **arguments: Any) -> None:
         return True
 
     try:
-        wait_until(succeeds, timeout_s=WAIT_S_MAX, what=request.__name__)
+        wait_until(succeeds, timeout_s=WAIT_S_MAX, description=request.__name__)
     except WaitTimeout as timeout:
         raise timeout from errors[-1]
 
@@ -215,7 +215,7 @@ def _lasting_faults(
         return not faults
 
     with suppress(WaitTimeout):
-        wait_until(are_gone, timeout_s=WAIT_S_MAX, what="answers to all queries")
+        wait_until(are_gone, timeout_s=WAIT_S_MAX, description="answers to all queries")
     return faults
 
 

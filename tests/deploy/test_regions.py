@@ -132,5 +132,5 @@ def _arrived(client: S3Client, key: str) -> bytes:
             return False
         return True
 
-    wait_until(is_there, timeout_s=WAIT_S_MAX, what=f"{key} to arrive")
+    wait_until(is_there, timeout_s=WAIT_S_MAX, description=f"{key} to arrive")
     return client.get_object(Bucket="photos", Key=key)["Body"].read()

@@ -55,7 +55,7 @@ def test_clients_trust_the_authority_of_the_stack(project: Project) -> None:
     wait_until(
         lambda: _run_with(exports, named) == "trusted",
         timeout_s=WAIT_S_MAX,
-        what="the server to show its new certificate",
+        description="the server to show its new certificate",
     )
     project.run("down")
     assert project.processes() == []

@@ -45,7 +45,9 @@ def test_a_typed_program_deploys_two_regions_with_a_restricted_user(project):
         except ClientError:
             return False
 
-    wait_until(is_replicated, timeout_s=120, what="the user and the object in the other region")
+    wait_until(
+        is_replicated, timeout_s=120, description="the user and the object in the other region"
+    )
     with pytest.raises(ClientError, match="AccessDenied"):
         viewer.put_object(Bucket="photos", Key="b", Body=b"2")
     assert project.settings("eu", "a")["logging"] == {"level": "warning"}

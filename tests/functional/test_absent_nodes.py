@@ -6,7 +6,7 @@ import os
 from contextlib import ExitStack
 from typing import TYPE_CHECKING
 
-from rucket.state.cluster_version import NEWEST
+from rucket.state.cluster_version import NEWEST_CLUSTER_VERSION
 from tests.functional.test_cluster import QUICK_REBALANCING, WAIT_S_MAX, Cluster, await_that
 
 if TYPE_CHECKING:
@@ -45,7 +45,10 @@ def test_what_a_server_had_is_made_elsewhere_until_it_is_back(tmp_path: Path) ->
             cluster.await_stored("one", "kept", key)
 
         # A new cluster agrees on its version once all nodes have said what they know.
-        await_that(lambda: cluster.view("two")["cluster_version"] == NEWEST, "maintenance is known")
+        await_that(
+            lambda: cluster.view("two")["cluster_version"] == NEWEST_CLUSTER_VERSION,
+            "maintenance is known",
+        )
         until_ms = cluster.request("two", "maintenance", "four", "--for", "2h")[
             "maintenance_until_ms"
         ]

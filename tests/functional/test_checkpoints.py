@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 
 WAIT_S = 60.0
 STORAGE = {"wal": {"segment_size_bytes": 1 << 20, "checkpoint_log_bytes": 1 << 20}}
-QUICK_CHECKPOINTS = {"rucket.jobs.checkpoints.Checkpointing.job.interval_s": 0.5}
+QUICK_CHECKPOINTS = {"rucket.jobs.checkpoints.CheckpointJob.job.interval_s": 0.5}
 
 
 def _wait_for(condition: Callable[[], object]) -> None:

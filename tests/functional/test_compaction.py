@@ -93,7 +93,7 @@ def test_segments_are_compacted_while_clients_read_and_write(tmp_path: Path) -> 
     for long, and all is there after a restart, and nothing that was deleted.
     """
     server = RucketProcess(tmp_path / "server", {"storage": STORAGE})
-    server.timers = {"rucket.jobs.compaction.PacedCompaction.__init__.rest_s": 2.0}
+    server.timers = {"rucket.jobs.compaction.PacedCompaction.__init__.idle_s": 2.0}
     with server:
         _client(server).create_bucket(Bucket="bucket")
         workers = [Worker(_client(server), number) for number in range(CLIENT_COUNT)]

@@ -80,7 +80,7 @@ def test_three_servers_find_each_other_and_one_again_that_has_moved(
         dns.announce(SERVICE, {f"{name}.store.test": ("127.0.0.1", ports[name]) for name in names})
 
     for server in servers.values():
-        server.timers = {"rucket.daemon.membership.discovery.RECHECK_S": 2.0}
+        server.timers = {"rucket.daemon.membership.discovery.RECHECK_INTERVAL_S": 2.0}
 
     with ExitStack() as stack:
         announce("one", "two")

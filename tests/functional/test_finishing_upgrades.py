@@ -12,9 +12,9 @@ from typing import TYPE_CHECKING
 import pytest
 
 import rucket
-from rucket.state.cluster_version import NEWEST
+from rucket.state.cluster_version import NEWEST_CLUSTER_VERSION
 from rucket_platform.stacks.outputs import RegionOutputs
-from rucket_platform.stacks.upgrades import finish_upgrades, unfinished_regions
+from rucket_platform.stacks.upgrades import finalize_upgrades, regions_with_pending_upgrade
 from tests.forked_rucket import run_rucket
 from tests.functional.test_cluster import NAMES, Cluster, await_that, client_of
 from tests.functional.test_rolling_upgrade import (
@@ -52,7 +52,11 @@ def next_release(tmp_path_factory: pytest.TempPathFactory) -> Path:
     source = Path(rucket.__file__).parent
     shutil.copytree(source, directory / "rucket")  # with its bytecode, which takes seconds to make
     for module, before, after in (
-        ("state/cluster_version.py", f"NEWEST: Final = {NEWEST}", f"NEWEST: Final = {NEWEST + 1}"),
+        (
+            "state/cluster_version.py",
+            f"NEWEST: Final = {NEWEST_CLUSTER_VERSION}",
+            f"NEWEST: Final = {NEWEST_CLUSTER_VERSION + 1}",
+        ),
         ("ports/index.py", "    REGISTERS = 22\n", "    REGISTERS = 22\n    PLANTED = 99\n"),
     ):
         path = directory / "rucket" / module
@@ -117,9 +121,9 @@ def test_a_server_goes_back_to_the_release_before_until_its_upgrade_is_finished(
     with server:
         region = RegionOutputs("eu", (server.endpoint,), (), *_SIGNED_AS)
         assert "isn't finalized: you can finalize it now" in finish(server, "--dry-run").stdout
-        assert unfinished_regions([region]) == ["eu"]
-        assert list(finish_upgrades([region])) == ["eu: the upgrade is finalized"]
-        assert unfinished_regions([region]) == []
+        assert regions_with_pending_upgrade([region]) == ["eu"]
+        assert list(finalize_upgrades([region])) == ["eu: the upgrade is finalized"]
+        assert regions_with_pending_upgrade([region]) == []
         again = finish(server)
         assert again.returncode == 0, again.stderr
         assert get_objects(client_of(server)) == bodies
@@ -176,7 +180,10 @@ def test_a_cluster_goes_back_to_the_release_before_until_its_upgrade_is_finished
         # Refused until the nodes have found each other.
         await_that(lambda: not finish(cluster.servers["two"]).returncode, "it can be finished")
         await_that(
-            lambda: {cluster.view(name)["cluster_version"] for name in NAMES} == {NEWEST},
+            lambda: (
+                {cluster.view(name)["cluster_version"] for name in NAMES}
+                == {NEWEST_CLUSTER_VERSION}
+            ),
             "all nodes have finished the upgrade",
         )
         assert cluster.view("one")["upgrade"] == ""
@@ -193,4 +200,7 @@ def test_a_new_cluster_has_nothing_to_finish(tmp_path: Path) -> None:
         run_release(server, None, **BY_HAND)
     with ExitStack() as stack:
         cluster.start(stack)
-        await_that(lambda: cluster.view("one")["cluster_version"] == NEWEST, "the newest counts")
+        await_that(
+            lambda: cluster.view("one")["cluster_version"] == NEWEST_CLUSTER_VERSION,
+            "the newest counts",
+        )

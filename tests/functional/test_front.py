@@ -56,7 +56,9 @@ def front(regions: tuple[RucketProcess, RucketProcess]) -> Iterator[str]:
     process = subprocess.Popen((*command, *choice))
     try:
         wait_until(
-            lambda: probe(endpoint, timeout_s=1) is Health.READY, timeout_s=30, what="the front"
+            lambda: probe(endpoint, timeout_s=1) is Health.READY,
+            timeout_s=30,
+            description="the front",
         )
         yield endpoint
     finally:
@@ -92,4 +94,4 @@ def test_clients_go_on_while_a_region_dies(
         client_of(front).put_object(Bucket=_BUCKET, Key="back", Body=b"")
         return "back" in keys_of(near)
 
-    wait_until(is_near_again, timeout_s=30, what="new clients to go to the near region")
+    wait_until(is_near_again, timeout_s=30, description="new clients to go to the near region")

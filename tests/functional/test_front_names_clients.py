@@ -85,7 +85,7 @@ def fronted(
         with subprocess.Popen((*command, *choice)) as front:
             try:
                 made = Fronted(server, port, certificate)
-                wait_until(made.is_ready, timeout_s=60, what="the front")
+                wait_until(made.is_ready, timeout_s=60, description="the front")
                 yield made
             finally:
                 front.kill()
@@ -127,5 +127,5 @@ def test_policies_and_the_log_have_the_address_of_the_client(fronted: Fronted) -
     wait_until(
         lambda: '"remote":"127.0.9.2:' in fronted.server.log_path.read_text(),
         timeout_s=60,
-        what="the log to name the client",
+        description="the log to name the client",
     )

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING
 import pytest
 from botocore.exceptions import ClientError
 
-from rucket_platform.faults.loop_disks import can_loop, loop_disk
+from rucket_platform.faults.loop_disks import can_use_loop_disk, loop_disk
 from tests.crash.workload import connect
 from tests.server_process import ALICE, RucketProcess
 
@@ -40,7 +40,7 @@ def _refused_status(client: S3Client) -> int:
     return int(refused.value.response["ResponseMetadata"]["HTTPStatusCode"])
 
 
-@pytest.mark.skipif(not can_loop(), reason="mounting a disk in a file takes root and ext4")
+@pytest.mark.skipif(not can_use_loop_disk(), reason="mounting a disk in a file takes root and ext4")
 def test_a_disk_that_becomes_read_only_refuses_writes_and_serves_reads(tmp_path: Path) -> None:
     """All reads are right, before and after refused writes, and by new processes; no write waits
     for a node that can't come back; metrics are still served; once the disk is repaired, a new

@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Any, Self
 import pytest
 from botocore.exceptions import BotoCoreError, ClientError
 
-from rucket.state.cluster_version import NEWEST
+from rucket.state.cluster_version import NEWEST_CLUSTER_VERSION
 from tests.functional.test_cluster import NAMES, Cluster, await_that
 
 if TYPE_CHECKING:
@@ -140,7 +140,10 @@ def test_no_write_is_lost_or_refused_while_nodes_of_two_releases_work_together(
             if name != NAMES[-1]:
                 assert cluster.view(name)["cluster_version"] == VERSION_BEFORE
         await_that(
-            lambda: {cluster.view(name)["cluster_version"] for name in NAMES} == {NEWEST},
+            lambda: (
+                {cluster.view(name)["cluster_version"] for name in NAMES}
+                == {NEWEST_CLUSTER_VERSION}
+            ),
             "the cluster version goes up",
         )
         written = len(writer.kept)

@@ -136,7 +136,7 @@ def test_a_record_of_somebody_else_is_left_alone(kind_type, connection, iam, nam
     assert kind.read(identifier, inputs, inputs) is None
     kind.delete(identifier, inputs)
 
-    assert iam.if_present(f"delete_{noun}", **named) is not None
+    assert iam.call_if_exists(f"delete_{noun}", **named) is not None
 
 
 def test_a_name_that_differs_only_in_case_is_not_adopted(connection, name):
@@ -167,7 +167,7 @@ def test_a_policy_can_be_edited_more_often_than_it_has_versions(connection, iam,
         inputs = {"policy_name": shared, "document": policy("s3:*") | {"Id": f"edit{number}"}}
         state = kind.update(shared, {}, inputs)
 
-    versions = iam.all_of("list_policy_versions", "Versions", PolicyArn=state["arn"])
+    versions = iam.list_all("list_policy_versions", "Versions", PolicyArn=state["arn"])
     assert [version["VersionId"] for version in versions] == ["v8", "v7", "v6", "v5", "v4"]
 
 

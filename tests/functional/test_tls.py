@@ -82,7 +82,9 @@ def test_bodies_stream_with_trailers_over_tls(server: _TlsServer) -> None:
     def connections() -> list[str]:
         return re.findall(r'"remote":"([^"]+)".*/tls-bucket/key', server.log_path.read_text())
 
-    wait_until(lambda: len(connections()) == 8, timeout_s=20, what="the log to have all requests")
+    wait_until(
+        lambda: len(connections()) == 8, timeout_s=20, description="the log to have all requests"
+    )
     assert len(set(connections())) == 1
 
 

@@ -210,7 +210,7 @@ def check_sigv2_query(data: bytes) -> None:
 
 def _check_sigv2(request: SignedRequest) -> None:
     with suppress(S3Error):
-        if version_2.is_claimed(request):
+        if version_2.is_used_by(request):
             parsed = version_2.parse(request)
             version_2.verify(request, parsed, vectors.SECRET_ACCESS_KEY, "", _NOW_MS)
 

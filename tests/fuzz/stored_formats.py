@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING
 
 import msgspec
 
-from rucket.datadir.key_registry import decode_register, encode_register
+from rucket.datadir.key_registry import decode_registry, encode_registry
 from rucket.model.crc32c import crc32c
 from rucket.model.encryption import decode_encryption_record, encode_encryption_record
 from rucket.model.errors import CorruptionError, EncryptionKeyError, UnknownFormatError
@@ -44,7 +44,7 @@ from rucket.store.backups.manifest import CLUSTER_BACKUP
 from rucket.store.blobs.blob_file_format import (
     FOOTER_SIZE_BYTES,
     Footer,
-    decode_checks,
+    decode_checksums,
     decode_footer,
     encode_tail,
 )
@@ -172,7 +172,7 @@ def check_segment(data: bytes) -> None:
         with suppress(*_REFUSALS):
             ends = [end for _, end in read_frames("segment", segment, None)]
             assert ends == sorted(ends, key=lambda end: end.offset)
-            assert ends[-1].offset <= wal_frame.blocks(len(segment))
+            assert ends[-1].offset <= wal_frame.round_up_to_block(len(segment))
 
 
 def check_command(data: bytes) -> None:
@@ -221,8 +221,8 @@ _ROW_CODECS: dict[str, rows.Codec[object]] = {
 def check_row_key(data: bytes) -> None:
     """The key of an UPLOADS row; keys that `ordered` didn't make say so."""
     with suppress(ValueError):
-        text, end = rows.unordered(data, 0)
-        assert rows.unordered(rows.ordered(text), 0) == (text, len(rows.ordered(text)))
+        text, end = rows.decode_ordered(data, 0)
+        assert rows.decode_ordered(rows.ordered(text), 0) == (text, len(rows.ordered(text)))
         assert end <= len(data)
 
 
@@ -239,7 +239,7 @@ def check_blob_tail(data: bytes) -> None:
 
 
 def _check_checks(table: bytes, footer: Footer) -> None:
-    checks = list(decode_checks(table, footer, "blob"))
+    checks = list(decode_checksums(table, footer, "blob"))
     again = encode_tail(footer.blob_id, footer.data_size_bytes, checks)
     encoded = decode_footer(again, "blob")
     assert encoded.checks_crc == footer.checks_crc
@@ -266,9 +266,9 @@ def check_packed_record(data: bytes) -> None:
 def check_moved_map(data: bytes) -> None:
     """Where the blobs that were born in a segment are now."""
     with suppress(*_REFUSALS):
-        places = moved_map_format.decode_moved_map(data, bytes(range(6)), "map")
-        encoded = moved_map_format.encode_moved_map(bytes(range(6)), places)
-        assert moved_map_format.decode_moved_map(encoded, bytes(range(6)), "map") == places
+        places = moved_map_format.decode_relocation_map(data, bytes(range(6)), "map")
+        encoded = moved_map_format.encode_relocation_map(bytes(range(6)), places)
+        assert moved_map_format.decode_relocation_map(encoded, bytes(range(6)), "map") == places
 
 
 def check_hello(data: bytes) -> None:
@@ -368,8 +368,8 @@ def check_encrypted_body(data: bytes) -> None:
 def check_key_register(data: bytes) -> None:
     """The list of the master keys in use."""
     with suppress(*_REFUSALS):
-        keys = decode_register(data, "register")
-        assert decode_register(encode_register(keys), "register") == keys
+        keys = decode_registry(data, "register")
+        assert decode_registry(encode_registry(keys), "register") == keys
 
 
 class _Zeros:

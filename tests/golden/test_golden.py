@@ -14,7 +14,7 @@ from typing import Any
 import msgspec
 import pytest
 
-from rucket.datadir.key_registry import decode_register
+from rucket.datadir.key_registry import decode_registry
 from rucket.datadir.member_registry import MEMBERS
 from rucket.model.crc32c import crc32c
 from rucket.model.encryption import EncryptionRecord, decode_encryption_record
@@ -22,8 +22,8 @@ from rucket.state import rows
 from rucket.state.commands import Command, decode_command, encode_command
 from rucket.state.entities import ENTITY
 from rucket.state.outcomes import decode_outcome, encode_outcome
-from rucket.store.blobs.blob_file_format import decode_checks, decode_footer
-from rucket.store.blobs.packed.moved_map_format import decode_moved_map
+from rucket.store.blobs.blob_file_format import decode_checksums, decode_footer
+from rucket.store.blobs.packed.moved_map_format import decode_relocation_map
 from rucket.store.blobs.packed.segment_format import decode_record_header, decode_segment_header
 from rucket.store.wal.recovery import read_frames
 from tests.golden.values import (
@@ -134,13 +134,13 @@ def test_a_blob_tail_of_then_reads_as_its_fields() -> None:
     footer = decode_footer(data, "golden")
 
     assert (footer.blob_id, footer.data_size_bytes, footer.block_count) == (ID, 300_000, 3)
-    assert decode_checks(data[:12], footer, "golden") == (1, 2, 0xFFFFFFFF)
+    assert decode_checksums(data[:12], footer, "golden") == (1, 2, 0xFFFFFFFF)
 
 
 def test_an_encryption_record_of_then_reads_as_its_fields() -> None:
     """And so does the list of keys."""
     record = decode_encryption_record((_DIRECTORY / "encryption-record.v1").read_bytes())
-    keys = decode_register((_DIRECTORY / "key-register.v1").read_bytes(), "golden")
+    keys = decode_registry((_DIRECTORY / "key-register.v1").read_bytes(), "golden")
 
     assert record == EncryptionRecord(bytes(range(8)), ID, bytes(range(60)), 65_536)
     assert [key.id for key in keys] == ["0001020304050607", "f0f1f2f3f4f5f6f7"]
@@ -178,7 +178,7 @@ def test_a_map_of_moved_blobs_of_then_reads_as_its_places() -> None:
     """By the offset of birth."""
     data = (_DIRECTORY / "moved-map.v1").read_bytes()
 
-    assert decode_moved_map(data, PACKED_SEGMENT_ID, "golden") == MOVED_PLACES
+    assert decode_relocation_map(data, PACKED_SEGMENT_ID, "golden") == MOVED_PLACES
 
 
 def test_outcomes_of_then_read_as_they_were() -> None:

@@ -3,7 +3,7 @@ set. What their bytes are is in the files beside this one."""
 
 from __future__ import annotations
 
-from rucket.datadir.key_registry import RegisteredKey, encode_register
+from rucket.datadir.key_registry import RegisteredKey, encode_registry
 from rucket.datadir.member_registry import MEMBERS
 from rucket.model.bind_address import BindAddress
 from rucket.model.configurations import Tag, encode_configuration
@@ -65,10 +65,10 @@ from rucket.model.scrub_cursor import ScrubCursor, ScrubStage
 from rucket.ports.index import Table
 from rucket.ports.log import LogEntry
 from rucket.service.bucket_replication.notes import (
+    COMPARISON,
     FAILURE,
-    LOOK,
     Failure,
-    FailureName,
+    FailureKey,
     PendingComparison,
 )
 from rucket.state import entities, rows
@@ -136,11 +136,11 @@ from rucket.state.outcomes import (
     Rejected,
     encode_outcome,
     encode_outcome_row,
-    idle_row,
+    noop_row,
 )
 from rucket.store.backup_manifest import BACKUP_MANIFEST, BackupManifest
 from rucket.store.backups.blob_pieces import encode_piece
-from rucket.store.backups.manifest import CLUSTER_BACKUP, ClusterBackup, RowChunk, name_at
+from rucket.store.backups.manifest import CLUSTER_BACKUP, ClusterBackup, RowChunk, backup_name_at
 from rucket.store.blobs.blob_file_format import encode_tail
 from rucket.store.blobs.blob_ids import PackedOrigin, packed_blob_id
 from rucket.store.blobs.device_records import (
@@ -150,7 +150,7 @@ from rucket.store.blobs.device_records import (
     DeviceUse,
     KnownDevice,
 )
-from rucket.store.blobs.packed.moved_map_format import Place, encode_moved_map
+from rucket.store.blobs.packed.moved_map_format import RecordLocation, encode_relocation_map
 from rucket.store.blobs.packed.segment_format import (
     TOMBSTONE,
     RecordHeader,
@@ -300,7 +300,10 @@ OUTCOMES: list[Outcome] = [
 
 PACKED_SEGMENT_ID = bytes(range(6))
 PACKED_BODIES = (b"a packed blob", b"one that was deleted", b"m" * 5000)
-MOVED_PLACES = {4096: Place(3, OTHER_ID[:6], 8192), 1 << 30: Place(3, ID[6:12], 4096)}
+MOVED_PLACES = {
+    4096: RecordLocation(3, OTHER_ID[:6], 8192),
+    1 << 30: RecordLocation(3, ID[6:12], 4096),
+}
 
 
 def _packed_segment() -> bytes:
@@ -327,7 +330,7 @@ def golden_bytes() -> dict[str, bytes]:
     files = {
         "wal-segment.v1": header.encode() + frame,
         "packed-segment.v1": _packed_segment(),
-        "moved-map.v1": encode_moved_map(PACKED_SEGMENT_ID, MOVED_PLACES),
+        "moved-map.v1": encode_relocation_map(PACKED_SEGMENT_ID, MOVED_PLACES),
         "blob-tail.v1": encode_tail(ID, 300_000, [1, 2, 0xFFFFFFFF]),
         "row-object.v1": rows.OBJECT.encode(METADATA),
         "row-content.v1": rows.CONTENT.encode(CONTENT),
@@ -366,7 +369,7 @@ def golden_bytes() -> dict[str, bytes]:
         ScrubCursor(1_790_000_000_000, ScrubStage.BLOBS, 0, ID, 8_388_608, 1, 1_789_000_000_000)
     )
     files["log-cursor.v1"] = LOG_CURSOR.encode(1_234_567)
-    files["row-outcome.v2"] = b"".join(idle_row(7))
+    files["row-outcome.v2"] = b"".join(noop_row(7))
     files["backup-manifest.v1"] = BACKUP_MANIFEST.encode(
         BackupManifest(
             "0123456789abcdef",
@@ -380,7 +383,7 @@ def golden_bytes() -> dict[str, bytes]:
         )
     )
     cluster_backup = ClusterBackup(
-        name_at(1_790_000_000_000),
+        backup_name_at(1_790_000_000_000),
         1_790_000_000_000,
         "0123456789abcdef",
         71,
@@ -420,7 +423,7 @@ def _of_encryption() -> dict[str, bytes]:
     ]
     return {
         "encryption-record.v1": encode_encryption_record(record),
-        "key-register.v1": encode_register(keys),
+        "key-register.v1": encode_registry(keys),
     }
 
 
@@ -453,10 +456,10 @@ def _of_replication() -> dict[str, bytes]:
     )
     spans = RuleSpan(rule, HLC), RuleSpan(rule, HLC - 1, HLC)
     look = PendingComparison("bucket", "a/1", HLC, is_of_failures=True, refreshes=True)
-    failure = FailureName(7, "a/1", VersionName(HLC, ID), "there")
+    failure = FailureKey(7, "a/1", VersionName(HLC, ID), "there")
     return {
         "replication-rules.v1": encode_configuration(StoredReplication("role", spans)),
-        "replication-look.v1": LOOK.encode(look),
+        "replication-look.v1": COMPARISON.encode(look),
         "replication-failure.v1": failure.encode() + FAILURE.encode(Failure("AccessDenied", 7)),
     }
 

@@ -162,7 +162,7 @@ def wait_for_node(address: str) -> None:
     wait_until(
         lambda: probe(f"http://{address}:9000", timeout_s=2.0) is Health.READY,
         timeout_s=WAIT_S_MAX,
-        what=f"the node of {address} to be ready",
+        description=f"the node of {address} to be ready",
     )
 
 

@@ -36,7 +36,7 @@ def figures_of(event: Event, attempts: Sequence[Attempt]) -> dict[str, Cell]:
         "step": event.name,
         "duration_s": round(event.end_s - event.start_s, 1),
         **_figures(met),
-        "recovery_s": round(event.end_s - event.mending_s, 1),
+        "recovery_s": round(event.end_s - event.repair_start_s, 1),
     }
 
 
@@ -68,7 +68,9 @@ def summary_lines(judged: RunResult) -> list[str]:
     lines = [_line(table.columns), f"|---{'|---:' * (len(table.columns) - 1)}|"]
     lines += [_line(row) for row in table.rows]
     for verdict in judged.verdicts:
-        lines.append(f"{'kept  ' if verdict.kept else 'BROKEN'} {verdict.promise}: {verdict.seen}")
+        lines.append(
+            f"{'kept  ' if verdict.passed else 'BROKEN'} {verdict.guarantee}: {verdict.observed}"
+        )
         lines += [f"    {problem}" for problem in verdict.problems]
     return lines
 

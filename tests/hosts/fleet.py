@@ -66,7 +66,7 @@ class Marks:
                 wait_until(
                     partial(_succeeds, client, call, key),
                     timeout_s=_RECOVERY_TIMEOUT_S,
-                    what=f"{call} of {key} at {client.meta.endpoint_url}",
+                    description=f"{call} of {key} at {client.meta.endpoint_url}",
                 )
 
 
@@ -170,7 +170,7 @@ class Fleet:
         wait_until(
             lambda: all(probe(one, timeout_s=2.0) is Health.READY for one in endpoints),
             timeout_s=_RECOVERY_TIMEOUT_S,
-            what="all nodes to be ready",
+            description="all nodes to be ready",
         )
         assert self._marks is not None, "the stack is up"
         self._marks.await_replication()
@@ -244,7 +244,7 @@ class Fleet:
             wait_until(
                 lambda: probe(endpoint, timeout_s=2.0) is Health.READY,
                 timeout_s=_RECOVERY_TIMEOUT_S,
-                what=f"the endpoint of {region} to lead somewhere",
+                description=f"the endpoint of {region} to lead somewhere",
             )
             yield endpoint
         finally:

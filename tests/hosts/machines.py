@@ -146,7 +146,7 @@ class Machines:
                     os.kill(pid, signal.SIGKILL)
             return not pids
 
-        wait_until(is_gone, timeout_s=_START_TIMEOUT_S, what=f"{address} to be gone")
+        wait_until(is_gone, timeout_s=_START_TIMEOUT_S, description=f"{address} to be gone")
         process.wait()
 
     def restart(self, address: str) -> None:
@@ -260,7 +260,7 @@ class Machines:
         wait_until(
             lambda: _answers(self.ssh_config, address),
             timeout_s=_START_TIMEOUT_S,
-            what=f"{address} to let somebody in",
+            description=f"{address} to let somebody in",
         )
 
     def _root(self, address: str) -> Path:

@@ -16,10 +16,10 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from chaos.execution import play
-from chaos.scenario import Hypothesis, Load, Need, Planned, Scenario
+from chaos.execution import run_scenario
+from chaos.scenario import Hypothesis, Load, PlannedFault, Requirement, Scenario
 from chaos.stage import Stage
-from rucket_platform.command_line import ExitCode, positive, run_command
+from rucket_platform.command_line import ExitCode, positive_int, run_command
 from rucket_platform.errors import FaultError, PlatformError
 from rucket_platform.reports.folder import check_folder, write_folder
 from tests.hosts.deployment import build_release
@@ -68,11 +68,11 @@ class Step:
 
     def _do(self, action: Callable[[], None]) -> None:
         try:
-            with PROGRESS.step(f"{self.name}: {action.__name__}", usually="minutes"):
+            with PROGRESS.step(f"{self.name}: {action.__name__}", typical_duration="minutes"):
                 action()
         except (PlatformError, AssertionError) as error:
             self.problem = self.problem or str(error)
-            PROGRESS.say(f"{self.name}: {error}")
+            PROGRESS.log(f"{self.name}: {error}")
 
 
 def _steps(fleet: Fleet | PodFleet, options: argparse.Namespace) -> dict[str, tuple[Step, float]]:
@@ -98,28 +98,28 @@ def _steps(fleet: Fleet | PodFleet, options: argparse.Namespace) -> dict[str, tu
 def _scenario(steps: Sequence[tuple[Step, float]], options: argparse.Namespace) -> Scenario:
     faults, at_s = [], options.calm_s
     for step, lasts_s in steps:
-        faults.append(Planned(step, at_s, lasts_s))
+        faults.append(PlannedFault(step, at_s, lasts_s))
         at_s += lasts_s + options.calm_s
     return Scenario(
         f"{options.substrate}-proof",
         "Machines are added, upgraded, rebooted, lost and cut off: clients notice nothing.",
         tuple(faults),
         duration_s=at_s,
-        needs=frozenset({Need.DEPLOYMENT}),
+        needs=frozenset({Requirement.DEPLOYMENT}),
         load=Load(
             client_count=_CLIENT_COUNT,
             key_count=16,
             sizes_bytes=(100, 9_000, 100_000),
-            keeps_versions=True,
-            is_described=True,
+            is_versioned=True,
+            has_metadata=True,
             pause_s_max=2 * _CLIENT_COUNT / options.rate,
             has_retries=True,
         ),
         hypothesis=Hypothesis(
-            calm_success_share_min=1.0,
+            baseline_success_share_min=1.0,
             fault_success_share_min=1.0,
             recovery_s_max=_UNLIMITED_S,
-            same_s_max=300.0,
+            convergence_max_s=300.0,
             overlap_min=0.0,
         ),
     )
@@ -128,7 +128,7 @@ def _scenario(steps: Sequence[tuple[Step, float]], options: argparse.Namespace) 
 def _notify(event: Event, attempts: Sequence[Attempt]) -> None:
     """Say at once what a step has cost: a run that is cut off has no table."""
     told = figures_of(event, attempts).items()
-    PROGRESS.say(", ".join(f"{name} {value}" for name, value in told))
+    PROGRESS.log(", ".join(f"{name} {value}" for name, value in told))
 
 
 @contextmanager
@@ -158,7 +158,7 @@ def _run(options: argparse.Namespace) -> int:
         chosen = [known[step] for step in options.steps]
         scenario = _scenario(chosen, options)
         with fleet.entrances() as target:
-            judged = play(scenario, Stage(target, ()), options.seed, PROGRESS, _notify)
+            judged = run_scenario(scenario, Stage(target, ()), options.seed, PROGRESS, _notify)
     problems = {step.name: step.problem for step, _ in chosen if step.problem}
     judged = with_steps(judged, problems)
     write_folder(options.report, steps_report(judged, started, options.substrate))
@@ -190,10 +190,17 @@ def proof_parser(
     }
     for name, (usual_s, about) in seconds.items():
         parser.add_argument(
-            name, type=positive, default=usual_s, metavar="SECONDS", help=f"{about} (%(default)g)"
+            name,
+            type=positive_int,
+            default=usual_s,
+            metavar="SECONDS",
+            help=f"{about} (%(default)g)",
         )
     parser.add_argument(
-        "--rate", type=positive, default=5, help="requests a second of all clients (%(default)g)"
+        "--rate",
+        type=positive_int,
+        default=5,
+        help="requests a second of all clients (%(default)g)",
     )
     parser.add_argument("--seed", type=int, default=1, help="of the clients' choices (%(default)s)")
     parser.add_argument(

@@ -99,4 +99,6 @@ def _wait_for_objects(client: S3Client, keys: list[str]) -> None:
         left[:] = unreadable(client, _BUCKET, left)
         return not left
 
-    wait_until(partial(has_all, list(keys)), timeout_s=WAIT_S_MAX, what="all objects to replicate")
+    wait_until(
+        partial(has_all, list(keys)), timeout_s=WAIT_S_MAX, description="all objects to replicate"
+    )

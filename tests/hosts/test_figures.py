@@ -12,7 +12,7 @@ _STARTED = "2030-01-01T00:00:00Z"
 _SEEN = RunResult(
     Scenario("hosts-proof", "", ()),
     seed=1,
-    verdicts=(Verdict("availability", kept=True, seen="all"),),
+    verdicts=(Verdict("availability", passed=True, observed="all"),),
     events=(Event("grow", 10, 40, 42.5), Event("cut", 50, 60, 70)),
     attempts=(
         Attempt("GetObject", 5, 5.1, ""),

@@ -67,7 +67,7 @@ class Node:
         wait_until(
             lambda: probe(f"http://{self.address}:{_PORT}", timeout_s=2.0) is Health.READY,
             timeout_s=WAIT_S_MAX,
-            what="the node to be ready",
+            description="the node to be ready",
         )
 
 
@@ -121,7 +121,7 @@ def test_objects_and_scheduled_backups_reach_their_disks(node: Node) -> None:
     wait_until(
         lambda: bool(node.run('find "$1" -type f -path "*/backups/*" || true', _BACKUP)),
         timeout_s=WAIT_S_MAX,
-        what="the first scheduled backup",
+        description="the first scheduled backup",
     )
     assert node.run("systemd-analyze verify /etc/systemd/system/rucket.service 2>&1") == ""
     assert "photos" in node.run("rucket admin bucket list")
@@ -158,7 +158,7 @@ def test_a_node_stays_down_until_its_data_disk_is_mounted_again(node: Node) -> N
     wait_until(
         lambda: f"No disk is mounted at {_FIRST_DISK}" in node.run("journalctl -u rucket"),
         timeout_s=WAIT_S_MAX,
-        what="the log to name the disk",
+        description="the log to name the disk",
     )
     assert node.run('ls -A "$1"', _DATA) == ""
     node.mount(_FIRST_DISK)

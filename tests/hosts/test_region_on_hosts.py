@@ -213,13 +213,13 @@ def test_a_load_balancer_of_the_manual_leads_past_a_dead_node(
         wait_until(
             lambda: all(is_ready(one) for one in machines.addresses if one != dead),
             timeout_s=WAIT_S_MAX,
-            what="the others to have a leader",
+            description="the others to have a leader",
         )
         assert all(works(f"https://{balancer}") for _ in range(2 * len(NAMES)))
     finally:
         machines.run(balancer, f"systemctl stop {program}")
     machines.restart(dead)
-    wait_until(lambda: is_ready(dead), timeout_s=WAIT_S_MAX, what="the node to be back")
+    wait_until(lambda: is_ready(dead), timeout_s=WAIT_S_MAX, description="the node to be back")
 
 
 def _client_that_tries_once(outputs: dict[str, Any], endpoint: str) -> S3Client:

@@ -95,7 +95,7 @@ def _up_at_work(deployment: Deployment, *variables: str) -> Iterator[subprocess.
             return log.exists() and bool(re.search(r"HostNode \S+ updating", log.read_text()))
 
         try:
-            wait_until(is_at_work, timeout_s=COMMAND_TIMEOUT_S, what="a node to be changed")
+            wait_until(is_at_work, timeout_s=COMMAND_TIMEOUT_S, description="a node to be changed")
             yield process
         finally:
             if process.poll() is None:

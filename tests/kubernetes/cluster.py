@@ -68,7 +68,7 @@ class Cluster:
             run("ip", "route", "add", node.pods, "via", node.address)
             node.switch_on()
         self._route_services()
-        wait_until(self._all_take_pods, timeout_s=_TIMEOUT_S, what="all nodes to take pods")
+        wait_until(self._all_take_pods, timeout_s=_TIMEOUT_S, description="all nodes to take pods")
 
     def close(self) -> None:
         """End all of its processes."""
@@ -198,7 +198,7 @@ class Cluster:
         wait_until(
             lambda: succeeds("kubectl", f"--kubeconfig={self.kubeconfig}", "get", "--raw=/readyz"),
             timeout_s=_TIMEOUT_S,
-            what="the API of Kubernetes",
+            description="the API of Kubernetes",
         )
         alone = (f"--kubeconfig={self.kubeconfig}", "--leader-elect=false", "--secure-port=0")
         self._start("kube-scheduler", *alone)

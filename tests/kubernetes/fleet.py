@@ -139,7 +139,7 @@ class PodFleet:
             wait_until(
                 partial(are_ready, region["name"], region["kubernetes"]["replicas"]),
                 timeout_s=_TIMEOUT_S,
-                what=f"all pods of {region['name']} to be ready",
+                description=f"all pods of {region['name']} to be ready",
             )
 
     def _make(self, name: str) -> None:

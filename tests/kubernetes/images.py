@@ -12,8 +12,8 @@ from functools import partial
 from pathlib import Path
 from typing import Final
 
-from rucket.state.cluster_version import NEWEST
-from rucket_platform.image.context import ContextPlan, lay_out
+from rucket.state.cluster_version import NEWEST_CLUSTER_VERSION
+from rucket_platform.image.context import ContextPlan, prepare_context
 from rucket_platform.substrates.neighbours import locked
 from tests.deploy.project import REPOSITORY
 from tests.hosts.machines import python_of_system
@@ -37,7 +37,7 @@ def save_images(directory: Path) -> None:
     plan = ContextPlan(context, architecture(), python_of_system())
     base, own = directory / "base.tar", directory / "rucket.tar"
     with locked(context):
-        lay_out(plan, lambda _: None)
+        prepare_context(plan, lambda _: None)
         settings = _follow_dockerfile(context, own)
         _write_next_layer(context, directory / "next.tar")
     write_python_layer(base, _PROGRAMS)
@@ -53,7 +53,10 @@ def _write_next_layer(context: Path, layer: Path) -> None:
     module = Path("app/rucket/state/cluster_version.py")
     source = (context / module).read_text()
     files = {
-        module: source.replace(f"NEWEST: Final = {NEWEST}", f"NEWEST: Final = {NEWEST + 1}"),
+        module: source.replace(
+            f"NEWEST: Final = {NEWEST_CLUSTER_VERSION}",
+            f"NEWEST: Final = {NEWEST_CLUSTER_VERSION + 1}",
+        ),
         # By this name a layer removes a file of those below: the module's bytecode.
         **{
             module.parent / "__pycache__" / f".wh.{bytecode.name}": ""

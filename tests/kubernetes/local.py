@@ -63,7 +63,7 @@ def main(command: list[str]) -> int:
         ensure_helm(progress)
         programs = ensure_conda_programs("Kubernetes", _VERSION, _CONDA_PACKAGES, progress)
         with tempfile.TemporaryDirectory(prefix="rucket-kubernetes-") as directory:
-            with progress.step("making the image", usually="10 to 40 seconds"):
+            with progress.step("making the image", typical_duration="10 to 40 seconds"):
                 save_images(Path(directory))
             return _run_apart(command, Path(directory), programs)
     except PlatformError as error:
@@ -101,7 +101,7 @@ def ensure_conda_programs(
     if not (kept / "complete").exists():
         shutil.rmtree(kept, ignore_errors=True)  # of an installation that was cut off
         create = ["micromamba", "create", "--yes", "--prefix", str(kept), "--channel"]
-        with progress.step(f"installing {title} {version}, once", usually="30 seconds"):
+        with progress.step(f"installing {title} {version}, once", typical_duration="30 seconds"):
             code, said = run_build([*create, "conda-forge", *packages], timeout_s=_INSTALL_S)
         if code != 0:
             raise ToolError(f"micromamba can't install {title}:\n{said[-2000:]}")
@@ -140,7 +140,7 @@ def _run_apart(command: list[str], directory: Path, programs: Path) -> int:
         signal.signal(signal.SIGINT, signal.SIG_IGN)
         process.kill()
         process.wait()
-        wait_until(lambda: _remove_cgroups(cgroup), timeout_s=_END_S, what="all pods to end")
+        wait_until(lambda: _remove_cgroups(cgroup), timeout_s=_END_S, description="all pods to end")
 
 
 def _remove_cgroups(name: str) -> bool:

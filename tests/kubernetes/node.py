@@ -117,7 +117,7 @@ class Node:
                 stderr=file,
                 start_new_session=True,
             )
-        wait_until(lambda: "cable" in log.read_text(), timeout_s=_TIMEOUT_S, what=self.name)
+        wait_until(lambda: "cable" in log.read_text(), timeout_s=_TIMEOUT_S, description=self.name)
         # The same card after each start, or others would send to the one before for a while.
         card = ("name", "eth0", "address", f"02:00:00:00:00:{self._number:02x}")
         run("ip", "link", "add", self.name, "type", "veth", "peer", *card, "netns", self._pid())
@@ -141,7 +141,7 @@ class Node:
         wait_until(
             lambda: not any(run("losetup", "--associated", disk) for disk in disks),
             timeout_s=_TIMEOUT_S,
-            what=f"the disks of {self.name} to be unmounted",
+            description=f"the disks of {self.name} to be unmounted",
         )
 
     def end(self) -> None:

@@ -105,7 +105,7 @@ class Release:
     def await_warning(self, reason: str, text: str) -> None:
         """Returns once the guard has recorded an event that contains `text`."""
         events = ("get", "events", f"--field-selector=reason={reason}", "-o=jsonpath={..message}")
-        wait_until(lambda: text in self.kubectl(*events), timeout_s=WAIT_S_MAX, what=reason)
+        wait_until(lambda: text in self.kubectl(*events), timeout_s=WAIT_S_MAX, description=reason)
 
     def wait_for(self, pod: str, *, is_ready: bool) -> None:
         """Returns once Kubernetes takes `pod` for ready, or not."""
@@ -162,7 +162,7 @@ class Release:
         found = self.get(f"secret/{self._name}")["data"]
         keys = {name: base64.b64decode(value).decode() for name, value in found.items()}
         with closing(s3_client(endpoint, keys["access_key"], keys["secret_key"])) as client:
-            wait_until(lambda: _answers(client), timeout_s=WAIT_S_MAX, what=endpoint)
+            wait_until(lambda: _answers(client), timeout_s=WAIT_S_MAX, description=endpoint)
             yield client
 
 

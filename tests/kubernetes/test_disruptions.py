@@ -162,4 +162,4 @@ def _await_rollout(release: Release) -> None:
 
 
 def _await(condition: Callable[[], bool], what: str) -> None:
-    wait_until(condition, timeout_s=WAIT_S_MAX, what=what)
+    wait_until(condition, timeout_s=WAIT_S_MAX, description=what)

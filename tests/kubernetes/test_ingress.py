@@ -40,7 +40,7 @@ def _traefik(log: Path) -> Iterator[str]:
             wait_until(
                 lambda: probe(url, timeout_s=2.0) is Health.READY,
                 timeout_s=WAIT_S_MAX,
-                what="the ingress to lead to the pods",
+                description="the ingress to lead to the pods",
             )
             yield url
         finally:

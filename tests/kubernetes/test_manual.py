@@ -13,7 +13,7 @@ from typing import Final
 
 import pytest
 
-from rucket.state.cluster_version import NEWEST
+from rucket.state.cluster_version import NEWEST_CLUSTER_VERSION
 from rucket_platform.wait import wait_until
 from tests.deploy.project import REPOSITORY
 from tests.kubernetes.cluster import Cluster
@@ -132,7 +132,9 @@ def test_pods_come_and_go_with_their_objects(
             "kubectl -n storage exec store-rucket-0 -- "
             "rucket cluster remove-node store-rucket-4 -c /etc/rucket/rucket.toml"
         )
-        wait_until(lambda: len(store.nodes()) == 4, timeout_s=WAIT_S_MAX, what="a node to leave")
+        wait_until(
+            lambda: len(store.nodes()) == 4, timeout_s=WAIT_S_MAX, description="a node to leave"
+        )
         shell.type("kubectl -n storage scale statefulset/store-rucket --replicas=4")
         shell.examples["24h"] = "24h --force-conflicts"  # after `kubectl scale`
         with ThreadPoolExecutor(1) as pool:
@@ -150,7 +152,7 @@ def test_pods_come_and_go_with_their_objects(
 
 def _follow_job(shell: Terminal) -> str:
     probe = ("kubectl", "-n", "storage", "logs", "job/store-rucket-remove-nodes")
-    wait_until(lambda: succeeds(*probe), timeout_s=WAIT_S_MAX, what="the job to run")
+    wait_until(lambda: succeeds(*probe), timeout_s=WAIT_S_MAX, description="the job to run")
     return shell.type("kubectl -n storage logs -f job/store-rucket-remove-nodes").all
 
 
@@ -159,7 +161,7 @@ def test_volumes_grow_without_a_restart(shell: Terminal, store: Release) -> None
     wait_until(
         lambda: sorted(store.identities()) == _PODS,
         timeout_s=WAIT_S_MAX,
-        what="the pods of the test before to end",
+        description="the pods of the test before to end",
     )
     pods = store.identities()
 
@@ -195,7 +197,7 @@ def _slow_removal(store: Release) -> Iterator[None]:
         return "deletionTimestamp" in metadata and metadata["finalizers"] == [finalizer]
 
     def let_go() -> None:
-        wait_until(is_left_to_the_test, timeout_s=WAIT_S_MAX, what=f"the deletion of {name}")
+        wait_until(is_left_to_the_test, timeout_s=WAIT_S_MAX, description=f"the deletion of {name}")
         time.sleep(_SLOW_REMOVAL_S)
         set_finalizers()
 
@@ -229,7 +231,7 @@ def test_an_upgrade_goes_back_until_it_is_finished(
             "rucket cluster finish-upgrade -c /etc/rucket/rucket.toml"
         )
 
-    assert f"the upgrade is finalized; cluster version {NEWEST + 1}" in finished.out
+    assert f"the upgrade is finalized; cluster version {NEWEST_CLUSTER_VERSION + 1}" in finished.out
     bodies |= written
     store.check(_PODS[1], bodies)
 
@@ -279,7 +281,7 @@ def test_a_node_that_is_lost_with_its_disks_is_replaced(
     wait_until(
         lambda: store.identities().get("store-rucket-1") not in {None, pod["metadata"]["uid"]},
         timeout_s=WAIT_S_MAX,
-        what="the pod to be made anew",
+        description="the pod to be made anew",
     )
     shell.type("kubectl -n storage delete pvc/data-store-rucket-1 pod/store-rucket-1 --force")
 

@@ -47,7 +47,7 @@ def test_the_peer_key_is_rotated_while_a_client_writes(cluster: Cluster, release
         wait_until(
             lambda: "peer key" in release.kubectl("logs", "store-0", "-c", "rucket"),
             timeout_s=WAIT_S_MAX,
-            what="store-2 to be refused",
+            description="store-2 to be refused",
         )
         assert differing(client, bodies | written) == []
     assert len(written) > 10

@@ -32,18 +32,25 @@ def test_a_fault_takes_effect_and_is_taken_back(cluster: Cluster, release: Relea
 
     run("kubectl", "label", "namespace", release.namespace, "pod-security.kubernetes.io/enforce-")
     for fault in (PodFault.FREEZE, PodFault.CUT_OFF):
-        with pod.broken(fault):
+        with pod.inject_fault(fault):
             assert not is_ready()
-        wait_until(is_ready, timeout_s=WAIT_S_MAX, what=f"the pod that was {fault} to answer")
-    with pod.broken(PodFault.FILL):
+        wait_until(
+            is_ready, timeout_s=WAIT_S_MAX, description=f"the pod that was {fault} to answer"
+        )
+    with pod.inject_fault(PodFault.FILL):
         assert free_bytes() < 1 << 20
-    wait_until(lambda: free_bytes() > 1 << 30, timeout_s=WAIT_S_MAX, what="room on the volume")
+    wait_until(
+        lambda: free_bytes() > 1 << 30, timeout_s=WAIT_S_MAX, description="room on the volume"
+    )
 
     node.enlarge_disk(volume, 20 << 30)
-    with pytest.raises(FaultError, match="other pods may share it"), pod.broken(PodFault.FILL):
+    with (
+        pytest.raises(FaultError, match="other pods may share it"),
+        pod.inject_fault(PodFault.FILL),
+    ):
         pytest.fail("a file system far larger than its claim was filled")
     for fault in (PodFault.KILL, PodFault.DELETE):
         before = release.identities()
-        with pod.broken(fault):
+        with pod.inject_fault(fault):
             pass
         assert release.identities() != before

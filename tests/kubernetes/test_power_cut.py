@@ -38,7 +38,7 @@ def test_a_power_cut_of_the_leader_loses_nothing(cluster: Cluster, release: Rele
         assert differing(client, bodies) == []
 
     node.switch_on()
-    wait_until(lambda: _has_restarted(release, leader), timeout_s=WAIT_S_MAX, what=leader)
+    wait_until(lambda: _has_restarted(release, leader), timeout_s=WAIT_S_MAX, description=leader)
     release.wait_for(leader, is_ready=True)
     with release.client_of_pod(leader) as client:
         assert differing(client, bodies) == []
@@ -51,13 +51,15 @@ def _leader(release: Release) -> str:
         found.append(release.request("status")["leader"])
         return bool(found[-1])
 
-    wait_until(is_known, timeout_s=WAIT_S_MAX, what="a leader")
+    wait_until(is_known, timeout_s=WAIT_S_MAX, description="a leader")
     return str(found[-1])
 
 
 def _await_more(written: dict[str, bytes]) -> None:
     goal = len(written) + 10
-    wait_until(lambda: len(written) >= goal, timeout_s=WAIT_S_MAX, what="acknowledged writes")
+    wait_until(
+        lambda: len(written) >= goal, timeout_s=WAIT_S_MAX, description="acknowledged writes"
+    )
 
 
 def _has_restarted(release: Release, pod: str) -> bool:

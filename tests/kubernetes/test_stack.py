@@ -154,7 +154,7 @@ def test_a_region_goes_once_the_other_has_all_that_it_had(
     wait_until(
         lambda: not any(run("kubectl", "-n", name, "get", "pods,pvc") for name in REGIONS),
         timeout_s=WAIT_S_MAX,
-        what="pods and claims to be gone",
+        description="pods and claims to be gone",
     )
 
 

@@ -22,7 +22,7 @@ def test_a_certificate_is_renewed_in_place_or_changed_pod_by_pod(
     release.upgrade("persistence.size=5Gi", "tls.existingSecret=certificate", *others)
     assert "Succeeded" in release.helm("test", "store")
     assert "leader" in release.kubectl("exec", "store-0", "--", "rucket", "cluster", "status")
-    wait_until(lambda: release.may_evict("store-0"), timeout_s=WAIT_S_MAX, what="the guard")
+    wait_until(lambda: release.may_evict("store-0"), timeout_s=WAIT_S_MAX, description="the guard")
     assert [_shown(release, pod) for pod in PODS] == [first] * 3
     pods = release.identities()
 
@@ -30,7 +30,7 @@ def test_a_certificate_is_renewed_in_place_or_changed_pod_by_pod(
     wait_until(
         lambda: all(_shown(release, pod) == renewed for pod in PODS),
         timeout_s=WAIT_S_MAX,
-        what="pods to show the renewed certificate",
+        description="pods to show the renewed certificate",
     )
     assert release.identities() == pods
 
@@ -39,7 +39,7 @@ def test_a_certificate_is_renewed_in_place_or_changed_pod_by_pod(
     wait_until(
         lambda: "tls.key" in release.kubectl("get", "pods", "-o=jsonpath={..terminated.message}"),
         timeout_s=WAIT_S_MAX,
-        what="the last pod to refuse the key",
+        description="the last pod to refuse the key",
     )
     assert [_shown(release, pod) for pod in PODS[:2]] == [renewed] * 2
 

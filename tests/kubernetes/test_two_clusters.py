@@ -206,7 +206,7 @@ def _await_nothing(clusters: Clusters) -> None:
     wait_until(
         lambda: not any(one.kubectl("-n", _NAMESPACE, "get", kinds) for one in clusters.values()),
         timeout_s=WAIT_S_MAX,
-        what="both namespaces to be empty",
+        description="both namespaces to be empty",
     )
 
 
@@ -239,7 +239,7 @@ def _topology(*, eu: str | None = None, us: str = "other") -> dict[str, Any]:
 def _provide_load_balancer(region: str, cluster: Cluster) -> str:
     """Do what the controller of a cloud does; return the address, which kube-proxy then serves."""
     asking = ("-n", _NAMESPACE, "get", "services", "-o=jsonpath={..spec.loadBalancerIP}")
-    wait_until(lambda: bool(cluster.kubectl(*asking)), timeout_s=_START_S, what="a Service")
+    wait_until(lambda: bool(cluster.kubectl(*asking)), timeout_s=_START_S, description="a Service")
     asked = cluster.kubectl(*asking)
     status = {"status": {"loadBalancer": {"ingress": [{"ip": asked}]}}}
     service = ("-n", _NAMESPACE, f"service/{region}-region")

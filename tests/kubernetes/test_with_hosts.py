@@ -91,7 +91,9 @@ def test_a_host_and_pods_replicate(machines: Machines, sockets: str, tmp_path: P
 def _provide_load_balancer() -> None:
     """Do what the controller of a cloud does; kube-proxy then serves the address."""
     service = ("-n", _REGION, f"service/{_REGION}-region")
-    wait_until(lambda: succeeds("kubectl", "get", *service), timeout_s=WAIT_S_MAX, what="a Service")
+    wait_until(
+        lambda: succeeds("kubectl", "get", *service), timeout_s=WAIT_S_MAX, description="a Service"
+    )
     asked = run("kubectl", "get", *service, "-o=jsonpath={.spec.loadBalancerIP}")
     status = {"status": {"loadBalancer": {"ingress": [{"ip": asked}]}}}
     run("kubectl", "patch", *service, "--subresource=status", "--patch", json.dumps(status))

@@ -22,8 +22,8 @@ if TYPE_CHECKING:
 _OLD, _NEW = MasterKey(b"o" * 32), MasterKey(b"n" * 32)
 _ENCRYPTIONS = {
     "off": ObjectEncryption(KeyRing(_OLD, (_NEW,))),
-    "on": ObjectEncryption(KeyRing(_OLD, (_NEW,)), is_on=True),
-    "on, with the new key": ObjectEncryption(KeyRing(_NEW, (_OLD,)), is_on=True),
+    "on": ObjectEncryption(KeyRing(_OLD, (_NEW,)), is_enabled=True),
+    "on, with the new key": ObjectEncryption(KeyRing(_NEW, (_OLD,)), is_enabled=True),
 }
 
 

@@ -12,7 +12,7 @@ from rucket.runtime.system import SystemClock, SystemRandom
 from rucket.service.encryption.object_encryption import NO_ENCRYPTION, ObjectEncryption
 from rucket.service.gateway import ServiceContext, ServiceSettings
 from rucket.state.commands import RaiseClusterVersion
-from rucket.state.rules.abandoned_blobs import ABANDONS_BLOBS
+from rucket.state.rules.abandoned_blobs import ABANDON_BLOBS_VERSION
 from rucket.store.blobs.file_blobs import FileBlobs
 from rucket.store.index.sqlite_index import SqliteIndex, SqliteIndexReader
 from rucket.store.store import Store
@@ -152,7 +152,7 @@ class Node:
         """The same gateway at a time when every orphan is old enough. Files have the system's
         time, whatever the node's clock says. Raises the cluster version as a server's start does.
         """
-        self.run(self.store.commit(RaiseClusterVersion(bytes(16), ABANDONS_BLOBS)))
+        self.run(self.store.commit(RaiseClusterVersion(bytes(16), ABANDON_BLOBS_VERSION)))
         clock = SteppingClock()
         clock.step_ms = _ORPHANS_ARE_OLD_AFTER_MS
         return replace(self.gateway, clock=clock)

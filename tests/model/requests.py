@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, TypeVar
 
 from rucket.model.errors import S3Error
 from rucket.model.records import Checksum
-from rucket.service.authorization.decision import NOTHING_KNOWN, Access
+from rucket.service.authorization.decision import EMPTY_CONTEXT, Access
 from rucket.service.authorization.requester import Requester
 from rucket.service.identity import user_administration
 from rucket.service.identity.user_administration import NewAccessKey, UserRequest
@@ -105,7 +105,7 @@ class Client:
 
     async def delete_bucket(self, name: str, owner: str) -> None:
         """DeleteBucket."""
-        access = Access(requester(owner), "s3:DeleteBucket", None, NOTHING_KNOWN)
+        access = Access(requester(owner), "s3:DeleteBucket", None, EMPTY_CONTEXT)
         await buckets.delete_bucket(self._node.gateway, access, name)
 
     async def configure_bucket(self, name: str, what: str, document: bytes | None) -> None:

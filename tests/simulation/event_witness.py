@@ -20,7 +20,7 @@ from typing import TYPE_CHECKING
 from rucket.model.errors import DeliveryFailedError
 from rucket.state.apply import apply_entries
 from rucket.state.events import Event, EventKind, event_of
-from rucket.state.outcomes import RecentOutcomes, idle_between
+from rucket.state.outcomes import RecentOutcomes, noops_between
 from tests.simulator.errors import SimulationError
 from tests.unit.fakes import FakeIndex
 
@@ -93,7 +93,7 @@ class EventWitness:
         apply_entries([entry], self._rows, self._recent)
         event = event_of(entry)
         place = entry.sequence_number
-        if event is not None and not idle_between(self._rows, place, place):
+        if event is not None and not noops_between(self._rows, place, place):
             self._places[event.commit_id] = len(self._expected)
             self._expected.append(event)
 

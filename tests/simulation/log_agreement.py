@@ -68,15 +68,15 @@ class LogAgreement:
         Raises:
             DivergedError: another one sees it otherwise.
         """
-        if log.leads:
+        if log.is_leader:
             term = log.view().term
             if self._leaders.setdefault(term, name) != name:
                 raise DivergedError(f"{self._leaders[term]} and {name} lead in {term}")
-        is_removed = log.leads and log._name not in log._voters
+        is_removed = log.is_leader and log._name not in log._voters
         self._removed[name] = self._removed[name] + 1 if is_removed else 0
         if self._removed[name] > SCANS_MAX:
             raise DivergedError(f"{name} leads, and has been removed")
-        journal = log._journal
+        journal = log._raft_log
         for entry in journal.slice(journal.first_index, journal.commit_index):
             if self._terms.setdefault(entry.index, entry.term) != entry.term:
                 raise DivergedError(f"{name} has another entry {entry.index}")

@@ -10,7 +10,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
-from rucket.store.blobs.blob_ids import birth_of
+from rucket.store.blobs.blob_ids import blob_origin
 from rucket.store.sync_strategy import SyncMode
 
 if TYPE_CHECKING:
@@ -48,7 +48,7 @@ class LossWindow:
 
     def finished(self, process: Process, blob_id: BlobId) -> None:
         """A gateway process has finished a blob."""
-        birth = birth_of(blob_id)
+        birth = blob_origin(blob_id)
         assert birth is not None
         writer = process.name, birth.device_number
         if writer not in self._finished:

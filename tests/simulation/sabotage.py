@@ -13,7 +13,7 @@ import msgspec
 from rucket.model.errors import DeliveryFailedError
 from rucket.model.hlc import HlcClock, HlcTimestamp
 from rucket.model.records import StreamPosition
-from rucket.ports.index import Index, Row, Table, WholeRow
+from rucket.ports.index import FullRow, Index, Row, Table
 from rucket.ports.log import LogEntry
 from rucket.service.open_readers import OpenReaders
 from rucket.state.events import event_of
@@ -215,7 +215,7 @@ class _WithoutOutcomes:
         self._snapshot = snapshot
         self.get = snapshot.get
         self.get_with_attachment = snapshot.get_with_attachment
-        self.scan_whole = snapshot.scan_whole
+        self.scan_with_attachments = snapshot.scan_with_attachments
         self.scan_groups = snapshot.scan_groups
 
     def scan(self, table: Table, start: bytes, stop: bytes | None, limit: int) -> list[Row]:
@@ -257,12 +257,12 @@ class _WithoutOldVersions:
         self.get = transaction.get
         self.get_with_attachment = transaction.get_with_attachment
         self.scan = transaction.scan
-        self.scan_whole = transaction.scan_whole
+        self.scan_with_attachments = transaction.scan_with_attachments
         self.put = transaction.put
         self.delete = transaction.delete
         self.delete_range = transaction.delete_range
 
-    def put_all(self, table: Table, rows: Sequence[WholeRow]) -> None:
+    def put_all(self, table: Table, rows: Sequence[FullRow]) -> None:
         """See `Transaction.put_all`."""
         if table is not Table.OBJECT_VERSIONS:
             self._transaction.put_all(table, rows)
@@ -288,8 +288,8 @@ class SilentStamps(RowVersions):
     def __init__(self) -> None:
         super().__init__(bytearray(SIZE_BYTES))
 
-    def changes(self, table: Table, key: bytes) -> None:
-        """See `RowVersions.changes`."""
+    def mark_changed(self, table: Table, key: bytes) -> None:
+        """See `RowVersions.mark_changed`."""
 
 
 PLANTED_BUGS = {

@@ -12,7 +12,7 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
 from rucket.ports.transport import ConnectionLostError
-from rucket_platform.histories.history import Answer, History, Kind, Operation
+from rucket_platform.histories.history import History, Kind, Operation, OperationOutcome
 from tests.simulation.bodies import etag_of, etag_of_parts, make_body
 from tests.simulation.s3_client import S3Client, UnavailableError
 from tests.simulator.errors import SimulationError
@@ -88,7 +88,8 @@ class Book:
         return [
             (operation.key, self.etags[value])
             for operation in self.history.operations
-            if operation.kind in {Kind.WRITE, Kind.CREATE} and operation.answer is Answer.DONE
+            if operation.kind in {Kind.WRITE, Kind.CREATE}
+            and operation.outcome is OperationOutcome.DONE
             for value in operation.values
             if value is not None
         ]
@@ -190,7 +191,7 @@ class Client:
         self.count(f"{operation.kind.value} {answer}")
         if answer != "unknown":
             operation.ended_s = self._now_s()
-            operation.answer = Answer(answer)
+            operation.outcome = OperationOutcome(answer)
 
     async def _put(self) -> None:
         await self._write(self._random.choice(KEYS), Kind.WRITE)

@@ -18,8 +18,8 @@ from dataclasses import replace
 from functools import partial
 from typing import TYPE_CHECKING
 
-from rucket.daemon.membership.version_upgrade import raise_alone
-from rucket.jobs.compaction import PacedCompaction, named_blobs
+from rucket.daemon.membership.version_upgrade import raise_standalone_version
+from rucket.jobs.compaction import PacedCompaction, referenced_blobs
 from rucket.jobs.event_delivery import STREAM, EventDelivery
 from rucket.jobs.garbage import GarbageCollector, garbage_job
 from rucket.jobs.log_follower import FollowerPorts, LogFollower
@@ -31,7 +31,7 @@ from rucket.service.gateway import ConfiguredUser, ServiceContext, ServiceSettin
 from rucket.service.gc_watermark import publish_watermark, publish_watermark_periodically
 from rucket.state.rules.stream_rules import stream_position
 from rucket.store.blobs.blob_ids import packed_id_prefix
-from rucket.store.blobs.deferred_sync import DeferredSync, sync_in_time
+from rucket.store.blobs.deferred_sync import DeferredSync, run_sync_timer
 from rucket.store.blobs.device_blobs import DeviceBlobs
 from rucket.store.blobs.device_flags import DeviceFlag, DeviceFlags
 from rucket.store.blobs.device_preparation import DeviceOwner, DevicePaths, prepare_devices
@@ -271,7 +271,7 @@ class World:
         self.witness.log_was_opened(wal.last_sequence_number())
         await tasks.run_blocking(store.recover)
         tasks.spawn_essential(store.run(), "store")
-        await raise_alone(
+        await raise_standalone_version(
             store, self.machine.index_file.open(process), SimulatedRandom(self.scheduler, "version")
         )
         tasks.spawn_essential(self._flush_often(store, tasks), "flushes")
@@ -301,8 +301,8 @@ class World:
         devices = self._devices(process, self.settings.data_sync)
         gateway = self._make_gateway(process, devices)
         for number, blobs in devices.items():
-            if blobs.late is not None:
-                syncing = sync_in_time(gateway.tasks, number, blobs.late)
+            if blobs.deferred_sync is not None:
+                syncing = run_sync_timer(gateway.tasks, number, blobs.deferred_sync)
                 gateway.tasks.spawn_essential(syncing, "late-sync")
         name = f"{process.name}-{gateway.random.token_bytes(8).hex()}"
         lease = WatermarkFile(self._disk(process), _LEASES, name)
@@ -358,7 +358,7 @@ class World:
         follower = LogFollower(STREAM, self.settings.wrap_follower(ports))
 
         async def take_position_along() -> None:
-            await follower.take_along(self._cursors(process))
+            await follower.migrate_cursor(self._cursors(process))
             with ports.index.snapshot() as snapshot:
                 position = stream_position(snapshot, STREAM)
             if position is not None or gateway.cluster is None:  # a node may lack what others know
@@ -386,10 +386,14 @@ class World:
         return Compactor(
             blobs.packed,
             self.machine.clock,
-            lambda segment_id: named_blobs(gateway.index, packed_id_prefix(number, segment_id)),
+            lambda segment_id: referenced_blobs(
+                gateway.index, packed_id_prefix(number, segment_id)
+            ),
             _DEAD_RATIO_MIN,
             _Unobserved(),
-            MirrorCompactor(blobs.mirrors, self.machine.clock, partial(named_blobs, gateway.index)),
+            MirrorCompactor(
+                blobs.mirrors, self.machine.clock, partial(referenced_blobs, gateway.index)
+            ),
         )
 
     def _garbage(self, gateway: ServiceContext, process: Process) -> Job:
@@ -432,7 +436,7 @@ class World:
         }
 
     def _keeps_token(self, process: Process) -> Callable[[bytes], bool] | None:
-        """See `draw_token`."""
+        """See `generate_token`."""
         del process
 
     def _late_sync(self, process: Process, number: int, sync: SyncStrategy) -> DeferredSync | None:
@@ -441,8 +445,8 @@ class World:
         disk = self._disk(process)
 
         def failed(error: OperatingError) -> None:
-            marks = DeviceFlags(disk, _PLACES.marks)
-            marks.put_up(number, DeviceFlag.FAILED, DEVICES[number], str(error))
+            marks = DeviceFlags(disk, _PLACES.flags)
+            marks.set_flag(number, DeviceFlag.FAILED, DEVICES[number], str(error))
 
         return DeferredSync(disk, sync, self.machine.clock, SimulatedThreads(process), failed)
 
@@ -473,7 +477,7 @@ class World:
         devices = [
             BlobDevice(number, DEVICES[number], blobs) for number, blobs in by_number.items()
         ]
-        marks = DeviceFlags(disk, _PLACES.marks)
+        marks = DeviceFlags(disk, _PLACES.flags)
         return NodeBlobs(
             devices,
             disk,

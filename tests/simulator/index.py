@@ -13,7 +13,7 @@ from bisect import bisect_left, insort
 from contextlib import contextmanager
 from typing import TYPE_CHECKING, NamedTuple
 
-from rucket.ports.index import GroupEnd, Index, Row, Table, Transaction, WholeRow
+from rucket.ports.index import FullRow, Index, KeyGrouping, Row, Table, Transaction
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
@@ -158,9 +158,9 @@ class SimulatedSnapshot:
             found.append((key, rows.by_key[key].value))
         return found
 
-    def scan_whole(self, table: Table, start: bytes, limit: int) -> list[WholeRow]:
-        """See `Snapshot.scan_whole`."""
-        found: list[WholeRow] = []
+    def scan_with_attachments(self, table: Table, start: bytes, limit: int) -> list[FullRow]:
+        """See `Snapshot.scan_with_attachments`."""
+        found: list[FullRow] = []
         for key, value in self.scan(table, start, None, limit):
             row = self._find(table, key)
             assert row is not None
@@ -168,12 +168,12 @@ class SimulatedSnapshot:
         return found
 
     def scan_groups(
-        self, table: Table, start: bytes, stop: bytes, group_end: GroupEnd, limit: int
+        self, table: Table, start: bytes, stop: bytes, grouping: KeyGrouping, limit: int
     ) -> list[Row]:
         """See `ReadSnapshot.scan_groups`."""
         self._process.check_alive()
         rows = self._tables[table]
-        keys = first_of_groups(list(rows.range(start, stop)), group_end)
+        keys = first_of_groups(list(rows.range(start, stop)), grouping)
         return [(key, rows.by_key[key].value) for key in keys[:limit]]
 
     def _find(self, table: Table, key: bytes) -> _Value | None:
@@ -181,7 +181,7 @@ class SimulatedSnapshot:
         return self._tables[table].by_key.get(key)
 
 
-def first_of_groups(keys: list[bytes], group_end: GroupEnd) -> list[bytes]:
+def first_of_groups(keys: list[bytes], group_end: KeyGrouping) -> list[bytes]:
     """Of each group of keys, which are in order, the first one."""
     groups = [group_end.group(key) for key in keys]
     return [

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any, TypeVar
 
-from rucket.model.errors import DeviceHangsError, DeviceUnavailableError
+from rucket.model.errors import DeviceHungError, DeviceUnavailableError
 from tests.simulator.errors import Cancelled, ProcessKilled
 
 if TYPE_CHECKING:
@@ -186,16 +186,18 @@ class SimulatedTasks:
         """See `Tasks.run_on_device`."""
         if device in self._silent_devices:
             if device in self._hanging_devices:
-                raise DeviceHangsError(f"device {device} hangs")
+                raise DeviceHungError(f"device {device} hangs")
             self._silent_devices.discard(device)
         return await self._run(device, work, arguments)
 
-    async def run_near_device(self, device: int, work: Callable[..., T], *arguments: Any) -> T:
-        """See `Tasks.run_near_device`."""
+    async def run_cacheable_on_device(
+        self, device: int, work: Callable[..., T], *arguments: Any
+    ) -> T:
+        """See `Tasks.run_cacheable_on_device`."""
         return await self.run_on_device(device, work, *arguments)
 
-    async def result_of(self, device: int, awaitable: Awaitable[T]) -> T:
-        """See `Tasks.result_of`."""
+    async def await_device(self, device: int, awaitable: Awaitable[T]) -> T:
+        """See `Tasks.await_device`."""
         try:
             return await self.within(_DEVICE_PATIENCE_S, awaitable)
         except TimeoutError as error:

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 from rucket.ports.index import Table
 from rucket.store.checkpoints.files import list_checkpoints, verify_checkpoint
 from rucket.store.checkpoints.retention import CheckpointLogRetention
-from rucket.store.rebuilding import is_reached, load_checkpoint, replay_entries
+from rucket.store.rebuilding import is_replayable_from, load_checkpoint, replay_entries
 from rucket.store.wal.reader import log_extent, read_entries
 from tests.unit.fakes import FakeIndex
 
@@ -28,7 +28,7 @@ def all_rows_of(index: Index) -> list[TableRow]:
         return [
             (table, *row)
             for table in Table
-            for row in snapshot.scan_whole(table, b"", _ROW_COUNT_MAX)
+            for row in snapshot.scan_with_attachments(table, b"", _ROW_COUNT_MAX)
         ]
 
 
@@ -49,7 +49,7 @@ def check_rebuilding(disk: Disk, log: str, checkpoints: str, index: Index) -> No
     assert extent.first_sequence_number <= needed, "the log was let go of too early"
     wanted = all_rows_of(index)
     for checkpoint in found[-2:]:
-        assert is_reached(checkpoint, extent), f"{checkpoint} and {extent}"
+        assert is_replayable_from(checkpoint, extent), f"{checkpoint} and {extent}"
         rebuilt = FakeIndex()
         load_checkpoint(rebuilt, disk, checkpoint, _no_progress)
         entries = read_entries(disk, log, checkpoint.position)

@@ -35,7 +35,7 @@ if TYPE_CHECKING:
     from rucket.ports.index import Index
     from rucket.service.gateway import ServiceContext
     from rucket.state.outcomes import Outcome
-    from rucket.store.blobs.packed.compactor import _Copies
+    from rucket.store.blobs.packed.compactor import _RecordCopier
     from rucket.store.blobs.packed.segment_contents import SegmentContents
 
     Call = Callable[[], None]
@@ -333,16 +333,18 @@ class RashWal(Wal):
 class HastyCompactor(Compactor):
     """Has maps lead to copies that aren't durable."""
 
-    def _make_durable(self, copies: _Copies) -> None:
+    def _make_durable(self, copies: _RecordCopier) -> None:
         pass
 
 
 class DiscardingCompactor(Compactor):
     """Removes a segment before the maps lead to the copies."""
 
-    def _map(self, segment_id: bytes, contents: SegmentContents, copies: _Copies) -> int:
+    def _update_maps(
+        self, segment_id: bytes, contents: SegmentContents, copies: _RecordCopier
+    ) -> int:
         super()._remove(segment_id)
-        return super()._map(segment_id, contents, copies)
+        return super()._update_maps(segment_id, contents, copies)
 
     def _remove(self, segment_id: bytes) -> None:
         pass
@@ -366,14 +368,14 @@ ORDERINGS = (
     Mutant(
         "writes into a segment before its name is durable",
         _postponed(
-            f"{_SEGMENTS}.make_segment",
+            f"{_SEGMENTS}.activate_spare",
             "sync_directory",
             "rucket.store.wal.wal.Wal._write:write_at",
         ),
     ),
     Mutant(
         "names a segment before its header is durable",
-        _swapped(f"{_SEGMENTS}.make_segment", "sync_data", "sync_directory"),
+        _swapped(f"{_SEGMENTS}.activate_spare", "sync_data", "sync_directory"),
     ),
     Mutant("discards the log before the index is synced", Wiring(store=DiscardingStore), "flush"),
     Mutant(

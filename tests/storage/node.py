@@ -9,7 +9,7 @@ from __future__ import annotations
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING
 
-from rucket.jobs.compaction import named_blobs
+from rucket.jobs.compaction import referenced_blobs
 from rucket.model.names import BlobId
 from rucket.ports.index import Table
 from rucket.service.gateway import ServiceContext, ServiceSettings
@@ -21,7 +21,7 @@ from rucket.store.blobs.file_blobs import FileBlobs
 from rucket.store.blobs.packed.compactor import Compactor
 from rucket.store.blobs.packed.packed_blobs import PackedBlobs
 from rucket.store.blobs.packed.segment_writer import WriterPorts
-from rucket.store.checkpoints.retention import CheckpointKeeper, CheckpointLogRetention
+from rucket.store.checkpoints.retention import CheckpointLogRetention, CheckpointManager
 from rucket.store.rebuilding import CheckpointSource
 from rucket.store.store import Store
 from rucket.store.sync_strategy import ALWAYS, SyncStrategy
@@ -191,7 +191,7 @@ class Node:
         self.index: Index = machine.index_file.open(self.process)
         self.disk = disk
         self.has_checkpoints = layout.has_checkpoints
-        self.keeper = CheckpointKeeper(disk, CHECKPOINT_DIRECTORY, self.index)
+        self.keeper = CheckpointManager(disk, CHECKPOINT_DIRECTORY, self.index)
         self.store = wiring.store(
             wiring.log(self.wal),
             self.index,
@@ -218,7 +218,7 @@ class Node:
         self.compactor = wiring.compactor(
             self._blobs(disk, clock, maintenance, "compaction").packed,
             clock,
-            lambda segment_id: named_blobs(self.index, packed_id_prefix(0, segment_id)),
+            lambda segment_id: referenced_blobs(self.index, packed_id_prefix(0, segment_id)),
             _DEAD_RATIO_MIN,
             _Unobserved(),
         )

@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any
 
-from rucket.store.blobs.deferred_sync import sync_in_time
+from rucket.store.blobs.deferred_sync import run_sync_timer
 from tests.storage.claims import History
 from tests.storage.client import Client
 from tests.storage.images import Camera, Image, restore
@@ -110,7 +110,7 @@ class Life:
         async def serve() -> None:
             serving = tasks.spawn(self.node.store.run(), "store")
             syncing = [
-                tasks.spawn(sync_in_time(tasks, 0, late), "late-sync")
+                tasks.spawn(run_sync_timer(tasks, 0, late), "late-sync")
                 for late in self.node.late_syncs
             ]
             while not self.node.store.is_ready():

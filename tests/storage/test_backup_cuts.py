@@ -46,7 +46,7 @@ SITES = [
         "store/blobs/file_blobs.py",
     )
     # No backup calls it: `test_document_cuts` has its mutants.
-    if not site.function.endswith(".make_small_file")
+    if not site.function.endswith(".create_small_file")
 ]
 
 

@@ -28,7 +28,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
 
     from rucket.model.names import BlobId
-    from rucket.store.blobs.packed.moved_map_format import Place
+    from rucket.store.blobs.packed.moved_map_format import RecordLocation
     from tests.simulator.process import Process
 
 _DIRECTORY = "data"
@@ -149,10 +149,10 @@ class _Device:
         self.run(lambda blobs: found.update(blob_id for blob_id, _ in blobs.list_ids(None, 100)))
         return found
 
-    def place(self, blob_id: BlobId) -> Place:
+    def place(self, blob_id: BlobId) -> RecordLocation:
         """Where a blob is, or would be."""
-        found: list[Place] = []
-        self.run(lambda blobs: found.append(blobs.current_place(blob_id)))
+        found: list[RecordLocation] = []
+        self.run(lambda blobs: found.append(blobs.current_location(blob_id)))
         return found[0]
 
     def file_names(self) -> list[str]:

@@ -9,7 +9,7 @@ import pytest
 from rucket.model.errors import CorruptionError, DeviceError, OperatingError
 from rucket.store.blobs.blob_ids import PackedOrigin, new_file_blob_id, packed_blob_id
 from rucket.store.blobs.file_blobs import FileBlobs
-from rucket.store.blobs.replica_batch import write_copies
+from rucket.store.blobs.replica_batch import write_replicas
 from tests.simulator.process import SimulatedRandom
 from tests.storage.images import Camera, Image, blank_image, restore
 from tests.storage.power_cuts import LostError
@@ -58,13 +58,13 @@ def _take_and_cut(wrap: Wrap) -> None:
     }
     bodies[new_file_blob_id(1, files._random)] = b"x" * 5000
 
-    write_copies(disk, files, list(bodies.items()))
+    write_replicas(disk, files, list(bodies.items()))
 
     for survivor in after_power_cut(Camera(machine, index_file).take(), _THOROUGHNESS, 0):
         after, _ = restore(survivor.image, "look")
         later_disk, later = _files(after, lambda each: each)
         _check(later, bodies, survivor.label)
-        write_copies(later_disk, later, list(bodies.items()))
+        write_replicas(later_disk, later, list(bodies.items()))
         _check(later, bodies, f"again after {survivor.label}")
 
 
@@ -85,8 +85,8 @@ def test_a_copy_has_no_name_before_it_is_whole() -> None:
         call()
 
     disk, taking = _files(machine, lambda each: SyncWatcher(each, decide))
-    write_copies(disk, taking, [(new_file_blob_id(1, files._random), b"x" * 5000)])
-    writer = taking.take_copy(new_file_blob_id(1, files._random), None)
+    write_replicas(disk, taking, [(new_file_blob_id(1, files._random), b"x" * 5000)])
+    writer = taking.create_replica(new_file_blob_id(1, files._random), None)
     writer.write(b"y" * 5000)
     writer.finish()
 
@@ -106,7 +106,7 @@ def _replace_and_cut() -> int:
     _, files = _files(machine, lambda each: each)
     files.prepare()
     bodies = {new_file_blob_id(1, files._random): bytes([at]) * 5000 for at in range(2)}
-    write_copies(machine.device.attach(machine.start("first")), files, list(bodies.items()))
+    write_replicas(machine.device.attach(machine.start("first")), files, list(bodies.items()))
     images: list[Image] = []
 
     def decide(_: Site, call: Callable[[], None]) -> None:
@@ -114,7 +114,7 @@ def _replace_and_cut() -> int:
         call()
 
     disk, again = _files(machine, lambda each: SyncWatcher(each, decide))
-    write_copies(disk, again, list(bodies.items()))
+    write_replicas(disk, again, list(bodies.items()))
 
     count = 0
     for number, image in enumerate(images):
@@ -136,7 +136,7 @@ def test_a_copy_stays_when_the_one_that_comes_again_fails() -> None:
     disk, files = _files(machine, lambda each: each)
     files.prepare()
     bodies = {new_file_blob_id(1, files._random): b"x" * 5000}
-    write_copies(disk, files, list(bodies.items()))
+    write_replicas(disk, files, list(bodies.items()))
 
     def decide(called: Site, call: Callable[[], None]) -> None:
         if called.call == "sync_directory":
@@ -144,9 +144,9 @@ def test_a_copy_stays_when_the_one_that_comes_again_fails() -> None:
         call()
 
     failing_disk, failing = _files(machine, lambda each: SyncWatcher(each, decide))
-    failing._made_directories |= files._made_directories
+    failing._created_directories |= files._created_directories
     with pytest.raises(DeviceError):
-        write_copies(failing_disk, failing, list(bodies.items()))
+        write_replicas(failing_disk, failing, list(bodies.items()))
 
     _check(files, bodies, "after the failure")
 
@@ -164,7 +164,7 @@ def _repeat_unsynced_copy(is_skipped: Callable[[Site], bool]) -> None:
                 call()
 
         disk, taking = _files(machine, lambda each, decide=decide: SyncWatcher(each, decide))
-        write_copies(disk, taking, list(bodies.items()))
+        write_replicas(disk, taking, list(bodies.items()))
 
     for survivor in after_power_cut(Camera(machine, index_file).take(), _THOROUGHNESS, 0):
         after, _ = restore(survivor.image, "look")

@@ -25,7 +25,7 @@ def _start(
     directory = DataDirectory(_ROOT, machine.device.attach(machine.start("node")))
     random = SimulatedRandom(machine.scheduler, seed)
     identity = directory.prepare(machine.clock, random)
-    key = directory.make_sealing_key(random)
+    key = directory.ensure_sealing_key(random)
     crash_point("the end", camera)
     return identity.node_id, key
 

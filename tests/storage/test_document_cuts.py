@@ -15,7 +15,7 @@ from rucket.model.errors import CorruptionError
 from rucket.model.scrub_cursor import ScrubCursor, ScrubStage
 from rucket.store.log_cursors import LogCursors
 from rucket.store.scrub_cursor_file import ScrubCursorFile
-from rucket.store.small_documents import make_small_file, read_small_file
+from rucket.store.small_documents import create_small_file, read_small_file
 from tests.storage.images import Camera, Image, blank_image, restore
 from tests.storage.power_cuts import LostError
 from tests.storage.survivors import Thoroughness, after_power_cut
@@ -88,7 +88,7 @@ ALL_SITES = sites_in_source(
     "store/scrub_cursor_file.py",
     "datadir/key_registry.py",
 )
-SITES_OF_NEW_FILES = [site for site in ALL_SITES if site.function.endswith(".make_small_file")]
+SITES_OF_NEW_FILES = [site for site in ALL_SITES if site.function.endswith(".create_small_file")]
 SITES = [site for site in ALL_SITES if site not in SITES_OF_NEW_FILES]
 
 
@@ -159,7 +159,7 @@ def test_each_sync_of_a_document_is_needed(site: Site) -> None:
 def _cut_a_new_file(wrap: Wrap) -> None:
     path, data = "/data/new", bytes(range(256)) * 40
     images = _moments(
-        blank_image(("/", "/data")), "new", lambda disk: make_small_file(disk, path, data), wrap
+        blank_image(("/", "/data")), "new", lambda disk: create_small_file(disk, path, data), wrap
     )
     for number, image in enumerate(images):
         for survivor in after_power_cut(image, _THOROUGHNESS, number):

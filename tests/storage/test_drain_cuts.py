@@ -92,7 +92,9 @@ class _Process:
             for number, blobs in self.by_number.items()
         ]
         marks = DeviceFlags(disk, "/data/marks")
-        self.blobs = NodeBlobs(devices, disk, marks, random, machine.clock, are_moved=True)
+        self.blobs = NodeBlobs(
+            devices, disk, marks, random, machine.clock, has_relocated_blobs=True
+        )
 
 
 def _same(disk: Disk) -> Disk:
@@ -143,7 +145,7 @@ def _fill() -> _Stored:
     put(20_000)
     put(0)
     source.packed.close()
-    assert source.packed.directory.moved_map_ids()
+    assert source.packed.directory.relocation_map_ids()
     # All of it is durable: it was acknowledged long ago.
     image = Camera(machine, index_file).take()
     settled = next(

@@ -90,7 +90,7 @@ def _record_moments(skips: Skips) -> list[_Moment]:
         moments.append(_Moment(camera.take(), frozenset(acknowledged)))
 
     def store(device: DeviceBlobs, *indexes: int) -> None:
-        device.pack_copies([_COPIES[index] for index in indexes])
+        device.pack_replicas([_COPIES[index] for index in indexes])
         acknowledged.update(_COPIES[index][0] for index in indexes)
         note()
 
@@ -132,7 +132,7 @@ def _cut_at_every_moment(skips: Skips) -> int:
             assert {each for each, _ in device.list_ids(None, 10)} == reported
             _compact(device)
             _require(device, reported, f"compacted after {label}")
-            device.pack_copies(_COPIES)
+            device.pack_replicas(_COPIES)
             _require(device, set(_BODIES), f"stored again after {label}")
             count += 1
     return count
@@ -156,13 +156,13 @@ def _kill_report_and_cut(skips: Skips) -> None:
 def _replace_damaged_and_cut(skips: Skips) -> None:
     machine, index_file = restore(blank_image(("/", _DEVICE, f"{_DEVICE}/packed")), "damage")
     device = _start(machine, skips)
-    device.pack_copies(_COPIES)
+    device.pack_replicas(_COPIES)
     prefix, offset_bytes = locate(_COPIES[1][0])
     contents = machine.device.names.find(device.mirrors.directory.segment_path(prefix)).contents
     contents.write(offset_bytes + 1000, b"damage")
     contents.sync()
 
-    device.pack_copies([_COPIES[1]])
+    device.pack_replicas([_COPIES[1]])
 
     for later, label in _after_cuts(Camera(machine, index_file).take(), 0, skips):
         _require(later, set(_BODIES), label)
@@ -182,7 +182,7 @@ def test_a_damaged_record_does_not_return_to_hide_its_replacement() -> None:
 
 _SITES = sites_in_source("store/blobs/mirrors", "store/blobs/packed/group_sync.py")
 _CHECKS = {
-    "_settle": _kill_report_and_cut,
+    "_seal_or_free": _kill_report_and_cut,
     "_usable_header": _kill_report_and_cut,
     "delete": _replace_damaged_and_cut,
 }

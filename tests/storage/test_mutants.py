@@ -8,11 +8,12 @@ Mutants that survive, and why:
 
 | left out                     | why no cut can tell                                             |
 |------------------------------|-----------------------------------------------------------------|
-| ``SegmentFiles._make_spare:  | `make_segment` writes the header into the same file and          |
-| sync_data``                  | syncs that, zeros included, before the file gets its name. The   |
-|                              | earlier sync is there for its time and its errors: the zeros go  |
-|                              | to the device while nobody waits, and a device that refuses them |
-|                              | costs a spare, not the node.                                     |
+| ``SegmentFiles._create_spare:  | `activate_spare` writes the header into the same file and
+| | sync_data``                  | syncs that, zeros included, before the file gets its name. The
+| |                              | earlier sync is there for its time and its errors: the zeros go
+| |                              | to the device while nobody waits, and a device that refuses them
+| |                              | costs a spare, not the node.
+|
 """
 
 from __future__ import annotations
@@ -41,7 +42,7 @@ SITES = [
     if not site.function.startswith("rucket.store.small_documents.")
     or site.function.endswith(".rewrite_file")
 ]
-EQUIVALENT = frozenset({"rucket.store.wal.segment_files.SegmentFiles._make_spare:sync_data"})
+EQUIVALENT = frozenset({"rucket.store.wal.segment_files.SegmentFiles._create_spare:sync_data"})
 SHOWS_IN = {
     "rucket.store.blobs.file_blobs": "put blob",
     "rucket.store.blobs.packed": "put packed",

@@ -10,11 +10,11 @@ from typing import TYPE_CHECKING
 import pytest
 
 from rucket.model.errors import CorruptionError
-from rucket.recovery.accept_index import begin_log_behind
+from rucket.recovery.accept_index import replace_log
 from rucket.state.rows import put_applied_position
 from rucket.store.checkpoints.files import list_checkpoints, write_checkpoint
-from rucket.store.checkpoints.retention import forget_checkpoints_after
-from rucket.store.index.replacement import finish_replacement, replace_index, unfinished_path
+from rucket.store.checkpoints.retention import remove_checkpoints_after
+from rucket.store.index.replacement import finish_replacement, replace_index, staging_path
 from rucket.store.wal.reader import LogExtent, log_extent
 from rucket.store.wal.segment_files import segment_names
 from tests.storage.images import Camera, Image, blank_image, restore
@@ -45,9 +45,9 @@ KEEPING_SITES = sites_in_source("store/checkpoints/retention.py")
 LOG_SITES = [
     site
     for site in sites_in_source("store/small_documents.py")
-    if not site.function.endswith(".make_small_file")
+    if not site.function.endswith(".create_small_file")
 ]
-"""`begin_log` writes the first segment as a small file."""
+"""`create_empty_log` writes the first segment as a small file."""
 
 EQUIVALENT = SITES[2]
 """The sync after the new index has got its name: without it, who comes next carries on once more.
@@ -100,7 +100,7 @@ def _prepared() -> Image:
         for name, data in _OLD.items():
             _write(disk, f"{_DIRECTORY}/{name}", data, is_synced=True)
         disk.sync_directory(_DIRECTORY)
-        _write(disk, unfinished_path(_INDEX), _NEW["index.db"], is_synced=False)
+        _write(disk, staging_path(_INDEX), _NEW["index.db"], is_synced=False)
 
     return _moments(blank_image(("/", _DIRECTORY)), "prepare", prepare)[-1]
 
@@ -165,7 +165,7 @@ class _Tokens:
 
 
 def _begin(disk: Disk) -> None:
-    begin_log_behind(disk, _LOG, _REPLACED, 71, _Tokens())
+    replace_log(disk, _LOG, _REPLACED, 71, _Tokens())
 
 
 def _begin_everywhere(wrap: Wrap) -> int:
@@ -226,7 +226,7 @@ def _forget_for_good(wrap: Wrap) -> None:
 
     prepared = _moments(blank_image(("/",)), "prepare", prepare)[-1]
     end = _moments(
-        prepared, "forget", lambda disk: forget_checkpoints_after(disk, _CHECKPOINTS, 45), wrap
+        prepared, "forget", lambda disk: remove_checkpoints_after(disk, _CHECKPOINTS, 45), wrap
     )[-1]
     for survivor in after_power_cut(end, _THOROUGHNESS, "end"):
         machine, _ = restore(survivor.image, "look")
@@ -244,7 +244,7 @@ def test_the_sync_that_removes_a_checkpoint_is_needed() -> None:
     """Left out, the checkpoint comes back. (The other sync there, after a damaged one was renamed,
     is for whoever looks: the next checkpoint would find the damage again.)
     """
-    (site,) = [site for site in KEEPING_SITES if "forget_checkpoints_after" in site.function]
+    (site,) = [site for site in KEEPING_SITES if "remove_checkpoints_after" in site.function]
 
     with pytest.raises(LostError):
         _forget_for_good(_without(site))

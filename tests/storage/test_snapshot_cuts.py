@@ -58,7 +58,7 @@ def _log(bucket, row_count):
 
 
 def _with_seed(old_rows=()):
-    node, log = Machine(blank_image((PATHS.seed, PATHS.checkpoints))), _log("new", ROW_COUNT)
+    node, log = Machine(blank_image((PATHS.snapshot, PATHS.checkpoints))), _log("new", ROW_COUNT)
     with node.index.transaction() as transaction:
         for row in old_rows:
             transaction.put(*row)

@@ -30,7 +30,9 @@ _RELEASES = sorted(path.parent.name for path in RELEASED.glob("*/data.tar.xz"))
 def _rows(index: SqliteIndex) -> list[tuple[Table, bytes, bytes, bytes]]:
     with index.snapshot() as snapshot:
         return [
-            (table, *row) for table in Table for row in snapshot.scan_whole(table, b"", 100_000)
+            (table, *row)
+            for table in Table
+            for row in snapshot.scan_with_attachments(table, b"", 100_000)
         ]
 
 

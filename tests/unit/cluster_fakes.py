@@ -56,7 +56,7 @@ class FakeRepairBacklog(RepairBacklog):
     """Nodes that have nothing to do."""
 
     @override
-    def work(self) -> dict[str, Backlog]:
+    def backlogs(self) -> dict[str, Backlog]:
         return {}
 
     @override
@@ -76,7 +76,7 @@ class FakeRepairBacklog(RepairBacklog):
         return {}
 
     @override
-    def writable(self) -> set[str]:
+    def writable_nodes(self) -> set[str]:
         return set()
 
     @override

@@ -72,9 +72,9 @@ class FakeBlobs:
         del blob_id
         return 0
 
-    def device_for(self, storage_class: str, crowded: Collection[int] = ()) -> int:
+    def device_for(self, storage_class: str, busy_devices: Collection[int] = ()) -> int:
         """See `Blobs.device_for`. There is one."""
-        del storage_class, crowded
+        del storage_class, busy_devices
         return 0
 
     def is_placed_for(self, blob_id: BlobId, storage_class: str) -> bool:

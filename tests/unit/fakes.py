@@ -13,12 +13,12 @@ from typing import TYPE_CHECKING
 
 from rucket.model.hlc import HlcClock
 from rucket.model.names import ID_SIZE_BYTES, BlobId
-from rucket.ports.index import GroupEnd, Index, Row, Table, Transaction, WholeRow
+from rucket.ports.index import FullRow, Index, KeyGrouping, Row, Table, Transaction
 from rucket.ports.log import LogEntry
 from rucket.runtime.asyncio_tasks import AsyncioTasks
 from rucket.service.gateway import ConfiguredUser, HostNames, ServiceContext, ServiceSettings
 from rucket.state.apply import apply_entries
-from rucket.state.cluster_version import NEWEST, raise_cluster_version
+from rucket.state.cluster_version import NEWEST_CLUSTER_VERSION, raise_cluster_version
 from rucket.state.commands import RaiseClusterVersion, encode_command
 from rucket.state.outcomes import RecentOutcomes
 from tests.simulator.index import first_of_groups
@@ -152,19 +152,19 @@ class FakeIndex(Index, Transaction):
         return [(key, self._rows[table][key][0]) for key in chosen]
 
     def scan_groups(
-        self, table: Table, start: bytes, stop: bytes, group_end: GroupEnd, limit: int
+        self, table: Table, start: bytes, stop: bytes, grouping: KeyGrouping, limit: int
     ) -> list[Row]:
         """See `ReadSnapshot.scan_groups`."""
         keys = self._keys[table][bisect_left(self._keys[table], start) :]
-        chosen = first_of_groups([key for key in keys if key < stop], group_end)[:limit]
+        chosen = first_of_groups([key for key in keys if key < stop], grouping)[:limit]
         self.scanned_row_count += len(chosen)
         self.group_row_count += len(chosen)
         self.scan_count += 1
         self.scan_limit_max = max(self.scan_limit_max, limit)
         return [(key, self._rows[table][key][0]) for key in chosen]
 
-    def scan_whole(self, table: Table, start: bytes, limit: int) -> list[WholeRow]:
-        """See `Snapshot.scan_whole`."""
+    def scan_with_attachments(self, table: Table, start: bytes, limit: int) -> list[FullRow]:
+        """See `Snapshot.scan_with_attachments`."""
         return [(key, *self._rows[table][key]) for key, _ in self.scan(table, start, None, limit)]
 
     def put(self, table: Table, key: bytes, value: bytes, attachment: bytes = b"") -> None:
@@ -259,9 +259,9 @@ class FakeBlobs:
         del blob_id
         return 0
 
-    def device_for(self, storage_class: str, crowded: Collection[int] = ()) -> int:
+    def device_for(self, storage_class: str, busy_devices: Collection[int] = ()) -> int:
         """See `Blobs.device_for`. There is one."""
-        del storage_class, crowded
+        del storage_class, busy_devices
         return 0
 
     def is_placed_for(self, blob_id: BlobId, storage_class: str) -> bool:
@@ -346,7 +346,9 @@ class Node:
     def __init__(self, settings: ServiceSettings = SETTINGS) -> None:
         self.clock = FakeClock()
         self.index = FakeIndex()
-        raise_cluster_version(RaiseClusterVersion(bytes(ID_SIZE_BYTES), NEWEST), 0, self.index)
+        raise_cluster_version(
+            RaiseClusterVersion(bytes(ID_SIZE_BYTES), NEWEST_CLUSTER_VERSION), 0, self.index
+        )
         self.commits = FakeCommits(self.index, self.clock)
         self.blobs = FakeBlobs()
         self.tasks = AsyncioTasks(thread_count=2)

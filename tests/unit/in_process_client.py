@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any
 
 from defusedxml.ElementTree import fromstring
 
-from rucket.ports.asgi import IS_ONE_TOO_MANY, ClientGoneError
+from rucket.ports.asgi import IS_OVER_CONNECTION_LIMIT, ClientGoneError
 from rucket.wire.sigv4.canonical_request import SignedRequest
 from rucket.wire.sigv4.signer import SigningCredentials, sign_headers
 from tests.unit.fakes import NOW_MS, ROOT
@@ -139,7 +139,7 @@ class Client:
         if self.user is not None:
             all_headers |= self._signature(method, raw_path, raw_query, all_headers, body)
         scope = _scope(method, raw_path, raw_query, list(all_headers.items()))
-        scope[IS_ONE_TOO_MANY] = self.is_one_too_many
+        scope[IS_OVER_CONNECTION_LIMIT] = self.is_one_too_many
         await self.application(scope, transfer.receive, transfer.send)
 
     def _signature(

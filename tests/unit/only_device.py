@@ -27,7 +27,7 @@ class OnlyDevice:
         """See `Blobs.device_of`."""
         return 0
 
-    def device_for(self, _: str, crowded: Collection[int] = ()) -> int:  # noqa: ARG002 - the port's
+    def device_for(self, _: str, busy_devices: Collection[int] = ()) -> int:  # noqa: ARG002 - the port's
         """See `Blobs.device_for`."""
         return 0
 

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any
 import pytest
 
 from chaos import changing_cluster
-from chaos.__main__ import _chosen, _shortened
+from chaos.__main__ import _select_scenarios, _shortened
 from chaos.changing_cluster import ChangingCluster
 from rucket_platform.errors import AdminApiError
 
@@ -106,13 +106,13 @@ def test_all_new_nodes_are_added_before_any_starts(world: _World) -> None:
 
 def test_all_includes_both_scenarios_and_each_has_a_short_form() -> None:
     """`make chaos` runs them by default."""
-    short = [_shortened(scenario) for scenario in _chosen(["all"])]
+    short = [_shortened(scenario) for scenario in _select_scenarios(["all"])]
     counts = {one.name: one.rebalance.object_count for one in short if one.rebalance}
     assert counts == {"cluster-placement-change": 24, "cluster-growth": 24}
 
 
 def test_a_cluster_scenario_runs_under_its_released_name_and_its_new_name() -> None:
-    old, new = _chosen(["region-member-stays-away", "cluster-node-stays-away"])
+    old, new = _select_scenarios(["region-member-stays-away", "cluster-node-stays-away"])
 
     assert (old.name, new.name) == ("region-member-stays-away", "cluster-node-stays-away")
-    assert old.about == new.about
+    assert old.description == new.description

@@ -33,7 +33,7 @@ def test_a_proxy_that_dies_is_not_taken_for_a_server_that_fails(tmp_path: Path) 
     def proxies() -> list[int]:
         return [pid for pid, line in marked(tmp_path).items() if "toxiproxy" in line]
 
-    wait_until(lambda: bool(proxies()), timeout_s=60, what="toxiproxy to run")
+    wait_until(lambda: bool(proxies()), timeout_s=60, description="toxiproxy to run")
     for pid in proxies():
         os.kill(pid, signal.SIGKILL)
     assert process.wait(120) == 2

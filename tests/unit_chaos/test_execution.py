@@ -8,8 +8,8 @@ from typing import TYPE_CHECKING, cast
 
 import pytest
 
-from chaos.execution import _execute
-from chaos.scenario import Planned, Scenario
+from chaos.execution import _run_fault_schedule
+from chaos.scenario import PlannedFault, Scenario
 
 if TYPE_CHECKING:
     from chaos.stage import Stage
@@ -42,15 +42,15 @@ class Slow:
         self.steps.append("end")
 
 
-def execute(*faults: Planned) -> list[tuple[float, float]]:
+def execute(*faults: PlannedFault) -> list[tuple[float, float]]:
     scenario = Scenario("slow", "", faults)
-    events = _execute(scenario, cast("Stage", None), cast("Clients", Watch()))
+    events = _run_fault_schedule(scenario, cast("Stage", None), cast("Clients", Watch()))
     return [(event.start_s, event.end_s) for event in events]
 
 
 def test_a_fault_that_ends_late_leaves_the_calm_before_the_next() -> None:
     """Else the next would begin at once, and nothing would be learned of the time between."""
-    first, second = execute(Planned(Slow(0.5), 0.1, 0.1), Planned(Slow(0), 0.4, 0.1))
+    first, second = execute(PlannedFault(Slow(0.5), 0.1, 0.1), PlannedFault(Slow(0), 0.4, 0.1))
     assert first[1] >= 0.7
     assert second[0] - first[1] == pytest.approx(0.2, abs=0.15)
 
@@ -64,5 +64,5 @@ def test_no_fault_stays_begun_when_the_schedule_breaks() -> None:
 
     begun = Slow(0)
     with pytest.raises(ZeroDivisionError):
-        execute(Planned(begun, 0, 5), Planned(Impossible(0), 0.1, 5))
+        execute(PlannedFault(begun, 0, 5), PlannedFault(Impossible(0), 0.1, 5))
     assert begun.steps == ["begin", "end"]

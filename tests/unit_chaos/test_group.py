@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, cast
 import pytest
 
 from chaos.group import Group, Links, NodeRole
-from chaos.group_faults import CutOff, Direction, PeerLatency, Split
+from chaos.group_faults import Direction, Isolate, PeerLatency, Split
 from chaos.stage import Stage
 
 if TYPE_CHECKING:
@@ -84,7 +84,7 @@ def test_one_way_or_both_are_cut_for_one_member_alone(
 ) -> None:
     """The others hear each other all the while."""
     stage, lines = stage_of(3)
-    fault = CutOff(NodeRole.LEADER, way)
+    fault = Isolate(NodeRole.LEADER, way)
 
     fault.begin(stage)
     assert set(lines) - heard(lines) == cut
@@ -96,7 +96,7 @@ def test_one_way_or_both_are_cut_for_one_member_alone(
 def test_the_nearest_region_is_cut_off_the_other() -> None:
     """Regions have no leader to ask for; in one direction the other way stays whole."""
     stage, lines = stage_of(2)
-    fault = CutOff(NodeRole.NEAREST, Direction.OUT)
+    fault = Isolate(NodeRole.NEAREST, Direction.OUT)
 
     fault.begin(stage)
     assert set(lines) - heard(lines) == {(0, 1)}

@@ -59,7 +59,7 @@ def group() -> Iterator[Group]:
 
 def test_who_leads_is_known_though_one_stands_still(group: Group) -> None:
     """A fault that is to meet who leads begins in time."""
-    assert group.leader_now() == 1
+    assert group.current_leader() == 1
 
 
 @pytest.mark.parametrize(
@@ -85,4 +85,4 @@ def test_a_member_is_filled_when_it_lacks_nothing(
     """Until then no other one may be lost."""
     node = {"name": "node-1", "role": role, "behind_entries": behind, "work": work}
     monkeypatch.setattr(Member, "node", node)
-    assert group.is_filled(0) is is_filled
+    assert group.is_backfilled(0) is is_filled

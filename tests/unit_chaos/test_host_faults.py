@@ -9,12 +9,12 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from chaos.__main__ import _chosen, _confirm
+from chaos.__main__ import _confirm, _select_scenarios
 from chaos.errors import ChaosError
 from chaos.host_faults import BreakHost
-from chaos.scenario import Need
+from chaos.scenario import Requirement
 from chaos.scenarios import SCENARIOS
-from chaos.server_stage import unmet_needs
+from chaos.server_stage import unmet_requirements
 from chaos.stage import Stage
 from rucket_platform.errors import FaultError
 from rucket_platform.faults.hosts import HostFault
@@ -54,7 +54,7 @@ def test_the_host_of_the_leader_is_broken_and_mended(
 
     asked = [json.loads(line)["operation"] for line in journal.read_text().splitlines()]
     assert asked == ["inject_fault", "clear_fault", "observe"]
-    assert where.entrances == where.target.endpoints
+    assert where.client_endpoints == where.target.endpoints
 
 
 def test_nobody_is_broken_where_nobody_leads(endpoint: str) -> None:
@@ -65,22 +65,22 @@ def test_nobody_is_broken_where_nobody_leads(endpoint: str) -> None:
 
 def test_hosts_are_broken_only_where_a_stack_has_enough() -> None:
     """Elsewhere these scenarios are skipped, and say what they need."""
-    chosen = [scenario for scenario in SCENARIOS if Need.HOSTS in scenario.needs]
+    chosen = [scenario for scenario in SCENARIOS if Requirement.HOSTS in scenario.needs]
 
     assert len(chosen) == len(HostFault)
     for scenario in chosen:
         here = {"has_endpoint": True, "has_command": False}
-        assert unmet_needs(scenario, **here, host_count=3) == []
-        assert unmet_needs(scenario, **here, host_count=1) == [Need.HOSTS]
-        assert unmet_needs(scenario, **here) == [Need.HOSTS]
+        assert unmet_requirements(scenario, **here, host_count=3) == []
+        assert unmet_requirements(scenario, **here, host_count=1) == [Requirement.HOSTS]
+        assert unmet_requirements(scenario, **here) == [Requirement.HOSTS]
 
 
 def test_hosts_and_pods_are_broken_only_by_name() -> None:
     """`all` is what runs unless something else is asked for."""
     others = {one.name for one in SCENARIOS if not one.name.startswith(("host-", "pod-"))}
 
-    assert {scenario.name for scenario in _chosen(["all"])} == others
-    asked_for = _chosen(["all", "host-kill"])
+    assert {scenario.name for scenario in _select_scenarios(["all"])} == others
+    asked_for = _select_scenarios(["all", "host-kill"])
     assert {scenario.name for scenario in asked_for} == others | {"host-kill"}
 
 

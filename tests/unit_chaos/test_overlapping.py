@@ -9,9 +9,9 @@ from typing import TYPE_CHECKING, cast
 
 import pytest
 
-from chaos.errors import ChaosError, NoNodeLeftError
+from chaos.errors import ChaosError, NoTargetNodeError
 from chaos.overlapping import run_overlapping
-from chaos.scenario import Planned
+from chaos.scenario import PlannedFault
 
 if TYPE_CHECKING:
     from chaos.scenario import Event
@@ -43,7 +43,7 @@ class Noted:
         self.steps.append("end")
 
 
-def execute(*faults: Planned) -> list[Event]:
+def execute(*faults: PlannedFault) -> list[Event]:
     return run_overlapping(faults, cast("Stage", None), cast("Clients", Watch()))
 
 
@@ -60,9 +60,9 @@ def test_a_fault_whose_end_needs_that_of_another_does_not_keep_it_waiting() -> N
             is_joined.set()
 
     starting, cut_off = execute(
-        Planned(Starting("starting"), 0, 0.1), Planned(CutOff("cut off"), 0.05, 0.3)
+        PlannedFault(Starting("starting"), 0, 0.1), PlannedFault(CutOff("cut off"), 0.05, 0.3)
     )
-    assert starting.mending_s < cut_off.mending_s <= starting.end_s
+    assert starting.repair_start_s < cut_off.repair_start_s <= starting.end_s
 
 
 def test_a_fault_that_finds_nobody_begins_later_or_not_at_all() -> None:
@@ -72,20 +72,20 @@ def test_a_fault_that_finds_nobody_begins_later_or_not_at_all() -> None:
         def begin(self, _: Stage, /) -> None:
             self.steps.append("tried")
             if len(self.steps) < 3:
-                raise NoNodeLeftError
+                raise NoTargetNodeError
 
     class Never(Noted):
         def begin(self, _: Stage, /) -> None:
-            raise NoNodeLeftError
+            raise NoTargetNodeError
 
     late, never = Late("late"), Never("never")
-    (event,) = execute(Planned(late, 0, 2), Planned(never, 0, 0.5))
+    (event,) = execute(PlannedFault(late, 0, 2), PlannedFault(never, 0, 0.5))
     assert event.name == "late"
     assert event.start_s > 0.2
     assert late.steps == ["tried", "tried", "tried", "end"]
     assert never.steps == []
     with pytest.raises(ChaosError, match="no fault could be injected"):
-        execute(Planned(never, 0, 0.1))
+        execute(PlannedFault(never, 0, 0.1))
 
 
 def test_what_cannot_be_put_right_is_told_and_the_others_go_on() -> None:
@@ -95,7 +95,9 @@ def test_what_cannot_be_put_right_is_told_and_the_others_go_on() -> None:
         def end(self, _: Stage, /) -> None:
             raise ChaosError("it doesn't start")
 
-    broken, well = execute(Planned(Broken("broken"), 0, 0.1), Planned(Noted("well"), 0.2, 0.1))
+    broken, well = execute(
+        PlannedFault(Broken("broken"), 0, 0.1), PlannedFault(Noted("well"), 0.2, 0.1)
+    )
     assert "it doesn't start" in broken.problem
     assert well.problem == ""
 
@@ -110,6 +112,6 @@ def test_no_fault_stays_begun_when_the_kit_fails() -> None:
     begun = Noted("begun")
     started_s = time.perf_counter()
     with pytest.raises(ZeroDivisionError):
-        execute(Planned(Impossible("impossible"), 0.2, 1), Planned(begun, 0, 60))
+        execute(PlannedFault(Impossible("impossible"), 0.2, 1), PlannedFault(begun, 0, 60))
     assert begun.steps == ["begin", "end"]
     assert time.perf_counter() - started_s < 10

@@ -2,28 +2,28 @@
 
 import pytest
 
-from chaos.scenario import Need
+from chaos.scenario import Requirement
 from chaos.scenarios import SCENARIOS
-from chaos.server_stage import unmet_needs
+from chaos.server_stage import unmet_requirements
 from rucket_platform.errors import SubstrateError
-from rucket_platform.faults.pods import PodFault, bytes_of
+from rucket_platform.faults.pods import PodFault, parse_quantity
 
 
 def test_pods_are_broken_only_where_a_stack_has_enough() -> None:
     """Elsewhere these scenarios are skipped, and say what they need."""
-    chosen = [scenario for scenario in SCENARIOS if Need.PODS in scenario.needs]
+    chosen = [scenario for scenario in SCENARIOS if Requirement.PODS in scenario.needs]
 
     assert len(chosen) == len(PodFault)
     for scenario in chosen:
         here = {"has_endpoint": True, "has_command": False}
-        assert unmet_needs(scenario, **here, pod_count=3) == []
-        assert unmet_needs(scenario, **here, pod_count=1, host_count=3) == [Need.PODS]
+        assert unmet_requirements(scenario, **here, pod_count=3) == []
+        assert unmet_requirements(scenario, **here, pod_count=1, host_count=3) == [Requirement.PODS]
 
 
 def test_the_size_of_a_volume_is_read_as_kubernetes_writes_it() -> None:
     """A volume whose size isn't known is not filled."""
     sizes = {"5Gi": 5 << 30, "100G": 10**11, "1536Mi": 3 << 29, "4k": 4000, "4096": 4096}
 
-    assert {text: bytes_of(text) for text in sizes} == sizes
+    assert {text: parse_quantity(text) for text in sizes} == sizes
     with pytest.raises(SubstrateError, match="cannot parse the size"):
-        bytes_of("1e9")
+        parse_quantity("1e9")

@@ -5,24 +5,24 @@ import json
 from chaos.execution import RunResult
 from chaos.faults import Unreachable
 from chaos.presentation import report_files
-from chaos.scenario import Event, Planned, Scenario
+from chaos.scenario import Event, PlannedFault, Scenario
 from chaos.scenarios import SCENARIOS
-from chaos.verdicts import judge
-from chaos.workload import Notes
-from rucket_platform.histories.history import Answer, Kind
+from chaos.verdicts import evaluate
+from chaos.workload import ClientRecords
+from rucket_platform.histories.history import Kind, OperationOutcome
 
 
 def test_a_broken_promise_is_shown_with_what_clients_did_and_saw() -> None:
     """In the page and in both files, so that its cause can be looked for; what wasn't run says
     why.
     """
-    notes = Notes()
+    notes = ClientRecords()
     written = notes.history.start("writer", "k/00", Kind.WRITE, "w/1", 1)
-    written.ended_s, written.answer = 2, Answer.DONE
+    written.ended_s, written.outcome = 2, OperationOutcome.DONE
     notes.history.read("reader", "k/00", (None,), 3, 4)
     notes.history.start("writer", "k/00", Kind.WRITE, "w/later", 9)
-    scenario = Scenario("one", "", (Planned(Unreachable(), 5, 5),))
-    judged = RunResult(scenario, 1, judge(scenario, notes, [Event("down", 5, 10, 10)]))
+    scenario = Scenario("one", "", (PlannedFault(Unreachable(), 5, 5),))
+    judged = RunResult(scenario, 1, evaluate(scenario, notes, [Event("down", 5, 10, 10)]))
     files = report_files("it", "now", 1, [judged, RunResult(scenario, 1, skipped="needs a moon")])
     content = json.loads(files["results.json"])
     (broken,) = (
@@ -42,16 +42,16 @@ def test_a_broken_promise_is_shown_with_what_clients_did_and_saw() -> None:
 
 def test_a_drawn_plan_is_shown_with_what_came_of_it() -> None:
     """What was found to meet whom, and what was left out; in both files by the same names."""
-    (random,) = (scenario for scenario in SCENARIOS if scenario.draw is not None)
-    assert random.draw is not None
-    drawn = random.draw(random, 1, 3, lambda _: True)
+    (random,) = (scenario for scenario in SCENARIOS if scenario.generate_faults is not None)
+    assert random.generate_faults is not None
+    drawn = random.generate_faults(random, 1, 3, lambda _: True)
     first, second, *_ = drawn.faults
     events = [
         Event(first.fault.name, 4.5, 7.25, 9, planned=first),
         Event(second.fault.name, 5, 8, 9, "the fault could not be cleared: no", second),
     ]
     judged = RunResult(
-        drawn, 1, judge(drawn, Notes(), events), tuple(events), logs={"node-1": b"!"}
+        drawn, 1, evaluate(drawn, ClientRecords(), events), tuple(events), logs={"node-1": b"!"}
     )
     files = report_files("it", "now", 1, [judged])
     page, content = str(files["index.html"]), json.loads(files["results.json"])

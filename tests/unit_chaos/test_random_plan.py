@@ -5,17 +5,17 @@ from __future__ import annotations
 import pytest
 
 from chaos.presentation import plan_lines
-from chaos.random_faults import ActiveFaults, Part
-from chaos.random_plan import FIRST_S, LAST_S
-from chaos.scenario import Need, Scenario
+from chaos.random_faults import ActiveFaults, Component
+from chaos.random_plan import WINDOW_END_S, WINDOW_START_S
+from chaos.scenario import Requirement, Scenario
 from chaos.scenarios import SCENARIOS
 
 (RANDOM,) = (scenario for scenario in SCENARIOS if scenario.name == "region-random")
 
 
-def draw(seed: int, member_count: int = 3, unmet: frozenset[Need] = frozenset()) -> Scenario:
-    assert RANDOM.draw is not None
-    return RANDOM.draw(RANDOM, seed, member_count, lambda need: need not in unmet)
+def draw(seed: int, member_count: int = 3, unmet: frozenset[Requirement] = frozenset()) -> Scenario:
+    assert RANDOM.generate_faults is not None
+    return RANDOM.generate_faults(RANDOM, seed, member_count, lambda need: need not in unmet)
 
 
 @pytest.mark.parametrize("member_count", [3, 5])
@@ -31,7 +31,9 @@ def test_plans_have_all_kinds_of_faults_several_at_a_time() -> None:
     kinds = set()
     for seed in range(100):
         faults = draw(seed).faults
-        assert all(FIRST_S <= planned.start_s < planned.end_s <= LAST_S for planned in faults)
+        assert all(
+            WINDOW_START_S <= planned.start_s < planned.end_s <= WINDOW_END_S for planned in faults
+        )
         assert any(one.start_s < other.start_s < one.end_s for one in faults for other in faults), (
             plan_lines(draw(seed))
         )
@@ -54,7 +56,7 @@ def test_plans_have_all_kinds_of_faults_several_at_a_time() -> None:
 
 def test_a_machine_that_cannot_do_a_fault_leaves_out_that_one_alone() -> None:
     """The rest of the plan is what it is elsewhere."""
-    unmet = frozenset({Need.LOOP_DISK, Need.SMALL_DISK, Need.FAKE_CLOCK})
+    unmet = frozenset({Requirement.LOOP_DISK, Requirement.SMALL_DISK, Requirement.FAKE_CLOCK})
     for seed in range(30):
         whole, part = draw(seed), draw(seed, unmet=unmet)
         assert not part.needs & unmet
@@ -80,9 +82,9 @@ def test_no_more_disks_are_lost_than_a_cluster_bears() -> None:
 def test_a_part_of_a_member_is_broken_by_one_fault_at_a_time() -> None:
     """Its other parts can be meanwhile; of those that are free, the first ones are met."""
     broken = ActiveFaults(lost_disks_max=1)
-    assert broken.take((2, 0, 1), Part.SERVER, 1) == (2,)
-    assert broken.take((2, 0, 1), Part.SERVER, 3) == (0, 1)
-    assert broken.take((2, 0, 1), Part.SERVER, 3) == ()
-    assert broken.take((2,), Part.NETWORK, 1) == (2,)
-    broken.give_back((2,), Part.SERVER)
-    assert broken.take((0, 1, 2), Part.SERVER, 3) == (2,)
+    assert broken.reserve((2, 0, 1), Component.SERVER, 1) == (2,)
+    assert broken.reserve((2, 0, 1), Component.SERVER, 3) == (0, 1)
+    assert broken.reserve((2, 0, 1), Component.SERVER, 3) == ()
+    assert broken.reserve((2,), Component.NETWORK, 1) == (2,)
+    broken.release((2,), Component.SERVER)
+    assert broken.reserve((0, 1, 2), Component.SERVER, 3) == (2,)

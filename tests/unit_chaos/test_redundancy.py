@@ -64,14 +64,16 @@ def _watch(
     admin = _Admin(script, down)
     cluster: Any = SimpleNamespace(admins=lambda: [admin])
     watched = WatchedObjects(cluster, "bucket", Rebalance(4))
-    watched.seen = Observations({_KEY: LARGE_BYTES}, {_KEY: TrackedObject(first)})
+    watched.observations = Observations({_KEY: LARGE_BYTES}, {_KEY: TrackedObject(first)})
     for _ in range(samples):
         watched.sample(_KEY)
     return watched
 
 
 def _broken(watched: WatchedObjects, problems: Sequence[str] = ()) -> set[str]:
-    return {one.promise for one in check_redundancy(watched.seen, problems) if not one.kept}
+    return {
+        one.guarantee for one in check_redundancy(watched.observations, problems) if not one.passed
+    }
 
 
 @pytest.mark.parametrize(
@@ -101,15 +103,16 @@ def test_a_safe_move_keeps_every_promise() -> None:
 def test_deleting_a_surplus_replica_is_not_a_drop() -> None:
     """The target is the number of replicas that the object should have."""
     assert (
-        _watch(_blob("a= b= c=", "copies"), first=_blob("a= b= c= d+", "copies")).seen.drops == {}
+        _watch(_blob("a= b= c=", "copies"), first=_blob("a= b= c= d+", "copies")).observations.drops
+        == {}
     )
 
 
 def test_a_temporary_drop_fails_although_it_is_repaired() -> None:
     """The verdict names the object and its lowest spare count."""
     watched = _watch(_SHORT, _SHORT, _SHORT, _MOVED)
-    (verdict,) = (one for one in check_redundancy(watched.seen, ()) if not one.kept)
-    assert verdict.promise == "redundancy kept"
+    (verdict,) = (one for one in check_redundancy(watched.observations, ()) if not one.passed)
+    assert verdict.guarantee == "redundancy kept"
     assert "large lost redundancy" in verdict.problems[0]
     assert "dropped from 2 to 1" in verdict.problems[0]
 
@@ -121,8 +124,8 @@ def test_a_response_that_races_with_a_move_is_not_a_drop() -> None:
 
 def test_a_surplus_fragment_on_an_unresponsive_node_is_not_a_drop() -> None:
     """The response omits that node, so its health decides."""
-    assert _watch(_SHORT, down="d").seen.drops == {}
-    assert _watch(_SHORT, down="e").seen.drops != {}
+    assert _watch(_SHORT, down="d").observations.drops == {}
+    assert _watch(_SHORT, down="e").observations.drops != {}
 
 
 def test_a_run_that_proves_nothing_fails() -> None:

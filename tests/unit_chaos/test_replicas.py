@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 import pytest
 
 from chaos.bodies import body_of
-from chaos.replicas import await_bucket, await_sameness, versions_of
+from chaos.replicas import await_bucket, await_convergence, versions_of
 from chaos.workload import connect
 from rucket_platform.clients.connection import Connection
 from tests.server_process import ROOT, RucketProcess
@@ -43,17 +43,17 @@ def regions(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[S3Client
 def test_what_is_the_same_is_found_to_be(regions: tuple[S3Client, S3Client]) -> None:
     """Old versions and delete markers included; each version is told with its write."""
     one, _ = regions
-    await_bucket([one, one], _BUCKET, keeps_versions=True)
+    await_bucket([one, one], _BUCKET, is_versioned=True)
     made = [
         one.put_object(Bucket=_BUCKET, Key="k", Body=body_of(f"w/{number}", 100))["VersionId"]
         for number in range(3)
     ]
     one.delete_object(Bucket=_BUCKET, Key="k")
 
-    found = await_sameness([one, one], _BUCKET, timeout_s=0)
+    found = await_convergence([one, one], _BUCKET, timeout_s=0)
 
     assert found.differences == ()
-    assert found.thing_count == 4
+    assert found.entry_count == 4
     assert found.writes == {("k", version): f"w/{n}" for n, version in enumerate(made)}
     assert versions_of(one, _BUCKET) == set(found.writes)
 
@@ -63,7 +63,7 @@ def test_what_differs_is_told(regions: tuple[S3Client, S3Client]) -> None:
     one, two = regions
     two.put_object(Bucket=_BUCKET, Key="alone", Body=b"")
 
-    found = await_sameness([one, two], _BUCKET, timeout_s=0)
+    found = await_convergence([one, two], _BUCKET, timeout_s=0)
 
     (line,) = (line for line in found.differences if line.startswith("alone differs"))
     assert f"nothing at {one.meta.endpoint_url}" in line
@@ -74,6 +74,6 @@ def test_a_region_that_can_t_be_read_is_like_no_other(
     regions: tuple[S3Client, S3Client],
 ) -> None:
     """Though both say the same: that there is no such bucket."""
-    found = await_sameness(regions, "nowhere", timeout_s=0)
+    found = await_convergence(regions, "nowhere", timeout_s=0)
 
     assert "NoSuchBucket" in found.differences[0]

@@ -3,7 +3,7 @@
 import pytest
 
 from chaos.__main__ import main
-from chaos.scenario import Need, Scenario
+from chaos.scenario import Requirement, Scenario
 from chaos.scenarios import SCENARIOS
 
 
@@ -16,8 +16,8 @@ def test_names_are_unique_and_there_are_at_least_twelve() -> None:
 @pytest.mark.parametrize("scenario", SCENARIOS, ids=lambda scenario: scenario.name)
 def test_faults_lie_between_two_calm_times(scenario: Scenario) -> None:
     """Before them there is something to lose, after them something to recover to."""
-    if scenario.draw is not None:
-        scenario = scenario.draw(scenario, 1, 3, lambda _: True)
+    if scenario.generate_faults is not None:
+        scenario = scenario.generate_faults(scenario, 1, 3, lambda _: True)
     first_s = min(planned.start_s for planned in scenario.faults)
     last_s = max(planned.end_s for planned in scenario.faults)
     assert first_s >= 3
@@ -31,7 +31,7 @@ def test_all_scenarios_are_listed_with_their_needs(capsys: pytest.CaptureFixture
     assert main(["list"]) == 0
     text = capsys.readouterr().out
     assert all(scenario.name in text for scenario in SCENARIOS)
-    assert Need.SMALL_DISK in text
+    assert Requirement.SMALL_DISK in text
 
 
 @pytest.mark.parametrize(

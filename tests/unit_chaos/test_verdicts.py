@@ -7,14 +7,14 @@ from dataclasses import replace
 import pytest
 
 from chaos.bodies import body_of, write_id_of
-from chaos.copies import SpareCopies
+from chaos.copies import SpareReplicaResult
 from chaos.faults import Unreachable
 from chaos.replicas import Convergence
-from chaos.scenario import Event, Hypothesis, Load, Need, Planned, Scenario
-from chaos.verdicts import Verdict, judge
-from chaos.workload import Notes
+from chaos.scenario import Event, Hypothesis, Load, PlannedFault, Requirement, Scenario
+from chaos.verdicts import Verdict, evaluate
+from chaos.workload import ClientRecords
 from rucket_platform.histories.availability import Attempt
-from rucket_platform.histories.history import Answer, Kind
+from rucket_platform.histories.history import Kind, OperationOutcome
 from rucket_platform.histories.listing import Listing
 from rucket_platform.histories.versions import VersionWrite
 
@@ -23,25 +23,25 @@ EVENTS = (Event("down", 5, 10, 10),)
 SCENARIO = Scenario(
     "planted",
     "",
-    (Planned(Unreachable(), 5, 5),),
+    (PlannedFault(Unreachable(), 5, 5),),
     hypothesis=Hypothesis(operation_count_min=20, overlap_min=0.1, recovery_s_max=2),
 )
 
 
-def write(notes: Notes, value: str, start_s: float, end_s: float = math.inf) -> None:
+def write(notes: ClientRecords, value: str, start_s: float, end_s: float = math.inf) -> None:
     operation = notes.history.start("w", KEY, Kind.WRITE, value, start_s)
     if end_s < math.inf:
-        operation.ended_s, operation.answer = end_s, Answer.DONE
+        operation.ended_s, operation.outcome = end_s, OperationOutcome.DONE
 
 
-def read(notes: Notes, value: str | None, start_s: float, modified_s: float = 0) -> None:
+def read(notes: ClientRecords, value: str | None, start_s: float, modified_s: float = 0) -> None:
     notes.history.read("r", KEY, (value,), start_s, start_s + 0.2)
     notes.modified_s.setdefault(KEY, []).append((start_s, start_s + 0.2, modified_s))
 
 
-def good_notes() -> Notes:
+def good_notes() -> ClientRecords:
     """A run in which all is well: writes and reads that meet, a fault from 5 to 10 s."""
-    notes = Notes()
+    notes = ClientRecords()
     for second in range(20):
         write(notes, f"w/{second}", second, second + 0.5)
         read(notes, f"w/{second}", second + 0.4, second)
@@ -52,70 +52,70 @@ def good_notes() -> Notes:
     return notes
 
 
-def broken(notes: Notes) -> list[str]:
-    return [v.promise for v in judge(SCENARIO, notes, EVENTS) if not v.kept]
+def broken(notes: ClientRecords) -> list[str]:
+    return [v.guarantee for v in evaluate(SCENARIO, notes, EVENTS) if not v.passed]
 
 
 def test_a_run_in_which_all_is_well_breaks_nothing() -> None:
     """And each verdict says what was seen."""
-    verdicts = judge(SCENARIO, good_notes(), EVENTS)
-    assert [verdict.problems for verdict in verdicts if not verdict.kept] == []
-    assert all(verdict.seen for verdict in verdicts)
+    verdicts = evaluate(SCENARIO, good_notes(), EVENTS)
+    assert [verdict.problems for verdict in verdicts if not verdict.passed] == []
+    assert all(verdict.observed for verdict in verdicts)
 
 
-def lost_write(notes: Notes) -> None:
+def lost_write(notes: ClientRecords) -> None:
     write(notes, "w/last", 22, 23)
     read(notes, "w/19", 24, 24)
 
 
-def never_read_again(notes: Notes) -> None:
+def never_read_again(notes: ClientRecords) -> None:
     write(notes, "w/last", 22, 23)
 
 
-def torn_body(notes: Notes) -> None:
-    notes.torn.append("half of it")
+def torn_body(notes: ClientRecords) -> None:
+    notes.torn_reads.append("half of it")
 
 
-def stale_read(notes: Notes) -> None:
+def stale_read(notes: ClientRecords) -> None:
     read(notes, "w/3", 12.7, 30)
     read(notes, "w/19", 25, 30)
 
 
-def lost_update(notes: Notes) -> None:
+def lost_update(notes: ClientRecords) -> None:
     for client in ("one", "two"):
         operation = notes.history.start(client, "k/01", Kind.CREATE, client, 1)
-        operation.ended_s, operation.answer = 2, Answer.DONE
+        operation.ended_s, operation.outcome = 2, OperationOutcome.DONE
 
 
-def missing_entry(notes: Notes) -> None:
+def missing_entry(notes: ClientRecords) -> None:
     notes.listings.append(Listing("l", frozenset(), 16, 16.5))
 
 
-def back_in_time(notes: Notes) -> None:
+def back_in_time(notes: ClientRecords) -> None:
     read(notes, "w/19", 26, 3)
 
 
-def refusals_in_calm(notes: Notes) -> None:
+def refusals_in_calm(notes: ClientRecords) -> None:
     notes.attempts += [Attempt("GetObject", 2, 2.1, "InternalError")] * 5
 
 
-def late_failure(notes: Notes) -> None:
+def late_failure(notes: ClientRecords) -> None:
     notes.attempts.append(Attempt("GetObject", 18, 18.5, "InternalError"))
 
 
-def other_bytes_elsewhere(notes: Notes) -> None:
-    notes.shown = {"one": {KEY: "w/19"}, "two": {KEY: "w/18"}}
+def other_bytes_elsewhere(notes: ClientRecords) -> None:
+    notes.final_values = {"one": {KEY: "w/19"}, "two": {KEY: "w/18"}}
 
 
-def unreadable_elsewhere(notes: Notes) -> None:
-    notes.shown = {"one": {KEY: None}, "two": {}}
+def unreadable_elsewhere(notes: ClientRecords) -> None:
+    notes.final_values = {"one": {KEY: None}, "two": {}}
 
 
-def lacking_copy(notes: Notes) -> None:
-    notes.spare_copies = SpareCopies(90, "k/00 can't be read without two")
+def lacking_copy(notes: ClientRecords) -> None:
+    notes.spare_replicas = SpareReplicaResult(90, "k/00 can't be read without two")
 
 
-def idle(notes: Notes) -> None:
+def idle(notes: ClientRecords) -> None:
     del notes.attempts[3:]
     notes.attempts.append(Attempt("GetObject", 19, 19.5))
 
@@ -139,7 +139,7 @@ def idle(notes: Notes) -> None:
     ],
 )
 def test_what_breaks_a_promise_is_told_under_its_name(
-    plant: Callable[[Notes], None], promise: str
+    plant: Callable[[ClientRecords], None], promise: str
 ) -> None:
     """A checker that finds nothing would be worth nothing."""
     notes = good_notes()
@@ -151,8 +151,8 @@ def test_a_region_that_fails_itself_is_told() -> None:
     """Whatever is wrong around it; who else is judged may have its own reasons."""
     notes = good_notes()
     notes.attempts.append(Attempt("GetObject", 7, 7.1, "InternalError"))
-    scenario = replace(SCENARIO, needs=frozenset({Need.CLUSTER}))
-    assert [v.promise for v in judge(scenario, notes, EVENTS) if not v.kept] == ["soundness"]
+    scenario = replace(SCENARIO, needs=frozenset({Requirement.CLUSTER}))
+    assert [v.guarantee for v in evaluate(scenario, notes, EVENTS) if not v.passed] == ["soundness"]
     assert not broken(notes)
 
 
@@ -168,7 +168,7 @@ def test_a_fault_that_hardly_anybody_met_proves_nothing() -> None:
     """Ten requests of the good run fail under it: enough where ten are asked for."""
     for wanted, broken_promises in ((10, 0), (11, 1)):
         hypothesis = replace(SCENARIO.hypothesis, fault_failure_count_min=wanted)
-        verdicts = judge(replace(SCENARIO, hypothesis=hypothesis), good_notes(), EVENTS)
+        verdicts = evaluate(replace(SCENARIO, hypothesis=hypothesis), good_notes(), EVENTS)
         problems = [problem for verdict in verdicts for problem in verdict.problems]
         assert len(problems) == broken_promises
         assert all("only 10 requests were affected by a fault" in problem for problem in problems)
@@ -179,8 +179,8 @@ def reads_under_fault(*reads: Attempt) -> list[str]:
     hypothesis = replace(SCENARIO.hypothesis, fault_read_share_min=0.9, fault_read_count_min=3)
     notes = good_notes()
     notes.attempts += reads
-    verdicts = judge(replace(SCENARIO, hypothesis=hypothesis), notes, EVENTS)
-    (verdict,) = (v for v in verdicts if v.promise == "reads under fault")
+    verdicts = evaluate(replace(SCENARIO, hypothesis=hypothesis), notes, EVENTS)
+    (verdict,) = (v for v in verdicts if v.guarantee == "reads under fault")
     return list(verdict.problems)
 
 
@@ -200,13 +200,13 @@ def test_reads_have_to_be_answered_while_something_is_wrong() -> None:
 
 def test_versions_are_judged_where_they_are_kept() -> None:
     """One that was acknowledged, and isn't listed at the end, is lost."""
-    kept = replace(SCENARIO, load=Load(keeps_versions=True))
+    kept = replace(SCENARIO, load=Load(is_versioned=True))
     notes = good_notes()
     notes.versions.writes.append(VersionWrite(KEY, "v1", "w/1", 1, 1.5))
-    (verdict,) = (v for v in judge(kept, notes, EVENTS) if v.promise == "kept versions")
+    (verdict,) = (v for v in evaluate(kept, notes, EVENTS) if v.guarantee == "kept versions")
     assert "acknowledged, but isn't listed" in verdict.problems[0]
     notes.versions.listed[KEY] = ["v1"]
-    assert all(verdict.kept for verdict in judge(kept, notes, EVENTS))
+    assert all(verdict.passed for verdict in evaluate(kept, notes, EVENTS))
 
 
 @pytest.mark.parametrize("size_bytes", [0, 20, 100, 9_000, 100_000])
@@ -245,28 +245,28 @@ def test_recovery_is_as_long_as_clients_notice(events: tuple[Event, ...], seen: 
         for second in range(20)
     ]
 
-    (verdict,) = (v for v in judge(SCENARIO, notes, events) if v.promise == "recovery")
+    (verdict,) = (v for v in evaluate(SCENARIO, notes, events) if v.guarantee == "recovery")
 
-    assert verdict.seen == seen
-
-
-KEPT = replace(SCENARIO, load=Load(keeps_versions=True))
+    assert verdict.observed == seen
 
 
-def deployment_notes() -> Notes:
+KEPT = replace(SCENARIO, load=Load(is_versioned=True))
+
+
+def deployment_notes() -> ClientRecords:
     """Two regions that end up the same; the first was lost at 5 s and came back at 10 s."""
     notes = good_notes()
     writes = [VersionWrite(KEY, f"v{n}", f"w/{n}", n, n + 0.5) for n in range(20)]
     notes.versions.writes += writes
     named = {(write.key, write.version_id): write.write_id for write in writes}
-    notes.sameness = Convergence(1.0, 20, (), named)
-    notes.lost = []
+    notes.convergence = Convergence(1.0, 20, (), named)
+    notes.lost_writes = []
     notes.attempts = [replace(attempt, error="") for attempt in notes.attempts]
     return notes
 
 
-def seen_in_deployment(notes: Notes, promise: str) -> Verdict:
-    (verdict,) = (v for v in judge(KEPT, notes, EVENTS) if v.promise == promise)
+def seen_in_deployment(notes: ClientRecords, promise: str) -> Verdict:
+    (verdict,) = (v for v in evaluate(KEPT, notes, EVENTS) if v.guarantee == promise)
     return verdict
 
 
@@ -275,13 +275,15 @@ def test_regions_that_agree_in_the_end_break_nothing() -> None:
     notes = deployment_notes()
     stale_read(notes)
 
-    assert [v.problems for v in judge(KEPT, notes, EVENTS) if not v.kept] == []
+    assert [v.problems for v in evaluate(KEPT, notes, EVENTS) if not v.passed] == []
 
 
 def test_regions_that_differ_in_the_end_are_told() -> None:
     """With what differs."""
     notes = deployment_notes()
-    notes.sameness = replace(notes.sameness, differences=("k/00 is one thing here, another there",))
+    notes.convergence = replace(
+        notes.convergence, differences=("k/00 is one thing here, another there",)
+    )
 
     assert "k/00" in seen_in_deployment(notes, "same in all regions").problems[0]
 
@@ -289,10 +291,10 @@ def test_regions_that_differ_in_the_end_are_told() -> None:
 def test_regions_that_never_differed_prove_nothing() -> None:
     """Where the scenario is about how they agree."""
     notes = deployment_notes()
-    notes.apart_count = 3
-    wanted = replace(KEPT, hypothesis=replace(KEPT.hypothesis, apart_count_min=4))
+    notes.divergence_count = 3
+    wanted = replace(KEPT, hypothesis=replace(KEPT.hypothesis, divergence_count_min=4))
 
-    (verdict,) = (v for v in judge(wanted, notes, EVENTS) if not v.kept)
+    (verdict,) = (v for v in evaluate(wanted, notes, EVENTS) if not v.passed)
 
     assert "differed in only 3 entries" in verdict.problems[0]
 
@@ -308,14 +310,14 @@ def test_a_version_that_all_regions_lack_is_lost() -> None:
 def test_what_only_a_lost_region_had_is_counted_and_so_is_the_wait() -> None:
     """From the oldest acknowledged write that was nowhere else, and to the last failed request."""
     notes = deployment_notes()
-    notes.lost = notes.versions.writes[2:4]
+    notes.lost_writes = notes.versions.writes[2:4]
     notes.attempts.append(Attempt("GetObject", 5.1, 5.7, "ConnectionClosedError"))
 
     verdict = seen_in_deployment(notes, "a lost region")
 
-    assert verdict.kept
-    assert verdict.seen == "RPO 2.50 s, RTO 0.70 s, 2 acknowledged writes not replicated"
-    strict = replace(KEPT.hypothesis, loss_s_max=2, takeover_s_max=0.5)
-    verdicts = judge(replace(KEPT, hypothesis=strict), notes, EVENTS)
-    (broken_one,) = (v for v in verdicts if not v.kept)
+    assert verdict.passed
+    assert verdict.observed == "RPO 2.50 s, RTO 0.70 s, 2 acknowledged writes not replicated"
+    strict = replace(KEPT.hypothesis, loss_s_max=2, failover_max_s=0.5)
+    verdicts = evaluate(replace(KEPT, hypothesis=strict), notes, EVENTS)
+    (broken_one,) = (v for v in verdicts if not v.passed)
     assert len(broken_one.problems) == 2

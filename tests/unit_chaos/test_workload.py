@@ -13,7 +13,7 @@ from chaos.errors import ChaosError
 from chaos.scenario import Load
 from chaos.workload import Clients
 from rucket_platform.clients.connection import Connection
-from rucket_platform.histories.history import Answer, Kind
+from rucket_platform.histories.history import Kind, OperationOutcome
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -72,10 +72,10 @@ def test_a_client_whose_node_is_gone_goes_to_another(silent: str) -> None:
         serving.join()
         server.server_close()
 
-    failed = [attempt for attempt in clients.notes.attempts if attempt.error]
-    assert len(clients.notes.attempts) == 20
+    failed = [attempt for attempt in clients.records.attempts if attempt.error]
+    assert len(clients.records.attempts) == 20
     assert len(failed) <= 2
-    assert len(clients.notes.listings) == 20 - len(failed) >= 18
+    assert len(clients.records.listings) == 20 - len(failed) >= 18
 
 
 class Forgetful(BaseHTTPRequestHandler):
@@ -111,7 +111,7 @@ def test_a_refusal_after_a_retry_leaves_open_whether_the_write_was_done() -> Non
             clients._clients[0].close()
             server.shutdown()
 
-    (attempt,) = clients.notes.attempts
-    (operation,) = clients.notes.history.operations
+    (attempt,) = clients.records.attempts
+    (operation,) = clients.records.history.operations
     assert (attempt.error, attempt.retry_count) == ("", 1)
-    assert operation.answer is Answer.UNKNOWN
+    assert operation.outcome is OperationOutcome.UNKNOWN

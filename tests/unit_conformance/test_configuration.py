@@ -4,7 +4,7 @@ import configparser
 
 import pytest
 
-from conformance.configuration import ROLES, account_sets, configuration_text, wanted_users
+from conformance.configuration import ROLES, account_sets, configuration_text, required_users
 from rucket_platform.errors import TargetError
 from rucket_platform.targets.target import Account, Target
 
@@ -16,7 +16,7 @@ def accounts(*names: str) -> tuple[Account, ...]:
 def test_sets_of_accounts_are_found_by_their_names() -> None:
     """Plain names make the first set, numbered ones the others; a partial set is none."""
     plain = accounts(*ROLES)
-    numbered = accounts(*(user.name for user in wanted_users(2)))
+    numbered = accounts(*(user.name for user in required_users(2)))
     assert len(account_sets(plain)) == 1
     assert len(account_sets(numbered[:-1])) == 1
     sets = account_sets((*plain, *numbered))

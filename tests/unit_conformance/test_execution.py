@@ -9,20 +9,20 @@ import pytest
 from rich.console import Console
 
 from conformance.__main__ import main
-from conformance.configuration import account_sets, wanted_users
+from conformance.configuration import account_sets, required_users
 from conformance.errors import SuiteError
-from conformance.execution import Pace, run_tests
+from conformance.execution import RunOptions, run_tests
 from conformance.selection import ListedTest
 from conformance.suite import COMMIT, Suite, prepare_suite
 from rucket_platform.clients.s3 import Buckets
 from rucket_platform.errors import TargetError
 from rucket_platform.reports.content import Outcome
-from rucket_platform.targets.own_server import own_server
+from rucket_platform.targets.own_server import local_server
 from rucket_platform.targets.target import Target
 from rucket_platform.tools.progress import Progress
 
 PROGRESS = Progress(Console(stderr=True))
-PACE = Pace(worker_count=2, test_timeout_s=8, lifecycle_day_s=2)
+PACE = RunOptions(worker_count=2, test_timeout_s=8, lifecycle_day_s=2)
 
 FUNCTIONAL = """
 import configparser, os, random, string
@@ -128,7 +128,7 @@ def suite(tmp_path_factory: pytest.TempPathFactory) -> Suite:
 def target(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Target]:
     """A Rucket with two sets of accounts."""
     directory = tmp_path_factory.mktemp("own")
-    with own_server(users=wanted_users(2), directory=directory) as server:
+    with local_server(users=required_users(2), directory=directory) as server:
         yield server.start()
 
 
@@ -267,7 +267,7 @@ def test_a_pytest_that_hangs_after_its_last_test_takes_no_result_with_it(
 
 def test_a_server_that_goes_away_has_not_failed_the_rest(suite: Suite, tmp_path: Path) -> None:
     """Tests that met nobody say nothing about its S3: the run ends without a result."""
-    with own_server(users=wanted_users(1), directory=tmp_path / "own") as server:
+    with local_server(users=required_users(1), directory=tmp_path / "own") as server:
         target = server.start()
         tests = listed("goes_on_afterwards", "fails")
         with pytest.raises(SuiteError, match="became unreachable during the run"):

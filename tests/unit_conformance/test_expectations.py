@@ -12,11 +12,11 @@ from conformance.errors import ResultsError
 from conformance.expectations import (
     Expectations,
     KnownFailures,
-    first_expectations,
-    judge,
+    check_run,
+    initial_expectations,
     parse_expectations,
     read_expectations,
-    settle,
+    remove_passing_tests,
     to_toml,
 )
 from conformance.results import Result, Run
@@ -36,12 +36,12 @@ def run_of(**outcomes: bool) -> Run:
 
 def test_the_gate_is_open_where_exactly_the_known_ones_fail() -> None:
     """No regression, no unexpected pass."""
-    assert judge(run_of(acl=False, grant=False, put=True), KNOWN).passed
+    assert check_run(run_of(acl=False, grant=False, put=True), KNOWN).passed
 
 
 def test_the_gate_shuts_on_a_regression_and_on_an_unexpected_pass() -> None:
     """Both make the file a lie."""
-    judgement = judge(run_of(acl=False, grant=True, put=False), KNOWN)
+    judgement = check_run(run_of(acl=False, grant=True, put=False), KNOWN)
     assert judgement.regressions == ("f::put",)
     assert judgement.unexpected_passes == ("f::grant",)
     assert not judgement.passed
@@ -49,14 +49,14 @@ def test_the_gate_shuts_on_a_regression_and_on_an_unexpected_pass() -> None:
 
 def test_settling_takes_passes_off_and_never_takes_regressions_in() -> None:
     """So the count of known failures only falls."""
-    after = settle(run_of(acl=False, grant=True, put=False), KNOWN)
+    after = remove_passing_tests(run_of(acl=False, grant=True, put=False), KNOWN)
     assert after == Expectations(Selection.D1, 1, (KnownFailures("no ACLs", ("f::acl",)),))
-    assert settle(run_of(acl=True, grant=True), KNOWN).known == ()
+    assert remove_passing_tests(run_of(acl=True, grant=True), KNOWN).known == ()
 
 
 def test_a_first_run_leaves_its_failures_under_the_causes_it_saw() -> None:
     """A person then names them better."""
-    assert first_expectations(run_of(acl=False, put=True)).causes == {"f::acl": "x"}
+    assert initial_expectations(run_of(acl=False, put=True)).causes == {"f::acl": "x"}
 
 
 @given(st.text(min_size=1).filter(str.strip), st.sets(st.text(min_size=1), min_size=1, max_size=3))
@@ -106,6 +106,6 @@ def test_two_runs_are_compared_on_what_both_have() -> None:
         for result in second.results
     )
     difference = compare(first, replace(second, results=changed))
-    assert (difference.gained, difference.lost) == (("f::b",), ("f::a",))
-    assert difference.other_cause == (("f::c", "x", "y"),)
+    assert (difference.newly_passing, difference.newly_failing) == (("f::b",), ("f::a",))
+    assert difference.changed_cause == (("f::c", "x", "y"),)
     assert difference.common_count == 3

@@ -5,8 +5,8 @@ from dataclasses import replace
 
 from defusedxml import ElementTree
 
-from conformance.compatibility import page
-from conformance.expectations import Expectations, KnownFailures, judge
+from conformance.compatibility import render_page
+from conformance.expectations import Expectations, KnownFailures, check_run
 from conformance.features import by_feature, feature_of
 from conformance.presentation import comparison_report, report_files, score_lines
 from conformance.results import Result, Run
@@ -36,7 +36,7 @@ def test_a_report_has_a_page_for_people_and_files_for_machines() -> None:
     """All three tell the same failure."""
     run = d1_run()
     known = Expectations(Selection.D1, 1, (KnownFailures("no ACLs on copies", (FAILING,)),))
-    files = report_files(run, judge(run, known), run, [run])
+    files = report_files(run, check_run(run, known), run, [run])
     text = files["index.html"]
     assert isinstance(text, str)
     assert "All failures are expected" in text
@@ -49,7 +49,7 @@ def test_a_report_has_a_page_for_people_and_files_for_machines() -> None:
 def test_a_regression_shuts_the_gate_in_the_first_line_of_the_report() -> None:
     """Nobody has to look for it."""
     run = d1_run()
-    files = report_files(run, judge(run, Expectations(Selection.D1, 0, ())), None, [])
+    files = report_files(run, check_run(run, Expectations(Selection.D1, 0, ())), None, [])
     assert "1 regressions" in str(files["index.html"])
 
 
@@ -62,8 +62,8 @@ def test_without_a_gate_nothing_has_passed_or_failed() -> None:
 def test_the_page_of_compatibility_names_causes_as_people_do() -> None:
     """Markdown's own signs in a cause are escaped."""
     known = Expectations(Selection.D1, 1, (KnownFailures("no <ACL> on copies", (FAILING,)),))
-    assert "- no \\<ACL\\> on copies (1; Copy)" in page(d1_run(), known)
-    assert "- CopyObject: \\<NotImplemented\\> (1; Copy)" in page(d1_run(), None)
+    assert "- no \\<ACL\\> on copies (1; Copy)" in render_page(d1_run(), known)
+    assert "- CopyObject: \\<NotImplemented\\> (1; Copy)" in render_page(d1_run(), None)
 
 
 def test_the_page_names_what_fails_over_tls_alone() -> None:
@@ -73,7 +73,7 @@ def test_the_page_names_what_fails_over_tls_alone() -> None:
     failing = replace(run.results[0], outcome=Outcome.FAILED, cause="no trailer")
     over_tls = replace(run, results=(failing, *run.results[1:]))
 
-    text = page(run, None, over_tls)
+    text = render_page(run, None, over_tls)
 
     assert "**D0 642 of 643, D1 739 of 740**; over TLS D0 641 of 643, D1 738 of 740." in text
     alone = text.partition("## Tests that fail only over TLS")[2].partition("\n## ")[0]

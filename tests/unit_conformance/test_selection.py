@@ -34,7 +34,7 @@ def test_few_tests_need_storage_classes_or_accounts_of_their_own() -> None:
     """The others run side by side under one configuration."""
     tests = selected_tests(Selection.D1)
     assert sum(test.needs_storage_classes for test in tests) == 6
-    assert [test.node_id.rpartition("::")[2] for test in tests if test.needs_quiet_accounts] == [
-        "test_list_buckets_paginated"
-    ]
-    assert sum(test.needs_quiet_accounts for test in listed_tests()) > 100
+    assert [
+        test.node_id.rpartition("::")[2] for test in tests if test.needs_exclusive_accounts
+    ] == ["test_list_buckets_paginated"]
+    assert sum(test.needs_exclusive_accounts for test in listed_tests()) > 100

@@ -9,20 +9,31 @@ import pytest
 from rich.console import Console
 
 from loadtests.bench.cluster import main
-from loadtests.bench.cluster_figures import FailoverResults, Loss, Remedy, p99_ms, waits_by_second
-from loadtests.bench.cluster_members import Logged, RepairTotals, read_lacking, read_logged
-from loadtests.bench.cluster_repair import Stored, plan_objects
+from loadtests.bench.cluster_figures import (
+    FailoverResults,
+    NodeLossResult,
+    RecoveryAction,
+    p99_by_second,
+    p99_ms,
+)
+from loadtests.bench.cluster_members import (
+    RepairTotals,
+    WalTotals,
+    parse_repair_totals,
+    parse_wal_totals,
+)
+from loadtests.bench.cluster_repair import ObjectCounts, plan_objects
 from loadtests.bench.cluster_report import ClusterReport, print_report, write_report
-from loadtests.bench.cluster_throughput import bring_together, throughput_workloads
+from loadtests.bench.cluster_throughput import summarize_samples, throughput_workloads
 from loadtests.bench.cluster_users import READ, WRITE, Request
 from loadtests.bench.figures import Sample
 
 MIB = 1024 * 1024
 
 
-def loss(remedy: Remedy, put_p99_ms: float) -> Loss:
+def loss(remedy: RecoveryAction, put_p99_ms: float) -> NodeLossResult:
     """Of 60 MB, got within 5 s."""
-    return Loss(
+    return NodeLossResult(
         remedy=remedy,
         member_count=4,
         failed_after_s=1.5,
@@ -43,7 +54,7 @@ def test_aims_that_are_missed_are_marked(tmp_path: Path) -> None:
         for turn in range(2)
         for store, count in zip(stores, (5, 10, 4), strict=True)
     ]
-    summaries, ratios = bring_together(samples, stores)
+    summaries, ratios = summarize_samples(samples, stores)
     report = ClusterReport(
         command="",
         date="",
@@ -54,7 +65,7 @@ def test_aims_that_are_missed_are_marked(tmp_path: Path) -> None:
             FailoverResults("leader", (1.0, 4.0), 3, 0),
             FailoverResults("follower", (0.2, 0.3), 1, 2),
         ],
-        losses=[loss(Remedy.REPLACED, 25.0), loss(Remedy.REMOVED, 12.0)],
+        losses=[loss(RecoveryAction.REPLACED, 25.0), loss(RecoveryAction.REMOVED, 12.0)],
         summaries=summaries,
         ratios=ratios,
         seconds={"losses": 100.0},
@@ -94,7 +105,7 @@ def test_cpu_time_is_compared_per_request_and_round() -> None:
         for store, count, cpu_s in (("new", 20, new_cpu_s), ("baseline", 10, 1.0))
     ]
 
-    _, (ratio,) = bring_together(samples, ["new", "baseline"])
+    _, (ratio,) = summarize_samples(samples, ["new", "baseline"])
 
     assert (ratio.median, ratio.cpu_median) == (2.0, pytest.approx(0.65))
 
@@ -106,12 +117,12 @@ def test_throughput_is_measured_for_each_number_of_clients() -> None:
 
 
 def test_the_batch_size_is_read_from_the_metrics() -> None:
-    def logged(commands: int, batches: int) -> Logged:
+    def logged(commands: int, batches: int) -> WalTotals:
         name = "rucket_wal_batch_entries"
-        return read_logged(f"{name}_sum {commands}.0\n{name}_count {batches}.0\n")
+        return parse_wal_totals(f"{name}_sum {commands}.0\n{name}_count {batches}.0\n")
 
     assert logged(130, 14).batch_size_since(logged(10, 10)) == 30
-    assert logged(10, 10).batch_size_since(read_logged("")) == 1
+    assert logged(10, 10).batch_size_since(parse_wal_totals("")) == 1
 
 
 def test_users_waits_are_by_method_and_second() -> None:
@@ -127,7 +138,7 @@ def test_users_waits_are_by_method_and_second() -> None:
     ]
 
     assert p99_ms(requests) == {READ: 500.0, WRITE: 1000.0}
-    assert waits_by_second(requests, since_s=10.0) == {
+    assert p99_by_second(requests, since_s=10.0) == {
         READ: ((-1, 250.0), (0, 500.0)),
         WRITE: ((2, 1000.0),),
     }
@@ -135,16 +146,18 @@ def test_users_waits_are_by_method_and_second() -> None:
 
 def test_each_node_is_to_keep_as_much_as_was_asked_for() -> None:
     """Three nodes keep copies of all, more keep fragments of what is large."""
-    assert plan_objects(3, 64 * MIB) == Stored(small_count=128, large_count=32)
-    assert plan_objects(4, 96 * MIB) == Stored(small_count=256, large_count=96)
+    assert plan_objects(3, 64 * MIB) == ObjectCounts(small_count=128, large_count=32)
+    assert plan_objects(4, 96 * MIB) == ObjectCounts(small_count=256, large_count=96)
 
 
 def test_what_a_node_lacks_is_read_from_its_metrics() -> None:
     """Once it says so: before, nobody knows."""
     fetched = 'rucket_repair_fetched_bytes_total{pid="7"} 1.5e+06\n'
 
-    assert read_lacking(f"{fetched}rucket_repair_missing_blobs 3.0\n") == RepairTotals(1_500_000, 3)
-    assert read_lacking(fetched) is None
+    assert parse_repair_totals(f"{fetched}rucket_repair_missing_blobs 3.0\n") == RepairTotals(
+        1_500_000, 3
+    )
+    assert parse_repair_totals(fetched) is None
 
 
 @pytest.mark.parametrize(

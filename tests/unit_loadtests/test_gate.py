@@ -4,12 +4,12 @@ from pathlib import Path
 
 import pytest
 
-from loadtests.bench.calibration import measure_yardstick_s
+from loadtests.bench.calibration import measure_calibration_s
 from loadtests.bench.endpoints import EndpointError
 from loadtests.bench.gate import (
     Cost,
+    compare_with_baseline,
     costs,
-    judge,
     read_baseline,
     to_lines,
     write_baseline,
@@ -25,7 +25,7 @@ def test_the_cheapest_round_counts_in_yards_of_this_machine() -> None:
         sample("theirs", 0, 100, 1.0, server_cpu_s=0.1),
     ]
 
-    assert costs(samples, "ours", yardstick_s=0.01) == [Cost("GET", 2000.0, 200.0)]
+    assert costs(samples, "ours", calibration_s=0.01) == [Cost("GET", 2000.0, 200.0)]
     assert costs([sample("ours", 0, 1, 1.0, server_cpu_s=None)], "ours", 1.0) == []
 
 
@@ -37,7 +37,7 @@ def test_more_than_tolerated_is_exceeded(
     *, yards: float, is_exceeded: bool, may_be_lowered: bool
 ) -> None:
     """A little more passes; much less asks for a lower baseline."""
-    (verdict,) = judge([Cost("GET", 1.0, yards)], {"GET": 100.0}, tolerance=0.2)
+    (verdict,) = compare_with_baseline([Cost("GET", 1.0, yards)], {"GET": 100.0}, tolerance=0.2)
 
     assert verdict.is_exceeded is is_exceeded
     assert verdict.may_be_lowered is may_be_lowered
@@ -46,7 +46,7 @@ def test_more_than_tolerated_is_exceeded(
 
 def test_what_the_baseline_lacks_passes_and_says_so() -> None:
     """A new workload can't fail before it has a baseline."""
-    (verdict,) = judge([Cost("new", 1.0, 1.0)], {}, tolerance=0.2)
+    (verdict,) = compare_with_baseline([Cost("new", 1.0, 1.0)], {}, tolerance=0.2)
 
     assert not verdict.is_exceeded
     assert "not in the baseline" in to_lines([verdict])[0]
@@ -75,4 +75,4 @@ def test_what_is_no_baseline_is_refused(tmp_path: Path, text: str) -> None:
 
 def test_yardstick_takes_some_time() -> None:
     """Milliseconds, not nothing and not seconds."""
-    assert 0.0005 < measure_yardstick_s() < 1.0
+    assert 0.0005 < measure_calibration_s() < 1.0

@@ -19,10 +19,10 @@ from loadtests.bench.growth_model import (
     Model,
     Point,
     Usage,
-    at_one_speed,
     fit,
     fit_to_commands,
     fit_to_requests,
+    normalize_cpu_speed,
 )
 from loadtests.bench.growth_report import GrowthReport, print_report, write_report
 
@@ -66,8 +66,8 @@ def batching_cluster(node_count: int, crowded_batch_size: float = 100) -> Cluste
 def test_the_cost_of_a_batch_is_not_mistaken_for_the_cost_of_a_command() -> None:
     (put,) = fit([batching_cluster(count) for count in (3, 5, 7)])
 
-    assert put.node_process.at(3, leads=True) == pytest.approx(90 * US)
-    assert put.batch.node_process.at(3, leads=True) == pytest.approx(1000 * US)
+    assert put.node_process.at(3, is_leader=True) == pytest.approx(90 * US)
+    assert put.batch.node_process.at(3, is_leader=True) == pytest.approx(1000 * US)
     assert put.limits(3, Machine(cores=4))[0].per_second == pytest.approx(0.99 / (100 * US))
     assert put.limits(3, Machine(cores=4), 2.5)[0].per_second == pytest.approx(0.99 / (490 * US))
 
@@ -83,8 +83,8 @@ def test_costs_are_found_in_what_nodes_use() -> None:
     assert put.node_process.each == pytest.approx(200 * US)
     assert put.node_process.follower == pytest.approx(50 * US)
     assert put.others.divided == pytest.approx(600 * US)
-    assert put.written.at(100, leads=True) == pytest.approx(8192)
-    assert get.others.at(10, leads=False) == pytest.approx(12 * US)
+    assert put.written.at(100, is_leader=True) == pytest.approx(8192)
+    assert get.others.at(10, is_leader=False) == pytest.approx(12 * US)
     assert fit([cluster(count) for count in (1, 3)]) == []
 
 
@@ -93,7 +93,7 @@ def test_a_slower_moment_of_the_machine_is_no_cost_of_the_requests() -> None:
     before, slow = cluster(3), cluster(5)
     slow = replace(slow, loads=tuple(replace(one, yardstick_s=0.02) for one in slow.loads))
 
-    adjusted = at_one_speed([before, slow])
+    adjusted = normalize_cpu_speed([before, slow])
 
     assert adjusted[0] == before
     assert [one.per_second for one in adjusted[1].loads] == [200.0, 2000.0]

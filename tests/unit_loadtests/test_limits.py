@@ -8,7 +8,7 @@ import boto3
 import pytest
 from botocore.config import Config
 
-from loadtests.bench.client_limits import near_limits
+from loadtests.bench.client_limits import find_client_limits
 from loadtests.bench.durable_writes import run_durable_writes
 from loadtests.bench.endpoints import Endpoint
 from loadtests.bench.figures import Summary
@@ -90,8 +90,8 @@ def test_disk_that_refuses_writes_voids_the_run(tmp_path: Path) -> None:
 
 def test_client_near_its_limit_is_named_with_the_most_that_a_ratio_can_be() -> None:
     """50 us of the client's own are 20,000 requests a second."""
-    near = near_limits([rated("ours", 10_000), rated("theirs", 4_000)], "ours")
-    far = near_limits([rated("ours", 9_000), rated("theirs", 15_000)], "ours")
+    near = find_client_limits([rated("ours", 10_000), rated("theirs", 4_000)], "ours")
+    far = find_client_limits([rated("ours", 9_000), rated("theirs", 15_000)], "ours")
 
     assert far == []
     assert [(one.per_second_max, one.reached) for one in near] == [(20_000, 0.5)]

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from loadtests.bench.cluster_throughput import BASELINE, bring_together
+from loadtests.bench.cluster_throughput import BASELINE, summarize_samples
 from loadtests.bench.distinct_bodies import BLOCK_BYTES, distinct_body
 from loadtests.bench.figures import Sample
 from loadtests.bench.page.__main__ import PAGE, main
@@ -30,7 +30,7 @@ def throughput_result() -> str:
         Sample(store, "16 clients PUT 1 KiB", 0, (0.1,) * count, 1, 1.0, 0.1, 1.0, None)
         for store, count in (("3 nodes", 2000), (BASELINE, 1000))
     ]
-    summaries, ratios = bring_together(samples, ["3 nodes", BASELINE])
+    summaries, ratios = summarize_samples(samples, ["3 nodes", BASELINE])
     return json.dumps({"summaries": [*map(asdict, summaries)], "ratios": [*map(asdict, ratios)]})
 
 

@@ -7,7 +7,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from loadtests.contents import Written, difference
+from loadtests.contents import ObjectContent, difference
 from loadtests.recording import Histogram, Recording, bucket_of, duration_ms_of
 
 durations = st.floats(min_value=0.001, max_value=600_000, allow_nan=False)
@@ -38,9 +38,9 @@ def test_of_nothing_there_is_no_percentile() -> None:
 
 def recorded(offset: int) -> Recording:
     recording = Recording()
-    recording.note(offset, "PutObject", 5, 100, "")
-    recording.note(offset, "PutObject", 7, 100, "SlowDown")
-    recording.note(offset + 3, "GetObject", 1, 50, "")
+    recording.record(offset, "PutObject", 5, 100, "")
+    recording.record(offset, "PutObject", 7, 100, "SlowDown")
+    recording.record(offset + 3, "GetObject", 1, 50, "")
     return recording
 
 
@@ -68,12 +68,12 @@ def test_a_recording_goes_through_a_message_as_it_is() -> None:
 @pytest.mark.parametrize("size_bytes", [0, 1, 1000, 3 * 1024 * 1024])
 def test_a_body_has_its_size_and_differs_from_every_other(size_bytes: int) -> None:
     """Of another write, key or size."""
-    body = Written(1, size_bytes).body("a")
+    body = ObjectContent(1, size_bytes).body("a")
     assert len(body) == size_bytes
-    assert difference(body, Written(1, size_bytes).body("a")) == ""
+    assert difference(body, ObjectContent(1, size_bytes).body("a")) == ""
     if size_bytes > 10:
-        assert difference(body, Written(2, size_bytes).body("a"))
-        assert difference(body, Written(1, size_bytes).body("b"))
+        assert difference(body, ObjectContent(2, size_bytes).body("a"))
+        assert difference(body, ObjectContent(1, size_bytes).body("b"))
         assert "at byte 500" in difference(body, body[:500]) or size_bytes < 500
     assert difference(body, body + b"x") == (
         f"got {size_bytes + 1} bytes and expected {size_bytes}. "
@@ -85,7 +85,7 @@ def test_columns_of_a_histogram_are_few_and_leave_no_gap_out() -> None:
     """What lies between two peaks is drawn as nothing, not left out; the last column is the end."""
     recording = Recording()
     for duration_ms in (1.0, 1.0, 1000.0):
-        recording.note(0, "GetObject", duration_ms, 0, "")
+        recording.record(0, "GetObject", duration_ms, 0, "")
     columns = recording.totals()["GetObject"].latency.columns(10)
     assert [height for _, height in columns] == [2, *[0] * (len(columns) - 3), 1, 0]
     assert len(columns) <= 11

@@ -9,7 +9,7 @@ import pytest
 
 from loadtests.bench.endpoints import Endpoint
 from loadtests.bench.http_load import LoadError
-from loadtests.bench.regions_clients import WRITER_COUNT, Readers, Writers, whole_until
+from loadtests.bench.regions_clients import WRITER_COUNT, Readers, Writers, count_contiguous
 from loadtests.bench.store import Store, object_key
 
 
@@ -71,7 +71,7 @@ def test_clients_go_on_in_the_next_region_with_what_had_no_answer() -> None:
     with region(50) as (first, one), region() as (second, other):
         writers = Writers([one, other], "p", 200, 16, per_second=2000)
         with writers:
-            writers.go_on(20)
+            writers.run_for(20)
 
         assert sorted(writers.acknowledged) == list(range(200))
         for number, server in enumerate((first, second)):
@@ -87,13 +87,13 @@ def test_clients_that_know_no_other_region_say_what_failed() -> None:
         Writers([store], "p", 100, 16, per_second=100) as writers,
         pytest.raises(LoadError, match="status 503"),
     ):
-        writers.go_on(20)
+        writers.run_for(20)
 
 
 def test_writes_are_spread_evenly_over_time() -> None:
     """Nobody writes before its turn."""
     with region() as (_, store), Writers([store], "p", 40, 16, per_second=100) as writers:
-        writers.go_on(20)
+        writers.run_for(20)
 
     for number, each in writers.acknowledged.items():
         assert each.at_s - writers.started_s >= number / 100
@@ -105,14 +105,14 @@ def test_an_object_is_looked_for_until_it_is_there() -> None:
     with region() as (server, store), Readers(store, "p", 3, {}) as readers:
         server.kept[f"/b/{object_key('p', 1)}"] = b"now"
         for number in range(3):
-            readers.look_for(number, 0.0)
+            readers.poll_for(number, 0.0)
         while 1 not in readers.arrived_s:
             readers.await_all(0.1)
         server.kept[f"/b/{object_key('p', 0)}"] = b"now"
         while 0 not in readers.arrived_s:
             readers.await_all(0.1)
 
-        assert readers.wanted == {0, 1, 2}
+        assert readers.expected == {0, 1, 2}
         assert 2 not in readers.arrived_s
 
 
@@ -120,7 +120,7 @@ def test_an_object_of_another_size_ends_the_run() -> None:
     """It isn't what was written."""
     with region() as (server, store), Readers(store, "p", 4, {}) as readers:
         server.kept[f"/b/{object_key('p', 0)}"] = b"now"
-        readers.look_for(0, 0.0)
+        readers.poll_for(0, 0.0)
         with pytest.raises(LoadError, match="received 3 bytes, expected 4"):
             readers.await_all(20)
 
@@ -129,6 +129,6 @@ def test_a_listing_counts_up_to_the_first_gap() -> None:
     """What came before its turn doesn't count yet."""
     keys = [object_key("p", number) for number in (3, 4, 6)]
 
-    assert whole_until(keys, "p", 3) == 2
-    assert whole_until(keys, "p", 2) == 0
-    assert whole_until([], "p", 0) == 0
+    assert count_contiguous(keys, "p", 3) == 2
+    assert count_contiguous(keys, "p", 2) == 0
+    assert count_contiguous([], "p", 0) == 0

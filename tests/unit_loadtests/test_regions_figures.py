@@ -7,28 +7,28 @@ import pytest
 from rich.console import Console
 
 from loadtests.bench.regions import main
-from loadtests.bench.regions_clients import Acknowledged
+from loadtests.bench.regions_clients import Acknowledgement
 from loadtests.bench.regions_figures import (
     CatchUp,
     Lag,
     RegionFailover,
-    by_tenths,
-    first_answers,
+    acknowledgement_timeline,
+    backlog_empty_since,
+    failover_times,
     lag_points,
-    lost_with,
-    nothing_since,
+    lost_writes,
     rate,
 )
 from loadtests.bench.regions_pair import Backlog, read_backlog
 from loadtests.bench.regions_report import RegionsReport, print_report, report_files
 
 ANSWERS = {
-    0: Acknowledged(1.0, 0, client=0),
-    1: Acknowledged(2.0, 0, client=1),
-    2: Acknowledged(3.0, 0, client=0),
-    3: Acknowledged(3.5, 1, client=0),
-    4: Acknowledged(3.25, 1, client=1),
-    5: Acknowledged(4.0, 1, client=1),
+    0: Acknowledgement(1.0, 0, client=0),
+    1: Acknowledgement(2.0, 0, client=1),
+    2: Acknowledgement(3.0, 0, client=0),
+    3: Acknowledgement(3.5, 1, client=0),
+    4: Acknowledgement(3.25, 1, client=1),
+    5: Acknowledgement(4.0, 1, client=1),
 }
 
 
@@ -40,12 +40,12 @@ def lag(*taken_s: float, missing_count: int = 0) -> Lag:
 
 def test_what_never_arrives_counts_as_later_than_all_that_did() -> None:
     """A figure that falls among the missing isn't known, and no aim is met."""
-    assert lag(0.1, 0.2).at(0.99) == 0.2
-    assert lag(0.1, 0.2).is_as_aimed
-    assert lag(0.1, 0.2, missing_count=1).at(0.5) == 0.2
-    assert lag(0.1, 0.2, missing_count=1).at(0.99) is None
-    assert not lag(0.1, 0.2, missing_count=1).is_as_aimed
-    assert not lag(0.1, 5.0).is_as_aimed
+    assert lag(0.1, 0.2).percentile_s(0.99) == 0.2
+    assert lag(0.1, 0.2).meets_goal
+    assert lag(0.1, 0.2, missing_count=1).percentile_s(0.5) == 0.2
+    assert lag(0.1, 0.2, missing_count=1).percentile_s(0.99) is None
+    assert not lag(0.1, 0.2, missing_count=1).meets_goal
+    assert not lag(0.1, 5.0).meets_goal
 
 
 def test_lag_counts_from_the_answer() -> None:
@@ -56,18 +56,18 @@ def test_lag_counts_from_the_answer() -> None:
 
 def test_lost_is_what_the_dead_region_alone_had_answered() -> None:
     """In objects, and in the time in which it answered them."""
-    assert lost_with(0, ANSWERS, {0, 3, 4, 5}) == (2, 1.0)
-    assert lost_with(0, ANSWERS, {0, 1, 2}) == (0, 0.0)
+    assert lost_writes(0, ANSWERS, {0, 3, 4, 5}) == (2, 1.0)
+    assert lost_writes(0, ANSWERS, {0, 1, 2}) == (0, 0.0)
 
 
 def test_each_client_waits_for_its_own_first_answer() -> None:
     """Later ones don't count."""
-    assert first_answers(1, ANSWERS, since_s=3.0) == [0.25, 0.5]
+    assert failover_times(1, ANSWERS, since_s=3.0) == [0.25, 0.5]
 
 
 def test_answers_are_counted_by_tenths_around_the_death() -> None:
     """Those without any are there, too."""
-    found = by_tenths(ANSWERS, since_s=3.3)
+    found = acknowledgement_timeline(ANSWERS, since_s=3.3)
 
     assert found[0] == (-2.3, 1, 0)
     assert (-0.1, 0, 1) in found
@@ -79,9 +79,9 @@ def test_nothing_lacks_since_the_region_has_said_so_for_good() -> None:
     """What it said before it noticed the writes doesn't count."""
     said = [(float(at_s), Backlog(count, 0.0)) for at_s, count in enumerate((0, 7, 0, 0))]
 
-    assert nothing_since(said) == 2.0
-    assert nothing_since(said[:2]) is None
-    assert nothing_since([]) is None
+    assert backlog_empty_since(said) == 2.0
+    assert backlog_empty_since(said[:2]) is None
+    assert backlog_empty_since([]) is None
 
 
 def test_a_regions_own_word_is_read_from_its_metrics() -> None:
@@ -104,7 +104,7 @@ def test_the_report_has_every_figure_and_says_how_it_was_taken() -> None:
     caught_up = CatchUp("Rucket", 1000, 1024, 2.0, ((1.0, 0), (6.0, 1000)), 1.0, 6.0, 5.5, 0.25)
     failed = CatchUp("MinIO", 1000, 1024, 2.0, ((1.0, 0), (6.0, 10)), 1.0, None, None, 0.25)
     death = RegionFailover(
-        499.6, 2, 0.015, Backlog(9, 0.04), (0.1, 0.2), 3.0, by_tenths(ANSWERS, 3.3)
+        499.6, 2, 0.015, Backlog(9, 0.04), (0.1, 0.2), 3.0, acknowledgement_timeline(ANSWERS, 3.3)
     )
     report = RegionsReport("", "", "", {}, [lag(0.1, 6.0)], [caught_up, failed], [death])
     console = Console(file=StringIO(), width=200)

@@ -5,8 +5,8 @@ from pathlib import Path
 import pytest
 
 from loadtests.bench.endpoints import EndpointError
-from loadtests.bench.request_budget import ALL, CALLS, SYNCS, WRITTEN, Moment, count
-from loadtests.bench.request_limits import exceeded, read_limits, write_limits
+from loadtests.bench.request_budget import ALL, CALLS, SYNCS, WRITTEN, RequestStart, count
+from loadtests.bench.request_limits import find_violations, read_limits, write_limits
 from loadtests.bench.system_calls import Destination, SystemCall, read_calls
 
 TRACE = """\
@@ -27,7 +27,9 @@ def test_calls_are_read_with_where_they_lead() -> None:
     """Also those that others come in between of."""
     calls = list(read_calls(TRACE.splitlines()))
 
-    assert [(call.thread, call.name, call.result, call.way(CLIENT_PORT)) for call in calls] == [
+    assert [
+        (call.thread, call.name, call.result, call.destination(CLIENT_PORT)) for call in calls
+    ] == [
         (17, "write", 97, Destination.NODE),
         (17, "writev", 5, Destination.CLIENT),
         (18, "read", 13, None),
@@ -43,7 +45,12 @@ def test_what_happens_now_and_then_doesnt_count() -> None:
     calls = [SystemCall(17, at_s, "write", node, 10) for at_s in (1.1, 2.1, 3.1, 4.1)]
     calls += [SystemCall(18, 2.5, "fsync", "/data/index.db")] * 5
     calls += [SystemCall(99, at_s, "read", "") for at_s in (1.2, 2.2, 3.2)]
-    moments = [Moment("GET", 1.0), Moment("GET", 2.0), Moment("GET", 3.0), Moment("", 4.0)]
+    moments = [
+        RequestStart("GET", 1.0),
+        RequestStart("GET", 2.0),
+        RequestStart("GET", 3.0),
+        RequestStart("", 4.0),
+    ]
 
     budget = count(calls, moments, {17: "gateway", 18: "node"}, CLIENT_PORT)
 
@@ -64,8 +71,8 @@ def test_a_request_that_costs_more_than_it_may_is_named(tmp_path: Path) -> None:
     limits = tmp_path / "limits.json"
     write_limits(limits, {"GET": {"messages": 2, "calls": 20}})
 
-    assert not exceeded({"GET": {"messages": 3, "calls": 25}}, read_limits(limits), 0.25)
-    assert exceeded({"GET": {"messages": 4, "calls": 25}}, read_limits(limits), 0.25) == [
+    assert not find_violations({"GET": {"messages": 3, "calls": 25}}, read_limits(limits), 0.25)
+    assert find_violations({"GET": {"messages": 4, "calls": 25}}, read_limits(limits), 0.25) == [
         "GET: 4.0 messages, but the budget is 2.0"
     ]
 

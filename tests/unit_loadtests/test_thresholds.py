@@ -8,7 +8,7 @@ from loadtests.errors import LoadTestError
 from loadtests.outcome import Outcome, read_outcome, to_json
 from loadtests.presentation import comparison, report_files, summary
 from loadtests.recording import Operation, Recording
-from loadtests.samples import Sample, cpu_cores, levels, rates
+from loadtests.samples import Sample, cpu_cores, gauge_values, rates
 from loadtests.shapes import Step
 from loadtests.thresholds import TOTAL, Limits, check_thresholds, read_thresholds
 
@@ -17,7 +17,7 @@ def recording(*, errors: int = 0) -> Recording:
     """100 writes of 10 ms in the seconds 0 to 9."""
     found = Recording()
     for number in range(100):
-        found.note(number // 10, "PutObject", 10, 1000, "SlowDown" if number < errors else "")
+        found.record(number // 10, "PutObject", 10, 1000, "SlowDown" if number < errors else "")
     return found
 
 
@@ -133,7 +133,7 @@ def test_a_run_in_which_nothing_happened_has_not_passed() -> None:
     """Whatever its thresholds; errors alone are nothing."""
     assert not outcome_of(Recording()).passed
     refused = Recording()
-    refused.note(3, "PutObject", 1.0, 0, "ServiceUnavailable")
+    refused.record(3, "PutObject", 1.0, 0, "ServiceUnavailable")
     assert not outcome_of(refused).passed
 
 
@@ -150,7 +150,7 @@ def test_what_the_server_used_is_told_by_difference() -> None:
     assert cpu_cores(samples) == [(3, 0.5)]
     assert rates(samples, "rucket_wal_appends_total") == [(3, 5.0)]
     assert rates(samples, "unknown") == []
-    assert levels(samples, "rucket_wal_pending_entries") == [(1, 4.0)]
+    assert gauge_values(samples, "rucket_wal_pending_entries") == [(1, 4.0)]
 
 
 def test_two_runs_are_compared_by_operation() -> None:

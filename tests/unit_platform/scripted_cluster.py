@@ -19,7 +19,7 @@ NODE = "eu-1"
 
 
 class ScriptedCluster:
-    """The `Neighbours` of node eu-1, and its `NodeDisks`.
+    """The `Peers` of node eu-1, and its `NodeDisks`.
 
     Attributes:
         verdicts: The results of the next safety checks. The last one repeats. None stands for 404.
@@ -115,7 +115,9 @@ class ScriptedCluster:
             data_directories.erase(path, keep)
 
     def _layout(self) -> DiskLayout:
-        return DiskLayout.of(self.present.settings.data_dir, self.present.settings.sections)
+        return DiskLayout.from_settings(
+            self.present.settings.data_dir, self.present.settings.sections
+        )
 
     def _respond(self, request: httpx.Request) -> httpx.Response:
         route = request.url.path.rpartition("/")[2]

@@ -15,7 +15,7 @@ import httpx
 import pytest
 import yaml
 
-from rucket_platform.provider.monitoring import MonitoringKind, Watching, monitoring_plan
+from rucket_platform.provider.monitoring import MonitoringKind, MonitoringServices, monitoring_plan
 from rucket_platform.provider.resource_kind import Effect
 from rucket_platform.substrates import monitoring_files
 from rucket_platform.wait import wait_until
@@ -24,7 +24,7 @@ from tests.unit_platform.test_deployment import given
 from tests.unit_platform.test_host_monitoring import inputs
 
 _ALERTMANAGER = shutil.which("prometheus-alertmanager") or shutil.which("alertmanager")
-_KIND = MonitoringKind(Watching())
+_KIND = MonitoringKind(MonitoringServices())
 
 
 class _Metrics(BaseHTTPRequestHandler):
@@ -101,7 +101,7 @@ def test_every_alertmanager_receives_an_alert_whose_runbook_opens(
         _KIND.create(declared)
 
         for url in urls:
-            wait_until(partial(_received, url), timeout_s=150, what=f"an alert at {url}")
+            wait_until(partial(_received, url), timeout_s=150, description=f"an alert at {url}")
         (alert,) = _received(urls[1])
         page, _, anchor = alert["annotations"]["runbook_url"].partition("#")
         runbook = httpx.get(page, trust_env=False, timeout=60).raise_for_status()
@@ -113,7 +113,9 @@ def test_every_alertmanager_receives_an_alert_whose_runbook_opens(
 
 
 def test_every_runbook_link_names_a_section_that_is_served() -> None:
-    texts = monitoring_files.prometheus(monitoring_plan(inputs()), Path("/etc"), Path("/var")).texts
+    texts = monitoring_files.prometheus(
+        monitoring_plan(inputs()), Path("/etc"), Path("/var")
+    ).config_files
     groups = yaml.safe_load(texts["alerts.yaml"])["groups"]
 
     for rule in (rule for group in groups for rule in group["rules"] if "alert" in rule):
@@ -129,7 +131,9 @@ def test_the_stack_file_configures_the_alertmanagers(stack: str, place: dict[str
     declared = given(stack, monitoring={**place, "alertmanagers": urls})
     wanted = inputs(alertmanagers=declared[f"Monitoring {stack}-monitoring"]["alertmanagers"])
 
-    texts = monitoring_files.prometheus(monitoring_plan(wanted), Path("/etc"), Path("/var")).texts
+    texts = monitoring_files.prometheus(
+        monitoring_plan(wanted), Path("/etc"), Path("/var")
+    ).config_files
 
     (target,) = json.loads(texts["prometheus.yaml"])["alerting"]["alertmanagers"]
     assert target == {

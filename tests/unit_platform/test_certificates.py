@@ -88,8 +88,8 @@ def test_certificates_are_renewed_before_they_expire(
     """Clients that know the old authority accept what the renewed one issues."""
     soon = dt.timedelta(minutes=10)
     with monkeypatch.context() as patched:
-        patched.setattr(authority, "_LIFE", soon)
-        patched.setattr(authority, "_AUTHORITY_LIFE", soon)
+        patched.setattr(authority, "_CERTIFICATE_LIFETIME", soon)
+        patched.setattr(authority, "_CA_LIFETIME", soon)
         _, old = KIND.create(inputs())
 
     found = KIND.read("test", old, inputs())
@@ -131,7 +131,7 @@ def test_a_given_certificate_is_shown_by_all_nodes(tmp_path: Path) -> None:
     assert wrong == (
         "is not valid for 10.0.0.1, which clients use to reach a node. It is valid for 127.0.0.1"
     )
-    other_key = authority.make_authority("other").key
+    other_key = authority.create_ca("other").key
     assert "does not match" in KIND.check({**fit, "given_key": other_key})["given_certificate"]
 
 
@@ -197,14 +197,14 @@ def test_a_host_gets_a_certificate_beside_its_settings(
     monkeypatch.setattr(os, "chown", lambda *_: None)
     owner = {"stack": "test", "region": "eu", "node": "eu-1"}
 
-    certificates.certify({"owner": owner, "certificate": "one", "key": "two"})
+    certificates.install_certificate({"owner": owner, "certificate": "one", "key": "two"})
     key = tmp_path / "rucket" / "tls" / "key.pem"
     written = key.stat()
-    certificates.certify({"owner": owner, "certificate": "other", "key": "two"})
+    certificates.install_certificate({"owner": owner, "certificate": "other", "key": "two"})
     (tmp_path / "rucket" / "node.json").write_text('{"stack": "another"}')
 
     assert (written.st_mode & 0o777, key.read_text()) == (0o600, "two")
     assert key.stat().st_ino == written.st_ino
     assert key.with_name("certificate.pem").read_text() == "other"
     with pytest.raises(Refused):
-        certificates.certify({"owner": owner, "certificate": "one", "key": "two"})
+        certificates.install_certificate({"owner": owner, "certificate": "one", "key": "two"})

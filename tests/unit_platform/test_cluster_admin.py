@@ -41,7 +41,7 @@ def test_a_node_that_is_still_counting_is_not_complete(
 ) -> None:
     """An older server does not send `is_counting`."""
     node = {"name": "a", "role": "follower", "behind_entries": 0, **backlog}
-    assert _client(_ok(nodes=[node])).has_all("a") is has_all
+    assert _client(_ok(nodes=[node])).is_caught_up("a") is has_all
 
 
 def test_a_forced_removal_waits_until_the_dead_node_is_unreachable() -> None:

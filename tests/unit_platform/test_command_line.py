@@ -114,7 +114,9 @@ def test_ctrl_c_ends_a_kit_with_all_that_it_started(
             start_new_session=True,
         )
     wait_until(
-        lambda: any(last in line for line in marked(tmp_path).values()), timeout_s=60, what=last
+        lambda: any(last in line for line in marked(tmp_path).values()),
+        timeout_s=60,
+        description=last,
     )
     os.killpg(process.pid, signal.SIGINT)
     assert process.wait(60) == ExitCode.INTERRUPTED

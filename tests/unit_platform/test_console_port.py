@@ -7,7 +7,7 @@ import pytest
 from rucket_platform.errors import TopologyError
 from rucket_platform.settings_file.server_config import ServerSettings, console_settings
 from rucket_platform.settings_file.stack_config import read_topology
-from rucket_platform.stacks.example_commands import lines_for
+from rucket_platform.stacks.example_commands import region_lines
 from rucket_platform.stacks.outputs import as_json, read_outputs
 from rucket_platform.substrates import containers
 from tests.unit_platform.test_deployment import given
@@ -28,7 +28,7 @@ def test_up_prints_the_address_of_the_console():
     region = {**OUTPUTS, "consoles": ["http://127.0.0.1:9080"]}
     deployment = read_outputs({"regions": {"home": region}})
 
-    assert "web console http://127.0.0.1:9080" in lines_for(deployment.regions[0], "local")[0]
+    assert "web console http://127.0.0.1:9080" in region_lines(deployment.regions[0], "local")[0]
     assert as_json(deployment, show_secrets=True) == {"regions": {"home": region}}
 
 
@@ -46,4 +46,4 @@ def test_a_container_publishes_its_console():
     settings = replace(settings, sections={"console": console_settings("127.0.0.1", 9080)})
 
     assert containers._network(settings)["ports"]["9080/tcp"] == ("127.0.0.1", 9080)
-    assert containers._inside(settings).sections["console"]["bind"] == "0.0.0.0:9080"
+    assert containers._container_settings(settings).sections["console"]["bind"] == "0.0.0.0:9080"

@@ -143,8 +143,8 @@ NEEDS_A_NAME = [
     (rows.REGION_REMOVAL, stack(region(), region("us")), stack(region("us"), replicate=True)),
     (rows.SUBSTRATE, EU, on_host("127.0.0.1")),
     (rows.SUBSTRATE, in_pods(), EU),
-    (rows.KUBERNETES_PLACE, in_pods(), in_pods("other")),
-    (rows.KUBERNETES_PLACE, in_pods(), in_pods(fullnameOverride="other")),
+    (rows.KUBERNETES_LOCATION, in_pods(), in_pods("other")),
+    (rows.KUBERNETES_LOCATION, in_pods(), in_pods(fullnameOverride="other")),
     (rows.MEMBERSHIP, EU, stack(region(node={"name": "other"}))),
     (rows.HOST_MOVE, on_host("127.0.0.1"), on_host("127.0.0.2")),
     (rows.SINGLE_DATA_DIRECTORY, EU, stack(region(node={"devices": [{"path": "new"}]}))),
@@ -305,7 +305,7 @@ def test_a_helm_release_protects_itself_and_tolerates_unknown_values(deployed: D
         return list(asyncio.run(RucketProvider(deployed.substrate).diff(request)).diffs)
 
     assert diff(values=UNKNOWN) == ["values"]
-    assert rows.KUBERNETES_PLACE.text in _refusal(lambda: diff(namespace="other"))
+    assert rows.KUBERNETES_LOCATION.text in _refusal(lambda: diff(namespace="other"))
     assert rows.S3_REGION.text in _refusal(lambda: diff(values={"region": "europe"}))
 
 

@@ -14,7 +14,7 @@ from rucket_platform.provider.endpoint import EndpointKind
 from rucket_platform.provider.properties import UNKNOWN
 from rucket_platform.provider.resource_kind import Effect
 from rucket_platform.substrates.front_process import LoadBalancerProcesses
-from rucket_platform.substrates.process_identity import identify, living_process
+from rucket_platform.substrates.process_identity import identify, live_process
 from tests.server_process import free_ports
 from tests.unit_platform.fake_region import answering, status
 
@@ -58,7 +58,7 @@ def test_an_endpoint_is_started_once_healed_and_stopped(inputs: dict[str, Any]) 
     assert effects == {"status": Effect.UPDATE}
     assert KIND.preview(found.state, inputs)["pid"] == UNKNOWN
     assert healed["status"] == "running"
-    assert living_process(identity) is None
+    assert live_process(identity) is None
     assert not Path(resource_id).exists()
 
 

@@ -26,8 +26,8 @@ class Engine(engine_pb2_grpc.EngineServicer):
 @pytest.fixture
 def engine(monkeypatch: pytest.MonkeyPatch) -> Iterator[Engine]:
     """An engine that the provider is connected to."""
-    monkeypatch.setattr(engine_messages._Messages, "engine", None)
-    monkeypatch.setattr(engine_messages._Messages, "last", "")
+    monkeypatch.setattr(engine_messages._EngineConnection, "engine", None)
+    monkeypatch.setattr(engine_messages._EngineConnection, "last", "")
     made = Engine()
     server = grpc.server(ThreadPoolExecutor(max_workers=1))
     engine_pb2_grpc.add_EngineServicer_to_server(made, server)
@@ -41,7 +41,7 @@ def engine(monkeypatch: pytest.MonkeyPatch) -> Iterator[Engine]:
 def test_the_engine_is_told_what_is_new(engine: Engine) -> None:
     """Each text takes the place of the one before, and isn't kept."""
     for text in ("us lacks 7 changes", "us lacks 7 changes", "us lacks 3 changes"):
-        engine_messages.tell(text)
+        engine_messages.report_progress(text)
 
     assert [one.message for one in engine.told] == ["us lacks 7 changes", "us lacks 3 changes"]
     assert all(one.ephemeral for one in engine.told)
@@ -51,6 +51,6 @@ def test_work_goes_on_where_no_engine_listens(engine: Engine) -> None:
     """It has ended, or there is none."""
     engine_messages.connect(f"127.0.0.1:{free_ports(1)[0]}")
 
-    engine_messages.tell("us lacks 7 changes")
+    engine_messages.report_progress("us lacks 7 changes")
 
     assert engine.told == []

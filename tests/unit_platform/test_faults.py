@@ -13,8 +13,13 @@ import pytest
 
 from rucket_platform.errors import FaultError
 from rucket_platform.faults.disks import can_mount, small_disk
-from rucket_platform.faults.loop_disks import can_loop, can_slow_down, loop_disk
-from rucket_platform.faults.processes import Role, kill_group, members, send_to_one
+from rucket_platform.faults.loop_disks import can_throttle, can_use_loop_disk, loop_disk
+from rucket_platform.faults.processes import (
+    Role,
+    kill_group,
+    processes_with_role,
+    signal_random_process,
+)
 
 FAMILY = """
 import os, signal
@@ -43,7 +48,7 @@ def family() -> Iterator[subprocess.Popen[str]]:
 
 def test_a_group_is_killed_with_its_children(family: subprocess.Popen[str]) -> None:
     """None is left to hold a port."""
-    found = members(family.pid, Role.GROUP)
+    found = processes_with_role(family.pid, Role.GROUP)
     assert len(found) == 2
     kill_group(family.pid)
     assert not any(
@@ -51,22 +56,22 @@ def test_a_group_is_killed_with_its_children(family: subprocess.Popen[str]) -> N
     )
     assert family.wait(10) == -signal.SIGKILL
     with pytest.raises(FaultError, match="there is no process"):
-        members(family.pid, Role.GROUP)
+        processes_with_role(family.pid, Role.GROUP)
 
 
 def test_one_process_of_a_role_is_hit_and_no_other(family: subprocess.Popen[str]) -> None:
     """By its name, though the kernel cuts it; a role that isn't there is told."""
-    hit = send_to_one(family.pid, Role.MAINTENANCE, signal.SIGKILL)
+    hit = signal_random_process(family.pid, Role.MAINTENANCE, signal.SIGKILL)
     assert hit != family.pid
     assert family.wait(10) == 0
     with pytest.raises(FaultError):
-        send_to_one(family.pid, Role.MAINTENANCE, signal.SIGKILL)
+        signal_random_process(family.pid, Role.MAINTENANCE, signal.SIGKILL)
 
 
 def test_a_role_that_is_not_there_is_told(family: subprocess.Popen[str]) -> None:
     """Nothing else is hit instead."""
     with pytest.raises(FaultError, match="no gateway"):
-        send_to_one(family.pid, Role.GATEWAY, signal.SIGKILL)
+        signal_random_process(family.pid, Role.GATEWAY, signal.SIGKILL)
     kill_group(family.pid)
     family.wait(10)
 
@@ -94,7 +99,7 @@ def _write(path: Path, size_bytes: int) -> None:
 
 def test_a_loop_disk_fails_and_is_repaired() -> None:
     """Whoever has a file open for writing is told; what was synced is there afterwards."""
-    if not can_loop():
+    if not can_use_loop_disk():
         pytest.skip("this machine mounts no disk in a file")
     with loop_disk(8 * 1024 * 1024) as disk:
         path = disk.directory / "file"
@@ -114,7 +119,7 @@ def test_a_loop_disk_fails_and_is_repaired() -> None:
 
 def test_a_loop_disk_fills_and_has_room_again() -> None:
     """Root's own reserve included, for servers may run as root."""
-    if not can_loop():
+    if not can_use_loop_disk():
         pytest.skip("this machine mounts no disk in a file")
     with loop_disk(8 * 1024 * 1024) as disk:
         disk.fill()
@@ -126,18 +131,18 @@ def test_a_loop_disk_fills_and_has_room_again() -> None:
 
 def test_a_loop_disk_is_slow_for_those_who_are_slowed_down() -> None:
     """Others write as fast as before, and they do once it is over."""
-    if not can_slow_down():
+    if not can_throttle():
         pytest.skip("this machine limits no writes")
     with loop_disk(8 * 1024 * 1024) as disk:
         command = [sys.executable, "-c", SYNCS, str(disk.directory / "file")]
         with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as process:
             assert process.stdin is not None
             assert process.stdout is not None
-            disk.slow_down([process.pid], 10)
+            disk.throttle([process.pid], 10)
             process.stdin.write(b"begin\n")
             process.stdin.flush()
             slow_s = float(process.stdout.readline())
-            disk.speed_up()
+            disk.unthrottle()
             process.stdin.write(b"again\n")
             process.stdin.flush()
             fast_s = float(process.stdout.readline())

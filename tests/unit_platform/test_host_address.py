@@ -11,16 +11,16 @@ import pytest
 from rucket.config.cluster import ClusterSettings
 from rucket_platform.errors import HostKeyUnknown, ResourceRefused
 from rucket_platform.hosts.agent import messages
-from rucket_platform.hosts.checks import look, wait_for_boot
+from rucket_platform.hosts.checks import gather_facts, wait_for_boot
 from rucket_platform.hosts.connection import call
 from rucket_platform.hosts.nodes import HostNodes
 from rucket_platform.provider.certificates import CertificatesKind
 from rucket_platform.provider.host_check import HostCheckKind
 from rucket_platform.provider.host_node import HostNodeKind
 from rucket_platform.provider.host_secrets import HostSecretsKind
-from rucket_platform.provider.monitoring import MonitoringKind, Watching
+from rucket_platform.provider.monitoring import MonitoringKind, MonitoringServices
 from rucket_platform.provider.properties import UNKNOWN
-from rucket_platform.provider.resource_kind import unknown_and_missing
+from rucket_platform.provider.resource_kind import check_input_keys
 from rucket_platform.substrates.helm_releases import HelmReleases
 from rucket_platform.topology import Host
 from tests.unit_platform.engineless_machines import HOST_KEY
@@ -83,11 +83,11 @@ def test_a_preview_goes_on_without_the_addresses_and_says_so() -> None:
         "HostSecrets eu-root": HostSecretsKind(HelmReleases()),
         "HostNode eu-eu-a": HostNodeKind(HostNodes()),
         "Certificates cloud-certificates": CertificatesKind(),
-        "Monitoring cloud-monitoring": MonitoringKind(Watching()),
+        "Monitoring cloud-monitoring": MonitoringKind(MonitoringServices()),
     }
     states = {}
     for name, kind in kinds.items():
-        assert unknown_and_missing(kind, given[name]) | kind.check(given[name]) == {}
+        assert check_input_keys(kind, given[name]) | kind.check(given[name]) == {}
         states[name] = kind.preview({}, given[name])
     node = states["HostNode eu-eu-a"]
     assert (node["endpoint"], node["metrics"]) == (UNKNOWN, UNKNOWN)
@@ -139,7 +139,7 @@ def test_a_machine_has_time_to_boot(monkeypatch: pytest.MonkeyPatch, tmp_path: P
 
     wait_for_boot([host], 60)
 
-    assert [len(part) for part in look([host])] == [1, 0]
+    assert [len(part) for part in gather_facts([host])] == [1, 0]
 
 
 def test_a_declared_key_is_the_only_one_that_a_host_may_have(

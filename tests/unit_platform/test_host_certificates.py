@@ -15,7 +15,7 @@ from typing import Any, Final
 
 import pytest
 
-from rucket.daemon.tls_certificate import RenewedCertificate
+from rucket.daemon.tls_certificate import ReloadingCertificate
 from rucket_platform.errors import SubstrateError
 from rucket_platform.hosts.agent import (
     certificates,
@@ -24,13 +24,13 @@ from rucket_platform.hosts.agent import (
 )
 from rucket_platform.hosts.agent.messages import Refused
 from rucket_platform.hosts.nodes import HostNodes
-from rucket_platform.provider.authority import Identity, issue, make_authority
+from rucket_platform.provider.authority import Identity, create_ca, issue
 from rucket_platform.provider.host_node import host_plan
 from tests.unit_platform.test_host_kinds import KNOWN, node
 from tests.unit_platform.test_hosts import ssh
 
 OWNER: Final = {"stack": "test", "region": "eu", "node": "eu-1"}
-AUTHORITY: Final = make_authority("test")
+AUTHORITY: Final = create_ca("test")
 OLD, NEW = (issue(AUTHORITY, ["127.0.0.1"]) for _ in range(2))
 
 
@@ -55,10 +55,10 @@ class Server(HTTPServer):
         self.is_ready = True
         self.reads_again = True
         self.bears_renewal = True
-        self._certificate = RenewedCertificate(*self.files)
+        self._certificate = ReloadingCertificate(*self.files)
 
     def get_request(self) -> tuple[socket.socket, Any]:
-        if self.reads_again and self._certificate.renew():
+        if self.reads_again and self._certificate.reload():
             self.is_ready = self.bears_renewal
         connection, address = super().get_request()
         return self._certificate.context.wrap_socket(connection, server_side=True), address
@@ -72,7 +72,7 @@ class Server(HTTPServer):
 
 def certify(identity: Identity, **more: Any) -> dict[str, Any]:
     texts = {"certificate": identity.certificate, "key": identity.key}
-    return certificates.certify(
+    return certificates.install_certificate(
         {"owner": OWNER, **texts, "has_turn": True, "digest": "1", "timeout_s": 30, **more}
     )
 
@@ -81,7 +81,7 @@ def certify(identity: Identity, **more: Any) -> dict[str, Any]:
 def server(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> Iterator[Server]:
     """A node that serves with the old certificate."""
     monkeypatch.setattr(layout, "SETTINGS", tmp_path)
-    monkeypatch.setattr(layout, "HIDDEN", tmp_path / "hidden.conf")
+    monkeypatch.setattr(layout, "LOOPBACK_DROP_IN", tmp_path / "hidden.conf")
     monkeypatch.setattr("rucket_platform.hosts.agent.server.HEALTH_TIMEOUT_S", 30.0)
     monkeypatch.setattr(system, "account", lambda: pwd.getpwuid(os.getuid()))
     monkeypatch.setattr(os, "chown", lambda *_: None)

@@ -147,7 +147,7 @@ def test_a_host_answers_before_it_reboots(monkeypatch: pytest.MonkeyPatch, tmp_p
 
     assert answer["boot_id"]
     assert not down.exists()
-    wait_until(down.exists, timeout_s=30, what="the host to go down")
+    wait_until(down.exists, timeout_s=30, description="the host to go down")
 
 
 @pytest.mark.parametrize("is_ended", [True, False], ids=["mended", "forgotten"])
@@ -157,10 +157,10 @@ def test_a_fault_ends_when_it_is_mended_or_its_time_is_over(
     """Whoever began it may be gone by then."""
     undone = tmp_path / "undone"
     started = tmp_path / "started"
-    command = host_agent.undo_later(f"touch {undone}", 60 if is_ended else 1)
+    command = host_agent.delayed_undo_command(f"touch {undone}", 60 if is_ended else 1)
     command[-1] = f"{command[-1].replace('sleep', f'touch {started}; sleep')}"
     process = subprocess.Popen(command, start_new_session=True)
-    wait_until(started.exists, timeout_s=10, what="the wait to begin")
+    wait_until(started.exists, timeout_s=10, description="the wait to begin")
     assert not undone.exists()
 
     if is_ended:
@@ -175,13 +175,13 @@ def test_a_fault_is_taken_back_whole_however_often_its_unit_is_told_to_end(tmp_p
     begun, undone = tmp_path / "begun", tmp_path / "undone"
     undo = f"touch {begun}; sleep 1 && touch {undone}"
     waiting = tmp_path / "waiting"
-    command = host_agent.undo_later(undo, 60)
+    command = host_agent.delayed_undo_command(undo, 60)
     command[-1] = command[-1].replace("sleep 60", f"touch {waiting}; sleep 60")
     process = subprocess.Popen(command, start_new_session=True)
-    wait_until(waiting.exists, timeout_s=10, what="the wait to begin")
+    wait_until(waiting.exists, timeout_s=10, description="the wait to begin")
 
     os.killpg(process.pid, signal.SIGTERM)
-    wait_until(begun.exists, timeout_s=10, what="the fault to be taken back")
+    wait_until(begun.exists, timeout_s=10, description="the fault to be taken back")
     os.killpg(process.pid, signal.SIGTERM)
 
     process.wait(timeout=20)
@@ -205,7 +205,7 @@ def test_nftables_understands_how_a_host_is_cut_off() -> None:
 )
 def test_a_host_is_cut_off_by_rules_that_can_be_taken_back() -> None:
     """With iptables, in a network of its own: nothing else notices."""
-    begin, end = host_agent.cut_off_commands(list(range(9000, 9020)))
+    begin, end = host_agent.partition_commands(list(range(9000, 9020)))
     script = "; ".join(["set -e", *map(shlex.join, begin), "iptables -S", "echo --", end])
     alone = ["unshare", "--net", "sh", "-c", f"{script}; iptables -S; ip6tables -S"]
 

@@ -96,7 +96,11 @@ def test_a_front_is_a_service_that_may_take_a_low_port(
 ) -> None:
     """Monitoring of the same host is left alone."""
     systemd, place = Systemd(), tmp_path / "etc"
-    for name, path in {"FRONT": place, "UNITS": tmp_path, "STATES": tmp_path / "states"}.items():
+    for name, path in {
+        "LOAD_BALANCER": place,
+        "UNITS": tmp_path,
+        "STATES": tmp_path / "states",
+    }.items():
         monkeypatch.setattr(layout, name, path)
     monkeypatch.setattr(layout, "ENGINE", engine)
     monkeypatch.setattr(system, "run", systemd.run)

@@ -85,7 +85,7 @@ from pathlib import Path
 from rucket_platform.hosts.agent import layout, main, system
 
 place = Path(__file__).parent / sys.argv[1]
-layout.SETTINGS, layout.HIDDEN, layout.LOCK = place, place / "hidden.conf", place / "lock"
+layout.SETTINGS, layout.LOOPBACK_DROP_IN, layout.LOCK = place, place / "hidden.conf", place / "lock"
 system.run = lambda *command, may_fail=False: ""
 sys.stdin.buffer.read(int(sys.stdin.buffer.readline()))
 main.main()
@@ -129,7 +129,7 @@ def test_a_region_on_hosts_leaves_when_others_have_what_it_has(
         status(other(name="eu-central-1"), other(state="unreachable", waiting_records=1)),
     ]
     said: list[str] = []
-    monkeypatch.setattr(region_leaving, "tell", said.append)
+    monkeypatch.setattr(region_leaving, "report_progress", said.append)
     with answering(*answers) as us, answering(status()) as eu:
         both = bring_up(monkeypatch, tmp_path, eu=eu, us=us)
 
@@ -146,9 +146,9 @@ def test_a_region_that_leaves_is_hidden_until_its_nodes_go(
     monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:
     """Also after a reboot, which empties /run; nothing of it stays behind."""
-    assert layout.HIDDEN == layout.UNITS / "rucket.service.d" / "hidden.conf"
+    assert layout.LOOPBACK_DROP_IN == layout.UNITS / "rucket.service.d" / "hidden.conf"
     hidden, place = tmp_path / "rucket.service.d" / "hidden.conf", tmp_path / "eu" / "eu-1"
-    places = {"SETTINGS": place, "UNIT": tmp_path / "rucket.service", "HIDDEN": hidden}
+    places = {"SETTINGS": place, "UNIT": tmp_path / "rucket.service", "LOOPBACK_DROP_IN": hidden}
     for name, path in places.items():
         monkeypatch.setattr(layout, name, path)
     monkeypatch.setattr(system, "run", lambda *_, **__: "")
@@ -168,7 +168,7 @@ def test_a_region_on_hosts_stays_while_others_lack_something(
     monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:
     """The error says who lacks what, and how to give it up; so it does where none answers."""
-    monkeypatch.setattr(region_leaving, "_TIMEOUT_S", 0.0)
+    monkeypatch.setattr(region_leaving, "_BLOCKED_TIMEOUT_S", 0.0)
     refusing = other(name="eu-central-1", state="refused", reason="no room", waiting_records=7)
     with answering(status(refusing)) as us, answering(status()) as eu:
         both = bring_up(monkeypatch, tmp_path, eu=eu, us=us)
@@ -287,10 +287,10 @@ def test_the_way_back_outlives_releases_that_fail(
     programs, unit = tmp_path / "opt", tmp_path / "rucket.service"
     places = {"PROGRAMS": programs, "SETTINGS": tmp_path / "etc", "UNITS": tmp_path, "UNIT": unit}
     places["COMMAND"] = tmp_path / "bin" / "rucket"
-    for name, path in {**places, "HIDDEN": tmp_path / "d" / "hidden.conf"}.items():
+    for name, path in {**places, "LOOPBACK_DROP_IN": tmp_path / "d" / "hidden.conf"}.items():
         monkeypatch.setattr(layout, name, path)
     monkeypatch.setattr(system, "account", lambda: pwd.getpwuid(os.getuid()))
-    monkeypatch.setattr(start_check, "require_start", lambda *_: None)
+    monkeypatch.setattr(start_check, "require_startable", lambda *_: None)
     monkeypatch.setattr(system, "run", lambda *_, **__: "")
     monkeypatch.setattr(os, "chown", lambda *_: None)
 

@@ -15,13 +15,13 @@ from rucket_platform.hosts.agent import (
     system,
 )
 from rucket_platform.hosts.agent.messages import Refused
-from rucket_platform.provider.monitoring import MonitoringKind, Watching
+from rucket_platform.provider.monitoring import MonitoringKind, MonitoringServices
 from rucket_platform.provider.resource_kind import Effect
 from rucket_platform.settings_file.stack_config import read_topology
 from tests.unit_platform.test_deployment import given
 from tests.unit_platform.test_hosts import HOSTS, declared, ssh
 
-KIND = MonitoringKind(Watching())
+KIND = MonitoringKind(MonitoringServices())
 
 
 def inputs(**changes: Any) -> dict[str, Any]:

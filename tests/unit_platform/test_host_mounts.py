@@ -21,11 +21,11 @@ class Host:
 
     def survey(
         self, data_dir: str, backup: str = "", *, allow: bool = False, apply: bool = False
-    ) -> mounts.Survey:
+    ) -> mounts.MountReport:
         path = str(self.root / data_dir)
         sections = {"backup": {"target": str(self.root / backup)}} if backup else {}
         wanted = directories_of(path, sections, [path] if allow else [])
-        found = mounts.survey(wanted)
+        found = mounts.check_mounts(wanted)
         if apply:
             mounts.record(wanted, found)
         return found

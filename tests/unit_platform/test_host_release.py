@@ -70,7 +70,7 @@ def test_the_archive_is_readable_by_the_service_user_whatever_the_umask():
 def test_the_image_is_readable_by_its_user_whatever_the_umask(tmp_path):
     """`COPY` keeps the permissions of the build context."""
     directory = tmp_path / "image"
-    context.lay_out(context.ContextPlan(directory, "amd64"), lambda _: None)
+    context.prepare_context(context.ContextPlan(directory, "amd64"), lambda _: None)
 
     copied = [path for path in directory.rglob("*") if path.name != "site.sha256"]
     assert {stat.S_IMODE(path.stat().st_mode) for path in copied} == {0o755, 0o644}

@@ -171,6 +171,6 @@ def test_new_settings_are_tried_with_the_files_that_the_server_has(
 
     monkeypatch.setattr(layout, "SETTINGS", tmp_path)
     request = {"release": "1", "directories": [{"path": "/"}], "has_low_ports": False}
-    start_check.require_start(request, tmp_path / "next.toml", pwd.getpwuid(os.getuid()))
+    start_check.require_startable(request, tmp_path / "next.toml", pwd.getpwuid(os.getuid()))
 
     assert (tmp_path / "options").read_text() == "--volume=/keys:/keys\n"

@@ -12,7 +12,7 @@ from rucket.config.cluster import ClusterSettings
 from rucket.config.geo import GeoSettings
 from rucket_platform.errors import HostUnreachable, TopologyError
 from rucket_platform.hosts.agent import messages
-from rucket_platform.hosts.checks import HostFacts, HostNeeds, find_problems
+from rucket_platform.hosts.checks import HostFacts, HostRequirements, find_problems
 from rucket_platform.hosts.connection import call
 from rucket_platform.hosts.unit import render_unit
 from rucket_platform.settings_file.stack_config import read_topology
@@ -139,9 +139,9 @@ def facts(host: Host, **changes: Any) -> HostFacts:
     return HostFacts(host, {**fit, **changes}, NOW_S, NOW_S)
 
 
-def needs(host: Host) -> HostNeeds:
+def needs(host: Host) -> HostRequirements:
     owner = {"stack": "test", "region": "eu", "node": host.name}
-    return HostNeeds(host, owner, "/var/lib/rucket", (9000,), ())
+    return HostRequirements(host, owner, "/var/lib/rucket", (9000,), ())
 
 
 def test_fit_hosts_lack_nothing() -> None:
@@ -183,7 +183,7 @@ def test_what_a_host_lacks_is_told_with_its_name(changes: dict[str, Any], proble
 
 def test_a_slow_answer_is_no_wrong_clock() -> None:
     """The clock may have been read at any time until then."""
-    slow = replace(facts(EU, clock_s=NOW_S + 3), answered_s=NOW_S + 4)
+    slow = replace(facts(EU, clock_s=NOW_S + 3), responded_s=NOW_S + 4)
 
     assert find_problems([needs(EU), needs(US)], [slow, facts(US)], RELEASE) == []
 

@@ -13,11 +13,11 @@ import pytest
 
 from rucket_platform.components.kubernetes_region import IMAGE
 from rucket_platform.errors import StackError, SubstrateError
-from rucket_platform.hosts.restart_turns import RollingRestarts
+from rucket_platform.hosts.restart_turns import RestartLock
 from rucket_platform.provider.helm_release import HelmReleaseKind
 from rucket_platform.stacks.outputs import RegionOutputs
-from rucket_platform.stacks.rollback import releases_before
-from rucket_platform.stacks.upgrades import finish_upgrades
+from rucket_platform.stacks.rollback import rollback_variables
+from rucket_platform.stacks.upgrades import finalize_upgrades
 from rucket_platform.substrates.helm_releases import HelmReleases
 from rucket_platform.substrates.pods import Pods, problem_of
 from rucket_platform.wait import wait_until
@@ -45,13 +45,13 @@ def container(state: dict[str, Any], before: dict[str, Any] | None = None) -> di
 def test_a_region_waits_for_its_turn(helm: Path) -> None:
     """Nodes on hosts take the same turns."""
     (helm / "answer").write_text("exit 0\n")
-    turns = RollingRestarts()
+    turns = RestartLock()
     kind = HelmReleaseKind(HelmReleases(), turns)
 
     with ThreadPoolExecutor(1) as pool:
-        with turns.take(("test", "eu")):
+        with turns.acquire(("test", "eu")):
             updated = pool.submit(kind.update, "", inputs("us", "r:1"), inputs("us", "r:2"))
-            wait_until(lambda: turns.waiting_count == 1, timeout_s=30, what="us to wait")
+            wait_until(lambda: turns.waiting_count == 1, timeout_s=30, description="us to wait")
             assert not (helm / "arguments").exists()
 
         assert updated.result()["image"] == "r:2"
@@ -150,7 +150,7 @@ def test_a_rollback_goes_back_by_one_image(
         for image, previous in regions
     ]
 
-    assert releases_before(resources, stack_file).get(IMAGE) == before
+    assert rollback_variables(resources, stack_file).get(IMAGE) == before
 
 
 def test_no_upgrade_is_finished_while_a_pod_runs_an_earlier_release(helm: Path) -> None:
@@ -167,9 +167,9 @@ esac
     earlier = "echo 'No such option: --dry-run' >&2; exit 2"
     (helm / "kubectl_answer").write_text(script.replace("EARLIER", earlier))
     with pytest.raises(StackError, match="nodes of eu run an earlier release"):
-        list(finish_upgrades([region]))
+        list(finalize_upgrades([region]))
     assert not (helm / "finished").exists()
     (helm / "kubectl_answer").write_text(script.replace("pod/eu-0", "pod/none"))
 
-    assert list(finish_upgrades([region])) == ["eu: the upgrade is finalized"]
+    assert list(finalize_upgrades([region])) == ["eu: the upgrade is finalized"]
     assert (helm / "finished").exists()

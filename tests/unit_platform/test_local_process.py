@@ -24,7 +24,7 @@ from rucket_platform.substrates.certificate_files import (
 )
 from rucket_platform.substrates.local_process import LocalProcesses
 from rucket_platform.substrates.node_files import NodeFiles
-from rucket_platform.substrates.process_identity import identify, living_process
+from rucket_platform.substrates.process_identity import identify, live_process
 from rucket_platform.substrates.substrate import ConfigStatus, NodePlan, NodeStatus, Observation
 from rucket_platform.wait import wait_until
 from tests.certificates import write_certificate
@@ -110,15 +110,15 @@ def test_a_zombie_is_dead() -> None:
     with subprocess.Popen(["sleep", "60"]) as process:
         identity = identify(process.pid)
         assert identity is not None
-        assert living_process(identity) is not None
+        assert live_process(identity) is not None
         os.kill(process.pid, signal.SIGKILL)
         wait_until(
             lambda: psutil.Process(process.pid).status() == psutil.STATUS_ZOMBIE,
             timeout_s=5,
-            what="the kill",
+            description="the kill",
         )
 
-        assert living_process(identity) is None
+        assert live_process(identity) is None
         os.kill(process.pid, 0)
 
 
@@ -233,7 +233,7 @@ def test_a_stubborn_node_is_killed(plan: PlanMaker) -> None:
 
     substrate.remove(plan().directory, plan().directory / "data", delete_data=False)
 
-    assert living_process(identity) is None
+    assert live_process(identity) is None
 
 
 def test_a_taken_port_names_its_holder(plan: PlanMaker) -> None:

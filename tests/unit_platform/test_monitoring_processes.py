@@ -13,14 +13,14 @@ import psutil
 import pytest
 
 from rucket_platform.errors import SubstrateError, TopologyError
-from rucket_platform.provider.monitoring import MonitoringKind, Watching
+from rucket_platform.provider.monitoring import MonitoringKind, MonitoringServices
 from rucket_platform.provider.resource_kind import Effect
 from rucket_platform.settings_file.stack_config import read_topology
 from rucket_platform.wait import wait_until
 from tests.server_process import free_ports
 from tests.unit_platform.test_deployment import given
 
-KIND = MonitoringKind(Watching())
+KIND = MonitoringKind(MonitoringServices())
 WAIT_S_MAX = 40.0
 GRAFANA = """\
 #!{python}
@@ -89,7 +89,9 @@ def test_prometheus_watches_all_nodes_by_the_rules_of_the_repository(
     def targets() -> list[dict[str, Any]]:
         return list(ask(f"{api}/targets")["data"]["activeTargets"])
 
-    wait_until(lambda: bool(targets()), timeout_s=WAIT_S_MAX, what="Prometheus to find nodes")
+    wait_until(
+        lambda: bool(targets()), timeout_s=WAIT_S_MAX, description="Prometheus to find nodes"
+    )
     (target,) = targets()
     labels = {key: target["labels"][key] for key in ("job", "region", "node")}
     assert labels == {"job": "rucket", "region": "eu-central-1", "node": "eu-1"}
@@ -120,7 +122,9 @@ def test_a_prometheus_that_died_is_healed_and_keeps_what_it_recorded(
 
     assert healed["status"] == "running"
     # A thread of this process reaps the server, so it can still be a zombie.
-    wait_until(lambda: not second.is_running(), timeout_s=WAIT_S_MAX, what="Prometheus to exit")
+    wait_until(
+        lambda: not second.is_running(), timeout_s=WAIT_S_MAX, description="Prometheus to exit"
+    )
     assert Path(resource_id, "prometheus", "data").is_dir()
     KIND.delete(resource_id, healed)
     assert not Path(resource_id).exists()

@@ -3,7 +3,7 @@
 import pytest
 
 from rucket_platform.errors import StackError
-from rucket_platform.stacks.example_commands import exports_for, lines_for, lines_for_all
+from rucket_platform.stacks.example_commands import deployment_lines, exports_for, region_lines
 from rucket_platform.stacks.outputs import as_json, read_outputs
 from rucket_platform.targets.stack import target_of
 
@@ -31,12 +31,12 @@ def test_regions_that_replicate_are_one_deployment() -> None:
     regions = {"eu": OUTPUTS, "us": OUTPUTS}
     deployment = read_outputs({**outputs, "regions": regions})
 
-    together, one_endpoint = lines_for_all(deployment)
+    together, one_endpoint = deployment_lines(deployment)
 
     assert as_json(deployment, show_secrets=True) == {**outputs, "regions": regions}
     assert together.startswith("eu and us replicate to each other")
     assert one_endpoint.endswith("http://127.0.0.1:9008")
-    assert lines_for_all(ALONE) == []
+    assert deployment_lines(ALONE) == []
 
 
 def test_regions_that_replicate_have_the_users_of_all() -> None:
@@ -54,7 +54,7 @@ def test_regions_that_replicate_have_the_users_of_all() -> None:
 
 def test_people_see_every_node() -> None:
     """One line each; what can be pasted goes by the first."""
-    title, *others = "\n".join(lines_for(HOME, "cluster")).splitlines()
+    title, *others = "\n".join(region_lines(HOME, "cluster")).splitlines()
 
     assert title == f"home: {ENDPOINTS[0]}   metrics http://127.0.0.1:9051/metrics"
     assert [line.split()[0] for line in others[:2]] == ENDPOINTS[1:]

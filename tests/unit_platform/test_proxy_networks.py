@@ -144,4 +144,4 @@ def test_a_container_that_knows_proxies_has_the_network_of_its_machine() -> None
 
     assert "ports" in containers._network(alone)
     assert containers._network(behind) == {"network_mode": "host"}
-    assert containers._inside(behind).bind == "127.0.0.1"
+    assert containers._container_settings(behind).bind == "127.0.0.1"

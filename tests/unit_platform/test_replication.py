@@ -10,16 +10,16 @@ from rich.console import Console
 from rucket_platform.errors import ResourceRefused, StackError
 from rucket_platform.provider import region_leaving
 from rucket_platform.provider.credentials import CredentialsKind
-from rucket_platform.provider.end_of_replication import require_copies
-from rucket_platform.provider.leaving_processes import LeavingProcesses
+from rucket_platform.provider.end_of_replication import check_replication_shutdown
+from rucket_platform.provider.leaving_processes import RemovedLocalRegion
 from rucket_platform.provider.node import NodeKind
 from rucket_platform.provider.properties import UNKNOWN, to_engine
-from rucket_platform.provider.region_leaving import leave_deployment
+from rucket_platform.provider.region_leaving import decommission_region
 from rucket_platform.provider.replication import ReplicationKind
 from rucket_platform.provider.resource_kind import Effect
-from rucket_platform.stacks.end_of_replication import require_one_that_stays, separate_regions
+from rucket_platform.stacks.end_of_replication import require_remaining_region, unreplicated_regions
 from rucket_platform.stacks.outputs import DeploymentOutputs, RegionOutputs
-from rucket_platform.stacks.replication import lines_for_separate, query_regions, replication_table
+from rucket_platform.stacks.replication import join_hints, query_regions, replication_table
 from rucket_platform.substrates.certificate_files import Certificate, write_certificate
 from rucket_platform.substrates.helm_releases import HelmReleases
 from rucket_platform.substrates.substrate import ConfigStatus, NodeStatus, Observation
@@ -146,7 +146,7 @@ def test_a_region_with_a_certificate_leaves_at_its_address(tmp_path: Path) -> No
     write_certificate(tmp_path / "eu" / "eu-1", Certificate("certificate", "key"))
 
     for region in ("eu", "us"):
-        LeavingProcesses(tmp_path / region, NodeKind(substrate)).refuse_clients()
+        RemovedLocalRegion(tmp_path / region, NodeKind(substrate)).refuse_clients()
 
     moved = [plan.settings for plan in substrate.plans]
     assert [settings.bind for settings in moved] == ["0.0.0.0", "127.0.0.1"]
@@ -157,10 +157,10 @@ def test_a_region_that_never_joined_leaves_at_once(tmp_path: Path) -> None:
     """So does one without settings for it: others never were to have what it has."""
     with answering(status(other(state="refused", waiting_records=1), is_joined=False)) as endpoint:
         write_settings(tmp_path / "eu", endpoint, **GEO)
-        leave_deployment(LeavingProcesses(tmp_path / "eu", NODES), STAYING)
+        decommission_region(RemovedLocalRegion(tmp_path / "eu", NODES), STAYING)
     write_settings(tmp_path / "ap", endpoint)
 
-    leave_deployment(LeavingProcesses(tmp_path / "ap", NODES), STAYING)
+    decommission_region(RemovedLocalRegion(tmp_path / "ap", NODES), STAYING)
 
 
 def test_a_region_stays_while_others_lack_something(
@@ -168,15 +168,15 @@ def test_a_region_stays_while_others_lack_something(
 ) -> None:
     """The error says who lacks what and why, and how to give it up."""
     refusing = other(state="refused", reason="no room", waiting_records=7)
-    monkeypatch.setattr(region_leaving, "_TIMEOUT_S", 0.0)
+    monkeypatch.setattr(region_leaving, "_BLOCKED_TIMEOUT_S", 0.0)
     with answering(status(refusing)) as endpoint:
         write_settings(tmp_path / "eu", endpoint, **GEO)
         with pytest.raises(ResourceRefused, match=r"refused \(no room\) and lacks 7 changes"):
-            leave_deployment(LeavingProcesses(tmp_path / "eu", NODES), STAYING)
+            decommission_region(RemovedLocalRegion(tmp_path / "eu", NODES), STAYING)
     with answering(status(other(waiting_records=8))) as endpoint:
         write_settings(tmp_path / "ap", endpoint, **GEO)
         with pytest.raises(ResourceRefused, match=r"after 0 minutes .* lacks 8 changes"):
-            leave_deployment(LeavingProcesses(tmp_path / "ap", NODES), STAYING, timeout_s=0)
+            decommission_region(RemovedLocalRegion(tmp_path / "ap", NODES), STAYING, timeout_s=0)
 
 
 def test_regions_do_not_all_leave_at_once(tmp_path: Path) -> None:
@@ -199,10 +199,10 @@ def test_a_dead_region_goes_only_when_told(tmp_path: Path, monkeypatch: pytest.M
     with pytest.raises(
         ResourceRefused, match=r"none of the region's nodes is responding.*RUCKET_LOST_REGIONS=eu"
     ):
-        leave_deployment(LeavingProcesses(tmp_path / "eu", NODES), STAYING)
+        decommission_region(RemovedLocalRegion(tmp_path / "eu", NODES), STAYING)
     monkeypatch.setenv("RUCKET_LOST_REGIONS", "ap eu")
 
-    leave_deployment(LeavingProcesses(tmp_path / "eu", NODES), STAYING)
+    decommission_region(RemovedLocalRegion(tmp_path / "eu", NODES), STAYING)
 
 
 def test_regions_leave_before_replication_ends(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -211,19 +211,21 @@ def test_regions_leave_before_replication_ends(monkeypatch: pytest.MonkeyPatch) 
     both = {"regions_of_deployment": ["eu", "us"]}
     alone = {"regions_of_deployment": ["eu"]}
 
-    (reason,) = require_copies({**both, **shared}, alone).values()
+    (reason,) = check_replication_shutdown({**both, **shared}, alone).values()
     assert "the data in us would" in reason
     assert "RUCKET_LOST_REGIONS=us make up" in reason
-    assert require_copies(shared, alone), "a release that noted no regions has deployed them"
+    assert check_replication_shutdown(shared, alone), (
+        "a release that noted no regions has deployed them"
+    )
     for before, after in (
         ({**both, **shared}, {**alone, **shared}),
         ({**both, **shared}, both),
         (both, alone),
         ({}, alone),
     ):
-        assert require_copies(before, after) == {}
+        assert check_replication_shutdown(before, after) == {}
     monkeypatch.setenv("RUCKET_LOST_REGIONS", "us")
-    assert require_copies({**both, **shared}, alone) == {}
+    assert check_replication_shutdown({**both, **shared}, alone) == {}
 
 
 def test_a_region_stays_when_replication_ends(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -232,11 +234,11 @@ def test_a_region_stays_when_replication_ends(monkeypatch: pytest.MonkeyPatch) -
     together, apart = (DeploymentOutputs(regions, replicates=each) for each in (True, False))
 
     with pytest.raises(StackError, match=r"the data in eu, us, .*RUCKET_LOST_REGIONS='eu us' make"):
-        require_one_that_stays(together, frozenset({"ap"}))
-    require_one_that_stays(together, frozenset({"us", "ap"}))
-    require_one_that_stays(apart, frozenset({"ap"}))
+        require_remaining_region(together, frozenset({"ap"}))
+    require_remaining_region(together, frozenset({"us", "ap"}))
+    require_remaining_region(apart, frozenset({"ap"}))
     monkeypatch.setenv("RUCKET_LOST_REGIONS", "eu us")
-    require_one_that_stays(together, frozenset({"ap"}))
+    require_remaining_region(together, frozenset({"ap"}))
 
 
 @pytest.mark.parametrize(
@@ -255,7 +257,7 @@ def test_regions_are_separate_unless_the_stack_file_has_them_replicate(
     file = tmp_path / "Pulumi.test.yaml"
     file.write_text(f"config:\n  rucket:topology: {topology}\n")
 
-    assert separate_regions(file) == names
+    assert unreplicated_regions(file) == names
 
 
 def test_status_tells_how_far_each_region_is() -> None:
@@ -275,7 +277,7 @@ def test_status_tells_how_far_each_region_is() -> None:
     assert lines[0].split() == "eu us-east-1 filling 4.2 s 12 changes, 2.0 KiB 2".split()
     assert "standalone" in lines[1]
     assert "no response" in lines[2]
-    (separate,) = lines_for_separate(reports, "local")
+    (separate,) = join_hints(reports, "local")
     assert separate.startswith("us has existing data")
 
 

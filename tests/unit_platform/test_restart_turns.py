@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import threading
 
-from rucket_platform.hosts.restart_turns import RollingRestarts
+from rucket_platform.hosts.restart_turns import RestartLock
 from rucket_platform.wait import wait_until
 
 WAIT_S_MAX = 10.0
@@ -12,23 +12,25 @@ WAIT_S_MAX = 10.0
 
 def test_a_region_is_done_before_the_next_one_begins() -> None:
     """However the engine mixes them."""
-    turns = RollingRestarts()
+    turns = RestartLock()
     restarted: list[str] = []
     restarting: list[str] = []
 
     def restart(region: str) -> None:
-        with turns.take(("stack", region)):
+        with turns.acquire(("stack", region)):
             restarting.append(region)
             restarted.append(region)
             assert len(restarting) == 1
             restarting.clear()
 
-    with turns.take(("stack", "eu")):
+    with turns.acquire(("stack", "eu")):
         threads = [threading.Thread(target=restart, args=(name,)) for name in ("us", "eu") * 3]
         for thread in threads:
             thread.start()
         wait_until(
-            lambda: turns.waiting_count == len(threads), timeout_s=WAIT_S_MAX, what="all to wait"
+            lambda: turns.waiting_count == len(threads),
+            timeout_s=WAIT_S_MAX,
+            description="all to wait",
         )
     for thread in threads:
         thread.join(WAIT_S_MAX)

@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 from rucket.config.settings import Settings
-from rucket.daemon.preflight import OPEN_FILES_BESIDES_CONNECTIONS
+from rucket.daemon.preflight import OPEN_FILES_OVERHEAD
 from rucket.daemon.shutdown import KILL_WAIT_S
 
 _UNIT = Path(__file__).parents[2] / "platform" / "systemd" / "rucket.service"
@@ -23,7 +23,7 @@ def test_the_service_leaves_the_server_room_and_time() -> None:
     unit.read(_UNIT)
     server = Settings().server
 
-    open_files = server.max_connections + OPEN_FILES_BESIDES_CONNECTIONS
+    open_files = server.max_connections + OPEN_FILES_OVERHEAD
     assert unit.getint("Service", "LimitNOFILE") >= open_files
     assert unit.getint("Service", "TimeoutStopSec") > server.shutdown_timeout_s + KILL_WAIT_S
 

@@ -25,7 +25,7 @@ from rucket_platform.tools.pinned import (
     PULUMI_VERSION,
     cache_directory,
     release_platform,
-    set_name,
+    toolset_name,
 )
 from rucket_platform.tools.progress import Progress
 from rucket_platform.tools.release import download_release
@@ -131,7 +131,7 @@ def test_any_compatible_pulumi_on_path_wins_over_the_cached_one(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, version: str, *, is_used: bool
 ) -> None:
     """The directory need not be called `bin`: that of the official archive is not."""
-    on_path, cached = tmp_path / "pulumi", cache_directory() / set_name() / "bin"
+    on_path, cached = tmp_path / "pulumi", cache_directory() / toolset_name() / "bin"
     for directory in (on_path, cached):
         directory.mkdir(parents=True)
         for name in EXECUTABLES:
@@ -196,7 +196,7 @@ def test_a_long_step_is_seen_to_go_on() -> None:
     output = io.StringIO()
     shown = Progress(Console(file=output, force_terminal=False), plain_period_s=0.01)
 
-    with shown.step("building", usually="4 minutes") as show:
+    with shown.step("building", typical_duration="4 minutes") as show:
         show("packages compiled")
         while output.getvalue().count("packages compiled") < 2:
             threading.Event().wait(0.01)

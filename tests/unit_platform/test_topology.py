@@ -98,7 +98,7 @@ def test_members_of_a_region_talk_above_their_other_ports(numbers: tuple[int, ..
     """Three or five nodes are one region; where they meet needs no word in the stack file."""
     (eu,) = read_topology(region(nodes=members(*numbers))).regions
 
-    assert eu.has_members
+    assert eu.is_cluster
     assert [node.cluster_ports for node in eu.nodes] == [
         (9002 + 10 * number, 9003 + 10 * number) for number in numbers
     ]
@@ -116,7 +116,7 @@ def test_regions_that_replicate_talk_above_all_other_ports() -> None:
         for eu in (alone, three, given)
     ]
 
-    assert [node.port_for_regions for node in ports] == [9014, 9014, 9200]
+    assert [node.replication_port for node in ports] == [9014, 9014, 9200]
 
 
 def test_what_regions_that_replicate_declare_alike_is_the_same() -> None:

@@ -86,7 +86,7 @@ def test_a_namespace_is_opened_for_a_cut_in_the_kubernetes_of_the_region(helm: P
 
     with (
         pytest.raises(FaultError, match=r"enforce=privileged --context prod$"),
-        BreakablePod(PLAN.pods, "eu-0", keeps_data=False).broken(PodFault.CUT_OFF),
+        BreakablePod(PLAN.pods, "eu-0", keeps_data=False).inject_fault(PodFault.CUT_OFF),
     ):
         pass
 

@@ -10,7 +10,7 @@ import pytest
 
 from rucket_platform.errors import StackError
 from rucket_platform.stacks.outputs import RegionOutputs
-from rucket_platform.stacks.upgrades import finish_upgrades
+from rucket_platform.stacks.upgrades import finalize_upgrades
 
 
 @contextmanager
@@ -56,10 +56,10 @@ def test_no_upgrade_is_finished_before_all_nodes_have_it(before: int | None) -> 
     with node(4, finished) as new, node(before, finished) as old:
         for regions in ([region("eu", new), region("us", old)], [region("us", old, new)]):
             with pytest.raises(StackError, match="nodes of us run an earlier release: run `make"):
-                list(finish_upgrades(regions))
+                list(finalize_upgrades(regions))
         assert finished == []
 
-        told = list(finish_upgrades([region("eu", new), region("us", new)]))
+        told = list(finalize_upgrades([region("eu", new), region("us", new)]))
 
     assert told == ["eu: the upgrade is finalized", "us: the upgrade is finalized"]
     assert finished == ["/_cluster/upgrade"] * 2

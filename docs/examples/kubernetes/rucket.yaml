@@ -186,7 +186,7 @@ data:
     PORT = 9000
     CONNECT_TIMEOUT_S = 3
     TIMEOUT_S = 20
-    SURVEY_TIMEOUT_S = 6 * 60 * 60
+    SAFETY_CHECK_TIMEOUT_S = 6 * 60 * 60
     OK_TO_STOP = "ok-to-stop"
     SAFE_TO_DESTROY = "safe-to-destroy"
     
@@ -288,18 +288,20 @@ data:
             try:
                 try:
                     # A rolling update begins with the highest ordinal, so that pod is the newest.
-                    found = self.request_any(pods[::-1], "GET", target, SURVEY_TIMEOUT_S)
+                    found = self.request_any(pods[::-1], "GET", target, SAFETY_CHECK_TIMEOUT_S)
                 except UnsupportedError:
                     if not may_estimate:
                         raise
                     # A restart destroys nothing, so it does not wait for the scan of new writes.
-                    known = {"is_counting": False} if check == OK_TO_STOP else {}
+                    defaults = {"is_counting": False} if check == OK_TO_STOP else {}
                     nodes = self.nodes(pods)
-                    return _unless_behind([n for n in nodes if not is_in_sync(known | nodes[n])], names)
+                    return _estimate_verdict(
+                        [n for n in nodes if not is_in_sync(defaults | nodes[n])], names
+                    )
             except AccessError as error:
                 if check != OK_TO_STOP:
                     return Verdict(is_safe=False, reason=str(error))
-                return _unless_behind([pod.name for pod in pods if not pod.is_serving], names)
+                return _estimate_verdict([pod.name for pod in pods if not pod.is_serving], names)
             except AdminError as error:
                 return Verdict(is_safe=False, reason=str(error))
             return Verdict(found["is_safe"], " ".join(found["reasons"]))
@@ -328,9 +330,11 @@ data:
                 connection.sock = socket.create_connection((pod.address, PORT), CONNECT_TIMEOUT_S)
                 _detect_dead_peer(connection.sock)
                 if pod.scheme == "https":
-                    authority = SECRETS / "tls" / "ca.crt"
-                    trust = ssl.create_default_context(cafile=authority if authority.exists() else None)
-                    connection.sock = trust.wrap_socket(connection.sock, server_hostname=host)
+                    ca_file = SECRETS / "tls" / "ca.crt"
+                    tls_context = ssl.create_default_context(
+                        cafile=ca_file if ca_file.exists() else None
+                    )
+                    connection.sock = tls_context.wrap_socket(connection.sock, server_hostname=host)
                 connection.sock.settimeout(timeout_s)
                 connection.request(method, target, content or None, headers)
                 response = connection.getresponse()
@@ -346,9 +350,9 @@ data:
         return not missing_count and not node.get("is_counting", unseen_count)
     
     
-    def _unless_behind(behind: Sequence[str], excluded: Sequence[str]) -> Verdict:
-        others = ", ".join(name for name in behind if name not in excluded)
-        return Verdict(not others, others and f"These nodes are down or lack data: {others}.")
+    def _estimate_verdict(lagging: Sequence[str], excluded: Sequence[str]) -> Verdict:
+        blocking = ", ".join(name for name in lagging if name not in excluded)
+        return Verdict(not blocking, blocking and f"These nodes are down or lack data: {blocking}.")
     
     
     def _detect_dead_peer(connection: socket.socket) -> None:
@@ -406,7 +410,9 @@ data:
                 method=method,
             )
             try:
-                with urllib.request.urlopen(request, timeout=TIMEOUT_S, context=self._trust) as reply:
+                with urllib.request.urlopen(
+                    request, timeout=TIMEOUT_S, context=self._tls_context
+                ) as reply:
                     return json.load(reply)
             except urllib.error.HTTPError as error:
                 if error.code == 404:
@@ -420,7 +426,7 @@ data:
                 ) from error
     
         @cached_property
-        def _trust(self) -> ssl.SSLContext:
+        def _tls_context(self) -> ssl.SSLContext:
             return ssl.create_default_context(cafile=ACCOUNT / "ca.crt")
   workload.py: |
     """A snapshot of the release's StatefulSet and its pods."""
@@ -572,8 +578,12 @@ data:
     
     def _parse_pod(item: dict[str, Any], ordinal: int) -> Pod:
         metadata, spec, status = item["metadata"], item["spec"], item.get("status", {})
-        met = {each["type"] for each in status.get("conditions", ()) if each["status"] == "True"}
-        is_held = {"conditionType": GATE} in spec.get("readinessGates", ()) and GATE not in met
+        true_conditions = {
+            each["type"] for each in status.get("conditions", ()) if each["status"] == "True"
+        }
+        is_held = {"conditionType": GATE} in spec.get(
+            "readinessGates", ()
+        ) and GATE not in true_conditions
         is_terminating = "deletionTimestamp" in metadata
         return Pod(
             name=metadata["name"],
@@ -587,7 +597,8 @@ data:
             restart_count=sum(each["restartCount"] for each in status.get("containerStatuses", ())),
             is_terminating=is_terminating,
             # When a machine fails, Kubernetes resets only the Ready condition of its pods.
-            is_serving=("ContainersReady" if is_held else "Ready") in met and not is_terminating,
+            is_serving=("ContainersReady" if is_held else "Ready") in true_conditions
+            and not is_terminating,
             is_held=is_held,
             state=metadata["labels"].get(STATE_LABEL, ""),
         )
@@ -681,7 +692,7 @@ data:
     from signing import Credentials
     from workload import Pod, clear_state, open_gate, read_workload
     
-    FOUNDER_COUNT = 3
+    BOOTSTRAP_NODE_COUNT = 3
     POLL_S = 2
     ATTEMPT_COUNT = 4
     ZONE = "topology.kubernetes.io/zone"
@@ -693,18 +704,18 @@ data:
         set_name, _, ordinal = name.rpartition("-")
         api = KubernetesApi(os.environ.get("NAMESPACE", ""))
         is_cluster = "PODS_URL" in os.environ
-        own_file = Path(f"/config/rucket-{ordinal}.toml")
-        template = (own_file if own_file.exists() else Path("/config/rucket.toml")).read_text()
+        pod_file = Path(f"/config/rucket-{ordinal}.toml")
+        template = (pod_file if pod_file.exists() else Path("/config/rucket.toml")).read_text()
         location = read_location(api, os.environ["NODE_NAME"]) if is_cluster else ""
         Path("/etc/rucket/rucket.toml").write_text(pod_settings(template, address, location))
-        if is_cluster and int(ordinal) >= FOUNDER_COUNT:
+        if is_cluster and int(ordinal) >= BOOTSTRAP_NODE_COUNT:
             scheme, _, domain = os.environ["PODS_URL"].removesuffix(":9000").partition("://{}.")
             root = Credentials(*(os.environ[f"RUCKET_{key.upper()}"] for key in Credentials._fields))
-            founders = [
+            bootstrap_pods = [
                 Pod(f"{set_name}-{each}", each, f"{set_name}-{each}.{domain}", scheme)
-                for each in range(FOUNDER_COUNT)
+                for each in range(BOOTSTRAP_NODE_COUNT)
             ]
-            join(AdminApi(domain, root), founders, name, address)
+            join(AdminApi(domain, root), bootstrap_pods, name, address)
         if os.environ.get("GUARDED") == "true":
             report_start(api, set_name, name)
     
@@ -728,7 +739,7 @@ data:
         return f"zone={zone},host={machine[:64]}" if zone else f"host={machine[:64]}"
     
     
-    def join(admin: AdminApi, founders: list[Pod], name: str, address: str) -> None:
+    def join(admin: AdminApi, bootstrap_pods: list[Pod], name: str, address: str) -> None:
         """Adds this node to the cluster, unless it is already a member or a bootstrap node.
     
         Waits until the cluster responds.
@@ -737,7 +748,7 @@ data:
         reported = ""
         while True:
             terms, problem = [], "No quorum exists yet."
-            for pod in founders:
+            for pod in bootstrap_pods:
                 try:
                     terms.append(admin.request(pod, "GET", "/_cluster/status")["term"])
                     if not terms[-1]:
@@ -752,7 +763,7 @@ data:
                 else:
                     log("This node belongs to the cluster.")
                     return
-            if terms == [0] * len(founders):
+            if terms == [0] * len(bootstrap_pods):
                 log("This node is one of the initial nodes that bootstrap the cluster.")
                 return
             if problem != reported:
@@ -789,16 +800,16 @@ data:
         workload = read_workload(api, set_name)
         if workload is None or (pod := workload.pod(name)) is None or not pod.is_held:
             return
-        following = workload.restarts_after(pod)
-        if following and following.ordinal == pod.ordinal - 1 and not following.is_held:
+        next_pod = workload.restarts_after(pod)
+        if next_pod and next_pod.ordinal == pod.ordinal - 1 and not next_pod.is_held:
             log(
                 "This pod will become ready when the guard controller confirms that "
-                f"{following.name} can be stopped safely."
+                f"{next_pod.name} can be stopped safely."
             )
             # The pod with the next higher ordinal may still be waiting for the old instance of this
             # pod. Open its gate, because this pod now pauses the update.
-            if (above := workload.pod(f"{set_name}-{pod.ordinal + 1}")) and above.is_held:
-                open_gate(api, above)
+            if (previous_pod := workload.pod(f"{set_name}-{pod.ordinal + 1}")) and previous_pod.is_held:
+                open_gate(api, previous_pod)
         else:
             open_gate(api, pod)
     
@@ -897,7 +908,7 @@ data:
     """
     
     
-    class Evictions:
+    class EvictionController:
         """Keeps the labels of the pods current."""
     
         def __init__(
@@ -1021,7 +1032,7 @@ data:
     STUCK_S = 30
     
     
-    class Rollouts:
+    class RolloutController:
         """Lets a rolling update continue when that is safe.
     
         Args:
@@ -1041,17 +1052,17 @@ data:
                 return
             waiting = []
             for pod in [pod for pod in workload.pods if pod.is_held and not pod.is_terminating]:
-                following = workload.restarts_after(pod)
-                if following is None or pod.revision != workload.update_revision:
+                next_pod = workload.restarts_after(pod)
+                if next_pod is None or pod.revision != workload.update_revision:
                     open_gate(self._api, pod)
                 else:
-                    waiting.append((pod, following))
+                    waiting.append((pod, next_pod))
             incomplete = [pod for pod in workload.pods if workload.claim_sizes.keys() - pod.volumes]
             if incomplete:
                 self._add_volumes(workload, incomplete[0], now)
             elif waiting:
-                pod, following = waiting[-1]
-                if pod.is_serving and self._may_stop(workload, following, now):
+                pod, next_pod = waiting[-1]
+                if pod.is_serving and self._may_stop(workload, next_pod, now):
                     open_gate(self._api, pod)
             else:
                 self._down_since = {}
@@ -1124,10 +1135,10 @@ data:
     
     from admin_api import OK_TO_STOP, SAFE_TO_DESTROY, AdminApi
     from background_check import BackgroundCheck
-    from evictions import Evictions
+    from evictions import EvictionController
     from kubernetes_api import KubernetesApi, KubernetesError
     from reporting import Warnings, log
-    from rollouts import Rollouts
+    from rollouts import RolloutController
     from workload import read_workload
     
     POLL_S = 2
@@ -1140,8 +1151,8 @@ data:
         name, warnings = os.environ["NAME"], Warnings(api)
         is_forced = os.environ["ALLOW_UNREADY_PODS"] == "true"
         controllers = (
-            Evictions(api, admin, BackgroundCheck(admin, SAFE_TO_DESTROY), warnings),
-            Rollouts(api, None if is_forced else BackgroundCheck(admin, OK_TO_STOP), warnings),
+            EvictionController(api, admin, BackgroundCheck(admin, SAFE_TO_DESTROY), warnings),
+            RolloutController(api, None if is_forced else BackgroundCheck(admin, OK_TO_STOP), warnings),
         )
         log(f"Guarding StatefulSet {name}.")
         while True:
@@ -1326,7 +1337,7 @@ spec:
         app.kubernetes.io/instance: rucket
         app.kubernetes.io/name: rucket-guard
       annotations:
-        checksum/scripts: c8d89ee1787a17dfe44e910194a4e4f8bca66e5a4320cb16bd4c5cf73edfc6a0
+        checksum/scripts: a67297dfee600d4d848947d25595bd1d91c858126e5255ccd3db46d05de1867c
         checksum/credentials: f1cb6875583384f518539b2eef47afb6d8775c0458e1e00e70d79a4a9415438d
     spec:
       serviceAccountName: "rucket-guard"

@@ -20,7 +20,7 @@ from loadtests.bench.page.markdown import MarkerError
 from loadtests.bench.page.run_record import RunRecord, begin_run, fill_page, read_run, result_path
 from loadtests.bench.page.sections import SECTIONS, Section
 from loadtests.bench.peer_process import require_executable
-from rucket_platform.command_line import ExitCode, interrupts_deferred, positive, run_command
+from rucket_platform.command_line import ExitCode, interrupts_deferred, positive_int, run_command
 
 PAGE = Path("docs/performance.md")
 DEFAULT_REPORT = Path("dist/performance")
@@ -163,7 +163,7 @@ def _parser() -> argparse.ArgumentParser:
     )
     parser.add_argument(
         "--timeout",
-        type=positive,
+        type=positive_int,
         default=420,
         metavar="SECONDS",
         help="time limit for each section (%(default)s)",

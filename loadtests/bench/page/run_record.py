@@ -103,7 +103,7 @@ def fill_page(page: str, record: RunRecord, report: Path) -> tuple[str, dict[str
 def _version(program: Path, argument: str) -> str:
     """Return the name and version that a program prints, without the build details after them."""
     try:
-        done = subprocess.run(
+        result = subprocess.run(
             [program, argument],
             capture_output=True,
             text=True,
@@ -112,4 +112,4 @@ def _version(program: Path, argument: str) -> str:
         )
     except (OSError, subprocess.SubprocessError):
         return UNKNOWN
-    return done.stdout.partition("\n")[0].partition(" (")[0].partition(" [")[0]
+    return result.stdout.partition("\n")[0].partition(" (")[0].partition(" [")[0]

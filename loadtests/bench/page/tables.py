@@ -172,7 +172,7 @@ def regions(report: bytes) -> str:
         (
             (
                 *(lag.pair, lag.wanted_per_second, round(lag.per_second)),
-                *(_or_timeout(lag.at(share)) for share in (0.5, 0.99)),
+                *(_or_timeout(lag.percentile_s(share)) for share in (0.5, 0.99)),
             )
             for lag in found.lags
         ),
@@ -189,7 +189,7 @@ def regions(report: bytes) -> str:
             for each in found.catch_ups
         ),
     )
-    deaths = table(
+    failovers = table(
         (
             "Region killed at writes/s",
             "RPO objects",
@@ -205,7 +205,7 @@ def regions(report: bytes) -> str:
             for each in found.deaths
         ),
     )
-    return f"{lags}\n\n{catch_ups}\n\n{deaths}"
+    return f"{lags}\n\n{catch_ups}\n\n{failovers}"
 
 
 def _or_timeout(seconds: float | None) -> Cell:

@@ -13,7 +13,7 @@ from botocore.auth import S3SigV4Auth
 from botocore.awsrequest import AWSRequest
 from botocore.credentials import Credentials
 
-from rucket_platform.clients.authority import trust
+from rucket_platform.clients.authority import ssl_context_for
 from rucket_platform.errors import AdminApiError, ServerUnreachable, WaitTimeout
 from rucket_platform.wait import wait_until
 
@@ -25,7 +25,7 @@ if TYPE_CHECKING:
 _TIMEOUT_S = 30.0
 _FAILURE_DETECTION_S = 15.0
 # A safety check examines every blob, so its duration grows with the number of objects.
-_SURVEY_TIMEOUT_S = 1800.0
+_SAFETY_CHECK_TIMEOUT_S = 1800.0
 
 
 @dataclass(frozen=True, slots=True)
@@ -113,7 +113,7 @@ class BlobLocation:
 
 
 @dataclass(frozen=True, slots=True)
-class OtherRegion:
+class PeerRegionStatus:
     """The replication state of a peer region, as reported by the region that replicates to it.
 
     Attributes:
@@ -133,7 +133,7 @@ class OtherRegion:
     waiting_bytes: int
 
     @property
-    def has_all(self) -> bool:
+    def is_caught_up(self) -> bool:
         """Whether the peer has received every change from the responding region."""
         is_following = self.state == "following"
         return is_following and not (self.lag_s or self.waiting_records or self.waiting_bytes)
@@ -149,13 +149,13 @@ class GeoStatus:
             until it is joined explicitly.
         conflict_count: The number of retained versions that lost a conflict with another
             region.
-        others: The other regions of the deployment.
+        peers: The other regions of the deployment.
     """
 
     region: str
     is_joined: bool
     conflict_count: int
-    others: tuple[OtherRegion, ...]
+    peers: tuple[PeerRegionStatus, ...]
 
 
 @dataclass(frozen=True, slots=True)
@@ -242,7 +242,9 @@ class AdminClient:
             return True
 
         try:
-            wait_until(is_removed, timeout_s=_FAILURE_DETECTION_S, what=f"the removal of {name}")
+            wait_until(
+                is_removed, timeout_s=_FAILURE_DETECTION_S, description=f"the removal of {name}"
+            )
         except WaitTimeout:
             raise refusals[0] from None
 
@@ -265,7 +267,7 @@ class AdminClient:
         body = self._request("GET", "/_cluster/nodes", base="")
         return {str(node["name"]): str(node["health"]) for node in body["nodes"]}
 
-    def has_all(self, name: str) -> bool:
+    def is_caught_up(self, name: str) -> bool:
         """Return whether a node is a voter that is up to date and lacks no blobs."""
         body = self._request("GET", "/_cluster/nodes", base="")
         for node in body["nodes"]:
@@ -292,7 +294,7 @@ class AdminClient:
         """Return the reasons why the action is unsafe, or None if the server lacks the check."""
         path = f"/_cluster/{check}?{urlencode({'nodes': ','.join(names)})}"
         try:
-            body = self._request("GET", path, base="", timeout_s=_SURVEY_TIMEOUT_S)
+            body = self._request("GET", path, base="", timeout_s=_SAFETY_CHECK_TIMEOUT_S)
         except AdminApiError as error:
             if error.status == httpx.codes.NOT_FOUND:
                 return None
@@ -319,8 +321,10 @@ class AdminClient:
     def devices(self) -> tuple[DeviceRecord, ...]:
         """List the blob devices of the node that responds."""
         return tuple(
-            DeviceRecord(int(one["number"]), one["path"], one["state"], int(one["used_bytes"]))
-            for one in self._request("GET", "/devices")["devices"]
+            DeviceRecord(
+                int(device["number"]), device["path"], device["state"], int(device["used_bytes"])
+            )
+            for device in self._request("GET", "/devices")["devices"]
         )
 
     def forget_device(self, number: int) -> None:
@@ -345,15 +349,15 @@ class AdminClient:
             for blob in self._request("GET", f"/_cluster/objects?{query}", base="")["blobs"]
         )
 
-    def is_upgrade_finished(self) -> bool:
+    def is_upgrade_finalized(self) -> bool:
         """Return whether the upgrade is finalized, or True if the server does not report this."""
-        return bool(self._upgrade().get("is_finished", True))
+        return bool(self._upgrade_status().get("is_finished", True))
 
     def newest_version(self) -> int:
         """Return the newest cluster version that the node supports, or 0 if it is not reported."""
-        return int(self._upgrade().get("newest_version", 0))
+        return int(self._upgrade_status().get("newest_version", 0))
 
-    def _upgrade(self) -> dict[str, Any]:
+    def _upgrade_status(self) -> dict[str, Any]:
         try:
             return self._request("GET", "/_cluster/upgrade", base="")
         except AdminApiError as error:
@@ -361,29 +365,29 @@ class AdminClient:
                 return {}
             raise
 
-    def finish_upgrade(self) -> None:
+    def finalize_upgrade(self) -> None:
         """Finalize the upgrade to enable new formats. Refused while nodes run mixed releases."""
         self._request("POST", "/_cluster/upgrade", base="")
 
     def geo_status(self) -> GeoStatus:
         """Return the replication status. Refused if replication is not configured."""
-        return geo_status_of(self._request("GET", "/_geo/status", base=""))
+        return parse_geo_status(self._request("GET", "/_geo/status", base=""))
 
     def is_about_to_join(self) -> bool:
         """Return whether the region is empty and is about to join replication automatically."""
         if self.geo_status().is_joined:
             return False
         try:
-            own = self._request("POST", "/_geo/join", {"dry_run": True}, base="")
+            contents = self._request("POST", "/_geo/join", {"dry_run": True}, base="")
         except AdminApiError:
             # The region has joined since the previous request.
             return False
-        return not own["buckets"] and not own["users"]
+        return not contents["buckets"] and not contents["users"]
 
     def find_user(self, name: str) -> UserRecord | None:
         """Return the user with this name, or None if there is no such user."""
         try:
-            return _user(self._request("GET", f"/users/{quote(name, safe='')}"))
+            return _parse_user(self._request("GET", f"/users/{quote(name, safe='')}"))
         except AdminApiError as error:
             if error.status == httpx.codes.NOT_FOUND:
                 return None
@@ -392,13 +396,13 @@ class AdminClient:
     def create_user(self, name: str, *, display_name: str | None, email: str | None) -> UserRecord:
         """Create a user without an access key."""
         body: dict[str, object] = {"name": name, "create_access_key": False}
-        body |= _given(display_name=display_name, email=email)
-        return _user(self._request("POST", "/users", body))
+        body |= _without_none(display_name=display_name, email=email)
+        return _parse_user(self._request("POST", "/users", body))
 
     def update_user(self, name: str, *, display_name: str | None, email: str | None) -> UserRecord:
         """Update a user's details. Fields that are None stay unchanged."""
-        body = _given(display_name=display_name, email=email)
-        return _user(self._request("PATCH", f"/users/{quote(name, safe='')}", body))
+        body = _without_none(display_name=display_name, email=email)
+        return _parse_user(self._request("PATCH", f"/users/{quote(name, safe='')}", body))
 
     def delete_user(self, name: str) -> None:
         """Delete a user and its access keys, if the user exists."""
@@ -446,7 +450,7 @@ class AdminClient:
             with httpx.Client(
                 timeout=httpx.Timeout(_TIMEOUT_S, read=timeout_s),
                 trust_env=False,
-                verify=trust(self._connection.authority),
+                verify=ssl_context_for(self._connection.authority),
                 transport=self._transport,
             ) as client:
                 headers = dict(request.headers.items())
@@ -457,10 +461,10 @@ class AdminClient:
             ) from error
         if response.is_success:
             return dict(response.json()) if response.content else {}
-        raise _refusal(response)
+        raise _api_error(response)
 
 
-def geo_status_of(body: Mapping[str, Any]) -> GeoStatus:
+def parse_geo_status(body: Mapping[str, Any]) -> GeoStatus:
     """Parse a replication status response.
 
     Raises:
@@ -471,18 +475,18 @@ def geo_status_of(body: Mapping[str, Any]) -> GeoStatus:
             region=str(body["region"]),
             is_joined=bool(body["is_joined"]),
             conflict_count=int(body["conflict_count"]),
-            others=tuple(_other_region(other) for other in body["regions"]),
+            peers=tuple(_parse_peer_region(other) for other in body["regions"]),
         )
     except (KeyError, TypeError, ValueError) as error:
         raise AdminApiError(httpx.codes.OK, "UnexpectedAnswer", str(body)[:200]) from error
 
 
-def _given(**values: str | None) -> dict[str, object]:
+def _without_none(**values: str | None) -> dict[str, object]:
     return {key: value for key, value in values.items() if value is not None}
 
 
-def _other_region(body: Mapping[str, Any]) -> OtherRegion:
-    return OtherRegion(
+def _parse_peer_region(body: Mapping[str, Any]) -> PeerRegionStatus:
+    return PeerRegionStatus(
         name=str(body["name"]),
         state=str(body["state"]),
         reason=str(body.get("reason") or ""),
@@ -492,7 +496,7 @@ def _other_region(body: Mapping[str, Any]) -> OtherRegion:
     )
 
 
-def _user(body: Mapping[str, Any]) -> UserRecord:
+def _parse_user(body: Mapping[str, Any]) -> UserRecord:
     return UserRecord(
         name=str(body["name"]),
         canonical_id=str(body["canonical_id"]),
@@ -503,7 +507,7 @@ def _user(body: Mapping[str, Any]) -> UserRecord:
     )
 
 
-def _refusal(response: httpx.Response) -> AdminApiError:
+def _api_error(response: httpx.Response) -> AdminApiError:
     try:
         error = response.json()["error"]
         return AdminApiError(response.status_code, str(error["code"]), str(error["message"]))

@@ -14,22 +14,22 @@ import httpx
 
 
 @cache
-def trust(authority: str | None) -> ssl.SSLContext:
+def ssl_context_for(ca_pem: str | None) -> ssl.SSLContext:
     """Return an SSL context for httpx. Cached, because loading the public CAs is slow."""
-    if authority is None:
+    if ca_pem is None:
         return httpx.create_ssl_context(trust_env=False)
-    return ssl.create_default_context(cadata=authority)
+    return ssl.create_default_context(cadata=ca_pem)
 
 
-def authority_file(authority: str | None) -> str | None:
+def ca_file_for(ca_pem: str | None) -> str | None:
     """Return a CA file for libraries such as boto3, or None to use their default CAs."""
-    return None if authority is None else _written(authority).name
+    return None if ca_pem is None else _temporary_ca_file(ca_pem).name
 
 
 @cache
-def _written(authority: str) -> tempfile._TemporaryFileWrapper[str]:
+def _temporary_ca_file(ca_pem: str) -> tempfile._TemporaryFileWrapper[str]:
     # The cache keeps the temporary file open, so it exists until the process exits.
     file = tempfile.NamedTemporaryFile("w", prefix="rucket-authority-", suffix=".pem")  # noqa: SIM115
-    file.write(authority)
+    file.write(ca_pem)
     file.flush()
     return file

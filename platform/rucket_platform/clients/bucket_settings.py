@@ -20,18 +20,18 @@ Client: TypeAlias = Any
 """A boto3 S3 client."""
 
 _GROUPS = "http://acs.amazonaws.com/groups/global/"
-_EVERYBODY, _SIGNED_IN = f"{_GROUPS}AllUsers", f"{_GROUPS}AuthenticatedUsers"
+_ALL_USERS, _AUTHENTICATED_USERS = f"{_GROUPS}AllUsers", f"{_GROUPS}AuthenticatedUsers"
 _FULL_CONTROL = "FULL_CONTROL"
 _Grants = set[tuple[str, str]]
 _CANNED_ACLS: dict[str, _Grants] = {
     "private": set(),
-    "public-read": {(_EVERYBODY, "READ")},
-    "public-read-write": {(_EVERYBODY, "READ"), (_EVERYBODY, "WRITE")},
-    "authenticated-read": {(_SIGNED_IN, "READ")},
+    "public-read": {(_ALL_USERS, "READ")},
+    "public-read-write": {(_ALL_USERS, "READ"), (_ALL_USERS, "WRITE")},
+    "authenticated-read": {(_AUTHENTICATED_USERS, "READ")},
 }
 # Errors that are ignored when a setting is removed. Object lock cannot be disabled, nor can
 # versioning on a locked bucket, and a bucket with ACLs disabled has no ACL to reset.
-_STAYS = frozenset({"InvalidBucketState", "AccessControlListNotSupported"})
+_IGNORED_REMOVAL_ERRORS = frozenset({"InvalidBucketState", "AccessControlListNotSupported"})
 
 
 @dataclass(frozen=True, slots=True)
@@ -78,20 +78,20 @@ def read_setting(client: Client, bucket: str, name: str, declared: object) -> ob
 
 def write_setting(client: Client, bucket: str, name: str, value: object) -> None:
     """Write a bucket setting. None or an empty value removes the setting."""
-    if not _is_nothing(value):
+    if not _is_empty(value):
         _SETTINGS[name].write(client, bucket, value)
         return
     try:
         _SETTINGS[name].remove(client, bucket)
     except ClientError as error:
-        if error.response.get("Error", {}).get("Code") not in _STAYS:
+        if error.response.get("Error", {}).get("Code") not in _IGNORED_REMOVAL_ERRORS:
             raise
 
 
-def in_order(changes: Mapping[str, object]) -> list[str]:
+def application_order(changes: Mapping[str, object]) -> list[str]:
     """Sort the changed settings into an order that S3 accepts, with removals first."""
     return sorted(
-        changes, key=lambda name: (not _is_nothing(changes[name]), BUCKET_SETTINGS.index(name))
+        changes, key=lambda name: (not _is_empty(changes[name]), BUCKET_SETTINGS.index(name))
     )
 
 
@@ -119,10 +119,10 @@ def _is_equivalent(declared: Any, found: Any) -> bool:
         )
     if isinstance(declared, list) and isinstance(found, list):
         return len(declared) == len(found) and all(map(_is_equivalent, declared, found))
-    return bool(declared == found) or (_is_nothing(declared) and _is_nothing(found))
+    return bool(declared == found) or (_is_empty(declared) and _is_empty(found))
 
 
-def _is_nothing(value: object) -> bool:
+def _is_empty(value: object) -> bool:
     return value is None or value is False or value in ("", [], {})
 
 
@@ -142,8 +142,11 @@ def _write_acl(client: Client, bucket: str, acl: Any) -> None:
         client.put_bucket_acl(Bucket=bucket, ACL=acl)
         return
     owner = client.get_bucket_acl(Bucket=bucket)["Owner"]
-    own = {"Grantee": {"Type": "CanonicalUser", "ID": owner["ID"]}, "Permission": _FULL_CONTROL}
-    grants = [own, *(grant for grant in acl["Grants"] if grant != own)]
+    owner_grant = {
+        "Grantee": {"Type": "CanonicalUser", "ID": owner["ID"]},
+        "Permission": _FULL_CONTROL,
+    }
+    grants = [owner_grant, *(grant for grant in acl["Grants"] if grant != owner_grant)]
     client.put_bucket_acl(
         Bucket=bucket, AccessControlPolicy={"Owner": {"ID": owner["ID"]}, "Grants": grants}
     )
@@ -181,7 +184,7 @@ def _acl_document(grants: _Grants) -> Any:
     }
 
 
-def _document(
+def _document_setting(
     read: str, write: str, remove: str, parameter: str, *, is_wrapped: bool = False
 ) -> _Setting:
     """Define a setting that S3 stores as a document, given the names of its boto3 methods.
@@ -191,12 +194,12 @@ def _document(
     Otherwise the whole response is the document.
     """
 
-    def found(client: Client, bucket: str) -> Any:
+    def read_document(client: Client, bucket: str) -> Any:
         response = getattr(client, read)(Bucket=bucket)
         return response[parameter] if is_wrapped else response
 
     return _Setting(
-        found,
+        read_document,
         lambda client, bucket, value: getattr(client, write)(Bucket=bucket, **{parameter: value}),
         lambda client, bucket: getattr(client, remove)(Bucket=bucket),
     )
@@ -217,7 +220,7 @@ def _remove_default_retention(client: Client, bucket: str) -> None:
 
 
 _SETTINGS: Mapping[str, _Setting] = {
-    "public_access_block": _document(
+    "public_access_block": _document_setting(
         "get_public_access_block",
         "put_public_access_block",
         "delete_public_access_block",
@@ -257,7 +260,7 @@ _SETTINGS: Mapping[str, _Setting] = {
         _put_object_lock,
         _remove_default_retention,
     ),
-    "encryption": _document(
+    "encryption": _document_setting(
         "get_bucket_encryption",
         "put_bucket_encryption",
         "delete_bucket_encryption",
@@ -274,10 +277,10 @@ _SETTINGS: Mapping[str, _Setting] = {
         ),
         lambda client, bucket: client.delete_bucket_lifecycle(Bucket=bucket),
     ),
-    "cors": _document(
+    "cors": _document_setting(
         "get_bucket_cors", "put_bucket_cors", "delete_bucket_cors", "CORSConfiguration"
     ),
-    "website": _document(
+    "website": _document_setting(
         "get_bucket_website",
         "put_bucket_website",
         "delete_bucket_website",

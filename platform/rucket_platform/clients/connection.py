@@ -11,7 +11,7 @@ class Connection:
 
     Attributes:
         other_endpoints: The endpoints of the region's other nodes, as fallbacks. See
-            `health.answering`.
+            `health.first_ready_endpoint`.
         authority: The CA certificate of the region in PEM format, or None for the public CAs.
     """
 

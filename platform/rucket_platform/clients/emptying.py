@@ -23,16 +23,16 @@ if TYPE_CHECKING:
     )
 
 # XML 1.0 cannot represent these characters, and DeleteObjects sends its keys as XML.
-_NOT_IN_XML = re.compile("[^\t\n\r\x20-\ud7ff\ue000-\ufffd\U00010000-\U0010ffff]")
+_INVALID_XML_CHARACTER = re.compile("[^\t\n\r\x20-\ud7ff\ue000-\ufffd\U00010000-\U0010ffff]")
 # The statuses with which servers that lack versioning reject a version listing.
-_WITHOUT_VERSIONS = (
+_NO_VERSIONING_STATUSES = (
     HTTPStatus.BAD_REQUEST,
     HTTPStatus.METHOD_NOT_ALLOWED,
     HTTPStatus.NOT_IMPLEMENTED,
 )
 
 
-class _Refusal(NamedTuple):
+class _DeleteFailure(NamedTuple):
     """A version that could not be deleted, and the server's error."""
 
     version: Any
@@ -47,28 +47,28 @@ def empty_bucket(client: S3Client, bucket: str) -> None:
             protection.
         ClientError: The server refused another request.
     """
-    refused: list[_Refusal] = []
-    for page in _pages_of_versions(client, bucket):
-        together = [entry for entry in page if _NOT_IN_XML.search(entry["Key"]) is None]
-        if together:
-            refused += _delete_together(client, bucket, together)
+    failures: list[_DeleteFailure] = []
+    for page in _version_pages(client, bucket):
+        batch = [entry for entry in page if _INVALID_XML_CHARACTER.search(entry["Key"]) is None]
+        if batch:
+            failures += _delete_batch(client, bucket, batch)
         for entry in page:
-            if entry not in together:
-                refused += _delete_one(client, bucket, entry)
+            if entry not in batch:
+                failures += _delete_one(client, bucket, entry)
     _abort_uploads(client, bucket)
-    if refused:
-        count = f"{len(refused)} version{'s' if len(refused) > 1 else ''}"
-        first = refused[0]
-        protection = _protection(client, bucket, first.version) or first.reason
+    if failures:
+        count = f"{len(failures)} version{'s' if len(failures) > 1 else ''}"
+        first = failures[0]
+        protection = _describe_lock(client, bucket, first.version) or first.reason
         raise ResourceRefused(
             f"bucket {bucket}: cannot delete {count}. The first failure was "
             f"{first.version['Key']!r}: {protection}"
         )
 
 
-def _delete_together(
+def _delete_batch(
     client: S3Client, bucket: str, entries: list[ObjectIdentifierTypeDef]
-) -> list[_Refusal]:
+) -> list[_DeleteFailure]:
     delete: DeleteTypeDef = {"Objects": entries, "Quiet": True}
     errors: list[ErrorTypeDef] = client.delete_objects(Bucket=bucket, Delete=delete).get(
         "Errors", []
@@ -78,27 +78,31 @@ def _delete_together(
         errors = client.delete_objects(
             Bucket=bucket, Delete=delete, BypassGovernanceRetention=True
         ).get("Errors", [])
-    return [_Refusal(error, f"{error.get('Code')}: {error.get('Message')}") for error in errors]
+    return [
+        _DeleteFailure(error, f"{error.get('Code')}: {error.get('Message')}") for error in errors
+    ]
 
 
-def _delete_one(client: S3Client, bucket: str, entry: ObjectIdentifierTypeDef) -> list[_Refusal]:
-    """Like `_delete_together`, for a key that cannot be represented in XML."""
-    named: Any = {"Bucket": bucket, **entry}
+def _delete_one(
+    client: S3Client, bucket: str, entry: ObjectIdentifierTypeDef
+) -> list[_DeleteFailure]:
+    """Like `_delete_batch`, for a key that cannot be represented in XML."""
+    parameters: Any = {"Bucket": bucket, **entry}
     try:
         try:
-            client.delete_object(**named)
+            client.delete_object(**parameters)
         except ClientError as error:
             # An error response that contains such a key is invalid XML, so rely on the status code.
             if error.response["ResponseMetadata"]["HTTPStatusCode"] != HTTPStatus.FORBIDDEN:
                 raise
-            client.delete_object(**named, BypassGovernanceRetention=True)
+            client.delete_object(**parameters, BypassGovernanceRetention=True)
     except ClientError as error:
         detail = error.response.get("Error", {})
-        return [_Refusal(entry, f"{detail.get('Code')}: {detail.get('Message')}")]
+        return [_DeleteFailure(entry, f"{detail.get('Code')}: {detail.get('Message')}")]
     return []
 
 
-def _protection(client: S3Client, bucket: str, version: Any) -> str:
+def _describe_lock(client: S3Client, bucket: str, version: Any) -> str:
     """Describe the object lock on a version. Returns an empty string if there is no lock."""
     try:
         head = client.head_object(
@@ -123,7 +127,7 @@ def _abort_uploads(client: S3Client, bucket: str) -> None:
             )
 
 
-def _pages_of_versions(client: S3Client, bucket: str) -> Iterator[list[ObjectIdentifierTypeDef]]:
+def _version_pages(client: S3Client, bucket: str) -> Iterator[list[ObjectIdentifierTypeDef]]:
     """Yield pages of versions and delete markers, or of objects if the server lacks versioning."""
     try:
         for listed in pages_of(client, "list_object_versions", Bucket=bucket):
@@ -134,7 +138,7 @@ def _pages_of_versions(client: S3Client, bucket: str) -> Iterator[list[ObjectIde
             if page:
                 yield page
     except ClientError as error:
-        if error.response["ResponseMetadata"]["HTTPStatusCode"] not in _WITHOUT_VERSIONS:
+        if error.response["ResponseMetadata"]["HTTPStatusCode"] not in _NO_VERSIONING_STATUSES:
             raise
         for response in pages_of(client, "list_objects_v2", Bucket=bucket):
             page = [{"Key": entry["Key"]} for entry in response.get("Contents", [])]

@@ -33,7 +33,7 @@ class Health(StrEnum):
 
 
 @cache
-def _any_certificate() -> ssl.SSLContext:
+def _unverified_context() -> ssl.SSLContext:
     """Return a non-verifying SSL context. Cached, because creating it is slower than a probe."""
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.check_hostname = False
@@ -49,11 +49,13 @@ def probe(endpoint: str, *, timeout_s: float) -> Health:
     return Health.READY if status == HTTPStatus.OK else Health.NOT_READY
 
 
-def answering(endpoints: Sequence[str], *, timeout_s: float = 2.0) -> str:
+def first_ready_endpoint(endpoints: Sequence[str], *, timeout_s: float = 2.0) -> str:
     """Return the first endpoint that is ready, or the first endpoint if none is ready."""
     if len(endpoints) == 1:
         return endpoints[0]
-    ready = (one for one in endpoints if probe(one, timeout_s=timeout_s) is Health.READY)
+    ready = (
+        endpoint for endpoint in endpoints if probe(endpoint, timeout_s=timeout_s) is Health.READY
+    )
     return next(ready, endpoints[0])
 
 
@@ -67,7 +69,7 @@ def _send_request(endpoint: str, path: str, timeout_s: float) -> int | None:
     url = urlsplit(endpoint)
     assert url.hostname is not None
     connection = (
-        HTTPSConnection(url.hostname, url.port, timeout=timeout_s, context=_any_certificate())
+        HTTPSConnection(url.hostname, url.port, timeout=timeout_s, context=_unverified_context())
         if url.scheme == "https"
         else HTTPConnection(url.hostname, url.port, timeout=timeout_s)
     )

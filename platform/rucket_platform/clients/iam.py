@@ -12,7 +12,7 @@ from botocore.config import Config
 from botocore.exceptions import BotoCoreError, ClientError
 
 from rucket_platform.clients.admin import AccessKeyPair
-from rucket_platform.clients.authority import authority_file
+from rucket_platform.clients.authority import ca_file_for
 from rucket_platform.errors import AdminApiError, ServerUnreachable
 
 if TYPE_CHECKING:
@@ -55,7 +55,7 @@ class IamClient:
             region_name=connection.s3_region,
             aws_access_key_id=connection.access_key_id,
             aws_secret_access_key=connection.secret_access_key,
-            verify=authority_file(connection.authority),
+            verify=ca_file_for(connection.authority),
             # Retrying CreateAccessKey could leave behind a key whose secret was never received.
             config=Config(
                 retries={"total_max_attempts": 1}, connect_timeout=5, read_timeout=30, proxies={}
@@ -75,10 +75,10 @@ class IamClient:
 
     def find_user(self, name: str) -> IamUserRecord | None:
         """Return the user, or None if it does not exist."""
-        found = self.if_present("get_user", UserName=name)
+        found = self.call_if_exists("get_user", UserName=name)
         if found is None:
             return None
-        policy = self.if_present("get_user_policy", UserName=name, PolicyName=POLICY_NAME)
+        policy = self.call_if_exists("get_user_policy", UserName=name, PolicyName=POLICY_NAME)
         keys = self.call("list_access_keys", UserName=name)["AccessKeyMetadata"]
         return IamUserRecord(
             user_id=found["User"]["UserId"],
@@ -105,7 +105,7 @@ class IamClient:
 
     def delete_access_key(self, name: str, access_key_id: str) -> None:
         """Delete an access key if it exists."""
-        self.if_present("delete_access_key", UserName=name, AccessKeyId=access_key_id)
+        self.call_if_exists("delete_access_key", UserName=name, AccessKeyId=access_key_id)
 
     def delete_user(self, name: str) -> None:
         """Delete a user with its access keys and policies, if it exists."""
@@ -115,22 +115,22 @@ class IamClient:
         for access_key_id in record.access_key_ids:
             self.delete_access_key(name, access_key_id)
         for policy in self.call("list_user_policies", UserName=name)["PolicyNames"]:
-            self.if_present("delete_user_policy", UserName=name, PolicyName=policy)
+            self.call_if_exists("delete_user_policy", UserName=name, PolicyName=policy)
         for policy in self.call("list_attached_user_policies", UserName=name)["AttachedPolicies"]:
-            self.if_present("detach_user_policy", UserName=name, PolicyArn=policy["PolicyArn"])
-        self.if_present("delete_user", UserName=name)
+            self.call_if_exists("detach_user_policy", UserName=name, PolicyArn=policy["PolicyArn"])
+        self.call_if_exists("delete_user", UserName=name)
 
-    def all_of(self, operation: str, member: str, **parameters: Any) -> list[Any]:
+    def list_all(self, operation: str, list_field: str, **parameters: Any) -> list[Any]:
         """Call a paginated operation, and concatenate the given list field of all its pages."""
         items = []
         while True:
             page = self.call(operation, **parameters)
-            items += page[member]
+            items += page[list_field]
             if not page.get("IsTruncated"):
                 return items
             parameters["Marker"] = page["Marker"]
 
-    def if_present(self, operation: str, **parameters: Any) -> Any:
+    def call_if_exists(self, operation: str, **parameters: Any) -> Any:
         """Like `call`, but return None if the resource does not exist."""
         try:
             return self.call(operation, **parameters)

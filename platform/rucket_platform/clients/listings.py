@@ -49,11 +49,11 @@ class ListingProgress:
     """Tracks the pages of one listing.
 
     Args:
-        what: names the listing in errors.
+        description: names the listing in errors.
     """
 
-    def __init__(self, what: str) -> None:
-        self._what = what
+    def __init__(self, description: str) -> None:
+        self._description = description
         self._markers: set[tuple[str, ...]] = set()
         self._entries: object = None
         self._empty_count = 0
@@ -78,8 +78,10 @@ class ListingProgress:
             self._markers.add(marker)
             return
         raise IncompleteListingError(
-            message=f"{self._what} is incomplete: {reason}. Try again, and check the server if the "
-            "error persists."
+            message=(
+                f"{self._description} is incomplete: {reason}. Try again, and check the server "
+                "if the error persists."
+            )
         )
 
 

@@ -10,8 +10,8 @@ import boto3
 from botocore.config import Config
 from botocore.exceptions import BotoCoreError, ClientError
 
-from rucket_platform.clients.authority import authority_file
-from rucket_platform.clients.bucket_settings import in_order, read_setting, write_setting
+from rucket_platform.clients.authority import ca_file_for
+from rucket_platform.clients.bucket_settings import application_order, read_setting, write_setting
 from rucket_platform.clients.emptying import empty_bucket
 from rucket_platform.clients.listings import IncompleteListingError, pages_of
 from rucket_platform.errors import ResourceRefused, ServerUnreachable
@@ -45,7 +45,7 @@ def s3_client(connection: Connection, *, attempt_count_max: int = 5) -> S3Client
             region_name=connection.s3_region,
             aws_access_key_id=connection.access_key_id,
             aws_secret_access_key=connection.secret_access_key,
-            verify=authority_file(connection.authority),
+            verify=ca_file_for(connection.authority),
             config=Config(
                 s3={"addressing_style": "path"},
                 retries={"max_attempts": attempt_count_max, "mode": "standard"},
@@ -154,7 +154,7 @@ class Buckets:
             ResourceRefused: The server refused a change. The message names the setting.
             ServerUnreachable: The region does not respond.
         """
-        for name in in_order(changes):
+        for name in application_order(changes):
             try:
                 write_setting(self._client, bucket, name, changes[name])
             except ClientError as error:

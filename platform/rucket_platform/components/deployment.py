@@ -10,7 +10,7 @@ import pulumi
 from rucket_platform.components.host_address import (
     HostAddress,
     properties_of,
-    report_unknown,
+    report_unknown_hosts,
     with_addresses,
 )
 from rucket_platform.components.host_region import (
@@ -21,7 +21,7 @@ from rucket_platform.components.host_region import (
     create_shared_secrets,
 )
 from rucket_platform.components.kubernetes_region import KubernetesRegion, KubernetesRegionArgs
-from rucket_platform.components.places_of_pods import places_of_pods
+from rucket_platform.components.places_of_pods import kubernetes_locations
 from rucket_platform.components.region import Region, RegionArgs, SharedArgs
 from rucket_platform.components.region_layouts import region_layouts
 from rucket_platform.errors import TopologyError
@@ -101,7 +101,7 @@ class Deployment(pulumi.ComponentResource):
         self._certificates = (
             None if topology.tls is None else self._create_certificates(topology.tls)
         )
-        self.regions = self._create_on_hosts() if topology.hosts else self._create_from_here()
+        self.regions = self._create_on_hosts() if topology.hosts else self._create_without_hosts()
         endpoints = self._create_endpoints()
         self.endpoint = endpoints[0].endpoint if endpoints else None
         self.monitoring = (
@@ -122,40 +122,46 @@ class Deployment(pulumi.ComponentResource):
         topology, addresses = self._args.topology, self._args.addresses
         _require_hosts(topology, addresses)
         if pulumi.runtime.is_dry_run() and addresses:
-            report_unknown(addresses)
+            report_unknown_hosts(addresses)
         release = self._args.release
         hosts = HostsArgs(self._name, release, topology, addresses, release != release_name())
-        check = create_check(hosts, self._child())
+        check = create_check(hosts, self._child_options())
         after_check = pulumi.ResourceOptions(parent=self, depends_on=[check])
         shared = create_shared_secrets(hosts, after_check) if topology.replicate else None
-        made: dict[str, Region] = {}
+        regions: dict[str, Region] = {}
         for region in topology.regions:
             args = self._region_args(region, shared)
             if region.kubernetes is None:
-                on_hosts = HostRegionArgs(**args, hosts=hosts, check=check)
-                made[region.name] = HostRegion(region.name, on_hosts, self._child())
+                host_args = HostRegionArgs(**args, hosts=hosts, check=check)
+                regions[region.name] = HostRegion(region.name, host_args, self._child_options())
             else:
-                in_pods = KubernetesRegionArgs(
+                kubernetes_args = KubernetesRegionArgs(
                     **{**args, "certificates": None}, topology=topology, hosts=hosts
                 )
-                made[region.name] = KubernetesRegion(region.name, in_pods, self._child())
-        self._guarded += [one for region in made.values() for one in region.guarded]
-        return {name: region.outputs for name, region in made.items()}
+                regions[region.name] = KubernetesRegion(
+                    region.name, kubernetes_args, self._child_options()
+                )
+        self._guarded += [one for region in regions.values() for one in region.guarded]
+        return {name: region.outputs for name, region in regions.items()}
 
-    def _create_from_here(self) -> dict[str, dict[str, pulumi.Input[Any]]]:
+    def _create_without_hosts(self) -> dict[str, dict[str, pulumi.Input[Any]]]:
         """Create regions that run locally or in Kubernetes. Their secrets are stored locally."""
         topology = self._args.topology
         shared = self._create_replication() if topology.replicate else None
-        made: dict[str, Region] = {}
+        regions: dict[str, Region] = {}
         for region in topology.regions:
             args = self._region_args(region, shared)
             if region.kubernetes is None:
-                made[region.name] = Region(region.name, RegionArgs(**args), self._child())
+                regions[region.name] = Region(
+                    region.name, RegionArgs(**args), self._child_options()
+                )
             else:
-                in_pods = KubernetesRegionArgs(**args, topology=topology)
-                made[region.name] = KubernetesRegion(region.name, in_pods, self._child())
-        self._guarded += [one for region in made.values() for one in region.guarded]
-        return {name: region.outputs for name, region in made.items()}
+                kubernetes_args = KubernetesRegionArgs(**args, topology=topology)
+                regions[region.name] = KubernetesRegion(
+                    region.name, kubernetes_args, self._child_options()
+                )
+        self._guarded += [one for region in regions.values() for one in region.guarded]
+        return {name: region.outputs for name, region in regions.items()}
 
     def _region_args(self, region: topology.Region, shared: SharedArgs | None) -> dict[str, Any]:
         declared = self._args.topology
@@ -181,7 +187,7 @@ class Deployment(pulumi.ComponentResource):
             declared,
             self._args.addresses,
             declared.endpoint_hosts,
-            lambda known: proxy_settings(region, known),
+            lambda resolved: proxy_settings(region, resolved),
         )
 
     def _create_certificates(self, tls: topology.Tls) -> Certificates:
@@ -189,23 +195,23 @@ class Deployment(pulumi.ComponentResource):
         args = CertificatesArgs(
             stack=self._name,
             names={
-                f"{region.name}/{node.name}": self._names_of(node)
+                f"{region.name}/{node.name}": self._certificate_names(node)
                 for region in declared.regions
                 for node in region.nodes
             },
-            more_names=[*tls.names, *self._args.names, *self._addresses_of_endpoints()],
+            more_names=[*tls.names, *self._args.names, *self._load_balancer_addresses()],
             given_certificate=tls.certificate,
             given_key=None if tls.key is None else pulumi.Output.secret(tls.key),
             given_authority=tls.authority,
         )
-        return Certificates(f"{self._name}-certificates", args, self._child())
+        return Certificates(f"{self._name}-certificates", args, self._child_options())
 
-    def _names_of(self, node: topology.Node) -> pulumi.Input[list[str]]:
+    def _certificate_names(self, node: topology.Node) -> pulumi.Input[list[str]]:
         return with_addresses(
             self._args.topology,
             self._args.addresses,
             [node.host],
-            lambda known: known.names_of(node),
+            lambda resolved: resolved.certificate_names_of(node),
         )
 
     def _create_replication(self) -> SharedArgs:
@@ -216,7 +222,7 @@ class Deployment(pulumi.ComponentResource):
             regions=[f"{region.name}={region.s3_region}" for region in topology.regions],
         )
         if topology.has_pods:
-            args = replace(args, pods=places_of_pods(topology))
+            args = replace(args, pods=kubernetes_locations(topology))
         given = topology.given_credentials
         if given is not None:
             args = replace(
@@ -224,8 +230,8 @@ class Deployment(pulumi.ComponentResource):
                 given_access_key_id=given.access_key_id,
                 given_secret_access_key=pulumi.Output.secret(given.secret_access_key),
             )
-        made = Replication(f"{self._name}-replication", args, self._child())
-        return SharedArgs(made, topology)
+        replication = Replication(f"{self._name}-replication", args, self._child_options())
+        return SharedArgs(replication, topology)
 
     def _create_endpoints(self) -> list[Endpoint]:
         topology = self._args.topology
@@ -242,30 +248,30 @@ class Deployment(pulumi.ComponentResource):
             directory=str(self._args.directory / "_endpoint"),
             bind=topology.bind,
             port=port,
-            regions=[_named(name, outputs) for name, outputs in self.regions.items()],
+            regions=[_region_argument(name, outputs) for name, outputs in self.regions.items()],
             start_timeout_s=topology.start_timeout_s,
             proxy_protocol=proxied or None,
         )
         if not topology.hosts:
-            return [Endpoint(f"{self._name}-endpoint", args, self._child())]
+            return [Endpoint(f"{self._name}-endpoint", args, self._child_options())]
         endpoints: list[Endpoint] = []
         for name in topology.endpoint_hosts:
-            on_host = replace(
+            host_args = replace(
                 args,
                 regions=[
-                    _named(region.name, self.regions[region.name])
-                    for region in topology.regions_from(name)
+                    _region_argument(region.name, self.regions[region.name])
+                    for region in topology.regions_nearest_first(name)
                 ],
                 stack=self._name,
                 host=properties_of(topology.host_named(name), self._args.addresses),
                 release=self._args.release,
             )
             # Update the load balancers in sequence, so that clients always find a running instance.
-            after = pulumi.ResourceOptions(parent=self, depends_on=[self._check, *endpoints[-1:]])
-            endpoints.append(Endpoint(f"{self._name}-endpoint-{name}", on_host, after))
+            options = pulumi.ResourceOptions(parent=self, depends_on=[self._check, *endpoints[-1:]])
+            endpoints.append(Endpoint(f"{self._name}-endpoint-{name}", host_args, options))
         return endpoints
 
-    def _addresses_of_endpoints(self) -> list[pulumi.Input[str]]:
+    def _load_balancer_addresses(self) -> list[pulumi.Input[str]]:
         """Return the load balancers' addresses, which the nodes' certificates must include."""
         return [
             properties_of(self._args.topology.host_named(name), self._args.addresses)["address"]
@@ -275,7 +281,7 @@ class Deployment(pulumi.ComponentResource):
     def _create_monitoring(self, declared: topology.Monitoring) -> dict[str, pulumi.Output[Any]]:
         regions = self._args.topology.regions
         host = None if declared.host is None else self._args.topology.host_named(declared.host)
-        made = Monitoring(
+        monitoring = Monitoring(
             f"{self._name}-monitoring",
             MonitoringArgs(
                 stack=self._name,
@@ -289,18 +295,22 @@ class Deployment(pulumi.ComponentResource):
                     one
                     for region in regions
                     if region.nodes
-                    for one in _scraped(region, self.regions[region.name])
+                    for one in _scrape_targets(region, self.regions[region.name])
                 ],
                 data=self._args.topology.data.value,
                 host=None if host is None else properties_of(host, self._args.addresses),
                 start_timeout_s=self._args.topology.start_timeout_s,
             ),
-            self._child(),
+            self._child_options(),
         )
-        self._guarded.append(made)
-        return {"prometheus": made.prometheus, "grafana": made.grafana, "tunnel": made.tunnel}
+        self._guarded.append(monitoring)
+        return {
+            "prometheus": monitoring.prometheus,
+            "grafana": monitoring.grafana,
+            "tunnel": monitoring.tunnel,
+        }
 
-    def _child(self) -> pulumi.ResourceOptions:
+    def _child_options(self) -> pulumi.ResourceOptions:
         return pulumi.ResourceOptions(parent=self, depends_on=[self._check])
 
 
@@ -315,12 +325,14 @@ def _require_hosts(topology: Topology, addresses: Mapping[str, HostAddress]) -> 
             )
 
 
-def _named(name: str, outputs: Mapping[str, Any]) -> pulumi.Output[str]:
+def _region_argument(name: str, outputs: Mapping[str, Any]) -> pulumi.Output[str]:
     urls = pulumi.Output.all(*outputs["endpoints"])
-    return urls.apply(lambda known: f"{name}={','.join(map(str, known))}")
+    return urls.apply(lambda resolved: f"{name}={','.join(map(str, resolved))}")
 
 
-def _scraped(region: topology.Region, outputs: Mapping[str, Any]) -> list[pulumi.Output[str]]:
+def _scrape_targets(
+    region: topology.Region, outputs: Mapping[str, Any]
+) -> list[pulumi.Output[str]]:
     return [
         pulumi.Output.concat(f"{region.s3_region}/{node.name}=", url)
         for node, url in zip(region.nodes, outputs["metrics"], strict=True)

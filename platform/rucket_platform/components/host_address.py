@@ -38,41 +38,41 @@ class HostAddress:
 
 def properties_of(host: Host, addresses: Mapping[str, HostAddress]) -> dict[str, Any]:
     """Return a host's provider properties, with any overrides from `addresses`."""
-    decided = addresses.get(host.name)
-    return {**host_properties(host), **({} if decided is None else decided.properties())}
+    override = addresses.get(host.name)
+    return {**host_properties(host), **({} if override is None else override.properties())}
 
 
 def with_addresses(
     topology: Topology,
     addresses: Mapping[str, HostAddress],
     hosts: Iterable[str | None],
-    work: Callable[[Topology], _Result],
+    function: Callable[[Topology], _Result],
 ) -> _Result | pulumi.Output[_Result]:
     """Call the given function with the topology as soon as the hosts' addresses are known.
 
     The call is immediate if none of these addresses comes from another resource.
     """
-    awaited = {
+    pending = {
         name: addresses[name].properties()
         for name in hosts
         if name is not None and name in addresses
     }
-    if not awaited:
-        return work(topology)
-    known: pulumi.Output[dict[str, dict[str, Any]]] = pulumi.Output.all(**awaited)
-    return known.apply(lambda found: work(_addressed(topology, found)))
+    if not pending:
+        return function(topology)
+    resolved: pulumi.Output[dict[str, dict[str, Any]]] = pulumi.Output.all(**pending)
+    return resolved.apply(lambda found: function(_apply_addresses(topology, found)))
 
 
-def _addressed(topology: Topology, found: Mapping[str, dict[str, Any]]) -> Topology:
+def _apply_addresses(topology: Topology, found: Mapping[str, dict[str, Any]]) -> Topology:
     hosts = (replace(host, **found.get(host.name, {})) for host in topology.hosts)
     return replace(topology, hosts=tuple(hosts))
 
 
 def merged_tables(*parts: pulumi.Input[Mapping[str, Any]]) -> pulumi.Input[dict[str, Any]]:
     """Merge mappings once all are known. Later mappings take precedence."""
-    known = [part for part in parts if isinstance(part, Mapping)]
-    if len(known) == len(parts):
-        return _merged(known)
+    resolved = [part for part in parts if isinstance(part, Mapping)]
+    if len(resolved) == len(parts):
+        return _merged(resolved)
     return pulumi.Output.all(*parts).apply(_merged)
 
 
@@ -80,11 +80,11 @@ def _merged(parts: Iterable[Mapping[str, Any]]) -> dict[str, Any]:
     return {key: value for part in parts for key, value in part.items()}
 
 
-def report_unknown(addresses: Mapping[str, HostAddress]) -> None:
+def report_unknown_hosts(addresses: Mapping[str, HostAddress]) -> None:
     """Log which hosts a preview cannot check because they have no address yet."""
-    outputs = {name: pulumi.Output.from_input(one.address) for name, one in addresses.items()}
+    outputs = {name: pulumi.Output.from_input(host.address) for name, host in addresses.items()}
 
-    async def tell() -> list[str]:
+    async def log_unknown_hosts() -> list[str]:
         unknown = [name for name, output in outputs.items() if not await output.is_known()]
         if unknown:
             pulumi.log.info(
@@ -94,4 +94,4 @@ def report_unknown(addresses: Mapping[str, HostAddress]) -> None:
         return unknown
 
     # Registering an output keeps the program running until the message is logged.
-    pulumi.Output.all(tell())
+    pulumi.Output.all(log_unknown_hosts())

@@ -14,7 +14,7 @@ from rucket_platform.components.host_address import (
     properties_of,
     with_addresses,
 )
-from rucket_platform.components.places_of_pods import places_of_pods
+from rucket_platform.components.places_of_pods import kubernetes_locations
 from rucket_platform.components.region import Region, RegionArgs, SharedArgs
 from rucket_platform.provider.resources import (
     HostCheck,
@@ -28,11 +28,11 @@ from rucket_platform.settings_file.cluster_section import CLUSTER
 from rucket_platform.settings_file.device_section import device_settings
 from rucket_platform.settings_file.geo_section import GEO
 from rucket_platform.settings_file.host_addresses import (
-    metrics_on_host,
-    peers_on_hosts,
+    host_cluster_settings,
+    host_geo_settings,
+    host_metrics_settings,
+    peer_addresses_of,
     ports_of,
-    reached_by,
-    regions_on_hosts,
 )
 
 if TYPE_CHECKING:
@@ -102,7 +102,7 @@ class HostRegion(Region):
             regions_of_deployment=list(self._args.regions),
         )
         if region.credentials is not None:
-            args = _given(args, region.credentials)
+            args = _with_credentials(args, region.credentials)
         if self._args.deployment is not None:
             shared = self._args.deployment.replication
             args = replace(
@@ -110,17 +110,19 @@ class HostRegion(Region):
                 shared_access_key_id=shared.access_key_id,
                 shared_secret_access_key=shared.secret_access_key,
             )
-        return HostSecrets(f"{self._name}-root", args, self._after_check())
+        return HostSecrets(f"{self._name}-root", args, self._options_after_check())
 
     def _create_node(self, node: topology.Node) -> HostNode:
         args, hosts = self._args, self._args.hosts
         secrets = self._credentials
         assert isinstance(secrets, HostSecrets)
         sections: dict[str, Any] = self._sections(node)
-        metrics = hosts.with_addresses([node], lambda known: metrics_on_host(known.host_of(node)))
+        metrics = hosts.with_addresses(
+            [node], lambda resolved: host_metrics_settings(resolved.host_of(node))
+        )
         sections["metrics"] = merged_tables(metrics, sections.get("metrics", {}))
         sections["storage"] = _storage(sections.get("storage", {}), hosts) | device_settings(node)
-        if args.region.has_members:
+        if args.region.is_cluster:
             auth = sections.get("auth", {})
             sections["auth"] = secrets.sealing_key.apply(
                 lambda key: {"sealing_key": key, **auth} if key else auth
@@ -146,22 +148,24 @@ class HostRegion(Region):
                 root_disk_paths=_root_disk_paths(node) or None,
                 **self._certificate(node),
             ),
-            self._after_check(),
+            self._options_after_check(),
         )
 
     def _member_settings(self, node: topology.Node) -> pulumi.Input[dict[str, Any]]:
         region = self._args.region
         return self._args.hosts.with_addresses(
-            region.nodes, lambda known: peers_on_hosts(region, node, known)
+            region.nodes, lambda resolved: host_cluster_settings(region, node, resolved)
         )
 
     def _geo_settings(
         self, node: topology.Node, deployment: topology.Topology
     ) -> pulumi.Input[dict[str, Any]]:
         nodes = [one for region in deployment.regions for one in region.nodes]
-        return self._args.hosts.with_addresses(nodes, lambda known: regions_on_hosts(node, known))
+        return self._args.hosts.with_addresses(
+            nodes, lambda resolved: host_geo_settings(node, resolved)
+        )
 
-    def _after_check(self) -> pulumi.ResourceOptions:
+    def _options_after_check(self) -> pulumi.ResourceOptions:
         return pulumi.ResourceOptions(parent=self, depends_on=[self._args.check])
 
 
@@ -170,14 +174,14 @@ def create_check(hosts: HostsArgs, opts: pulumi.ResourceOptions) -> HostCheck:
     all_nodes = [node for region in hosts.topology.regions for node in region.nodes]
     nodes = [
         {
-            **described,
+            **properties,
             "data_dir": _data_directory(node),
-            **_further_directories(region, node),
+            **_disk_settings(region, node),
             "ports": ports_of(node, hosts.topology),
-            "reaches": hosts.with_addresses(all_nodes, partial(_reaches, node)),
+            "reaches": hosts.with_addresses(all_nodes, partial(_peer_targets, node)),
         }
         for region in hosts.topology.regions
-        for node, described in zip(region.nodes, _nodes(hosts, (region,)), strict=True)
+        for node, properties in zip(region.nodes, _nodes(hosts, (region,)), strict=True)
     ]
     # A newly created machine needs time to boot before it accepts SSH connections.
     boot_timeout_s = _BOOT_TIMEOUT_S if hosts.addresses else None
@@ -191,16 +195,16 @@ def create_shared_secrets(hosts: HostsArgs, opts: pulumi.ResourceOptions) -> Sha
         hosts.stack,
         GEO,
         _nodes(hosts, hosts.topology.regions),
-        pods=places_of_pods(hosts.topology) or None,
+        pods=kubernetes_locations(hosts.topology) or None,
     )
     given = hosts.topology.given_credentials
     if given is not None:
-        args = _given(args, given)
+        args = _with_credentials(args, given)
     return SharedArgs(HostSecrets(f"{hosts.stack}-replication", args, opts), hosts.topology)
 
 
-def _reaches(node: topology.Node, known: topology.Topology) -> list[list[Any]]:
-    return [list(reached) for reached in reached_by(node, known)]
+def _peer_targets(node: topology.Node, resolved: topology.Topology) -> list[list[Any]]:
+    return [list(reached) for reached in peer_addresses_of(node, resolved)]
 
 
 def _nodes(hosts: HostsArgs, regions: tuple[topology.Region, ...]) -> list[dict[str, Any]]:
@@ -220,11 +224,11 @@ def _storage(declared: Mapping[str, Any], hosts: HostsArgs) -> dict[str, Any]:
 
     A rollback omits this default, because the earlier release may not support the setting.
     """
-    usual = {} if hosts.is_rollback else {"finish_upgrades": "manual"}
-    return {**usual, **declared}
+    defaults = {} if hosts.is_rollback else {"finish_upgrades": "manual"}
+    return {**defaults, **declared}
 
 
-def _given(args: HostSecretsArgs, credentials: topology.Credentials) -> HostSecretsArgs:
+def _with_credentials(args: HostSecretsArgs, credentials: topology.Credentials) -> HostSecretsArgs:
     return replace(
         args,
         given_access_key_id=credentials.access_key_id,
@@ -240,12 +244,12 @@ def _root_disk_paths(node: topology.Node) -> list[str]:
     return [device.path_on_host for device in node.devices if device.allow_root_disk]
 
 
-def _further_directories(region: topology.Region, node: topology.Node) -> dict[str, Any]:
+def _disk_settings(region: topology.Region, node: topology.Node) -> dict[str, Any]:
     """Return the disk settings that the host check needs, excluding all secrets."""
     target = region.settings_of(node).get("backup", {}).get("target")
     sections = {"storage": device_settings(node), "backup": {"target": target} if target else {}}
-    described = {
+    properties = {
         "sections": {name: values for name, values in sections.items() if values},
         "root_disk_paths": _root_disk_paths(node),
     }
-    return {key: value for key, value in described.items() if value}
+    return {key: value for key, value in properties.items() if value}

@@ -68,7 +68,7 @@ class IamRecords:
         args = IamUserArgs(
             user.name, user.policy, user.access_keys, policies, user.boundary, user.tags
         )
-        opts = self._after([*(policies or ()), user.boundary])
+        opts = self._options_depending_on([*(policies or ()), user.boundary])
         resource = IamUser(f"{self._prefix}-{user.name}", args, opts)
         self.resources[f"user/{user.name}"] = self.users[user.name] = resource
 
@@ -76,7 +76,7 @@ class IamRecords:
         self.resources[f"group/{group.name}"] = IamGroup(
             f"{self._prefix}/{group.name}",
             IamGroupArgs(group.name, sorted(group.members), group.policy, sorted(group.policies)),
-            self._after(group.policies, [f"user/{name}" for name in group.members]),
+            self._options_depending_on(group.policies, [f"user/{name}" for name in group.members]),
         )
 
     def _add_role(self, role: topology.Role) -> None:
@@ -91,14 +91,16 @@ class IamRecords:
             tags=role.tags,
         )
         # A trust policy may name a role that is declared later and does not exist yet.
-        opts = self._after([*role.policies, role.boundary], role.principals)
+        opts = self._options_depending_on([*role.policies, role.boundary], role.principals)
         resource = IamRole(f"{self._prefix}/{role.name}", args, opts)
         self.resources[f"role/{role.name}"] = resource
         self.role_arns[role.name] = resource.arn
 
-    def _after(
-        self, policies: Iterable[str | None], others: Iterable[str] = ()
+    def _options_depending_on(
+        self, policies: Iterable[str | None], other_references: Iterable[str] = ()
     ) -> pulumi.ResourceOptions:
-        references = [*(f"policy/{name}" for name in policies if name), *others]
-        needed = [self.resources[each] for each in references if each in self.resources]
-        return pulumi.ResourceOptions.merge(self._opts, pulumi.ResourceOptions(depends_on=needed))
+        references = [*(f"policy/{name}" for name in policies if name), *other_references]
+        dependencies = [self.resources[each] for each in references if each in self.resources]
+        return pulumi.ResourceOptions.merge(
+            self._opts, pulumi.ResourceOptions(depends_on=dependencies)
+        )

@@ -15,7 +15,7 @@ from rucket_platform.provider.resources import (
     HelmRelease,
     HelmReleaseArgs,
 )
-from rucket_platform.settings_file.host_addresses import addresses_of_regions
+from rucket_platform.settings_file.host_addresses import replication_addresses
 from rucket_platform.topology import DataRemoval
 
 if TYPE_CHECKING:
@@ -48,7 +48,7 @@ class KubernetesRegion(Region):
 
     _args: KubernetesRegionArgs
 
-    def _place(self) -> dict[str, Any]:
+    def _location_outputs(self) -> dict[str, Any]:
         pods = self._pods
         context = {} if pods.context is None else {"context": pods.context}
         return {"kubernetes": {"namespace": pods.namespace, **context}}
@@ -66,12 +66,12 @@ class KubernetesRegion(Region):
             namespace=pods.namespace,
             context=pods.context,
             endpoint=pods.endpoint or f"http://{args.region.name}.{pods.namespace}.svc",
-            values=pulumi.Output.from_input(merged(self._values(), pods.values)),
+            values=pulumi.Output.from_input(deep_merge(self._values(), pods.values)),
             start_timeout_s=args.start_timeout_s,
             stack=None if args.hosts is None else args.hosts.stack,
             image=args.image,
         )
-        return [HelmRelease(f"{self._name}-pods", release, self._child())]
+        return [HelmRelease(f"{self._name}-pods", release, self._child_options())]
 
     @property
     def _pods(self) -> topology.Pods:
@@ -82,7 +82,7 @@ class KubernetesRegion(Region):
         """Return the chart values that are derived from fields of the stack file."""
         region, pods, secrets = self._args.region, self._pods, self._credentials
         assert isinstance(secrets, Credentials)
-        repository, tag = _image(str(self._args.image))
+        repository, tag = _split_image(str(self._args.image))
         values: dict[str, Any] = {
             "fullnameOverride": region.name,
             "replicaCount": pods.replicas,
@@ -103,9 +103,9 @@ class KubernetesRegion(Region):
         shared = self._args.deployment
         if shared is not None:
             values["geo"] = {
-                "regions": self._addresses_of_regions(shared.topology),
+                "regions": self._region_addresses(shared.topology),
                 "secret": shared.replication.geo_secret,
-                "service": self._service_for_regions(pods),
+                "service": self._replication_service(pods),
             }
         return values
 
@@ -127,14 +127,14 @@ class KubernetesRegion(Region):
             "dashboards": {"enabled": is_first},
         }
 
-    def _addresses_of_regions(self, known: topology.Topology) -> pulumi.Input[list[str]]:
+    def _region_addresses(self, resolved: topology.Topology) -> pulumi.Input[list[str]]:
         hosts = self._args.hosts
         if hosts is None:
-            return addresses_of_regions(known)
-        nodes = [node for region in known.regions for node in region.nodes]
-        return hosts.with_addresses(nodes, addresses_of_regions)
+            return replication_addresses(resolved)
+        nodes = [node for region in resolved.regions for node in region.nodes]
+        return hosts.with_addresses(nodes, replication_addresses)
 
-    def _service_for_regions(self, pods: topology.Pods) -> dict[str, Any]:
+    def _replication_service(self, pods: topology.Pods) -> dict[str, Any]:
         """Return the replication Service's values.
 
         Hosts and other Kubernetes clusters cannot reach a cluster IP, so they need a load balancer.
@@ -147,19 +147,19 @@ class KubernetesRegion(Region):
         return {"type": "LoadBalancer", "loadBalancerIP": pods.region_address}
 
 
-def merged(values: Mapping[str, Any], over: Mapping[str, Any]) -> dict[str, Any]:
+def deep_merge(values: Mapping[str, Any], overrides: Mapping[str, Any]) -> dict[str, Any]:
     """Merge two mappings recursively. Values from the second mapping take precedence."""
     result = dict(values)
-    for key, value in over.items():
-        below = result.get(key)
-        if isinstance(below, Mapping) and isinstance(value, Mapping):
-            result[key] = merged(below, value)
+    for key, value in overrides.items():
+        base = result.get(key)
+        if isinstance(base, Mapping) and isinstance(value, Mapping):
+            result[key] = deep_merge(base, value)
         else:
             result[key] = value
     return result
 
 
-def _image(image: str) -> tuple[str, str]:
+def _split_image(image: str) -> tuple[str, str]:
     """Split an image name into repository and tag, allowing for a port in the registry name."""
     repository, colon, tag = image.rpartition(":")
     return (repository, tag) if colon and "/" not in tag else (image, "latest")

@@ -8,7 +8,7 @@ if TYPE_CHECKING:
     from rucket_platform.topology import Topology
 
 
-def places_of_pods(topology: Topology) -> dict[str, dict[str, Any]]:
+def kubernetes_locations(topology: Topology) -> dict[str, dict[str, Any]]:
     """Return the location of each Kubernetes region by name.
 
     The locations are stored in the Pulumi state, so that a region can still be found after it has

@@ -113,8 +113,8 @@ class Region(pulumi.ComponentResource):
             "s3_region": args.region.s3_region,
             **{key: value for key, value in contents.items() if value},
             **self._consoles(),
-            **self._authority(),
-            **self._place(),
+            **self._ca_outputs(),
+            **self._location_outputs(),
         }
         self.register_outputs(self.outputs)
 
@@ -133,7 +133,7 @@ class Region(pulumi.ComponentResource):
         ]
         return {"consoles": urls} if urls else {}
 
-    def _place(self) -> dict[str, Any]:
+    def _location_outputs(self) -> dict[str, Any]:
         """Return any additional outputs that describe where the nodes run."""
         return {}
 
@@ -142,7 +142,7 @@ class Region(pulumi.ComponentResource):
         return CredentialsArgs(
             str(self._args.directory),
             self._args.data.value,
-            members=nodes if self._args.region.has_members else None,
+            members=nodes if self._args.region.is_cluster else None,
             regions_of_deployment=list(self._args.regions),
         )
 
@@ -162,7 +162,7 @@ class Region(pulumi.ComponentResource):
                 shared_access_key_id=shared.access_key_id,
                 shared_secret_access_key=shared.secret_access_key,
             )
-        return Credentials(f"{self._name}-root", args, self._child())
+        return Credentials(f"{self._name}-root", args, self._child_options())
 
     def _create_nodes(self) -> Sequence[Node | HostNode | HelmRelease]:
         return [self._create_node(node) for node in self._args.region.nodes]
@@ -191,7 +191,7 @@ class Region(pulumi.ComponentResource):
                 start_timeout_s=args.start_timeout_s,
                 **self._certificate(node),
             ),
-            self._child(),
+            self._child_options(),
         )
 
     def _certificate(self, node: topology.Node) -> dict[str, Any]:
@@ -200,7 +200,7 @@ class Region(pulumi.ComponentResource):
             {} if certificates is None else certificates.of(f"{self._args.region.name}/{node.name}")
         )
 
-    def _authority(self) -> dict[str, Any]:
+    def _ca_outputs(self) -> dict[str, Any]:
         certificates = self._args.certificates
         return {} if certificates is None else {"authority": certificates.authority}
 
@@ -213,7 +213,7 @@ class Region(pulumi.ComponentResource):
             sections[CONSOLE] = merged_tables(sections.get(CONSOLE, {}), console)
         if self._args.proxies is not None:
             sections[SERVER] = merged_tables(sections.get(SERVER, {}), self._args.proxies)
-        if region.has_members:
+        if region.is_cluster:
             sections[CLUSTER] = merged_tables(
                 sections.get(CLUSTER, {}),
                 self._member_settings(node),
@@ -252,25 +252,25 @@ class Region(pulumi.ComponentResource):
                 s3_region=region.s3_region,
                 access_key_id=self._credentials.access_key_id,
                 secret_access_key=self._credentials.secret_access_key,
-                **self._authority(),
+                **self._ca_outputs(),
             ),
-            self._child(),
+            self._child_options(),
         )
-        opts = self._content(provider)
+        opts = self._content_options(provider)
         iam = IamRecords(self._name, region, opts)
         self.guarded += iam.resources.values()
         users = {user.name: self._create_user(user, iam, opts) for user in region.users}
         canonical_ids = {name: user["canonical_id"] for name, user in users.items()}
         for bucket in region.buckets:
-            settings = _with_users(bucket.settings, canonical_ids)
-            made = Bucket(
+            settings = _resolve_user_references(bucket.settings, canonical_ids)
+            resource = Bucket(
                 f"{self._name}-{bucket.name}",
                 bucket.name,
                 force_destroy=bucket.force_destroy,
-                opts=_staying(opts) if self._is_declared_elsewhere(bucket) else opts,
+                opts=_retained(opts) if self._is_declared_elsewhere(bucket) else opts,
                 settings=settings,
             )
-            self.guarded.append(made)
+            self.guarded.append(resource)
         return {"users": users, "roles": iam.role_arns}
 
     def _create_user(
@@ -285,9 +285,9 @@ class Region(pulumi.ComponentResource):
             }
         args = UserArgs(user.name, user.display_name, user.email)
         is_shared = self._is_declared_elsewhere(user)
-        made = User(name, args, _staying(opts) if is_shared else opts)
+        resource = User(name, args, _retained(opts) if is_shared else opts)
         with_user = pulumi.ResourceOptions(
-            depends_on=[made], deleted_with=made if is_shared else None
+            depends_on=[resource], deleted_with=resource if is_shared else None
         )
         keys = [
             AccessKey(
@@ -298,9 +298,9 @@ class Region(pulumi.ComponentResource):
             )
             for number in range(1, user.access_keys + 1)
         ]
-        self.guarded += [made, *keys]
+        self.guarded += [resource, *keys]
         return {
-            "canonical_id": made.canonical_id,
+            "canonical_id": resource.canonical_id,
             "access_keys": [
                 {
                     "access_key_id": key.access_key_id,
@@ -317,10 +317,10 @@ class Region(pulumi.ComponentResource):
         )
 
     def _other_endpoints(self) -> pulumi.Output[str] | None:
-        others = [node.endpoint for node in self._nodes[1:]]
-        return pulumi.Output.all(*others).apply(" ".join) if others else None
+        endpoints = [node.endpoint for node in self._nodes[1:]]
+        return pulumi.Output.all(*endpoints).apply(" ".join) if endpoints else None
 
-    def _content(self, provider: RegionProvider) -> pulumi.ResourceOptions:
+    def _content_options(self, provider: RegionProvider) -> pulumi.ResourceOptions:
         # Buckets and users share the fate of the node's data. Destroying a region must neither
         # empty buckets whose data is kept nor fail because they contain objects.
         return pulumi.ResourceOptions(
@@ -330,21 +330,21 @@ class Region(pulumi.ComponentResource):
             deleted_with=self._nodes[0],
         )
 
-    def _child(self) -> pulumi.ResourceOptions:
+    def _child_options(self) -> pulumi.ResourceOptions:
         return pulumi.ResourceOptions(parent=self)
 
 
-def _staying(opts: pulumi.ResourceOptions) -> pulumi.ResourceOptions:
+def _retained(opts: pulumi.ResourceOptions) -> pulumi.ResourceOptions:
     """Retain a bucket or user on deletion, because a replicating region also declares it."""
     return pulumi.ResourceOptions.merge(opts, pulumi.ResourceOptions(retain_on_delete=True))
 
 
-def _with_users(value: Any, canonical_ids: Mapping[str, Any]) -> Any:
+def _resolve_user_references(value: Any, canonical_ids: Mapping[str, Any]) -> Any:
     """Replace the user references in a bucket's settings with canonical IDs."""
     if isinstance(value, CanonicalIdOf):
         return canonical_ids[value.user]
     if isinstance(value, list):
-        return [_with_users(item, canonical_ids) for item in value]
+        return [_resolve_user_references(item, canonical_ids) for item in value]
     if isinstance(value, dict):
-        return {key: _with_users(item, canonical_ids) for key, item in value.items()}
+        return {key: _resolve_user_references(item, canonical_ids) for key, item in value.items()}
     return value

@@ -55,11 +55,14 @@ def _layout(
             },
             data_dirs={node.name: node.devices[0].path_on_host for node in region.nodes},
         )
-    own = directory / region.name
+    region_directory = directory / region.name
     return replace(
         layout,
-        directory=str(own),
-        data_dirs={node.name: str(own / node.name / node.devices[0].path) for node in region.nodes},
+        directory=str(region_directory),
+        data_dirs={
+            node.name: str(region_directory / node.name / node.devices[0].path)
+            for node in region.nodes
+        },
     )
 
 

@@ -115,7 +115,7 @@ class RucketContainer(DockerContainer):
         self._access_key_id = access_key_id or "root-" + secrets.token_hex(6)
         self._secret_access_key = secret_access_key or secrets.token_hex(20)
         self._s3_region = s3_region
-        self._wanted_users = tuple(users)
+        self._requested_users = tuple(users)
         self._buckets = tuple(buckets)
         self._users: dict[str, RucketUser] = {}
         self._publish_address = publish_address
@@ -141,7 +141,7 @@ class RucketContainer(DockerContainer):
         try:
             super().start()
             self._wait_ready()
-            self._make_contents()
+            self._create_contents()
         except BaseException:
             self.stop()
             raise
@@ -204,23 +204,25 @@ class RucketContainer(DockerContainer):
         return str(self.get_container_host_ip())
 
     def _connection(self, user: str | None = None) -> Connection:
-        who = RucketUser(_ROOT, self._access_key_id, self._secret_access_key)
+        identity = RucketUser(_ROOT, self._access_key_id, self._secret_access_key)
         if user is not None:
-            who = self._users[user]
-        return Connection(self.endpoint, self._s3_region, who.access_key_id, who.secret_access_key)
+            identity = self._users[user]
+        return Connection(
+            self.endpoint, self._s3_region, identity.access_key_id, identity.secret_access_key
+        )
 
     def _wait_ready(self) -> None:
         reason = f"not ready within {self._start_timeout_s:g} s"
         try:
             wait_until(
-                lambda: self._has_ended() or self._is_ready(),
+                lambda: self._has_exited() or self._is_ready(),
                 timeout_s=self._start_timeout_s,
-                what="the container to be ready",
+                description="the container to be ready",
             )
         except WaitTimeout:
             exit_code = None
         else:
-            if not self._has_ended():
+            if not self._has_exited():
                 return
             exit_code = int(self.get_wrapped_container().attrs["State"]["ExitCode"])
             reason = f"the process exited with code {exit_code}"
@@ -228,7 +230,7 @@ class RucketContainer(DockerContainer):
             f"node {self.image}", reason, exit_code=exit_code, log_tail=self.log_tail()
         )
 
-    def _has_ended(self) -> bool:
+    def _has_exited(self) -> bool:
         self.reload()
         return str(self.status) in {"exited", "dead"}
 
@@ -240,9 +242,9 @@ class RucketContainer(DockerContainer):
         endpoint = f"http://{self._host()}:{published[0]['HostPort']}"
         return probe(endpoint, timeout_s=_PROBE_TIMEOUT_S) is Health.READY
 
-    def _make_contents(self) -> None:
+    def _create_contents(self) -> None:
         admin = AdminClient(self._connection())
-        for name in self._wanted_users:
+        for name in self._requested_users:
             key = AccessKeyPair(f"{name}-{secrets.token_hex(6)}", secrets.token_hex(20))
             if admin.find_user(name) is None:
                 admin.create_user(name, display_name=None, email=None)

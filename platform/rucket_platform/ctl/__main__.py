@@ -29,7 +29,7 @@ _STACK_COMMANDS = {
     "reboot": "reboot the hosts one at a time",
     "down": "remove a stack. The stack file determines whether data is kept",
 }
-_KITS = {"conformance": "conformance", "load": "loadtests", "chaos": "chaos"}
+_HARNESSES = {"conformance": "conformance", "load": "loadtests", "chaos": "chaos"}
 _COMMANDS = {
     "init": "create a Pulumi project from a template",
     **_STACK_COMMANDS,
@@ -71,8 +71,8 @@ def main(arguments: list[str] | None = None) -> int:
         return _EXIT_USAGE
     if name == "init":
         return _run("ctl.new_project", rest)
-    if name in _KITS:
-        _exec_harness(_KITS[name], rest)
+    if name in _HARNESSES:
+        _exec_harness(_HARNESSES[name], rest)
     if name in _STACK_COMMANDS:
         return _run("stacks.__main__", words)
     return _run(f"{name}.__main__", rest)

@@ -107,7 +107,7 @@ def _program_files(template: str) -> dict[str, str]:
 def _project(directory: Path) -> str:
     name = re.sub(r"[^A-Za-z0-9_.-]+", "-", directory.name).strip("-.")[:100] or "rucket"
     lines = [f"name: {json.dumps(name)}", f"description: Created with Rucket {product_version()}."]
-    environment = _own_environment(directory)
+    environment = _project_virtualenv(directory)
     if environment is None:
         lines.append("runtime: python")
     else:
@@ -125,7 +125,7 @@ def _project(directory: Path) -> str:
     return "\n".join(lines) + "\n"
 
 
-def _own_environment(directory: Path) -> str | None:
+def _project_virtualenv(directory: Path) -> str | None:
     """Return the path of the virtual environment if it is inside the project.
 
     A path outside the project would not be portable.
@@ -138,7 +138,7 @@ def _own_environment(directory: Path) -> str | None:
 
 
 def _extend_gitignore(directory: Path) -> None:
-    file, environment = directory / ".gitignore", _own_environment(directory)
+    file, environment = directory / ".gitignore", _project_virtualenv(directory)
     text = _read(file) if file.exists() else ""
     wanted = (*_IGNORED, *([f"{environment}/"] if environment else []))
     missing = "".join(f"{line}\n" for line in wanted if line not in text.splitlines())

@@ -17,11 +17,11 @@ if TYPE_CHECKING:
     from collections.abc import Iterator
 
 _BALLAST = "ballast"
-_LARGEST_PIECE_BYTES = 64 * 1024 * 1024
-_SMALLEST_PIECE_BYTES = 4096
+_LARGEST_CHUNK_BYTES = 64 * 1024 * 1024
+_SMALLEST_CHUNK_BYTES = 4096
 
 
-class FullDisk(Protocol):
+class FillableDisk(Protocol):
     """A disk that can be filled."""
 
     def fill(self) -> None:
@@ -52,18 +52,18 @@ def fill(directory: Path) -> None:
     Raises:
         FaultError: Allocation failed for a reason other than a full disk.
     """
-    piece_bytes = _LARGEST_PIECE_BYTES
+    chunk_bytes = _LARGEST_CHUNK_BYTES
     try:
         with (directory / _BALLAST).open("ab", buffering=0) as file:
             size_bytes = file.tell()
-            while piece_bytes >= _SMALLEST_PIECE_BYTES:
+            while chunk_bytes >= _SMALLEST_CHUNK_BYTES:
                 try:
-                    os.posix_fallocate(file.fileno(), size_bytes, piece_bytes)
-                    size_bytes += piece_bytes
+                    os.posix_fallocate(file.fileno(), size_bytes, chunk_bytes)
+                    size_bytes += chunk_bytes
                 except OSError as error:
                     if error.errno != errno.ENOSPC:
                         raise
-                    piece_bytes //= 2
+                    chunk_bytes //= 2
     except OSError as error:
         raise FaultError(f"cannot fill the disk: {error}") from error
 
@@ -114,8 +114,8 @@ def run_tool(*command: str, accepted: tuple[int, ...] = (0,)) -> None:
         FaultError: The command failed.
     """
     try:
-        ended = subprocess.run(command, capture_output=True, text=True, timeout=30, check=False)
+        result = subprocess.run(command, capture_output=True, text=True, timeout=30, check=False)
     except (OSError, subprocess.TimeoutExpired) as error:
         raise FaultError(f"{command[0]} failed: {error}") from error
-    if ended.returncode not in accepted:
-        raise FaultError(f"{command[0]} failed: {ended.stderr.strip()}")
+    if result.returncode not in accepted:
+        raise FaultError(f"{command[0]} failed: {result.stderr.strip()}")

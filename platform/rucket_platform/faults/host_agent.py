@@ -20,8 +20,8 @@ from rucket_platform.hosts.agent.ownership import current_owner, describe_owner
 
 BALLAST = ".rucket-fault"
 _FAULT = "rucket-fault"
-_SMALLEST_PIECE_BYTES = 4096
-_PORTS_OF_A_RULE = 15  # the limit of iptables
+_SMALLEST_CHUNK_BYTES = 4096
+_PORTS_PER_RULE_MAX = 15  # the limit of iptables
 
 
 class ClearRequest(TypedDict):
@@ -64,22 +64,22 @@ def inject_fault(request: InjectRequest) -> Boot:
         return boot
     if fault == "REBOOT":
         return machine.reboot({"owner": request["owner"]})
-    cut, join = cut_off_commands(request["ports"]) if fault == "CUT_OFF" else ([], "")
+    partition, heal = partition_commands(request["ports"]) if fault == "CUT_OFF" else ([], "")
     thaw = "systemctl kill --signal=SIGCONT" if engine is None else f"{engine} unpause"
     undo = {
         "FREEZE": f"{thaw} {service}",
-        "CUT_OFF": join,
+        "CUT_OFF": heal,
         # systemd-run expands variables in its arguments.
         "FILL": f"rm -f {shlex.quote(str(data_dir / BALLAST))}".replace("$", "$$"),
     }[fault]
-    later = undo_later(undo, request["lasts_s"])
-    system.run("systemd-run", f"--unit={_FAULT}", "--collect", *later)
+    undo_command = delayed_undo_command(undo, request["lasts_s"])
+    system.run("systemd-run", f"--unit={_FAULT}", "--collect", *undo_command)
     try:
         if fault == "FREEZE":
             freeze = "systemctl kill --signal=SIGSTOP" if engine is None else f"{engine} pause"
             system.run(*freeze.split(), service)
         elif fault == "CUT_OFF":
-            for command in cut:
+            for command in partition:
                 system.run(*command)
         else:
             fill(data_dir / BALLAST)
@@ -97,7 +97,7 @@ def clear_fault(request: ClearRequest) -> Boot:
     return {"boot_id": system.boot_id()}
 
 
-def undo_later(undo: str, seconds: int) -> list[str]:
+def delayed_undo_command(undo: str, seconds: int) -> list[str]:
     """Return a command that waits and then runs the shell command in `undo`.
 
     The wait ends after the given number of seconds, or earlier if the command is stopped.
@@ -111,7 +111,7 @@ def undo_later(undo: str, seconds: int) -> list[str]:
     ]
 
 
-def cut_off_commands(ports: list[int]) -> tuple[list[list[str]], str]:
+def partition_commands(ports: list[int]) -> tuple[list[list[str]], str]:
     """Return the commands that drop all traffic of `ports`, and a shell command that undoes them.
 
     SSH and loopback traffic are not affected.
@@ -119,13 +119,13 @@ def cut_off_commands(ports: list[int]) -> tuple[list[list[str]], str]:
     if shutil.which("iptables") is not None:
         texts = [str(port) for port in sorted(set(ports))]
         parts = [
-            ",".join(texts[first : first + _PORTS_OF_A_RULE])
-            for first in range(0, len(texts), _PORTS_OF_A_RULE)
+            ",".join(texts[first : first + _PORTS_PER_RULE_MAX])
+            for first in range(0, len(texts), _PORTS_PER_RULE_MAX)
         ]
         rules = [
-            f"{program} {{}} {where} lo -p tcp -m multiport --ports {part} -j DROP"
+            f"{program} {{}} {chain} lo -p tcp -m multiport --ports {part} -j DROP"
             for program in ("iptables", "ip6tables")
-            for where in ("INPUT ! -i", "OUTPUT ! -o")
+            for chain in ("INPUT ! -i", "OUTPUT ! -o")
             for part in parts
         ]
         return (
@@ -141,8 +141,8 @@ def cut_off_commands(ports: list[int]) -> tuple[list[list[str]], str]:
 
 def nftables_rules(ports: list[int]) -> str:
     """Return an nftables table that drops all traffic of `ports`."""
-    listed = ", ".join(map(str, sorted(set(ports))))
-    drop = f"tcp dport {{ {listed} }} drop; tcp sport {{ {listed} }} drop;"
+    port_list = ", ".join(map(str, sorted(set(ports))))
+    drop = f"tcp dport {{ {port_list} }} drop; tcp sport {{ {port_list} }} drop;"
     return (
         f"table inet {_FAULT} {{ "
         f"chain input {{ type filter hook input priority -300; iif lo accept; {drop} }}; "
@@ -153,15 +153,15 @@ def nftables_rules(ports: list[int]) -> str:
 def fill(ballast: Path) -> None:
     """Allocate all free space of a disk."""
     with ballast.open("wb", buffering=0) as file:
-        size_bytes, piece_bytes = 0, 1 << 30
-        while piece_bytes >= _SMALLEST_PIECE_BYTES:
+        size_bytes, chunk_bytes = 0, 1 << 30
+        while chunk_bytes >= _SMALLEST_CHUNK_BYTES:
             try:
-                os.posix_fallocate(file.fileno(), size_bytes, piece_bytes)
-                size_bytes += piece_bytes
+                os.posix_fallocate(file.fileno(), size_bytes, chunk_bytes)
+                size_bytes += chunk_bytes
             except OSError as error:
                 if error.errno != errno.ENOSPC:
                     raise
-                piece_bytes //= 2
+                chunk_bytes //= 2
 
 
 def main() -> None:

@@ -19,9 +19,9 @@ from rucket_platform.wait import wait_until
 if TYPE_CHECKING:
     from rucket_platform.hosts.nodes import HostPlan
 
-LASTS_S_MAX = 300
+FAULT_DURATION_S_MAX = 300
 """The time after which a host clears a fault by itself."""
-_BACK_TIMEOUT_S = 600.0
+_RECOVERY_TIMEOUT_S = 600.0
 
 
 class HostFault(StrEnum):
@@ -63,7 +63,7 @@ class BreakableHost:
             "owner": self.plan.owner(),
             "data_dir": self.plan.node.settings.data_dir,
             "ports": list(self.ports),
-            "lasts_s": LASTS_S_MAX,
+            "lasts_s": FAULT_DURATION_S_MAX,
         }
         try:
             return call(self.plan.host, INJECT_FAULT, request)["boot_id"]
@@ -92,11 +92,15 @@ class BreakableHost:
             return fault is not HostFault.REBOOT or found["boot_id"] != boot_id
 
         def is_ready() -> bool:
-            return HostNodes().observe(self.plan).seen.status is NodeStatus.RUNNING
+            return HostNodes().observe(self.plan).observation.status is NodeStatus.RUNNING
 
         title = f"host {self.plan.host.name}"
         try:
-            wait_until(is_cleared, timeout_s=_BACK_TIMEOUT_S, what=f"{title} to be back")
-            wait_until(is_ready, timeout_s=_BACK_TIMEOUT_S, what=f"the node of {title} to be ready")
+            wait_until(is_cleared, timeout_s=_RECOVERY_TIMEOUT_S, description=f"{title} to be back")
+            wait_until(
+                is_ready,
+                timeout_s=_RECOVERY_TIMEOUT_S,
+                description=f"the node of {title} to be ready",
+            )
         except (SubstrateError, WaitTimeout) as error:
             raise FaultError(f"recovery from the fault '{fault}' failed: {error}") from error

@@ -45,17 +45,17 @@ class LoopDisk:
         """Release the space that `fill` used."""
         free(self.directory)
 
-    def slow_down(self, pids: Sequence[int], writes_per_s: int) -> None:
+    def throttle(self, pids: Sequence[int], writes_per_s: int) -> None:
         """Limit the write rate of the given processes and their future children.
 
         Raises:
             FaultError: This machine does not support write limits.
         """
-        self._limit.begin(self._device_number(), pids, writes_per_s)
+        self._limit.apply(self._device_number(), pids, writes_per_s)
 
-    def speed_up(self) -> None:
+    def unthrottle(self) -> None:
         """Remove the write limit."""
-        self._limit.end(self._device_number())
+        self._limit.remove(self._device_number())
 
     def fail(self) -> None:
         """Make the file system read-only immediately. Unsynced data may be lost."""
@@ -69,7 +69,9 @@ class LoopDisk:
             FaultError: The file system cannot be repaired.
         """
         # The kernel may close a process's files shortly after reporting its exit.
-        wait_until(self._unmount, timeout_s=_UNMOUNT_TIMEOUT_S, what=f"{self.directory} to be free")
+        wait_until(
+            self._unmount, timeout_s=_UNMOUNT_TIMEOUT_S, description=f"{self.directory} to be free"
+        )
         run_tool("e2fsck", "-p", str(self.image), accepted=_REPAIRED)
         self.mount()
 
@@ -100,17 +102,17 @@ class LoopDisk:
         return f"{device >> 8}:{device & 0xFF}"
 
 
-def can_loop() -> bool:
+def can_use_loop_disk() -> bool:
     """Probe whether the current user can mount a loop disk and make it fail."""
-    return _works(LoopDisk.fail)
+    return _supports_fault(LoopDisk.fail)
 
 
-def can_slow_down() -> bool:
+def can_throttle() -> bool:
     """Probe whether the current user can mount and throttle a loop disk."""
-    return _works(lambda disk: disk.slow_down((), 1000))
+    return _supports_fault(lambda disk: disk.throttle((), 1000))
 
 
-def _works(fault: Callable[[LoopDisk], None]) -> bool:
+def _supports_fault(fault: Callable[[LoopDisk], None]) -> bool:
     if os.geteuid() != 0 or not all(map(shutil.which, _TOOLS)):
         return False
     try:

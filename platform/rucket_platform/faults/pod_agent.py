@@ -22,13 +22,13 @@ from typing import TYPE_CHECKING, Final
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-BROKEN: Final = "broken"
+FAULT_ACTIVE: Final = "broken"
 """The line that the agent prints once the fault is in effect."""
 WAIT: Final = "WAIT"
 """The action that only keeps a container alive."""
 
 _DATA: Final = "/data"
-_SMALLEST_PIECE_BYTES: Final = 4096
+_SMALLEST_CHUNK_BYTES: Final = 4096
 # linux/rtnetlink.h, linux/netlink.h and linux/fib_rules.h
 _RTM_NEWRULE, _RTM_DELRULE = 32, 33
 _NLM_F_REQUEST, _NLM_F_ACK, _NLM_F_CREATE = 0x1, 0x4, 0x400
@@ -53,7 +53,7 @@ def main(action: str, lasts_s: str, claim_bytes: str = "0") -> None:
             fault.enter_context(_without_routes())
         else:
             fault.enter_context(_full_volume(int(claim_bytes)))
-        print(BROKEN, flush=True)  # noqa: T201 -- the response to the caller
+        print(FAULT_ACTIVE, flush=True)  # noqa: T201 -- the response to the caller
         select.select([sys.stdin], [], [], float(lasts_s))
 
 
@@ -90,15 +90,15 @@ def _full_volume(claim_bytes: int) -> Iterator[None]:
             "class that gives each volume a dedicated disk."
         )
     with tempfile.TemporaryFile(dir=_DATA) as ballast:
-        size_bytes, piece_bytes = 0, 1 << 30
-        while piece_bytes >= _SMALLEST_PIECE_BYTES:
+        size_bytes, chunk_bytes = 0, 1 << 30
+        while chunk_bytes >= _SMALLEST_CHUNK_BYTES:
             try:
-                os.posix_fallocate(ballast.fileno(), size_bytes, piece_bytes)
-                size_bytes += piece_bytes
+                os.posix_fallocate(ballast.fileno(), size_bytes, chunk_bytes)
+                size_bytes += chunk_bytes
             except OSError as error:
                 if error.errno not in {errno.ENOSPC, errno.EDQUOT}:
                     raise
-                piece_bytes //= 2
+                chunk_bytes //= 2
         yield
 
 
@@ -125,10 +125,10 @@ def _change_rule(message_type: int, flags: int, family: int) -> None:
     rule = struct.pack("=B6xBI", family, _FR_ACT_UNREACHABLE, 0)
     rule += struct.pack("=HHI", 8, _FRA_PRIORITY, _AFTER_LOCAL_ROUTES)
     flags |= _NLM_F_REQUEST | _NLM_F_ACK
-    head = struct.pack("=IHHII", 16 + len(rule), message_type, flags, 1, 0)
+    header = struct.pack("=IHHII", 16 + len(rule), message_type, flags, 1, 0)
     with socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, socket.NETLINK_ROUTE) as kernel:
-        kernel.send(head + rule)
-        (code,) = struct.unpack_from("=i", kernel.recv(4096), len(head))
+        kernel.send(header + rule)
+        (code,) = struct.unpack_from("=i", kernel.recv(4096), len(header))
     if code:
         raise OSError(-code, os.strerror(-code))
 

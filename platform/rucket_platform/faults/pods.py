@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from rucket_platform.errors import FaultError, SubstrateError, WaitTimeout
 from rucket_platform.faults import pod_agent
-from rucket_platform.faults.hosts import LASTS_S_MAX
+from rucket_platform.faults.hosts import FAULT_DURATION_S_MAX
 from rucket_platform.substrates.pods import CONTAINER, is_ready
 from rucket_platform.wait import wait_until
 
@@ -26,7 +26,7 @@ if TYPE_CHECKING:
 
 _AGENT: Final = ("python3", "-I", "-S", "-c", Path(pod_agent.__file__).read_text(encoding="utf-8"))
 _RESPONSE_TIMEOUT_S: Final = 120.0
-_BACK_TIMEOUT_S: Final = 600.0
+_RECOVERY_TIMEOUT_S: Final = 600.0
 _QUANTITY: Final = re.compile(r"([0-9.]+)(?:([kKMGTPE])(i?))?")
 _NETWORK_ADMIN: Final = {
     "runAsNonRoot": False,
@@ -60,7 +60,7 @@ class BreakablePod:
     keeps_data: bool
 
     @contextmanager
-    def broken(self, fault: PodFault) -> Iterator[None]:
+    def inject_fault(self, fault: PodFault) -> Iterator[None]:
         """Inject a fault for the duration of the block, then wait until the pod is ready again.
 
         Raises:
@@ -71,7 +71,7 @@ class BreakablePod:
             if fault in {PodFault.KILL, PodFault.DELETE}:
                 self._delete(fault)
                 yield
-                self._await_ready(in_place_of=pod["metadata"]["uid"])
+                self._await_ready(replaced_uid=pod["metadata"]["uid"])
             else:
                 container = self._add_network_admin() if fault is PodFault.CUT_OFF else CONTAINER
                 with self._agent(container, fault):
@@ -92,15 +92,15 @@ class BreakablePod:
 
     @contextmanager
     def _agent(self, container: str, fault: PodFault) -> Iterator[None]:
-        arguments = [fault.name, str(LASTS_S_MAX)]
+        arguments = [fault.name, str(FAULT_DURATION_S_MAX)]
         if fault is PodFault.FILL:
             claim = self.pods.get(f"pvc/data-{self.name}")
-            arguments.append(str(bytes_of(claim["status"]["capacity"]["storage"])))
-        where = ("exec", "--stdin", f"pod/{self.name}", "--container", container)
+            arguments.append(str(parse_quantity(claim["status"]["capacity"]["storage"])))
+        exec_arguments = ("exec", "--stdin", f"pod/{self.name}", "--container", container)
         pipe = subprocess.PIPE
         # A separate session keeps Ctrl-C from killing the agent before it clears the fault.
         with subprocess.Popen(
-            self.pods.command(*where, "--", *_AGENT, *arguments),
+            self.pods.command(*exec_arguments, "--", *_AGENT, *arguments),
             stdin=pipe,
             stdout=pipe,
             stderr=pipe,
@@ -110,14 +110,15 @@ class BreakablePod:
             assert agent.stdout is not None
             try:
                 has_responded = select.select([agent.stdout], [], [], _RESPONSE_TIMEOUT_S)[0]
-                is_broken = (
-                    bool(has_responded) and agent.stdout.readline().strip() == pod_agent.BROKEN
+                is_injected = (
+                    bool(has_responded)
+                    and agent.stdout.readline().strip() == pod_agent.FAULT_ACTIVE
                 )
-                if is_broken:
+                if is_injected:
                     yield
             finally:
-                text = _end(agent)
-        if not is_broken:
+                text = _stop_agent(agent)
+        if not is_injected:
             raise SubstrateError(text or f"no response within {_RESPONSE_TIMEOUT_S:.0f} s")
 
     def _add_network_admin(self) -> str:
@@ -130,7 +131,11 @@ class BreakablePod:
             "image": server["image"],
             "imagePullPolicy": "IfNotPresent",
             # The container must outlive the fault, because the fault is cleared from inside it.
-            "command": [*_AGENT, pod_agent.WAIT, str(2 * _RESPONSE_TIMEOUT_S + LASTS_S_MAX)],
+            "command": [
+                *_AGENT,
+                pod_agent.WAIT,
+                str(2 * _RESPONSE_TIMEOUT_S + FAULT_DURATION_S_MAX),
+            ],
             "securityContext": _NETWORK_ADMIN,
         }
         pod["spec"].setdefault("ephemeralContainers", []).append(container)
@@ -142,12 +147,12 @@ class BreakablePod:
         except SubstrateError as error:
             if "violates PodSecurity" not in str(error):
                 raise
-            where = "" if self.pods.context is None else f" --context {self.pods.context}"
+            context_option = "" if self.pods.context is None else f" --context {self.pods.context}"
             raise SubstrateError(
                 f"namespace {namespace} does not admit containers with NET_ADMIN, which a "
                 "network partition requires. To allow such containers during the test, run: "
                 f"kubectl label --overwrite namespace {namespace} "
-                f"pod-security.kubernetes.io/enforce=privileged{where}"
+                f"pod-security.kubernetes.io/enforce=privileged{context_option}"
             ) from error
 
         def is_running() -> bool:
@@ -156,22 +161,26 @@ class BreakablePod:
             )
             return any(one["name"] == name and "running" in one["state"] for one in found)
 
-        wait_until(is_running, timeout_s=_RESPONSE_TIMEOUT_S, what=f"container {name} to start")
+        wait_until(
+            is_running, timeout_s=_RESPONSE_TIMEOUT_S, description=f"container {name} to start"
+        )
         return name
 
-    def _await_ready(self, in_place_of: str = "") -> None:
-        def is_back(pod: dict[str, Any]) -> bool:
-            known = pod["metadata"]
-            return known["name"] == self.name and known["uid"] != in_place_of and is_ready(pod)
+    def _await_ready(self, replaced_uid: str = "") -> None:
+        def has_recovered(pod: dict[str, Any]) -> bool:
+            metadata = pod["metadata"]
+            return (
+                metadata["name"] == self.name and metadata["uid"] != replaced_uid and is_ready(pod)
+            )
 
         wait_until(
-            lambda: any(map(is_back, self.pods.all())),
-            timeout_s=_BACK_TIMEOUT_S,
-            what="the pod to be ready",
+            lambda: any(map(has_recovered, self.pods.all())),
+            timeout_s=_RECOVERY_TIMEOUT_S,
+            description="the pod to be ready",
         )
 
 
-def bytes_of(quantity: str) -> int:
+def parse_quantity(quantity: str) -> int:
     """Parse a Kubernetes quantity such as `5Gi`, `100G` or `1073741824`.
 
     Raises:
@@ -185,7 +194,7 @@ def bytes_of(quantity: str) -> int:
     return int(float(number) * (1024 if is_binary else 1000) ** power)
 
 
-def _end(agent: subprocess.Popen[str]) -> str:
+def _stop_agent(agent: subprocess.Popen[str]) -> str:
     """Close the agent's stdin to clear the fault, and return the agent's stderr."""
     try:
         return agent.communicate(timeout=_RESPONSE_TIMEOUT_S)[1].strip()

@@ -15,7 +15,7 @@ import psutil
 from rucket_platform.errors import FaultError, WaitTimeout
 from rucket_platform.wait import wait_until
 
-_END_TIMEOUT_S = 10.0
+_EXIT_TIMEOUT_S = 10.0
 _NAME_LENGTH_MAX = 15  # The kernel truncates longer process names.
 
 
@@ -36,39 +36,39 @@ def kill_group(pid: int) -> None:
     Raises:
         FaultError: The process does not exist or did not exit in time.
     """
-    family = _family(pid)
-    for process in family:
+    tree = _process_tree(pid)
+    for process in tree:
         _send(process, signal.SIGKILL)
     try:
         wait_until(
-            lambda: not any(map(_is_alive, family)),
-            timeout_s=_END_TIMEOUT_S,
-            what="the killed processes to exit",
+            lambda: not any(map(_is_alive, tree)),
+            timeout_s=_EXIT_TIMEOUT_S,
+            description="the killed processes to exit",
         )
     except WaitTimeout as error:
         raise FaultError(str(error)) from error
 
 
-def members(pid: int, role: Role) -> list[psutil.Process]:
+def processes_with_role(pid: int, role: Role) -> list[psutil.Process]:
     """Return the processes of a role under the supervisor `pid`, oldest first.
 
     Raises:
         FaultError: The supervisor does not exist.
     """
-    family = _family(pid)
+    tree = _process_tree(pid)
     if role is Role.GROUP:
-        return family
+        return tree
     name = f"rucket-{role}"[:_NAME_LENGTH_MAX]
-    return [process for process in family if _name(process).startswith(name)]
+    return [process for process in tree if _name(process).startswith(name)]
 
 
-def send_to_one(pid: int, role: Role, signal_number: signal.Signals) -> int:
+def signal_random_process(pid: int, role: Role, signal_number: signal.Signals) -> int:
     """Send a signal to a random process of the given role, and return its PID.
 
     Raises:
         FaultError: No process has that role.
     """
-    found = members(pid, role)
+    found = processes_with_role(pid, role)
     if not found:
         raise FaultError(f"the server with pid {pid} has no {role} process")
     chosen = random.choice(found)
@@ -76,7 +76,7 @@ def send_to_one(pid: int, role: Role, signal_number: signal.Signals) -> int:
     return chosen.pid
 
 
-def _family(pid: int) -> list[psutil.Process]:
+def _process_tree(pid: int) -> list[psutil.Process]:
     try:
         supervisor = psutil.Process(pid)
         return [supervisor, *supervisor.children(recursive=True)]

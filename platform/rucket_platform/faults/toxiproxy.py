@@ -87,9 +87,9 @@ class Proxy:
         """Remove a toxic."""
         self._send_request("DELETE", f"/proxies/{self._name}/toxics/{toxic.name}")
 
-    def set_up(self, *, is_up: bool) -> None:
+    def set_enabled(self, *, is_enabled: bool) -> None:
         """Enable or disable the proxy. Disabling closes all connections and refuses new ones."""
-        self._send_request("POST", f"/proxies/{self._name}", {"enabled": is_up})
+        self._send_request("POST", f"/proxies/{self._name}", {"enabled": is_enabled})
 
     def check(self) -> None:
         """Verify that the proxy is still running, so that its failure is not blamed on the server.
@@ -160,7 +160,7 @@ def proxy_to(executable: Path, host: str, port: int, scheme: str = "http") -> It
 
 
 def _wait_ready(api: httpx.Client, process: subprocess.Popen[bytes]) -> None:
-    def answers() -> bool:
+    def is_responding() -> bool:
         if process.poll() is not None:
             raise FaultError(
                 f"toxiproxy exited with code {process.returncode} right after it started"
@@ -171,7 +171,7 @@ def _wait_ready(api: httpx.Client, process: subprocess.Popen[bytes]) -> None:
             return False
 
     try:
-        wait_until(answers, timeout_s=_START_TIMEOUT_S, what="toxiproxy to respond")
+        wait_until(is_responding, timeout_s=_START_TIMEOUT_S, description="toxiproxy to respond")
     except WaitTimeout as error:
         raise FaultError(str(error)) from error
 

@@ -17,7 +17,7 @@ if TYPE_CHECKING:
     from collections.abc import Sequence
 
 _CGROUPS = Path("/sys/fs/cgroup")
-_MEMBERS = "cgroup.procs"
+_PROCS_FILE = "cgroup.procs"
 
 
 @dataclass(frozen=True, slots=True)
@@ -43,7 +43,7 @@ class WriteLimit:
         self._version = _VERSION_1 if _VERSION_1.root.exists() else _VERSION_2
         self._group = self._version.root / name
 
-    def begin(self, device: str, pids: Sequence[int], writes_per_s: int) -> None:
+    def apply(self, device: str, pids: Sequence[int], writes_per_s: int) -> None:
         """Limit the given processes and their future children.
 
         Args:
@@ -57,28 +57,30 @@ class WriteLimit:
             if self._version is _VERSION_2:
                 # The controller is never disabled again, because other cgroups may come to depend
                 # on it.
-                _notify(self._version.root / "cgroup.subtree_control", "+io")
+                _write_control_file(self._version.root / "cgroup.subtree_control", "+io")
             self._group.mkdir(exist_ok=True)
             limit = self._version.limited.format(device=device, count=writes_per_s)
-            _notify(self._group / self._version.file, limit)
+            _write_control_file(self._group / self._version.file, limit)
             for pid in pids:
-                _notify(self._group / _MEMBERS, str(pid))
+                _write_control_file(self._group / _PROCS_FILE, str(pid))
         except OSError as error:
             raise FaultError(f"cannot throttle the disk: {error}") from error
 
-    def end(self, device: str) -> None:
+    def remove(self, device: str) -> None:
         """Remove the limit."""
-        _notify(self._group / self._version.file, self._version.unlimited.format(device=device))
+        _write_control_file(
+            self._group / self._version.file, self._version.unlimited.format(device=device)
+        )
 
     def release(self) -> None:
         """Move the processes to the root cgroup and delete this cgroup."""
         if self._group.exists():
-            for pid in (self._group / _MEMBERS).read_text().split():
-                _notify(self._version.root / _MEMBERS, pid)
+            for pid in (self._group / _PROCS_FILE).read_text().split():
+                _write_control_file(self._version.root / _PROCS_FILE, pid)
             self._group.rmdir()
 
 
-def _notify(file: Path, text: str) -> None:
+def _write_control_file(file: Path, text: str) -> None:
     """Write to an existing cgroup file. Creating a missing file would silently limit nothing."""
     descriptor = os.open(file, os.O_WRONLY)
     try:

@@ -20,18 +20,18 @@ import uvloop
 
 from rucket_platform.command_line import ExitCode, run_command
 from rucket_platform.errors import LoadBalancerError
-from rucket_platform.front.arguments import add_arguments, regions_of
+from rucket_platform.front.arguments import add_arguments, build_regions
 from rucket_platform.front.listener import Listener
-from rucket_platform.front.watching import Watch
+from rucket_platform.front.watching import HealthChecker
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
     from rucket_platform.front.regions import Regions
 
-_TIMEOUT_S = 10.0
+_SHUTDOWN_GRACE_S = 10.0
 """The grace period for open connections during shutdown."""
-_SHARES_PORT = "RUCKET_FRONT_SHARES_PORT"
+_SHARE_PORT_VARIABLE = "RUCKET_FRONT_SHARES_PORT"
 """The environment variable that allows two load balancers to share a port.
 
 Deployments on hosts set it, because they run a second load balancer during a restart.
@@ -51,10 +51,10 @@ def main(arguments: Sequence[str] | None = None) -> int:
 
 
 def _serve(options: argparse.Namespace) -> int:
-    regions = regions_of(
+    regions = build_regions(
         options.region, options.bind, options.return_after_s, options.proxy_protocol
     )
-    _allow_files(options.clients_max * _FILES_PER_CLIENT + _OTHER_FILES)
+    _raise_file_limit(options.clients_max * _FILES_PER_CLIENT + _OTHER_FILES)
     with asyncio.Runner(loop_factory=uvloop.new_event_loop) as runner:
         runner.run(_run(regions, options))
     return ExitCode.PASSED
@@ -66,19 +66,19 @@ async def _run(regions: Regions, options: argparse.Namespace) -> None:
     for number in _SIGNALS:
         loop.add_signal_handler(number, stop_requested.set)
     listener = Listener(regions, options.clients_max)
-    watch = Watch(regions, options.check_interval_s)
-    await watch.check()
+    checker = HealthChecker(regions, options.check_interval_s)
+    await checker.check()
     await _open(listener, *options.bind)
     async with asyncio.TaskGroup() as tasks:
-        watching = tasks.create_task(watch.run())
+        health_checks = tasks.create_task(checker.run())
         await stop_requested.wait()
-        await listener.close(_TIMEOUT_S)
-        watching.cancel()
+        await listener.close(_SHUTDOWN_GRACE_S)
+        health_checks.cancel()
 
 
 async def _open(listener: Listener, host: str, port: int) -> None:
     try:
-        await listener.open(host, port, shares_port=bool(os.environ.get(_SHARES_PORT)))
+        await listener.open(host, port, shares_port=bool(os.environ.get(_SHARE_PORT_VARIABLE)))
     except OSError as error:
         if error.errno != errno.EADDRINUSE:
             raise LoadBalancerError(f"cannot listen on {host}, port {port}: {error}") from error
@@ -98,22 +98,22 @@ def _holder(port: int) -> str:
     return describe_holder(port)
 
 
-def _allow_files(count: int) -> None:
+def _raise_file_limit(count: int) -> None:
     """Raise the process's limit on open files to at least `count`.
 
     Raises:
         LoadBalancerError: The hard limit is too low.
     """
-    allowed, most = resource.getrlimit(resource.RLIMIT_NOFILE)
-    if allowed >= count or allowed == resource.RLIM_INFINITY:
+    soft_limit, hard_limit = resource.getrlimit(resource.RLIMIT_NOFILE)
+    if soft_limit >= count or soft_limit == resource.RLIM_INFINITY:
         return
-    if most != resource.RLIM_INFINITY and most < count:
-        clients = (most - _OTHER_FILES) // _FILES_PER_CLIENT
+    if hard_limit != resource.RLIM_INFINITY and hard_limit < count:
+        clients = (hard_limit - _OTHER_FILES) // _FILES_PER_CLIENT
         raise LoadBalancerError(
-            f"the limit of {most} open files per process (ulimit -Hn) is enough for only "
+            f"the limit of {hard_limit} open files per process (ulimit -Hn) is enough for only "
             f"{clients} clients. Raise the limit, or lower --clients-max."
         )
-    resource.setrlimit(resource.RLIMIT_NOFILE, (count, most))
+    resource.setrlimit(resource.RLIMIT_NOFILE, (count, hard_limit))
 
 
 def _parser() -> argparse.ArgumentParser:

@@ -7,7 +7,7 @@ import math
 from typing import TYPE_CHECKING
 from urllib.parse import urlsplit
 
-from rucket_platform.command_line import positive
+from rucket_platform.command_line import positive_int
 from rucket_platform.errors import LoadBalancerError
 from rucket_platform.front.regions import Node, Region, Regions
 
@@ -61,14 +61,14 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "--clients-max",
         metavar="COUNT",
-        type=positive,
+        type=positive_int,
         default=4000,
         help="maximum number of open connections. Additional connections are reset (%(default)s)",
     )
 
 
-def regions_of(
-    given: Sequence[Region],
+def build_regions(
+    declared: Sequence[Region],
     bind: tuple[str, int],
     return_after_s: float = 0.0,
     proxy_protocol_regions: Sequence[str] = (),
@@ -81,10 +81,10 @@ def regions_of(
         LoadBalancerError: A region or node is listed twice, a node has the load balancer's own
             address, or `proxy_protocol_regions` names an unknown region.
     """
-    names = [region.name for region in given]
-    if twice := next((name for name in names if names.count(name) > 1), None):
+    names = [region.name for region in declared]
+    if duplicate := next((name for name in names if names.count(name) > 1), None):
         raise LoadBalancerError(
-            f"--region {twice} is specified twice. List all nodes of the region in one option, "
+            f"--region {duplicate} is specified twice. List all nodes of the region in one option, "
             "separated by commas."
         )
     for name in proxy_protocol_regions:
@@ -92,20 +92,20 @@ def regions_of(
             raise LoadBalancerError(
                 f"--proxy-protocol {name!r} is not a region. Choose from: {', '.join(names)}"
             )
-        for node in given[names.index(name)].nodes:
+        for node in declared[names.index(name)].nodes:
             node.receives_client_addresses = True
-    regions = Regions(given, return_after_s)
+    regions = Regions(declared, return_after_s)
     seen: set[tuple[str, int]] = set()
     for node in regions.nodes:
-        place = (node.host, node.port)
-        if place in seen:
+        address = (node.host, node.port)
+        if address in seen:
             raise LoadBalancerError(f"node {node.endpoint} is listed twice")
-        if place == bind:
+        if address == bind:
             raise LoadBalancerError(
                 f"{node.endpoint} is the load balancer's own address (--bind), so it cannot be "
                 "listed as a node"
             )
-        seen.add(place)
+        seen.add(address)
     return regions
 
 
@@ -137,8 +137,8 @@ def _node(endpoint: str) -> Node:
         host, port = url.hostname, url.port or _PORTS.get(url.scheme)
     except ValueError as error:
         raise argparse.ArgumentTypeError(f"invalid node endpoint {endpoint}: {error}") from None
-    has_more = url.path.strip("/") or url.query or url.fragment or url.username is not None
-    if not host or port is None or url.scheme not in _PORTS or has_more:
+    has_extra_parts = url.path.strip("/") or url.query or url.fragment or url.username is not None
+    if not host or port is None or url.scheme not in _PORTS or has_extra_parts:
         raise argparse.ArgumentTypeError(
             f"{endpoint!r} is not a valid node endpoint. Use a URL such as http://127.0.0.1:9000"
         )
@@ -149,8 +149,8 @@ def _interval_s(text: str) -> float:
     return _duration_s(text, _INTERVAL_S_MIN)
 
 
-def _duration_s(text: str, least_s: float = 0.0) -> float:
+def _duration_s(text: str, minimum_s: float = 0.0) -> float:
     seconds = float(text)
-    if not least_s <= seconds < math.inf:
-        raise argparse.ArgumentTypeError(f"the value must be at least {least_s:g}")
+    if not minimum_s <= seconds < math.inf:
+        raise argparse.ArgumentTypeError(f"the value must be at least {minimum_s:g}")
     return seconds

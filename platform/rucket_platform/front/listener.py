@@ -8,16 +8,16 @@ import logging
 from typing import TYPE_CHECKING, Final
 
 from rucket_platform.front.proxy_header import proxy_header
-from rucket_platform.front.relay import Side
+from rucket_platform.front.relay import RelayConnection
 
 if TYPE_CHECKING:
     from rucket_platform.front.regions import Node, Regions
-    from rucket_platform.front.relay import Ends
+    from rucket_platform.front.relay import AddressPair
 
 _BACKLOG: Final = 1024
 _CONNECT_TIMEOUT_S: Final = 2.0
 _REPORT_INTERVAL_S: Final = 60.0
-_OWN_SHORTAGE: Final = frozenset(
+_LOCAL_RESOURCE_ERRORS: Final = frozenset(
     {errno.EMFILE, errno.ENFILE, errno.ENOBUFS, errno.ENOMEM, errno.EADDRNOTAVAIL}
 )
 """Errors caused by local resource exhaustion, which do not count against a node's health."""
@@ -36,7 +36,7 @@ class Listener:
     def __init__(self, regions: Regions, client_count_max: int) -> None:
         self._regions = regions
         self._client_count_max = client_count_max
-        self._clients: set[Side] = set()
+        self._clients: set[RelayConnection] = set()
         self._tasks: set[asyncio.Task[None]] = set()
         self._is_empty = asyncio.Event()
         self._is_empty.set()
@@ -72,63 +72,63 @@ class Listener:
             client.reset()
         await self._is_empty.wait()
 
-    def _new_client(self) -> Side:
-        client = Side(self._welcome, lambda: self._forget(client, self._clients))
+    def _new_client(self) -> RelayConnection:
+        client = RelayConnection(self._accept, lambda: self._untrack(client, self._clients))
         return client
 
-    def _welcome(self, client: Side) -> None:
+    def _accept(self, client: RelayConnection) -> None:
         self._clients.add(client)
         self._is_empty.clear()
         if len(self._clients) > self._client_count_max:
             self._report_full()
             client.reset()
             return
-        if (ends := client.ends()) is None:
+        if (addresses := client.addresses()) is None:
             client.reset()
             return
-        task = asyncio.get_running_loop().create_task(self._hand_over(client, ends))
+        task = asyncio.get_running_loop().create_task(self._route_client(client, addresses))
         self._tasks.add(task)
         task.add_done_callback(self._tasks.discard)
 
-    def _forget(self, side: Side, among: set[Side]) -> None:
-        among.discard(side)
+    def _untrack(self, side: RelayConnection, connections: set[RelayConnection]) -> None:
+        connections.discard(side)
         if not self._clients and not any(node.connections for node in self._regions.nodes):
             self._is_empty.set()
 
-    async def _hand_over(self, client: Side, ends: Ends) -> None:
+    async def _route_client(self, client: RelayConnection, addresses: AddressPair) -> None:
         """Connect a client to the first node that accepts the connection."""
         for node in self._regions.candidates():
-            if (server := await self._connect(node, ends)) is not None:
+            if (server := await self._connect(node, addresses)) is not None:
                 client.join(server)
                 server.join(client)
                 return
         client.reset()
 
-    async def _connect(self, node: Node, ends: Ends) -> Side | None:
-        def tell(side: Side) -> None:
-            side.send(proxy_header(*ends))
+    async def _connect(self, node: Node, addresses: AddressPair) -> RelayConnection | None:
+        def send_proxy_header(side: RelayConnection) -> None:
+            side.send(proxy_header(*addresses))
 
-        server = Side(
-            tell if node.receives_client_addresses else None,
-            lambda: self._forget(server, node.connections),
+        server = RelayConnection(
+            send_proxy_header if node.receives_client_addresses else None,
+            lambda: self._untrack(server, node.connections),
         )
-        self._regions.take(node, server)
+        self._regions.track_connection(node, server)
         loop = asyncio.get_running_loop()
-        is_there = False
+        is_connected = False
         try:
             async with asyncio.timeout(_CONNECT_TIMEOUT_S):
                 await loop.create_connection(lambda: server, node.host, node.port)
-            is_there = True
+            is_connected = True
         except TimeoutError:
-            node.note(is_ready=False)
+            node.record_check(is_ready=False)
         except OSError as error:
-            if error.errno not in _OWN_SHORTAGE:
-                node.refuse()
+            if error.errno not in _LOCAL_RESOURCE_ERRORS:
+                node.mark_unhealthy()
         finally:
-            if not is_there:
-                self._forget(server, node.connections)
+            if not is_connected:
+                self._untrack(server, node.connections)
         self._regions.report_changes()
-        return server if is_there else None
+        return server if is_connected else None
 
     def _report_full(self) -> None:
         now_s = asyncio.get_running_loop().time()

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Sequence
 
-    from rucket_platform.front.relay import Side
+    from rucket_platform.front.relay import RelayConnection
 
 _CHECKS_TO_CHANGE_STATE = 2
 """The number of consecutive health check results that are needed to change a node's state.
@@ -29,34 +29,34 @@ class Node:
 
     Attributes:
         endpoint: The URL that health checks are sent to.
-        last_turn: The sequence number of the node's most recent connection.
+        last_sequence: The sequence number of the node's most recent connection.
         receives_client_addresses: Whether each connection starts with a PROXY protocol header.
     """
 
     endpoint: str
     host: str
     port: int
-    connections: set[Side] = field(default_factory=set)
-    last_turn: int = 0
-    is_fit: bool = False
+    connections: set[RelayConnection] = field(default_factory=set)
+    last_sequence: int = 0
+    is_healthy: bool = False
     receives_client_addresses: bool = False
     # The initial state is only a guess, so the first check alone can change it.
-    _contradictions: int = _CHECKS_TO_CHANGE_STATE - 1
+    _opposite_result_count: int = _CHECKS_TO_CHANGE_STATE - 1
 
-    def note(self, *, is_ready: bool) -> None:
+    def record_check(self, *, is_ready: bool) -> None:
         """Record the result of a health check."""
-        if is_ready == self.is_fit:
-            self._contradictions = 0
+        if is_ready == self.is_healthy:
+            self._opposite_result_count = 0
             return
-        self._contradictions += 1
-        if self._contradictions == _CHECKS_TO_CHANGE_STATE:
-            self.is_fit = is_ready
-            self._contradictions = 0
+        self._opposite_result_count += 1
+        if self._opposite_result_count == _CHECKS_TO_CHANGE_STATE:
+            self.is_healthy = is_ready
+            self._opposite_result_count = 0
 
-    def refuse(self) -> None:
+    def mark_unhealthy(self) -> None:
         """Mark the node unhealthy immediately, because it refused a connection."""
-        self.is_fit = False
-        self._contradictions = 0
+        self.is_healthy = False
+        self._opposite_result_count = 0
 
 
 @dataclass(slots=True, eq=False)
@@ -65,19 +65,19 @@ class Region:
 
     Attributes:
         was_up: The last state that was logged, or None if no state has been logged yet.
-        back_s: The time of the region's last recovery. Negative infinity if it has never been
+        recovered_s: The time of the region's last recovery. Negative infinity if it has never been
             down.
     """
 
     name: str
     nodes: tuple[Node, ...]
     was_up: bool | None = None
-    back_s: float = -math.inf
+    recovered_s: float = -math.inf
 
     @property
     def is_up(self) -> bool:
         """Whether any node is healthy."""
-        return any(node.is_fit for node in self.nodes)
+        return any(node.is_healthy for node in self.nodes)
 
 
 @dataclass(slots=True)
@@ -94,7 +94,7 @@ class Regions:
     regions: Sequence[Region]
     return_after_s: float = 0.0
     now_s: Callable[[], float] = time.monotonic
-    _turns: Iterator[int] = field(default_factory=lambda: count(1))
+    _sequence: Iterator[int] = field(default_factory=lambda: count(1))
 
     @property
     def nodes(self) -> tuple[Node, ...]:
@@ -108,31 +108,31 @@ class Regions:
         only just recovered rank behind the other healthy regions. Unhealthy nodes are a last
         resort, because an error response is more useful to a client than a broken connection.
         """
-        long_ago_s = self.now_s() - self.return_after_s
+        cutoff_s = self.now_s() - self.return_after_s
         ranks = {
             node: (
-                not node.is_fit,
-                region.back_s > long_ago_s,
+                not node.is_healthy,
+                region.recovered_s > cutoff_s,
                 number,
                 len(node.connections),
-                node.last_turn,
+                node.last_sequence,
             )
             for number, region in enumerate(self.regions)
             for node in region.nodes
         }
         return sorted(ranks, key=ranks.__getitem__)
 
-    def take(self, node: Node, connection: Side) -> None:
+    def track_connection(self, node: Node, connection: RelayConnection) -> None:
         """Count a connection before it is established, so that bursts are spread over the nodes."""
         node.connections.add(connection)
-        node.last_turn = next(self._turns)
+        node.last_sequence = next(self._sequence)
 
     def report_changes(self) -> None:
         """Log the regions whose state has changed since the last call."""
         for region in self.regions:
             if region.is_up != region.was_up:
                 if region.is_up and region.was_up is False:
-                    region.back_s = self.now_s()
+                    region.recovered_s = self.now_s()
                 region.was_up = region.is_up
                 if region.is_up:
                     _logger.info("region %s is up", region.name)

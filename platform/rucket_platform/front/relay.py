@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Final, cast
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-Ends = tuple[tuple[str, int], tuple[str, int]]
+AddressPair = tuple[tuple[str, int], tuple[str, int]]
 """The remote and the local address of a connection."""
 
 _UNSENT_BYTES_MAX: Final = 256 * 1024
@@ -26,56 +26,59 @@ _KEEPALIVE: Final = {
 _RESET_ON_CLOSE: Final = struct.pack("ii", 1, 0)
 
 
-class Side(asyncio.Protocol):
+class RelayConnection(asyncio.Protocol):
     """One of the two connections of a relay.
 
     Args:
-        on_made: Called with this side as soon as it is connected.
+        on_connected: Called with this side as soon as it is connected.
         on_lost: Called when the connection has closed.
 
     Attributes:
-        has_ended: Whether the peer has sent EOF. The peer may still be reading.
-        heard_s: The event loop time of the last received data, or of this object's creation.
+        received_eof: Whether the peer has sent EOF. The peer may still be reading.
+        last_received_s: The event loop time of the last received data, or of this object's
+            creation.
     """
 
-    def __init__(self, on_made: Callable[[Side], None] | None, on_lost: Callable[[], None]) -> None:
-        self.has_ended = False
+    def __init__(
+        self, on_connected: Callable[[RelayConnection], None] | None, on_lost: Callable[[], None]
+    ) -> None:
+        self.received_eof = False
         self._loop = asyncio.get_running_loop()
-        self.heard_s = self._loop.time()
-        self._on_made = on_made
+        self.last_received_s = self._loop.time()
+        self._on_connected = on_connected
         self._on_lost = on_lost
         self._transport: asyncio.Transport
-        self._other: Side | None = None
-        self._early: list[bytes] = []
+        self._other: RelayConnection | None = None
+        self._buffered: list[bytes] = []
         self._is_lost = False
 
     # --- Event loop callbacks
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        """Configure the socket and call `on_made`."""
+        """Configure the socket and call `on_connected`."""
         # uvloop transports are not subclasses.
         self._transport = cast("asyncio.Transport", transport)
         self._transport.set_write_buffer_limits(high=_UNSENT_BYTES_MAX)
-        self._set(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
+        self._set_option(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
         for option, value in _KEEPALIVE.items():
-            self._set(socket.IPPROTO_TCP, option, value)
-        if self._on_made is not None:
-            self._on_made(self)
+            self._set_option(socket.IPPROTO_TCP, option, value)
+        if self._on_connected is not None:
+            self._on_connected(self)
 
     def data_received(self, data: bytes) -> None:
         """Forward the data, or buffer it until the other side is connected."""
-        self.heard_s = self._loop.time()
+        self.last_received_s = self._loop.time()
         if self._other is not None:
             self._other.send(data)
         else:
-            self._early.append(data)
+            self._buffered.append(data)
             self.pause()
 
     def eof_received(self) -> bool:
         """Forward the EOF to the other side."""
-        self.has_ended = True
+        self.received_eof = True
         if self._other is not None:
-            self._other.finish()
+            self._other.send_eof()
         return True  # Keep the connection open, because a response may still be on its way.
 
     def pause_writing(self) -> None:
@@ -95,39 +98,39 @@ class Side(asyncio.Protocol):
         """
         del exc
         self._is_lost = True
-        if self._other is not None and not (self.has_ended and self._other.has_ended):
+        if self._other is not None and not (self.received_eof and self._other.received_eof):
             self._other.reset()
         self._on_lost()
 
     # --- Methods for the other side and the listener
 
-    def join(self, other: Side) -> None:
+    def join(self, other: RelayConnection) -> None:
         """Forward buffered and future data to `other`. Must be called on both sides."""
         self._other = other
         if self._is_lost:
             other.reset()
             return
-        for data in self._early:
+        for data in self._buffered:
             other.send(data)
-        self._early.clear()
-        if self.has_ended:
-            other.finish()
+        self._buffered.clear()
+        if self.received_eof:
+            other.send_eof()
         self.resume()
 
-    def ends(self) -> Ends | None:
+    def addresses(self) -> AddressPair | None:
         """Return the remote and local addresses, or None if the connection has already failed."""
-        peer, own = map(self._transport.get_extra_info, ("peername", "sockname"))
-        return (peer[:2], own[:2]) if peer and own else None
+        peer, local = map(self._transport.get_extra_info, ("peername", "sockname"))
+        return (peer[:2], local[:2]) if peer and local else None
 
     def send(self, data: bytes) -> None:
         """Write data to this side's peer."""
         self._transport.write(data)
 
-    def finish(self) -> None:
+    def send_eof(self) -> None:
         """Send EOF to this side's peer. Close both connections if both directions have ended."""
         if not self._is_lost:
             self._transport.write_eof()
-        if self.has_ended and self._other is not None:
+        if self.received_eof and self._other is not None:
             self._transport.close()
             self._other.close()
 
@@ -138,7 +141,7 @@ class Side(asyncio.Protocol):
     def reset(self) -> None:
         """Abort the connection with a TCP reset, so that the peer sees an error."""
         if not self._is_lost:
-            self._set(socket.SOL_SOCKET, socket.SO_LINGER, _RESET_ON_CLOSE)
+            self._set_option(socket.SOL_SOCKET, socket.SO_LINGER, _RESET_ON_CLOSE)
             self._transport.abort()
 
     def pause(self) -> None:
@@ -147,8 +150,8 @@ class Side(asyncio.Protocol):
 
     def resume(self) -> None:
         """Resume reading."""
-        if not self.has_ended and not self._is_lost:
+        if not self.received_eof and not self._is_lost:
             self._transport.resume_reading()
 
-    def _set(self, level: int, option: int, value: int | bytes) -> None:
+    def _set_option(self, level: int, option: int, value: int | bytes) -> None:
         self._transport.get_extra_info("socket").setsockopt(level, option, value)

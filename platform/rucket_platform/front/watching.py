@@ -12,29 +12,31 @@ if TYPE_CHECKING:
     from rucket_platform.front.regions import Node, Regions
 
 _RESPONSE_TIMEOUT_S = 2.0
-_SILENCE_S = 10.0
+_IDLE_TIMEOUT_S = 10.0
 
 
-class Watch:
+class HealthChecker:
     """Runs an independent health check loop for each node.
 
     Args:
         regions: The regions whose nodes are checked.
         interval_s: The time between two checks of a node.
-        silence_s: If a node has been unreachable for this long, connections that have been idle
-            for as long are reset. A dead machine does not close its connections, so clients
+        idle_timeout_s: If a node has been unreachable for this long, connections that have been
+            idle for as long are reset. A dead machine does not close its connections, so clients
             would otherwise hang.
     """
 
-    def __init__(self, regions: Regions, interval_s: float, silence_s: float = _SILENCE_S) -> None:
+    def __init__(
+        self, regions: Regions, interval_s: float, idle_timeout_s: float = _IDLE_TIMEOUT_S
+    ) -> None:
         self._regions = regions
         self._interval_s = interval_s
-        self._silence_s = silence_s
+        self._idle_timeout_s = idle_timeout_s
         self._threads = ThreadPoolExecutor(len(regions.nodes), thread_name_prefix="front-check")
 
     async def check(self) -> None:
         """Check all nodes once, so that the first client is already routed to the right region."""
-        await asyncio.gather(*(self._send_request(node) for node in self._regions.nodes))
+        await asyncio.gather(*(self._probe(node) for node in self._regions.nodes))
         self._regions.report_changes()
 
     async def run(self) -> None:
@@ -42,29 +44,29 @@ class Watch:
         try:
             async with asyncio.TaskGroup() as tasks:
                 for node in self._regions.nodes:
-                    tasks.create_task(self._follow(node))
+                    tasks.create_task(self._monitor(node))
         finally:
             self._threads.shutdown(wait=False, cancel_futures=True)
 
-    async def _follow(self, node: Node) -> None:
+    async def _monitor(self, node: Node) -> None:
         loop = asyncio.get_running_loop()
         responded_s = loop.time()
         while True:
             await asyncio.sleep(self._interval_s)
-            health = await self._send_request(node)
+            health = await self._probe(node)
             self._regions.report_changes()
-            long_ago_s = loop.time() - self._silence_s
+            cutoff_s = loop.time() - self._idle_timeout_s
             if health is not Health.UNREACHABLE:
                 responded_s = loop.time()
-            elif responded_s < long_ago_s:
+            elif responded_s < cutoff_s:
                 for connection in tuple(node.connections):
-                    if connection.heard_s < long_ago_s:
+                    if connection.last_received_s < cutoff_s:
                         connection.reset()
 
-    async def _send_request(self, node: Node) -> Health:
+    async def _probe(self, node: Node) -> Health:
         loop = asyncio.get_running_loop()
         health = await loop.run_in_executor(
             self._threads, lambda: probe(node.endpoint, timeout_s=_RESPONSE_TIMEOUT_S)
         )
-        node.note(is_ready=health is Health.READY)
+        node.record_check(is_ready=health is Health.READY)
         return health

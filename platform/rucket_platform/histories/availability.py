@@ -32,7 +32,7 @@ class Attempt:
         return self.ended_s - self.started_s
 
 
-def success_share(attempts: Sequence[Attempt], start_s: float, end_s: float) -> float:
+def success_rate(attempts: Sequence[Attempt], start_s: float, end_s: float) -> float:
     """Return the success rate of attempts started in [start_s, end_s), or NaN if there are none."""
     chosen = [attempt for attempt in attempts if start_s <= attempt.started_s < end_s]
     if not chosen:
@@ -57,9 +57,9 @@ def recovery_s(attempts: Sequence[Attempt], healed_s: float) -> float:
     return max([first if not failed else failed[-1], healed_s]) - healed_s
 
 
-def percentile(values: Sequence[float], share: float) -> float | None:
+def percentile(values: Sequence[float], fraction: float) -> float | None:
     """Return the nearest-rank percentile for a fraction such as 0.99, or None without values."""
     if not values:
         return None
     ordered = sorted(values)
-    return ordered[max(0, math.ceil(share * len(ordered)) - 1)]
+    return ordered[max(0, math.ceil(fraction * len(ordered)) - 1)]

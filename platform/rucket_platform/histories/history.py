@@ -17,7 +17,7 @@ class Kind(enum.Enum):
     READ = "read"
 
 
-class Answer(enum.Enum):
+class OperationOutcome(enum.Enum):
     """The outcome of an operation as observed by its client."""
 
     DONE = "done"
@@ -44,7 +44,7 @@ class Operation:
     values: tuple[str | None, ...]
     started_s: float
     ended_s: float = math.inf
-    answer: Answer = Answer.UNKNOWN
+    outcome: OperationOutcome = OperationOutcome.UNKNOWN
     expected: str | None = None
 
     def __str__(self) -> str:
@@ -52,7 +52,7 @@ class Operation:
         expected = "" if self.expected is None else f"{self.expected} by "
         return (
             f"{self.started_s:.6f}..{self.ended_s:.6f} {self.client} {self.kind.value} {self.key} "
-            f"{expected}{'|'.join(str(value) for value in self.values)}: {self.answer.value}"
+            f"{expected}{'|'.join(str(value) for value in self.values)}: {self.outcome.value}"
         )
 
 
@@ -70,7 +70,7 @@ class History:
         self.operations.append(operation)
         return operation
 
-    def forget(self, operation: Operation) -> None:
+    def discard(self, operation: Operation) -> None:
         """Removes an operation that never reached a server."""
         self.operations.remove(operation)
 
@@ -84,7 +84,7 @@ class History:
     ) -> None:
         """Records a completed read that took effect between `started_s` and `ended_s`."""
         self.operations.append(
-            Operation(client, key, Kind.READ, values, started_s, ended_s, Answer.DONE)
+            Operation(client, key, Kind.READ, values, started_s, ended_s, OperationOutcome.DONE)
         )
 
     def by_key(self) -> dict[str, list[Operation]]:

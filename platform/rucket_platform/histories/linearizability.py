@@ -15,7 +15,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from rucket_platform.histories.history import Answer, Kind
+from rucket_platform.histories.history import Kind, OperationOutcome
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
@@ -38,7 +38,7 @@ class ConsistencyError(Exception):
         self.operation = operation
 
 
-class HistoryTooWideError(Exception):
+class HistoryTooComplexError(Exception):
     """The history has too many unresolved operations to be checked."""
 
 
@@ -52,12 +52,12 @@ def check_key(key: str, operations: Sequence[Operation]) -> None:
     events = []
     for number, operation in enumerate(operations):
         events.append((operation.started_s, 1, number))
-        if operation.answer is not Answer.UNKNOWN:
+        if operation.outcome is not OperationOutcome.UNKNOWN:
             # At equal timestamps, starts sort before ends, because the operations may have
             # overlapped.
             events.append((operation.ended_s, 2, number))
-    for _, what, number in sorted(events):
-        if what == 1:
+    for _, event_type, number in sorted(events):
+        if event_type == 1:
             search.start(number)
         elif not search.end(number):
             raise ConsistencyError(key, operations[number], operations)
@@ -78,60 +78,60 @@ class _Search:
 
     def __init__(self, operations: Sequence[Operation]) -> None:
         self._operations = operations
-        self._values = _without_unseen(operations)
-        self._answered: dict[int, None] = {}
-        self._unanswered: dict[tuple[Kind, str | None, tuple[str | None, ...]], list[int]] = {}
-        self._known: dict[tuple[str | None, frozenset[int]], list[frozenset[int]]] = {
+        self._values = _merge_unread_values(operations)
+        self._pending: dict[int, None] = {}
+        self._indeterminate: dict[tuple[Kind, str | None, tuple[str | None, ...]], list[int]] = {}
+        self._configurations: dict[tuple[str | None, frozenset[int]], list[frozenset[int]]] = {
             (None, frozenset()): [frozenset()]
         }
 
     def start(self, number: int) -> None:
         """Marks an operation as started, which allows it to take effect."""
         operation = self._operations[number]
-        if operation.answer is Answer.UNKNOWN:
-            alike = (operation.kind, operation.expected, self._values[number])
-            self._unanswered.setdefault(alike, []).append(number)
+        if operation.outcome is OperationOutcome.UNKNOWN:
+            equivalent = (operation.kind, operation.expected, self._values[number])
+            self._indeterminate.setdefault(equivalent, []).append(number)
         else:
-            self._answered[number] = None
+            self._pending[number] = None
 
-    def end(self, wanted: int) -> bool:
+    def end(self, target: int) -> bool:
         """Requires an operation to have taken effect. Returns False if no configuration remains.
 
         Raises:
-            HistoryTooWideError: There are too many configurations.
+            HistoryTooComplexError: There are too many configurations.
         """
         found: dict[tuple[str | None, frozenset[int]], list[frozenset[int]]] = {}
-        seen = {state: list(used) for state, used in self._known.items()}
-        to_do = [(state, used) for state, sets in self._known.items() for used in sets]
+        seen = {state: list(used) for state, used in self._configurations.items()}
+        worklist = [(state, used) for state, sets in self._configurations.items() for used in sets]
         count = 0
-        while to_do:
-            (value, effective), used = to_do.pop()
-            if wanted in effective:
-                _keep_smallest(found, (value, effective - {wanted}), used)
+        while worklist:
+            (value, effective), used = worklist.pop()
+            if target in effective:
+                _add_if_minimal(found, (value, effective - {target}), used)
                 continue
             for number, after in self._steps(value, effective, used):
-                if number in self._answered:
+                if number in self._pending:
                     state, used_after = (after, effective | {number}), used
                 else:
                     state, used_after = (after, effective), used | {number}
-                if _keep_smallest(seen, state, used_after):
-                    to_do.append((state, used_after))
+                if _add_if_minimal(seen, state, used_after):
+                    worklist.append((state, used_after))
             count += 1
             if count > CONFIGURATION_COUNT_MAX:
-                raise HistoryTooWideError(
-                    f"too many operations ({len(self._answered)}) are in progress at once"
+                raise HistoryTooComplexError(
+                    f"too many operations ({len(self._pending)}) are in progress at once"
                 )
-        del self._answered[wanted]
-        self._known = found
+        del self._pending[target]
+        self._configurations = found
         return bool(found)
 
     def _steps(
         self, value: str | None, effective: frozenset[int], used: frozenset[int]
     ) -> Iterator[tuple[int, str | None]]:
         """Yields each operation that can take effect next, with the resulting value."""
-        candidates = [number for number in self._answered if number not in effective]
-        for alike in self._unanswered.values():
-            unused = next((number for number in alike if number not in used), None)
+        candidates = [number for number in self._pending if number not in effective]
+        for equivalent in self._indeterminate.values():
+            unused = next((number for number in equivalent if number not in used), None)
             if unused is not None:
                 candidates.append(unused)
         for number in candidates:
@@ -139,7 +139,7 @@ class _Search:
                 yield number, after
 
 
-def _keep_smallest(
+def _add_if_minimal(
     known: dict[tuple[str | None, frozenset[int]], list[frozenset[int]]],
     state: tuple[str | None, frozenset[int]],
     used: frozenset[int],
@@ -154,7 +154,7 @@ def _keep_smallest(
 
 
 def _effects(
-    operation: Operation, values: tuple[str | None, ...], now: str | None
+    operation: Operation, values: tuple[str | None, ...], current: str | None
 ) -> tuple[str | None, ...]:
     """Returns the values that the key can have after the operation.
 
@@ -162,22 +162,22 @@ def _effects(
     """
     match operation.kind:
         case Kind.READ:
-            return (now,) if now in values else ()
+            return (current,) if current in values else ()
         case Kind.DELETE:
             return (None,)
         case Kind.WRITE:
             return values
-        case Kind.CREATE if operation.answer is Answer.REFUSED:
-            return () if now is None else (now,)
+        case Kind.CREATE if operation.outcome is OperationOutcome.REFUSED:
+            return () if current is None else (current,)
         case Kind.CREATE:
-            return values if now is None else ()
-        case Kind.REPLACE if operation.answer is Answer.REFUSED:
-            return () if now == operation.expected else (now,)
+            return values if current is None else ()
+        case Kind.REPLACE if operation.outcome is OperationOutcome.REFUSED:
+            return () if current == operation.expected else (current,)
         case Kind.REPLACE:
-            return values if now == operation.expected else ()
+            return values if current == operation.expected else ()
 
 
-def _without_unseen(operations: Sequence[Operation]) -> list[tuple[str | None, ...]]:
+def _merge_unread_values(operations: Sequence[Operation]) -> list[tuple[str | None, ...]]:
     """Returns the operations' values, merging all values that were never read.
 
     Merging reduces the number of configurations.

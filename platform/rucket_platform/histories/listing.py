@@ -10,7 +10,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
-from rucket_platform.histories.history import Answer, Kind
+from rucket_platform.histories.history import Kind, OperationOutcome
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping, Sequence
@@ -40,39 +40,39 @@ def listing_problems(
     problems = []
     for listing in listings:
         for key, history in operations.items():
-            if key not in listing.keys and _was_there_throughout(history, listing):
+            if key not in listing.keys and _existed_throughout(history, listing):
                 problems.append(
-                    f"the key {key} is missing from {_named(listing)}, although the object "
+                    f"the key {key} is missing from {_describe(listing)}, although the object "
                     "existed at that time"
                 )
-            if key in listing.keys and not _may_have_been_there(history, listing):
+            if key in listing.keys and not _may_have_existed(history, listing):
                 problems.append(
-                    f"the key {key} appears in {_named(listing)}, although the object did not "
+                    f"the key {key} appears in {_describe(listing)}, although the object did not "
                     "exist at that time"
                 )
         problems += [
-            f"the key {key}, which no client wrote, appears in {_named(listing)}"
+            f"the key {key}, which no client wrote, appears in {_describe(listing)}"
             for key in sorted(listing.keys - operations.keys())
         ]
     return problems
 
 
-def _named(listing: Listing) -> str:
+def _describe(listing: Listing) -> str:
     return f"{listing.client}'s listing of {listing.started_s:.3f}..{listing.ended_s:.3f} s"
 
 
-def _writes(operation: Operation) -> bool:
+def _is_write(operation: Operation) -> bool:
     writes = operation.kind in {Kind.WRITE, Kind.CREATE, Kind.REPLACE}
-    return writes and operation.answer is not Answer.REFUSED
+    return writes and operation.outcome is not OperationOutcome.REFUSED
 
 
-def _was_there_throughout(history: Sequence[Operation], listing: Listing) -> bool:
+def _existed_throughout(history: Sequence[Operation], listing: Listing) -> bool:
     """Return whether the key was written before the listing and cannot have been deleted since."""
     written_s = [
         operation.started_s
         for operation in history
-        if _writes(operation)
-        and operation.answer is Answer.DONE
+        if _is_write(operation)
+        and operation.outcome is OperationOutcome.DONE
         and operation.ended_s < listing.started_s
     ]
     if not written_s:
@@ -80,17 +80,17 @@ def _was_there_throughout(history: Sequence[Operation], listing: Listing) -> boo
     newest_s = max(written_s)
     return not any(
         operation.kind is Kind.DELETE
-        and operation.answer is not Answer.REFUSED
+        and operation.outcome is not OperationOutcome.REFUSED
         and operation.ended_s >= newest_s
         and operation.started_s <= listing.ended_s
         for operation in history
     )
 
 
-def _may_have_been_there(history: Sequence[Operation], listing: Listing) -> bool:
+def _may_have_existed(history: Sequence[Operation], listing: Listing) -> bool:
     """Return whether any write could have been in effect during the listing."""
     return any(
-        _writes(operation)
+        _is_write(operation)
         and operation.started_s <= listing.ended_s
         and not _was_deleted_since(operation, history, listing)
         for operation in history
@@ -100,7 +100,7 @@ def _may_have_been_there(history: Sequence[Operation], listing: Listing) -> bool
 def _was_deleted_since(write: Operation, history: Sequence[Operation], listing: Listing) -> bool:
     return any(
         operation.kind is Kind.DELETE
-        and operation.answer is Answer.DONE
+        and operation.outcome is OperationOutcome.DONE
         and operation.started_s > write.ended_s
         and operation.ended_s < listing.started_s
         for operation in history

@@ -30,8 +30,8 @@ class VersionRead:
 
     Attributes:
         write_id: The write whose body was returned, or None if the version did not exist.
-        was_named: True if the version was requested by ID, or False if it was returned as the
-            current version.
+        was_requested_by_id: True if the version was requested by ID, or False if it was returned as
+            the current version.
     """
 
     client: str
@@ -40,7 +40,7 @@ class VersionRead:
     write_id: str | None
     started_s: float
     ended_s: float
-    was_named: bool
+    was_requested_by_id: bool
 
 
 @dataclass(slots=True)
@@ -64,35 +64,35 @@ def version_problems(versions: Versions) -> list[str]:
             for write in versions.writes
             if not write.version_id
         ),
-        *_changed(versions),
+        *_content_mismatches(versions),
     ]
     for key in sorted({write.key for write in versions.writes} | set(versions.listed)):
         listed = versions.listed.get(key, [])
-        place = {version_id: number for number, version_id in enumerate(listed)}
-        if len(place) < len(listed):
+        position = {version_id: number for number, version_id in enumerate(listed)}
+        if len(position) < len(listed):
             problems.append(f"the listing contains a duplicate version of {key}")
         writes = [write for write in versions.writes if write.key == key and write.version_id]
         problems += [
             f"version {write.version_id} of {key} ({write.write_id}) was acknowledged, "
             "but isn't listed"
             for write in writes
-            if write.version_id not in place
+            if write.version_id not in position
         ]
         known = sorted(
-            (write for write in writes if write.version_id in place),
-            key=lambda write: place[write.version_id],
+            (write for write in writes if write.version_id in position),
+            key=lambda write: position[write.version_id],
         )
         problems += _out_of_order(known)
         reads = [
-            (read, place[read.version_id])
+            (read, position[read.version_id])
             for read in versions.reads
-            if read.key == key and not read.was_named and read.version_id in place
+            if read.key == key and not read.was_requested_by_id and read.version_id in position
         ]
         problems += _regressions(reads)
     return problems
 
 
-def _changed(versions: Versions) -> Iterator[str]:
+def _content_mismatches(versions: Versions) -> Iterator[str]:
     """Report versions that were missing or returned different content than was written."""
     written = {(write.key, write.version_id): write.write_id for write in versions.writes}
     for read in versions.reads:
@@ -130,13 +130,13 @@ def _regressions(reads: Sequence[tuple[VersionRead, int]]) -> Iterator[str]:
     by_end = sorted(reads, key=lambda item: item[0].ended_s)
     newest: float = math.inf
     ended = 0
-    for read, place in sorted(reads, key=lambda item: item[0].started_s):
+    for read, position in sorted(reads, key=lambda item: item[0].started_s):
         while ended < len(by_end) and by_end[ended][0].ended_s < read.started_s:
             newest = min(newest, by_end[ended][1])
             ended += 1
-        if place > newest:
+        if position > newest:
             yield (
                 f"{read.client} read version {read.version_id} of {read.key} at "
-                f"{read.started_s:.3f} s, which is {place - newest:.0f} versions older than a "
+                f"{read.started_s:.3f} s, which is {position - newest:.0f} versions older than a "
                 "version read earlier"
             )

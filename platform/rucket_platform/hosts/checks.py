@@ -22,11 +22,11 @@ if TYPE_CHECKING:
 
     from rucket_platform.topology import Host
 
-_MACHINES = ("x86_64", "aarch64")
+_ARCHITECTURES = ("x86_64", "aarch64")
 _GLIBC_MIN = (2, 28)
-_PROGRAMS_BYTES_MIN = 500 * 1024 * 1024
+_RELEASES_BYTES_MIN = 500 * 1024 * 1024
 _DATA_BYTES_MIN = 1024 * 1024 * 1024
-_CLOCK_DEVIATION_S_MAX = 0.5
+_CLOCK_SKEW_S_MAX = 0.5
 _MEBIBYTE = 1024 * 1024
 _BOOT_PAUSE_S = 2.0
 
@@ -34,7 +34,7 @@ _Result = TypeVar("_Result")
 
 
 @dataclass(frozen=True, slots=True)
-class HostNeeds:
+class HostRequirements:
     """A node's requirements on its host.
 
     Attributes:
@@ -61,134 +61,139 @@ class HostFacts:
     host: Host
     facts: messages.Facts
     requested_s: float
-    answered_s: float
+    responded_s: float
 
 
-def wait_for_boot(needs: Sequence[HostNeeds], timeout_s: float) -> None:
+def wait_for_boot(requirements: Sequence[HostRequirements], timeout_s: float) -> None:
     """Wait for newly created hosts to boot.
 
-    Hosts that remain unreachable are reported later by the `look` function.
+    Hosts that remain unreachable are reported later by the `gather_facts` function.
     """
     deadline_s = time.monotonic() + timeout_s
 
-    def wait(one: HostNeeds) -> None:
+    def wait(entry: HostRequirements) -> None:
         while time.monotonic() < deadline_s:
             try:
-                _facts(one)
+                _facts(entry)
             except HostUnreachable as error:
                 # A declared key is installed during boot. An undeclared key needs the user's
                 # approval.
-                if isinstance(error, HostKeyUnknown) and one.host.host_key is None:
+                if isinstance(error, HostKeyUnknown) and entry.host.host_key is None:
                     return
                 time.sleep(_BOOT_PAUSE_S)
             else:
                 return
 
-    on_all(wait, needs)
+    run_on_hosts(wait, requirements)
 
 
-def look(
-    needs: Sequence[HostNeeds], may_be_off: Collection[Host] = ()
+def gather_facts(
+    requirements: Sequence[HostRequirements], may_be_off: Collection[Host] = ()
 ) -> tuple[list[HostFacts], list[str]]:
     """Query all hosts concurrently, and return their system information and any errors.
 
     Args:
         may_be_off: Hosts that are allowed to be off, provided that some other host responds.
     """
-    responses = on_all(_facts, needs)
-    found = [one for one in responses if isinstance(one, HostFacts)]
+    responses = run_on_hosts(_facts, requirements)
+    found = [entry for entry in responses if isinstance(entry, HostFacts)]
     return found, [
         str(response)
-        for one, response in zip(needs, responses, strict=True)
+        for entry, response in zip(requirements, responses, strict=True)
         if isinstance(response, SubstrateError)
-        and not (found and isinstance(response, HostOff) and one.host in may_be_off)
+        and not (found and isinstance(response, HostOff) and entry.host in may_be_off)
     ]
 
 
 def find_problems(
-    needs: Sequence[HostNeeds], found: Sequence[HostFacts], release: str
+    requirements: Sequence[HostRequirements], found: Sequence[HostFacts], release: str
 ) -> list[str]:
     """List the problems that prevent the hosts from running `release`."""
-    owners = {one.host.name: one for one in needs}
+    owners = {entry.host.name: entry for entry in requirements}
     problems = [
-        f"host {one.host.name} ({one.host.address}): {problem}"
-        for one in found
-        for problem in _problems(one.facts, owners[one.host.name], release)
+        f"host {entry.host.name} ({entry.host.address}): {problem}"
+        for entry in found
+        for problem in _problems(entry.facts, owners[entry.host.name], release)
     ]
-    return [*problems, *_same_machines(found), *_deviating_clocks(found)]
+    return [*problems, *_duplicate_machines(found), *_skewed_clocks(found)]
 
 
 def find_warnings(found: Sequence[HostFacts]) -> list[str]:
     """List possible mistakes that do not stop a deployment."""
     return [
-        f"host {one.host.name} ({one.host.address}): {warning}"
-        for one in found
-        for warning in one.facts["disk_warnings"]
+        f"host {entry.host.name} ({entry.host.address}): {warning}"
+        for entry in found
+        for warning in entry.facts["disk_warnings"]
     ]
 
 
-def find_blocked_ports(needs: Sequence[HostNeeds]) -> list[str]:
+def find_blocked_ports(requirements: Sequence[HostRequirements]) -> list[str]:
     """Test the connections between the hosts, and return a message for each failure."""
     names = {
-        address: one.host.name
-        for one in needs
-        for address in (one.host.address, one.host.address_of_region)
+        address: entry.host.name
+        for entry in requirements
+        for address in (entry.host.address, entry.host.internal_address)
     }
     with ExitStack() as stack:
-        waiting = on_all(
-            lambda one: stack.enter_context(listening(one.host, list(one.ports))), needs
+        listeners = run_on_hosts(
+            lambda entry: stack.enter_context(listening(entry.host, list(entry.ports))),
+            requirements,
         )
-        refused = [str(one) for one in waiting if isinstance(one, SubstrateError)]
-        responses = on_all(_connect, needs)
+        errors = [str(entry) for entry in listeners if isinstance(entry, SubstrateError)]
+        responses = run_on_hosts(_connect, requirements)
     blocked = []
-    for one, response in zip(needs, responses, strict=True):
+    for entry, response in zip(requirements, responses, strict=True):
         if isinstance(response, SubstrateError):
-            refused.append(str(response))
+            errors.append(str(response))
             continue
-        for place, reason in response["failed"].items():
-            address, port = one.reaches[int(place)]
+        for index, reason in response["failed"].items():
+            address, port = entry.reaches[int(index)]
             blocked.append(
-                f"host {one.host.name} can't reach host {names.get(address, '')} at {address} "
+                f"host {entry.host.name} can't reach host {names.get(address, '')} at {address} "
                 f"port {port} ({reason}). Open the port between these hosts."
             )
-    return [*refused, *blocked]
+    return [*errors, *blocked]
 
 
-def on_all(
-    work: Callable[[HostNeeds], _Result], needs: Sequence[HostNeeds]
+def run_on_hosts(
+    function: Callable[[HostRequirements], _Result], requirements: Sequence[HostRequirements]
 ) -> list[_Result | SubstrateError]:
-    """Run `work` for all hosts concurrently. A failed host yields its error as the result."""
+    """Run `function` for all hosts concurrently. A failed host yields its error as the result."""
 
-    def attempt(one: HostNeeds) -> _Result | SubstrateError:
+    def attempt(entry: HostRequirements) -> _Result | SubstrateError:
         try:
-            return work(one)
+            return function(entry)
         except SubstrateError as error:
             return error
 
-    with ThreadPoolExecutor(max_workers=max(1, len(needs))) as pool:
-        return list(pool.map(attempt, needs))
+    with ThreadPoolExecutor(max_workers=max(1, len(requirements))) as pool:
+        return list(pool.map(attempt, requirements))
 
 
-def _facts(one: HostNeeds) -> HostFacts:
+def _facts(entry: HostRequirements) -> HostFacts:
     requested_s = time.time()
     request: messages.FactsRequest = {
-        "ports": list(one.ports),
-        "data_dir": one.data_dir,
-        "directories": list(one.directories),
+        "ports": list(entry.ports),
+        "data_dir": entry.data_dir,
+        "directories": list(entry.directories),
     }
-    return HostFacts(one.host, call(one.host, messages.FACTS, request), requested_s, time.time())
+    return HostFacts(
+        entry.host, call(entry.host, messages.FACTS, request), requested_s, time.time()
+    )
 
 
-def _connect(one: HostNeeds) -> messages.ConnectResponse:
-    return call(one.host, messages.CONNECT, messages.ConnectRequest(addresses=list(one.reaches)))
+def _connect(entry: HostRequirements) -> messages.ConnectResponse:
+    return call(
+        entry.host, messages.CONNECT, messages.ConnectRequest(addresses=list(entry.reaches))
+    )
 
 
-def _problems(facts: messages.Facts, needs: HostNeeds, release: str) -> Iterator[str]:
+def _problems(facts: messages.Facts, requirements: HostRequirements, release: str) -> Iterator[str]:
     libc, _, libc_version = facts["libc"].partition(" ")
-    if facts["machine"] not in _MACHINES:
+    if facts["machine"] not in _ARCHITECTURES:
         yield (
             f"the processor architecture is {facts['machine']}, but Rucket supports only "
-            f"{' and '.join(_MACHINES)}"
+            f"{' and '.join(_ARCHITECTURES)}"
         )
     if libc != "glibc" or tuple(map(int, libc_version.split("."))) < _GLIBC_MIN:
         yield (
@@ -198,7 +203,7 @@ def _problems(facts: messages.Facts, needs: HostNeeds, release: str) -> Iterator
     if not facts["has_systemd"]:
         yield "the host does not run systemd"
     owner = facts["owner"]
-    if owner is not None and owner != needs.owner:
+    if owner is not None and owner != requirements.owner:
         yield (
             f"the host is already used by {describe_owner(owner)}. Choose another host, or "
             "remove that installation first."
@@ -211,56 +216,56 @@ def _problems(facts: messages.Facts, needs: HostNeeds, release: str) -> Iterator
         )
     yield from facts["disk_problems"]
     programs_bytes, data_bytes = facts["free_bytes"].values()
-    if release not in facts["releases"] and programs_bytes < _PROGRAMS_BYTES_MIN:
-        yield _space_shortage("/opt/rucket", programs_bytes, _PROGRAMS_BYTES_MIN)
+    if release not in facts["releases"] and programs_bytes < _RELEASES_BYTES_MIN:
+        yield _space_shortage("/opt/rucket", programs_bytes, _RELEASES_BYTES_MIN)
     # Allow changes to an existing node with a full disk, because the change may be the fix.
     if owner is None and data_bytes < _DATA_BYTES_MIN:
-        yield _space_shortage(needs.data_dir, data_bytes, _DATA_BYTES_MIN)
+        yield _space_shortage(requirements.data_dir, data_bytes, _DATA_BYTES_MIN)
 
 
-def _space_shortage(place: str, free_bytes: int, needed_bytes: int) -> str:
+def _space_shortage(path: str, free_bytes: int, needed_bytes: int) -> str:
     return (
-        f"{place} has {free_bytes // _MEBIBYTE} MiB free, but needs {needed_bytes // _MEBIBYTE} "
+        f"{path} has {free_bytes // _MEBIBYTE} MiB free, but needs {needed_bytes // _MEBIBYTE} "
         "MiB. Free some space, or choose a larger device."
     )
 
 
-def _same_machines(found: Iterable[HostFacts]) -> Iterator[str]:
+def _duplicate_machines(found: Iterable[HostFacts]) -> Iterator[str]:
     first: dict[str, Host] = {}
-    for one in found:
-        other = first.setdefault(one.facts["boot_id"], one.host)
-        if other != one.host:
+    for entry in found:
+        other = first.setdefault(entry.facts["boot_id"], entry.host)
+        if other != entry.host:
             yield (
-                f"hosts {other.name} and {one.host.name} are the same machine. Declare each "
+                f"hosts {other.name} and {entry.host.name} are the same machine. Declare each "
                 "machine only once."
             )
 
 
-def _deviating_clocks(found: Sequence[HostFacts]) -> Iterator[str]:
+def _skewed_clocks(found: Sequence[HostFacts]) -> Iterator[str]:
     """Report hosts whose clocks differ from most other hosts by more than latency can explain."""
-    for one in found:
-        others = [other for other in found if other != one]
-        apart_s = [gap_s for other in others if (gap_s := _gap_s(one, other))]
-        if 2 * len(apart_s) > len(others):
-            gap_s = median(apart_s)
+    for entry in found:
+        other_hosts = [other for other in found if other != entry]
+        offsets_s = [gap_s for other in other_hosts if (gap_s := _clock_offset_s(entry, other))]
+        if 2 * len(offsets_s) > len(other_hosts):
+            gap_s = median(offsets_s)
             yield (
-                f"host {one.host.name} ({one.host.address}): its clock is {abs(gap_s):.1f} s "
+                f"host {entry.host.name} ({entry.host.address}): its clock is {abs(gap_s):.1f} s "
                 f"{'ahead of' if gap_s > 0 else 'behind'} the clocks of the other hosts. Enable "
                 "NTP with `timedatectl set-ntp true`."
             )
 
 
-def _gap_s(one: HostFacts, other: HostFacts) -> float:
+def _clock_offset_s(entry: HostFacts, other: HostFacts) -> float:
     """Return the smallest possible offset between two hosts' clocks, or 0 if it is tolerable.
 
     Each clock was read at some point between the request and the response.
     """
-    ahead_s: float = (one.facts["clock_s"] - one.answered_s) - (
+    ahead_s: float = (entry.facts["clock_s"] - entry.responded_s) - (
         other.facts["clock_s"] - other.requested_s
     )
-    behind_s: float = (other.facts["clock_s"] - other.answered_s) - (
-        one.facts["clock_s"] - one.requested_s
+    behind_s: float = (other.facts["clock_s"] - other.responded_s) - (
+        entry.facts["clock_s"] - entry.requested_s
     )
-    if ahead_s > _CLOCK_DEVIATION_S_MAX:
+    if ahead_s > _CLOCK_SKEW_S_MAX:
         return ahead_s
-    return -behind_s if behind_s > _CLOCK_DEVIATION_S_MAX else 0.0
+    return -behind_s if behind_s > _CLOCK_SKEW_S_MAX else 0.0

@@ -55,7 +55,7 @@ _DROPPED_LOGINS = (
     *("Connection closed by", "Connection reset by", "Session open refused by peer"),
 )
 # Standard input carries the length of the program and then the program.
-_START = (
+_BOOTSTRAP = (
     "import sys; f=sys.stdin.buffer; exec(compile(f.read(int(f.readline())), 'rucket', 'exec'))"
 )
 # Search only system directories, because the server's user must be able to run this Python. The
@@ -76,7 +76,7 @@ done
 """
 _PYTHONS = "python3 python3.14 python3.13 python3.12 python3.11"
 _ENGINES = "podman docker"
-_ASK = f"""
+_RUN_AGENT = f"""
 [ -z "$python" ] || exec $sudo "$python" -IBc "$0"
 [ -n "$engine" ] || exit {_NO_PYTHON}
 $sudo $engine image inspect {PYTHON_IMAGE} >/dev/null 2>&1 || {{ uname -m; exit {_NO_IMAGE}; }}
@@ -85,7 +85,7 @@ exec $sudo $engine run --rm --interactive --pull=never --log-driver=none --entry
     --env=RUCKET_ENGINE=$engine \\
     {PYTHON_IMAGE} -IBc "$0"
 """
-_LOAD = f"""
+_LOAD_IMAGE = f"""
 said=$($sudo $engine load) || exit 1
 image=$(echo "$said" | sed -n 's/^Loaded image[^:]*: *//p' | sed 's/,.*//' | tail -n 1)
 $sudo $engine run --rm --pull=never --network=none --entrypoint=python3 "$image" -c "$fits" \\
@@ -114,11 +114,11 @@ def call(
         SubstrateError: The operation failed. The message names the host and gives the reason.
     """
     payload = _encode(operation, request)
-    code, out, errors = _exchange(host, _ASK, payload, content)
+    code, out, errors = _exchange(host, _RUN_AGENT, payload, content)
     if code == _NO_IMAGE:
-        _bring_python(host, machine=out.decode().split()[-1])
-        code, out, errors = _exchange(host, _ASK, payload, content)
-    return cast("Response", _response_for(host, code, out, errors))
+        _load_python_image(host, machine=out.decode().split()[-1])
+        code, out, errors = _exchange(host, _RUN_AGENT, payload, content)
+    return cast("Response", _parse_response(host, code, out, errors))
 
 
 @contextmanager
@@ -130,7 +130,9 @@ def listening(host: Host, ports: list[int]) -> Iterator[None]:
         SubstrateError: As for `call`.
     """
     request: messages.ListenRequest = {"ports": ports}
-    with _session(host, _ASK, _encode(messages.LISTEN, request), is_complete=False) as session:
+    with _session(
+        host, _RUN_AGENT, _encode(messages.LISTEN, request), is_complete=False
+    ) as session:
         process, errors = session
         assert process.stdout is not None
         out = b""
@@ -139,7 +141,7 @@ def listening(host: Host, ports: list[int]) -> Iterator[None]:
                 break
             out += line
         else:
-            _response_for(host, process.wait(), out, errors.lines())
+            _parse_response(host, process.wait(), out, errors.lines())
         try:
             yield
         finally:
@@ -186,10 +188,10 @@ def _finish(process: subprocess.Popen[bytes]) -> bytes:
     return out
 
 
-def _bring_python(host: Host, machine: str) -> None:
+def _load_python_image(host: Host, machine: str) -> None:
     """Load an image that contains Python into the host's container engine."""
     archive = image_archive(machine)
-    code, _, errors = _exchange(host, _LOAD, b"", archive)
+    code, _, errors = _exchange(host, _LOAD_IMAGE, b"", archive)
     if code != 0:
         reason = " / ".join(errors[-5:])
         if code == _WRONG_IMAGE:
@@ -209,7 +211,7 @@ def _session(
     for delay_s in (*_RETRY_DELAYS_S, None):
         with ExitStack() as cleanup:
             with _LOGINS:
-                process, errors = cleanup.enter_context(_started(host, script))
+                process, errors = cleanup.enter_context(_ssh_process(host, script))
                 has_failed = _log_in(process, payload, is_complete=is_complete)
             if delay_s is None or not has_failed or not _was_dropped(process, errors):
                 yield process, errors
@@ -236,16 +238,18 @@ def _was_dropped(process: subprocess.Popen[bytes], errors: _ErrorOutput) -> bool
         return False
     text = "\n".join(errors.lines())
     # A jump host that cannot reach the host closes the connection too, but reports the reason.
-    is_final = any(sign in text for sign in ("open failed", "Permission denied", *_KEY_PROBLEMS))
-    return not is_final and any(sign in text for sign in _DROPPED_LOGINS)
+    is_final = any(
+        marker in text for marker in ("open failed", "Permission denied", *_KEY_PROBLEMS)
+    )
+    return not is_final and any(marker in text for marker in _DROPPED_LOGINS)
 
 
 @contextmanager
-def _started(host: Host, script: str) -> Iterator[tuple[subprocess.Popen[bytes], _ErrorOutput]]:
+def _ssh_process(host: Host, script: str) -> Iterator[tuple[subprocess.Popen[bytes], _ErrorOutput]]:
     words = command(host)
     options = [
         part
-        for option in (*_OPTIONS, f"ControlPath={_sockets()}/%C", *_host_key_options(host))
+        for option in (*_OPTIONS, f"ControlPath={_socket_directory()}/%C", *_host_key_options(host))
         for part in ("-o", option)
     ]
     # Use a file, because the persistent master connection would keep a pipe open.
@@ -277,8 +281,8 @@ def _remote_command(host: Host, script: str) -> str:
     pythons, engines = _PYTHONS, _ENGINES
     if host.runtime is not None:
         pythons, engines = (_PYTHONS, "") if host.runtime == "python" else ("", host.runtime)
-    found = f"PYTHONS={shlex.quote(pythons)} ENGINES={shlex.quote(engines)}{_FIND_RUNTIME}"
-    return f"sh -c {shlex.quote(found + script)} {shlex.quote(_START)}"
+    preamble = f"PYTHONS={shlex.quote(pythons)} ENGINES={shlex.quote(engines)}{_FIND_RUNTIME}"
+    return f"sh -c {shlex.quote(preamble + script)} {shlex.quote(_BOOTSTRAP)}"
 
 
 class _ErrorOutput:
@@ -296,13 +300,13 @@ def _title(host: Host) -> str:
     return f"host {host.name} ({host.address})"
 
 
-def _response_for(host: Host, code: int, out: bytes, lines: list[str]) -> dict[str, Any]:
+def _parse_response(host: Host, code: int, out: bytes, lines: list[str]) -> dict[str, Any]:
     title = _title(host)
     if code == _NO_PYTHON:
-        raise SubstrateError(f"{title}: {_lack(host.runtime)}")
+        raise SubstrateError(f"{title}: {_missing_runtime_message(host.runtime)}")
     if code == _CONNECTION_FAILED:
         kind = HostUnreachable if "Permission denied" in " ".join(lines) else HostOff
-        kind = HostKeyUnknown if _is_about_key(lines) else kind
+        kind = HostKeyUnknown if _is_host_key_error(lines) else kind
         raise kind(f"{title}: {_reason(host, lines)}")
     # Use the last line, because a login shell may print text before the response.
     last = out.splitlines()[-1:]
@@ -318,7 +322,7 @@ def _response_for(host: Host, code: int, out: bytes, lines: list[str]) -> dict[s
     return response
 
 
-def _lack(runtime: str | None) -> str:
+def _missing_runtime_message(runtime: str | None) -> str:
     python = (
         "apt install python3.11, or dnf install python3.11, which keeps an older python3 in place"
     )
@@ -335,14 +339,14 @@ def _lack(runtime: str | None) -> str:
     )
 
 
-def _is_about_key(lines: list[str]) -> bool:
+def _is_host_key_error(lines: list[str]) -> bool:
     return any(problem in line for line in lines for problem in _KEY_PROBLEMS)
 
 
 def _reason(host: Host, lines: list[str]) -> str:
     program, *arguments = command(host)
-    text, by_hand = "\n".join(lines), shlex.join([program, *arguments])
-    if host.host_key is not None and _is_about_key(lines):
+    text, ssh_command = "\n".join(lines), shlex.join([program, *arguments])
+    if host.host_key is not None and _is_host_key_error(lines):
         return (
             "the SSH host key does not match `host_key`, so another machine may be using this "
             "address"
@@ -357,10 +361,10 @@ def _reason(host: Host, lines: list[str]) -> str:
         command_line = shlex.join([program, "-o", "StrictHostKeyChecking=ask", *arguments, "true"])
         return f"the SSH host key is unknown. Verify the key and accept it once: {command_line}"
     if "Permission denied" in text:
-        return f"the SSH login was denied ({lines[-1]}). To diagnose, run: {by_hand}"
+        return f"the SSH login was denied ({lines[-1]}). To diagnose, run: {ssh_command}"
     return (
         f"the host can't be reached ({lines[-1] if lines else 'no reason given'}). To diagnose, "
-        f"run: {by_hand}"
+        f"run: {ssh_command}"
     )
 
 
@@ -368,11 +372,11 @@ def _host_key_options(host: Host) -> tuple[str, ...]:
     """Return the OpenSSH options that accept only the host's declared key."""
     if host.host_key is None:
         return ()
-    file = _sockets() / f"{hashlib.sha256(host.host_key.encode()).hexdigest()}.known"
+    file = _socket_directory() / f"{hashlib.sha256(host.host_key.encode()).hexdigest()}.known"
     if not file.exists():
-        with tempfile.NamedTemporaryFile("w", dir=file.parent, delete=False) as draft:
-            draft.write(f"{_KEY_ALIAS} {host.host_key}\n")
-        Path(draft.name).rename(file)
+        with tempfile.NamedTemporaryFile("w", dir=file.parent, delete=False) as temporary:
+            temporary.write(f"{_KEY_ALIAS} {host.host_key}\n")
+        Path(temporary.name).rename(file)
     return (
         f"HostKeyAlias={_KEY_ALIAS}",
         f"UserKnownHostsFile={file}",
@@ -381,7 +385,7 @@ def _host_key_options(host: Host) -> tuple[str, ...]:
     )
 
 
-def _sockets() -> Path:
+def _socket_directory() -> Path:
     """Return a private directory with a short path for OpenSSH's control sockets."""
     directory = Path(os.environ.get("XDG_RUNTIME_DIR") or "/tmp") / f"rucket-ssh-{os.getuid()}"
     directory.mkdir(mode=0o700, exist_ok=True)

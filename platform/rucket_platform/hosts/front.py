@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 
 from rucket_platform.errors import HostUnreachable
 from rucket_platform.hosts.agent import messages
-from rucket_platform.hosts.agent.layout import FRONT, PROGRAMS
+from rucket_platform.hosts.agent.layout import LOAD_BALANCER, PROGRAMS
 from rucket_platform.hosts.agent.server import health_url
 from rucket_platform.hosts.connection import call
 from rucket_platform.hosts.service_digest import with_digest
@@ -30,7 +30,7 @@ class HostLoadBalancers:
         """
         assert plan.host is not None
         request: messages.StartServicesRequest = {
-            "place": str(FRONT),
+            "place": str(LOAD_BALANCER),
             "stack": plan.stack,
             "services": [_service(plan)],
             "timeout_s": plan.start_timeout_s,
@@ -42,7 +42,7 @@ class HostLoadBalancers:
         """Return whether the load balancer is running as planned."""
         assert plan.host is not None
         request: messages.ObserveServicesRequest = {
-            "place": str(FRONT),
+            "place": str(LOAD_BALANCER),
             "services": [_service(plan)],
         }
         try:
@@ -55,7 +55,7 @@ class HostLoadBalancers:
         """Stop and remove the load balancer."""
         assert plan.host is not None
         request: messages.RemoveServicesRequest = {
-            "place": str(FRONT),
+            "place": str(LOAD_BALANCER),
             "stack": plan.stack,
             "names": [_NAME],
             "delete_data": True,

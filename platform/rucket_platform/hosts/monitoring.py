@@ -15,8 +15,8 @@ from rucket_platform.substrates.monitoring_files import (
     DASHBOARDS,
     MONITORING_ADDRESS,
     MonitoringPlan,
+    MonitoringProgram,
     MonitoringView,
-    WatchingProgram,
     grafana,
     prometheus,
     view_of,
@@ -27,7 +27,7 @@ if TYPE_CHECKING:
     from collections.abc import Mapping
 
 _GRAFANA_HOME = Path("/usr/share/grafana")
-_STATES = Path("/var/lib")
+_STATE_ROOT = Path("/var/lib")
 
 
 class HostMonitoring:
@@ -75,37 +75,39 @@ class HostMonitoring:
 
 
 def _services(plan: MonitoringPlan) -> list[messages.Service]:
-    first, second = MONITORING / "prometheus", MONITORING / "grafana"
-    shown = {
+    prometheus_dir, grafana_dir = MONITORING / "prometheus", MONITORING / "grafana"
+    dashboards = {
         f"dashboards/{path.name}": path.read_text(encoding="utf-8")
         for path in sorted(DASHBOARDS.glob("*.json"))
     }
-    data = _STATES / "rucket-grafana"
+    data = _STATE_ROOT / "rucket-grafana"
     return [
         _service(
-            prometheus(plan, first, _STATES / "rucket-prometheus"), [["prometheus"]], home=None
+            prometheus(plan, prometheus_dir, _STATE_ROOT / "rucket-prometheus"),
+            [["prometheus"]],
+            home=None,
         ),
         _service(
-            grafana(plan, second, data, second / "dashboards", _GRAFANA_HOME),
+            grafana(plan, grafana_dir, data, grafana_dir / "dashboards", _GRAFANA_HOME),
             [["grafana", "server"], ["grafana-server"]],
             home=str(_GRAFANA_HOME),
-            more_texts=shown,
+            extra_files=dashboards,
         ),
     ]
 
 
 def _service(
-    program: WatchingProgram,
+    program: MonitoringProgram,
     programs: list[list[str]],
     home: str | None,
-    more_texts: Mapping[str, str] | None = None,
+    extra_files: Mapping[str, str] | None = None,
 ) -> messages.Service:
     service: messages.Service = {
         "name": program.name,
         "programs": programs,
         "home": home,
         "arguments": program.arguments,
-        "texts": {**program.texts, **(more_texts or {})},
+        "texts": {**program.config_files, **(extra_files or {})},
         "port": program.port,
         "health": program.health,
         "digest": "",

@@ -11,7 +11,7 @@ import httpx
 from rucket_platform.errors import HostUnreachable, SubstrateError
 from rucket_platform.hosts.agent import messages
 from rucket_platform.hosts.connection import call
-from rucket_platform.hosts.restart_turns import RollingRestarts
+from rucket_platform.hosts.restart_turns import RestartLock
 from rucket_platform.substrates.neighbours import admin_client
 
 if TYPE_CHECKING:
@@ -53,13 +53,13 @@ class HostTransport(httpx.BaseTransport):
         return httpx.Response(response["status"], text=response["body"], request=request)
 
 
-class HostNeighbours:
-    """Implements `Neighbours` for nodes on hosts.
+class HostPeers:
+    """Implements `Peers` for nodes on hosts.
 
     Args:
         hosts: The host of each node, by the node's name.
-        own: The node that is being changed. A failure to read this node's settings is raised,
-            because empty settings would suggest a new node that needs no safety checks.
+        target_node: The node that is being changed. A failure to read this node's settings is
+            raised, because empty settings would suggest a new node that needs no safety checks.
     """
 
     def __init__(
@@ -67,68 +67,73 @@ class HostNeighbours:
         stack: str,
         region: str,
         hosts: Mapping[str, Host],
-        turns: RollingRestarts | None = None,
-        own: str | None = None,
+        restarts: RestartLock | None = None,
+        target_node: str | None = None,
     ) -> None:
-        self._stack, self._region, self._hosts, self._own = stack, region, hosts, own
-        self._turns = turns or RollingRestarts()
+        self._stack, self._region, self._hosts, self._target_node = (
+            stack,
+            region,
+            hosts,
+            target_node,
+        )
+        self._restarts = restarts or RestartLock()
         self._errors: dict[str, SubstrateError] = {}
-        self._last: dict[str, Mapping[str, Any]] = {}
+        self._cached_settings: dict[str, Mapping[str, Any]] = {}
 
     def settings(self, name: str) -> Mapping[str, Any]:
-        """See `Neighbours`."""
-        found = self._send_request(name)
-        if name == self._own and name in self._errors:
+        """See `Peers`."""
+        found = self._fetch_settings(name)
+        if name == self._target_node and name in self._errors:
             raise self._errors[name]
         return found["settings"]
 
     def ready(self, names: Sequence[str]) -> list[str]:
-        """See `Neighbours`."""
+        """See `Peers`."""
         with ThreadPoolExecutor(max_workers=max(1, len(names))) as pool:
-            responses = list(pool.map(self._send_request, names))
+            responses = list(pool.map(self._fetch_settings, names))
         return [
             name for name, response in zip(names, responses, strict=True) if response["is_ready"]
         ]
 
     def admin(self, name: str) -> AdminClient | None:
-        """See `Neighbours`."""
-        settings = self._last.get(name) or self._send_request(name)["settings"]
+        """See `Peers`."""
+        settings = self._cached_settings.get(name) or self._fetch_settings(name)["settings"]
         if not settings:
             return None
         transport = HostTransport(self._hosts[name], self._owner(name))
         return admin_client(settings, f"http://{name}", transport)
 
     def host_problem(self, name: str) -> str:
-        """See `Neighbours`."""
+        """See `Peers`."""
         error = self._errors.get(name)
         if not isinstance(error, HostUnreachable):
             return "" if error is None else f"{error}."
-        return f"{error}. {how_to_replace(self._hosts[name])}"
+        return f"{error}. {replacement_advice(self._hosts[name])}"
 
     @contextmanager
     def region_lock(self) -> Iterator[None]:
-        """See `Neighbours`."""
-        with self._turns.take((self._stack, self._region)):
-            failed = self._turns.stopped.get(self._stack)
+        """See `Peers`."""
+        with self._restarts.acquire((self._stack, self._region)):
+            failed = self._restarts.failed_nodes.get(self._stack)
             if failed is not None:
                 raise SubstrateError(
-                    f"node {self._region}/{self._own} was left unchanged, because the update of "
-                    f"{failed} failed. Fix that failure, and run `up` again."
+                    f"node {self._region}/{self._target_node} was left unchanged, because the "
+                    f"update of {failed} failed. Fix that failure, and run `up` again."
                 )
             yield
 
     def deployment_lock(self) -> AbstractContextManager[None]:
-        """See `Neighbours`."""
+        """See `Peers`."""
         return self.region_lock()
 
-    def stop_locks(self) -> None:
+    def halt_rolling_update(self) -> None:
         """Halt the rolling update of the stack, because this node has failed."""
-        self._turns.stopped[self._stack] = f"{self._region}/{self._own}"
+        self._restarts.failed_nodes[self._stack] = f"{self._region}/{self._target_node}"
 
     def _owner(self, name: str) -> messages.Owner:
         return {"stack": self._stack, "region": self._region, "node": name}
 
-    def _send_request(self, name: str) -> messages.NodeSettings:
+    def _fetch_settings(self, name: str) -> messages.NodeSettings:
         found: messages.NodeSettings = {"settings": {}, "is_ready": False, "sealing_key": None}
         self._errors.pop(name, None)
         if name in self._hosts:
@@ -137,11 +142,11 @@ class HostNeighbours:
                 found = call(self._hosts[name], messages.SETTINGS, request)
             except SubstrateError as error:
                 self._errors[name] = error
-        self._last[name] = found["settings"]
+        self._cached_settings[name] = found["settings"]
         return found
 
 
-def how_to_replace(host: Host) -> str:
+def replacement_advice(host: Host) -> str:
     """Return advice on how to proceed without an unreachable host."""
     return (
         "Switch the host on. If it will not return, give its node another `host` or remove the "

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any, Literal
 
 from rucket_platform.hosts.agent.layout import LOWEST_UNPRIVILEGED_PORT
 from rucket_platform.settings_file.cluster_section import member_addresses
-from rucket_platform.settings_file.geo_section import own_geo_address
+from rucket_platform.settings_file.geo_section import local_geo_address
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Mapping
@@ -59,7 +59,7 @@ def has_low_ports(settings: ServerSettings) -> bool:
     ports = settings.client_ports
     addresses = (
         member_addresses(sections).get(cluster.get("node_id", "")),
-        own_geo_address(sections),
+        local_geo_address(sections),
     )
     ports += [address[1] for address in addresses if address is not None]
     if port := str(cluster.get("bind", "")).rpartition(":")[2]:

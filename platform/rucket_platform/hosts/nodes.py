@@ -10,13 +10,13 @@ from rucket_platform.errors import HostUnreachable, SubstrateError, WaitTimeout
 from rucket_platform.hosts.agent import messages
 from rucket_platform.hosts.agent.server import health_url
 from rucket_platform.hosts.connection import call
-from rucket_platform.hosts.neighbours import HostNeighbours
+from rucket_platform.hosts.neighbours import HostPeers
 from rucket_platform.hosts.node_needs import directories_of, has_low_ports
-from rucket_platform.hosts.restart_turns import RollingRestarts
+from rucket_platform.hosts.restart_turns import RestartLock
 from rucket_platform.hosts.unit import render_unit
 from rucket_platform.settings_file.cluster_section import member_addresses
 from rucket_platform.settings_file.server_config import join_address, render
-from rucket_platform.substrates.cluster_checks import has_checks
+from rucket_platform.substrates.cluster_checks import supports_safety_checks
 from rucket_platform.substrates.disk_changes import change_disks, finish_disk_change
 from rucket_platform.substrates.node_files import digest
 from rucket_platform.substrates.rolling_restarts import (
@@ -104,12 +104,12 @@ class HostObservation:
     """The observed state of a node on a host.
 
     Attributes:
-        seen: The state that all substrates report.
+        observation: The state that all substrates report.
         release: The current release, or None if there is none.
         used_bytes: The disk usage of the node's data, if it was requested.
     """
 
-    seen: Observation
+    observation: Observation
     release: str | None = None
     used_bytes: int = 0
 
@@ -118,11 +118,11 @@ class HostNodes:
     """Runs nodes on hosts. All methods are idempotent and can be retried after an interruption.
 
     Args:
-        turns: Shared with the stack's regions in Kubernetes, if it has any.
+        restarts: Shared with the stack's regions in Kubernetes, if it has any.
     """
 
-    def __init__(self, turns: RollingRestarts | None = None) -> None:
-        self._turns = turns or RollingRestarts()
+    def __init__(self, restarts: RestartLock | None = None) -> None:
+        self._restarts = restarts or RestartLock()
 
     def ensure(self, plan: HostPlan) -> HostObservation:
         """Ensure that the node is running as planned, restarting only if necessary.
@@ -131,38 +131,38 @@ class HostNodes:
             SubstrateError: The host is unreachable, the node's peers are unhealthy, or the node did
                 not become ready with the new settings or certificate.
         """
-        neighbours = self.neighbours(plan)
+        peers = self.peers(plan)
         if plan.node.certificate is not None:
-            _certify(plan, plan.node.certificate, neighbours)
+            _install_certificate(plan, plan.node.certificate, peers)
 
         def run(node: NodePlan) -> None:
             step = replace(plan, node=node)
             ensure_rolling(
                 node,
-                lambda: self.observe(step).seen,
-                lambda: self._restart(step, neighbours),
-                neighbours,
+                lambda: self.observe(step).observation,
+                lambda: self._restart(step, peers),
+                peers,
             )
 
         disks = _HostDisks(self, plan, run)
-        change_disks(plan.node, disks, neighbours)
+        change_disks(plan.node, disks, peers)
         run(plan.node)
-        finish_disk_change(plan.node, disks, neighbours)
+        finish_disk_change(plan.node, disks, peers)
         return self.observe(plan)
 
-    def neighbours(self, plan: HostPlan) -> HostNeighbours:
+    def peers(self, plan: HostPlan) -> HostPeers:
         """The nodes of the plan's region."""
-        return HostNeighbours(plan.stack, plan.node.region, plan.hosts, self._turns, plan.node.name)
+        return HostPeers(plan.stack, plan.node.region, plan.hosts, self._restarts, plan.node.name)
 
     def observe(self, plan: HostPlan, *, with_size: bool = False) -> HostObservation:
         """Return the node's current state. `with_size` also measures disk usage."""
         try:
             found = _observe(plan, with_size=with_size)
         except HostUnreachable:
-            seen = Observation(NodeStatus.UNREACHABLE, ConfigStatus.AS_DECLARED, None)
-            return HostObservation(seen)
-        seen = Observation(_status(found), _config(plan, found), found["pid"])
-        return HostObservation(seen, found["release"], found["used_bytes"])
+            observation = Observation(NodeStatus.UNREACHABLE, ConfigStatus.AS_DECLARED, None)
+            return HostObservation(observation)
+        observation = Observation(_status(found), _config(plan, found), found["pid"])
+        return HostObservation(observation, found["release"], found["used_bytes"])
 
     def remove(self, plan: HostPlan, *, delete_data: bool) -> None:
         """Stop the node. Its data and settings are kept unless `delete_data` is set.
@@ -178,7 +178,7 @@ class HostNodes:
         }
         call(plan.host, messages.REMOVE, request)
 
-    def _restart(self, plan: HostPlan, neighbours: HostNeighbours) -> None:
+    def _restart(self, plan: HostPlan, peers: HostPeers) -> None:
         settings = plan.node.settings
         found = _observe(plan)
         if found["pid"] and found["release"] != plan.release:
@@ -186,7 +186,7 @@ class HostNodes:
                 f"node {plan.node.region}/{plan.node.name} was not switched to the requested "
                 "release"
             )
-            require_others_on_old_releases(plan, neighbours, refusal)
+            require_peers_ready_on_legacy_cluster(plan, peers, refusal)
         request: messages.ApplyRequest = {
             "owner": plan.owner(),
             "release": plan.release,
@@ -202,7 +202,7 @@ class HostNodes:
         try:
             call(plan.host, messages.APPLY, request)
         except SubstrateError:
-            neighbours.stop_locks()
+            peers.halt_rolling_update()
             raise
 
 
@@ -235,9 +235,7 @@ class _HostDisks:
         return {"owner": self._plan.owner(), "paths": list(paths)}
 
 
-def require_others_on_old_releases(
-    plan: HostPlan, neighbours: HostNeighbours, refusal: str
-) -> None:
+def require_peers_ready_on_legacy_cluster(plan: HostPlan, peers: HostPeers, refusal: str) -> None:
     """Require all other nodes to be ready if the cluster does not support `ok-to-stop`.
 
     This check runs before an upgrade or a reboot. It passes if no node at all is ready, because a
@@ -247,21 +245,25 @@ def require_others_on_old_releases(
         SubstrateError: Another node is not ready. The message starts with `refusal`.
     """
     name = plan.node.name
-    members = list(member_addresses(neighbours.settings(name)))
-    others = [one for one in members if one != name and one in plan.hosts]
+    members = list(member_addresses(peers.settings(name)))
+    other_nodes = [one for one in members if one != name and one in plan.hosts]
 
     def are_ready() -> bool:
-        return len(neighbours.ready(others)) == len(others)
+        return len(peers.ready(other_nodes)) == len(other_nodes)
 
-    if are_ready() or is_downtime_allowed(plan.node) or has_checks(name, members, neighbours):
+    if (
+        are_ready()
+        or is_downtime_allowed(plan.node)
+        or supports_safety_checks(name, members, peers)
+    ):
         return
     try:
-        wait_until(are_ready, timeout_s=_HEALTH_WAIT_S, what="the other nodes")
+        wait_until(are_ready, timeout_s=_HEALTH_WAIT_S, description="the other nodes")
     except WaitTimeout:
-        ready = neighbours.ready([*others, name])
-        missing = sorted({*others} - {*ready})
+        ready = peers.ready([*other_nodes, name])
+        missing = sorted({*other_nodes} - {*ready})
         if ready and missing:
-            remedy = " ".join(filter(None, map(neighbours.host_problem, missing)))
+            remedy = " ".join(filter(None, map(peers.host_problem, missing)))
             raise SubstrateError(
                 f"{refusal}: node {', '.join(missing)} isn't ready. "
                 f"{remedy or 'Restore the unavailable nodes first.'}"
@@ -278,12 +280,12 @@ def _observe(plan: HostPlan, *, with_size: bool = False) -> messages.NodeState:
     return call(plan.host, messages.OBSERVE, request)
 
 
-def _certify(plan: HostPlan, certificate: Certificate, neighbours: HostNeighbours) -> None:
+def _install_certificate(plan: HostPlan, certificate: Certificate, peers: HostPeers) -> None:
     """Install the node's certificate.
 
     A certificate that is in use is replaced only when the node could be stopped safely.
     """
-    request: messages.CertifyRequest = {
+    request: messages.InstallCertificateRequest = {
         "owner": plan.owner(),
         "certificate": certificate.certificate,
         "key": certificate.key,
@@ -291,15 +293,15 @@ def _certify(plan: HostPlan, certificate: Certificate, neighbours: HostNeighbour
         "digest": plan.digest,
         "timeout_s": plan.node.start_timeout_s,
     }
-    if not call(plan.host, messages.CERTIFY, request)["needs_turn"]:
+    if not call(plan.host, messages.INSTALL_CERTIFICATE, request)["needs_turn"]:
         return
     request["has_turn"] = True
     refusal = f"the certificate of node {plan.node.region}/{plan.node.name} was not replaced"
-    with wait_to_stop(plan.node, neighbours, refusal):
+    with wait_to_stop(plan.node, peers, refusal):
         try:
-            call(plan.host, messages.CERTIFY, request)
+            call(plan.host, messages.INSTALL_CERTIFICATE, request)
         except SubstrateError:
-            neighbours.stop_locks()
+            peers.halt_rolling_update()
             raise
 
 
@@ -318,7 +320,10 @@ def _config(plan: HostPlan, found: messages.NodeState) -> ConfigStatus:
     )
     if (found["config_digest"], found["unit_digest"]) != declared or not found["is_enabled"]:
         return ConfigStatus.CHANGED_BY_HAND
-    shown = plan.node.certificate
-    if shown is not None and found["tls_digests"] != [digest(shown.certificate), digest(shown.key)]:
+    certificate = plan.node.certificate
+    if certificate is not None and found["tls_digests"] != [
+        digest(certificate.certificate),
+        digest(certificate.key),
+    ]:
         return ConfigStatus.CHANGED_BY_HAND
     return ConfigStatus.AS_DECLARED if found["applied"] == plan.digest else ConfigStatus.NOT_LOADED

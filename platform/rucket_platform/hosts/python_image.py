@@ -44,7 +44,7 @@ def image_archive(machine: str) -> Path:
     architecture = _ARCHITECTURES.get(machine, machine)
     try:
         with _LOCK:
-            return _saved(name, architecture)
+            return _save_image(name, architecture)
     except (EngineUnavailable, DockerException) as error:
         raise SubstrateError(
             f"hosts without Python 3.11 need the image {name}, which cannot be pulled on this "
@@ -54,7 +54,7 @@ def image_archive(machine: str) -> Path:
         ) from error
 
 
-def _saved(name: str, architecture: str) -> Path:
+def _save_image(name: str, architecture: str) -> Path:
     client = connect_engine()
     try:
         try:
@@ -66,9 +66,9 @@ def _saved(name: str, architecture: str) -> Path:
         archive = user_cache() / "python-images" / f"{str(image.id).partition(':')[2]}.tar"
         if not archive.exists():
             archive.parent.mkdir(parents=True, exist_ok=True)
-            with NamedTemporaryFile(dir=archive.parent, delete=False) as draft:
-                draft.writelines(image.save(named=name))
-            Path(draft.name).replace(archive)
+            with NamedTemporaryFile(dir=archive.parent, delete=False) as temporary:
+                temporary.writelines(image.save(named=name))
+            Path(temporary.name).replace(archive)
         return archive
     finally:
         client.close()

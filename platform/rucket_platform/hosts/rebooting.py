@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 from rucket_platform.errors import HostOff, SubstrateError, WaitTimeout
 from rucket_platform.hosts.agent import messages
 from rucket_platform.hosts.connection import call
-from rucket_platform.hosts.nodes import HostNodes, require_others_on_old_releases
+from rucket_platform.hosts.nodes import HostNodes, require_peers_ready_on_legacy_cluster
 from rucket_platform.substrates.rolling_restarts import wait_to_stop
 from rucket_platform.substrates.substrate import NodeStatus
 from rucket_platform.wait import wait_until
@@ -15,7 +15,7 @@ from rucket_platform.wait import wait_until
 if TYPE_CHECKING:
     from rucket_platform.hosts.nodes import HostPlan
 
-_BACK_TIMEOUT_S = 900.0
+_REBOOT_TIMEOUT_S = 900.0
 
 
 def reboot(plan: HostPlan) -> bool:
@@ -27,41 +27,43 @@ def reboot(plan: HostPlan) -> bool:
     Raises:
         SubstrateError: The node cannot be stopped safely, or did not become ready again.
     """
-    neighbours = HostNodes().neighbours(plan)
+    peers = HostNodes().peers(plan)
     refusal = f"host {plan.host.name} wasn't rebooted"
     try:
-        with wait_to_stop(plan.node, neighbours, refusal):
+        with wait_to_stop(plan.node, peers, refusal):
             if len(plan.hosts) > 1:
-                require_others_on_old_releases(plan, neighbours, refusal)
+                require_peers_ready_on_legacy_cluster(plan, peers, refusal)
             boot = call(plan.host, messages.REBOOT, messages.OwnerRequest(owner=plan.owner()))
-            _wait_for_return(plan, boot["boot_id"])
+            _wait_for_reboot(plan, boot["boot_id"])
     except HostOff:
         return False
     return True
 
 
-def _wait_for_return(plan: HostPlan, boot_id: str) -> None:
+def _wait_for_reboot(plan: HostPlan, boot_id: str) -> None:
     title = f"host {plan.host.name}"
-    trouble = ""
+    last_error = ""
 
-    def is_back() -> bool:
-        nonlocal trouble
+    def has_rebooted() -> bool:
+        nonlocal last_error
         try:
             found = call(plan.host, messages.FACTS, messages.FactsRequest(ports=[], data_dir="/"))
         except SubstrateError as error:  # A rebooting host can fail in any way.
-            trouble = f" ({error})"
+            last_error = f" ({error})"
             return False
-        trouble = ""
+        last_error = ""
         return found["boot_id"] != boot_id
 
     def is_ready() -> bool:
-        return HostNodes().observe(plan).seen.status is NodeStatus.RUNNING
+        return HostNodes().observe(plan).observation.status is NodeStatus.RUNNING
 
     try:
-        wait_until(is_back, timeout_s=_BACK_TIMEOUT_S, what=f"{title} to be back")
-        wait_until(is_ready, timeout_s=plan.node.start_timeout_s, what=f"its node {plan.node.name}")
+        wait_until(has_rebooted, timeout_s=_REBOOT_TIMEOUT_S, description=f"{title} to be back")
+        wait_until(
+            is_ready, timeout_s=plan.node.start_timeout_s, description=f"its node {plan.node.name}"
+        )
     except WaitTimeout as error:
         raise SubstrateError(
-            f"a check failed after {title} was rebooted: {error}{trouble}. The remaining hosts "
+            f"a check failed after {title} was rebooted: {error}{last_error}. The remaining hosts "
             "were not rebooted."
         ) from error

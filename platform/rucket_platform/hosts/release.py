@@ -54,7 +54,13 @@ sys.exit(main())
 '''
 _PROGRAMS = {"rucket": "rucket.cli.main", "rucket-front": "rucket_platform.front.__main__"}
 # The modules that the load balancer needs. They may use only the server's dependencies.
-_FRONT = ("__init__.py", "errors.py", "command_line.py", "clients/health.py", "front/*.py")
+_LOAD_BALANCER_MODULES = (
+    "__init__.py",
+    "errors.py",
+    "command_line.py",
+    "clients/health.py",
+    "front/*.py",
+)
 
 
 def release_name() -> str:
@@ -96,16 +102,16 @@ def build_archive(release: str, machine: str, python_version: tuple[int, int]) -
 def _build(archive: Path, machine: str, python_version: tuple[int, int]) -> None:
     releases, release = archive.parents[1], archive.parent.name
     archive.parent.mkdir(exist_ok=True)
-    with tempfile.TemporaryDirectory(dir=releases, prefix="building-") as draft:
-        folder = Path(draft) / "release"
+    with tempfile.TemporaryDirectory(dir=releases, prefix="building-") as staging:
+        folder = Path(staging) / "release"
         (folder / "bin").mkdir(parents=True)
         for name, module in _PROGRAMS.items():
             (folder / "bin" / name).write_text(_LAUNCHER.replace("{module}", module))
-        dependencies = _dependencies(Path(draft), machine, python_version)
+        dependencies = _dependencies(Path(staging), machine, python_version)
         install_rucket(folder / "app")
         install_load_balancer(folder / "app")
         compile_folder(folder / "app", python_version, f"/opt/rucket/{release}/app")
-        packed = Path(draft) / "archive"
+        packed = Path(staging) / "archive"
         with tarfile.open(packed, "w:gz", compresslevel=1) as file:
             file.add(folder, arcname=".", filter=_owned_by_root)
             file.add(dependencies, arcname="site", filter=_owned_by_root)
@@ -131,18 +137,18 @@ def install_load_balancer(app: Path) -> None:
 
 def _load_balancer_modules() -> dict[str, Path]:
     package = package_directory()
-    modules = (path for pattern in _FRONT for path in package.glob(pattern))
+    modules = (path for pattern in _LOAD_BALANCER_MODULES for path in package.glob(pattern))
     return {str(path.relative_to(package.parent)): path for path in modules}
 
 
-def _dependencies(draft: Path, machine: str, python_version: tuple[int, int]) -> Path:
+def _dependencies(staging: Path, machine: str, python_version: tuple[int, int]) -> Path:
     """Return the directory with Rucket's dependencies, installing them if necessary."""
     lock = resource(_LOCK)
-    wanted = f"{machine} {python_version} {sys.version_info[:2]}\n{lock.read_text()}"
-    name = f"dependencies-{hashlib.sha256(wanted.encode()).hexdigest()[:_DIGEST_LENGTH]}"
-    folder = draft.parent / name
+    cache_key = f"{machine} {python_version} {sys.version_info[:2]}\n{lock.read_text()}"
+    name = f"dependencies-{hashlib.sha256(cache_key.encode()).hexdigest()[:_DIGEST_LENGTH]}"
+    folder = staging.parent / name
     if not folder.exists():
-        site = draft / "site"
+        site = staging / "site"
         install_dependencies(lock, site, machine, python_version)
         compile_folder(site, python_version, "/opt/rucket/site")
         site.rename(folder)

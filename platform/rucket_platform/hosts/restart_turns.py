@@ -11,46 +11,44 @@ if TYPE_CHECKING:
     from collections.abc import Iterator
 
 
-class RollingRestarts:
+class RestartLock:
     """A lock that lets one node restart at a time, region by region.
 
     Attributes:
-        stopped: For each stack whose rolling update has halted, the node that failed.
+        failed_nodes: For each stack whose rolling update has halted, the node that failed.
     """
 
     def __init__(self) -> None:
-        self._turn = threading.Condition()
-        self._is_taken = False
+        self._condition = threading.Condition()
+        self._is_held = False
         self._region = ("", "")
         self._waiting: Counter[tuple[str, str]] = Counter()
-        self.stopped: dict[str, str] = {}
+        self.failed_nodes: dict[str, str] = {}
 
     @property
     def waiting_count(self) -> int:
         """The number of nodes that are waiting to restart."""
-        with self._turn:
+        with self._condition:
             return self._waiting.total()
 
     @contextmanager
-    def take(self, region: tuple[str, str]) -> Iterator[None]:
+    def acquire(self, region: tuple[str, str]) -> Iterator[None]:
         """Wait until a node of `region` may restart, and hold the lock during the block.
 
         Nodes of the region that held the lock last have priority.
         """
 
         def is_next() -> bool:
-            return not self._is_taken and (
-                region == self._region or not self._waiting[self._region]
-            )
+            return not self._is_held and (region == self._region or not self._waiting[self._region])
 
-        with self._turn:
+        with self._condition:
             self._waiting[region] += 1
-            self._turn.wait_for(is_next)
+            self._condition.wait_for(is_next)
             self._waiting[region] -= 1
-            self._is_taken, self._region = True, region
+            self._is_held, self._region = True, region
         try:
             yield
         finally:
-            with self._turn:
-                self._is_taken = False
-                self._turn.notify_all()
+            with self._condition:
+                self._is_held = False
+                self._condition.notify_all()

@@ -19,7 +19,7 @@ _UNIT = resource("systemd/rucket.service")
 _PROGRAM = "/opt/rucket/bin/rucket"
 _STATE_DIRECTORY = "/var/lib/rucket"
 _AFTER = "After=network-online.target"
-_OF_USER = ("User=", "StateDirectory", "UMask=")
+_USER_DIRECTIVES = ("User=", "StateDirectory", "UMask=")
 # The plus sign runs the check as root and outside the sandbox.
 _MOUNT_CHECK = f"ExecStartPre=+/bin/sh {SETTINGS / MOUNT_CHECK_NAME}"
 
@@ -81,11 +81,11 @@ def _access_line(directory: Directory) -> str:
 def _in_container(text: str, engine: str, *, has_low_ports: bool) -> str:
     """Remove systemd's sandbox. The engine runs as root and confines the server itself."""
     service, _, hardening = text.partition("\nNoNewPrivileges=")
-    kept = [line for line in service.splitlines() if not line.startswith(_OF_USER)]
+    lines = [line for line in service.splitlines() if not line.startswith(_USER_DIRECTIVES)]
     if has_low_ports:
-        kept.append(f"Environment={LOW_PORTS_VARIABLE}=1")
+        lines.append(f"Environment={LOW_PORTS_VARIABLE}=1")
     install = hardening[hardening.index("[Install]") :]
-    text = "\n".join([*kept, container_lines(engine, SERVICE), install])
+    text = "\n".join([*lines, container_lines(engine, SERVICE), install])
     return text.replace(_AFTER, f"{_AFTER} docker.service", 1) if engine == "docker" else text
 
 

@@ -15,7 +15,7 @@ from rich.console import Console
 from rucket_platform.clients.container_engine import connect_engine
 from rucket_platform.errors import PlatformError
 from rucket_platform.image.build import BuiltImage, ImagePlan, build
-from rucket_platform.image.context import ARCHITECTURES, ContextPlan, lay_out
+from rucket_platform.image.context import ARCHITECTURES, ContextPlan, prepare_context
 from rucket_platform.installation import user_cache
 from rucket_platform.invocation import command
 from rucket_platform.resources import checkout
@@ -34,10 +34,10 @@ def main(arguments: list[str] | None = None) -> int:
     except PlatformError as error:
         print(f"error: {error}", file=sys.stderr)  # noqa: T201 -- a command's output
         return 1
-    own = image.size_bytes - image.base_size_bytes
+    added_bytes = image.size_bytes - image.base_size_bytes
     print(  # noqa: T201 -- a command's output
-        f"{image.tag}: {image.size_bytes / _MEBIBYTE:.0f} MiB, including {own / _MEBIBYTE:.0f} "
-        f"MiB on top of the base image {options.base} ({image.id})"
+        f"{image.tag}: {image.size_bytes / _MEBIBYTE:.0f} MiB, including "
+        f"{added_bytes / _MEBIBYTE:.0f} MiB on top of the base image {options.base} ({image.id})"
     )
     return 0
 
@@ -46,9 +46,9 @@ def _build(options: argparse.Namespace) -> BuiltImage:
     progress = Progress(Console(stderr=True))
     client = connect_engine()
     try:
-        with progress.step("preparing wheels", usually="15 seconds") as show:
+        with progress.step("preparing wheels", typical_duration="15 seconds") as show:
             context = ContextPlan(options.directory, options.arch)
-            version = lay_out(context, show)
+            version = prepare_context(context, show)
         plan = ImagePlan(
             context=options.directory,
             tag=options.tag,
@@ -56,7 +56,7 @@ def _build(options: argparse.Namespace) -> BuiltImage:
             architecture=options.arch,
             arguments={"VERSION": version, "REVISION": _revision()},
         )
-        with progress.step("building the image", usually="5 seconds") as show:
+        with progress.step("building the image", typical_duration="5 seconds") as show:
             return build(client, plan, show)
     finally:
         client.close()
@@ -70,13 +70,13 @@ def _revision() -> str:
         return str(origin.get("vcs_info", {}).get("commit_id", ""))
     git = ["git", "-C", str(repository), "describe", "--always", "--dirty", "--abbrev=40"]
     try:
-        done = subprocess.run(git, capture_output=True, text=True, timeout=30, check=False)
+        result = subprocess.run(git, capture_output=True, text=True, timeout=30, check=False)
     except (OSError, subprocess.TimeoutExpired):
         return ""
-    return done.stdout.strip() if done.returncode == 0 else ""
+    return result.stdout.strip() if result.returncode == 0 else ""
 
 
-def _own_architecture() -> str:
+def _local_architecture() -> str:
     machine = platform.machine()
     known = {wheel: name for name, wheel in ARCHITECTURES.items()} | {"arm64": "arm64"}
     return known.get(machine, machine)
@@ -88,7 +88,7 @@ def _parser() -> argparse.ArgumentParser:
         "--base", default=_DEFAULT_BASE, help="base image, which must include Python 3.11"
     )
     parser.add_argument("--tag", default=_DEFAULT_TAG, help="name of the image")
-    parser.add_argument("--arch", default=_own_architecture(), choices=sorted(ARCHITECTURES))
+    parser.add_argument("--arch", default=_local_architecture(), choices=sorted(ARCHITECTURES))
     repository = checkout()
     context = (user_cache() if repository is None else repository / "dist") / "image"
     parser.add_argument("--directory", type=Path, default=context, help="build context")

@@ -15,7 +15,7 @@ if TYPE_CHECKING:
 
     from docker import DockerClient
 
-_LAST_LINES = 10
+_TAIL_LINES = 10
 
 
 @dataclass(frozen=True, slots=True)
@@ -46,7 +46,7 @@ class BuiltImage:
     base_size_bytes: int
 
 
-def build(client: DockerClient, plan: ImagePlan, say: Callable[[str], None]) -> BuiltImage:
+def build(client: DockerClient, plan: ImagePlan, report: Callable[[str], None]) -> BuiltImage:
     """Build the image.
 
     Raises:
@@ -62,7 +62,7 @@ def build(client: DockerClient, plan: ImagePlan, say: Callable[[str], None]) -> 
             forcerm=True,
             decode=True,
         )
-        _follow(response, say)
+        _stream_output(response, report)
         image = client.images.get(plan.tag)
         base = client.images.get(plan.base)
     except APIError as error:
@@ -77,11 +77,11 @@ def build(client: DockerClient, plan: ImagePlan, say: Callable[[str], None]) -> 
     )
 
 
-def _follow(response: Iterable[dict[str, Any]], report: Callable[[str], None]) -> None:
+def _stream_output(response: Iterable[dict[str, Any]], report: Callable[[str], None]) -> None:
     lines: list[str] = []
     for event in response:
         if "error" in event:
-            last = "\n".join([*lines[-_LAST_LINES:], str(event["error"]).strip()])
+            last = "\n".join([*lines[-_TAIL_LINES:], str(event["error"]).strip()])
             raise ImageError(f"the container engine could not build the image:\n{last}")
         line = str(event.get("stream") or event.get("status") or "").strip()
         if line:

@@ -22,7 +22,7 @@ from rucket_platform.image.packages import (
     compile_folder,
     install_dependencies,
     install_rucket,
-    make_public,
+    make_world_readable,
 )
 from rucket_platform.resources import product_version, resource
 
@@ -37,9 +37,9 @@ ARCHITECTURES = {"amd64": "x86_64", "arm64": "aarch64"}
 """Maps the engine's architecture names to the names in wheel tags."""
 
 _PROGRAMS = ("rucket", "minio", "mc.py", "curl.py")
-_OWN_FILES = ("Dockerfile", "rucket.toml", *_PROGRAMS)
-_STAMP = "site.sha256"
-_PLACE = "/opt/rucket"
+_IMAGE_FILES = ("Dockerfile", "rucket.toml", *_PROGRAMS)
+_DIGEST_FILE = "site.sha256"
+_INSTALL_PATH = "/opt/rucket"
 
 
 @dataclass(frozen=True, slots=True)
@@ -57,7 +57,7 @@ class ContextPlan:
     python_version: tuple[int, int] = PYTHON_VERSION
 
 
-def lay_out(plan: ContextPlan, say: Callable[[str], None]) -> str:
+def prepare_context(plan: ContextPlan, report: Callable[[str], None]) -> str:
     """Prepare the build context and return Rucket's version.
 
     Installed dependencies are reused if the lock file and the architecture are unchanged.
@@ -67,36 +67,36 @@ def lay_out(plan: ContextPlan, say: Callable[[str], None]) -> str:
     """
     plan.directory.mkdir(parents=True, exist_ok=True)
     source = resource("image")
-    for name in _OWN_FILES:
+    for name in _IMAGE_FILES:
         shutil.copy(source / name, plan.directory / name)
     (plan.directory / "data").mkdir(exist_ok=True)
-    _install_dependencies(plan, say)
-    say("Rucket")
+    _install_dependencies(plan, report)
+    report("Rucket")
     _install_rucket(plan, source)
     for name in _PROGRAMS:
         (plan.directory / name).chmod(0o755)
-    for name in (*_OWN_FILES, "site", "app", "data"):
-        make_public(plan.directory / name)
+    for name in (*_IMAGE_FILES, "site", "app", "data"):
+        make_world_readable(plan.directory / name)
     return product_version()
 
 
 def _install_dependencies(plan: ContextPlan, report: Callable[[str], None]) -> None:
     lock = resource("locks/server.txt")
     target = f"{plan.architecture} {plan.python_version} {sys.version_info[:2]}"
-    wanted = hashlib.sha256(f"{target}\n{lock.read_text()}".encode()).hexdigest()
-    stamp, site = plan.directory / _STAMP, plan.directory / "site"
-    if stamp.exists() and stamp.read_text() == wanted:
+    digest = hashlib.sha256(f"{target}\n{lock.read_text()}".encode()).hexdigest()
+    digest_file, site = plan.directory / _DIGEST_FILE, plan.directory / "site"
+    if digest_file.exists() and digest_file.read_text() == digest:
         report("dependencies are already installed")
         return
     report("dependencies")
-    stamp.unlink(missing_ok=True)
+    digest_file.unlink(missing_ok=True)
     install_dependencies(lock, site, ARCHITECTURES[plan.architecture], plan.python_version)
-    compile_folder(site, plan.python_version, _PLACE)
-    stamp.write_text(wanted)
+    compile_folder(site, plan.python_version, _INSTALL_PATH)
+    digest_file.write_text(digest)
 
 
 def _install_rucket(plan: ContextPlan, source: Path) -> None:
     app = plan.directory / "app"
     install_rucket(app)
     shutil.copy(source / "healthcheck.py", app)
-    compile_folder(app, plan.python_version, _PLACE)
+    compile_folder(app, plan.python_version, _INSTALL_PATH)

@@ -29,8 +29,11 @@ def add_index(layout: Path, architectures: Iterable[str], name: str) -> str:
         ImageError: An image was built for a different architecture than its name indicates.
     """
     contents = json.loads((layout / "index.json").read_bytes())
-    named = {entry["annotations"][_NAME]: entry for entry in contents["manifests"]}
-    manifests = [_with_platform(layout, named[one], one) for one in architectures]
+    by_name = {entry["annotations"][_NAME]: entry for entry in contents["manifests"]}
+    manifests = [
+        _with_platform(layout, by_name[architecture], architecture)
+        for architecture in architectures
+    ]
     index = json.dumps({"schemaVersion": 2, "mediaType": _INDEX_TYPE, "manifests": manifests})
     digest = f"sha256:{hashlib.sha256(index.encode()).hexdigest()}"
     size = _blob(layout, digest).write_bytes(index.encode())

@@ -19,7 +19,7 @@ from rucket_platform.tools.build_process import run_build
 # Platform tags that work with both old and new C libraries. Debian 12 has glibc 2.36.
 _PLATFORM_TAGS = ("manylinux_2_28", "manylinux_2_17", "manylinux2014")
 # The server does not need type stubs or the sources of compiled modules.
-_NOT_NEEDED = ("*.pyi", "*.pyx", "*.pxd", "*.c", "*.h")
+_PRUNED_PATTERNS = ("*.pyi", "*.pyx", "*.pxd", "*.c", "*.h")
 _PIP_TIMEOUT_S = 600
 _METADATA = """Metadata-Version: 2.4
 Name: rucket
@@ -108,9 +108,9 @@ def public_mode(mode: int) -> int:
     return 0o755 if mode & stat.S_IXUSR else 0o644
 
 
-def make_public(top: Path) -> None:
+def make_world_readable(root: Path) -> None:
     """Apply `public_mode` to a file, or to a directory and everything below it."""
-    for path in (top, *top.rglob("*")):
+    for path in (root, *root.rglob("*")):
         path.chmod(public_mode(path.stat().st_mode))
 
 
@@ -131,16 +131,16 @@ def compile_folder(folder: Path, python_version: tuple[int, int], destination: s
     # Use unchecked hashes, because copying may not preserve the sources' modification times.
     command = [sys.executable, "-m", "compileall", "-q", "-j", "0"]
     options = ["--invalidation-mode", "unchecked-hash", "-s", str(folder), "-p", destination]
-    done = subprocess.run(
+    result = subprocess.run(
         [*command, *options, str(folder)],
         capture_output=True,
         text=True,
         timeout=_PIP_TIMEOUT_S,
         check=False,
     )
-    if done.returncode != 0:
+    if result.returncode != 0:
         raise ImageError(
-            "bytecode compilation failed:\n" + "\n".join(done.stdout.splitlines()[-15:])
+            "bytecode compilation failed:\n" + "\n".join(result.stdout.splitlines()[-15:])
         )
 
 
@@ -162,7 +162,7 @@ def _pip(*arguments: str | Path) -> None:
 
 def _prune(site: Path) -> None:
     remove(site / "bin")
-    for pattern in _NOT_NEEDED:
+    for pattern in _PRUNED_PATTERNS:
         for path in site.rglob(pattern):
             path.unlink()
     for tests in [path for path in site.rglob("tests") if path.is_dir()]:

@@ -84,12 +84,12 @@ def assemble(directory: Path, repository: str) -> str:
             "ghcr.io/owner/rucket."
         )
     release, layout = directory / "release", directory / "oci"
-    for name in ("rucket", *(f"rucket-image-{one}" for one in ARCHITECTURES)):
+    for name in ("rucket", *(f"rucket-image-{architecture}" for architecture in ARCHITECTURES)):
         check_sbom(release / f"{name}.cdx.json")
     remove(layout)
-    for one in ARCHITECTURES:
-        archive = directory / "images" / f"rucket-{one}.tar"
-        _run("skopeo", "copy", f"docker-archive:{archive}", f"oci:{layout}:{one}")
+    for architecture in ARCHITECTURES:
+        archive = directory / "images" / f"rucket-{architecture}.tar"
+        _run("skopeo", "copy", f"docker-archive:{archive}", f"oci:{layout}:{architecture}")
     # The digest is part of the tag because the chart's `image.digest` would override a user's tag.
     tag = f"{product_version()}@{add_index(layout, ARCHITECTURES, 'release')}"
     package_chart(ensure_helm(Progress(Console(stderr=True))), repository, tag, release)
@@ -98,10 +98,12 @@ def assemble(directory: Path, repository: str) -> str:
 
 
 def _run(*command: str | Path) -> str:
-    done = subprocess.run(command, capture_output=True, text=True, timeout=_TIMEOUT_S, check=False)
-    if done.returncode != 0:
-        raise ImageError(f"{command[0]} {command[1]} failed:\n{done.stdout}{done.stderr}")
-    return done.stdout
+    result = subprocess.run(
+        command, capture_output=True, text=True, timeout=_TIMEOUT_S, check=False
+    )
+    if result.returncode != 0:
+        raise ImageError(f"{command[0]} {command[1]} failed:\n{result.stdout}{result.stderr}")
+    return result.stdout
 
 
 def main() -> int:

@@ -17,11 +17,11 @@ def main() -> None:
     gc.disable()
     from rucket_platform.provider.plugin import serve  # noqa: PLC0415
     from rucket_platform.provider.rucket_provider import RucketProvider  # noqa: PLC0415
-    from rucket_platform.substrates.by_image import ByImage  # noqa: PLC0415
+    from rucket_platform.substrates.by_image import LocalSubstrate  # noqa: PLC0415
 
     gc.freeze()
     gc.enable()
-    serve(RucketProvider(ByImage()), sys.argv[1:])
+    serve(RucketProvider(LocalSubstrate()), sys.argv[1:])
 
 
 if __name__ == "__main__":

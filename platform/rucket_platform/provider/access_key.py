@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING
 from rucket_platform.clients.admin import AccessKeyPair, AdminClient
 from rucket_platform.errors import AdminApiError, ResourceRefused, ServerUnreachable
 from rucket_platform.provider.properties import UNKNOWN, Properties
-from rucket_platform.provider.resource_kind import Effect, Found, changed, require_connection
+from rucket_platform.provider.resource_kind import Effect, ReadResult, changed, require_connection
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -60,19 +60,19 @@ class AccessKeyKind:
         connection = require_connection(self._connection)
         admin = AdminClient(connection)
         user = inputs["user"]
-        key = _derived(connection, user, inputs["number"])
+        key = _derive_key(connection, user, inputs["number"])
         record = admin.find_user(user)
         if record is None:
             raise ResourceRefused(f"cannot create an access key, because there is no user {user}")
         if key.access_key_id not in record.access_key_ids:
-            _give(admin, user, key)
+            _add_key(admin, user, key)
         return f"{user}/{key.access_key_id}", {
             **inputs,
             "access_key_id": key.access_key_id,
             "secret_access_key": key.secret_access_key,
         }
 
-    def read(self, resource_id: str, state: Properties, inputs: Properties) -> Found | None:
+    def read(self, resource_id: str, state: Properties, inputs: Properties) -> ReadResult | None:
         """Check that the key exists. If the region is down, keep the recorded state.
 
         The server reveals a secret only at creation, so an imported key has no secret.
@@ -83,12 +83,12 @@ class AccessKeyKind:
         except ServerUnreachable:
             if not state:
                 raise
-            return Found(state, inputs)
+            return ReadResult(state, inputs)
         if record is None or access_key_id not in record.access_key_ids:
             return None
         if state:
-            return Found(state, inputs)
-        return Found({"user": user, "access_key_id": access_key_id}, {"user": user})
+            return ReadResult(state, inputs)
+        return ReadResult({"user": user, "access_key_id": access_key_id}, {"user": user})
 
     def update(self, resource_id: str, state: Properties, inputs: Properties) -> Properties:
         """Record the new inputs. The key itself never changes in place."""
@@ -103,7 +103,7 @@ class AccessKeyKind:
         admin.delete_access_key(user, access_key_id)
 
 
-def _give(admin: AdminClient, user: str, key: AccessKeyPair) -> None:
+def _add_key(admin: AdminClient, user: str, key: AccessKeyPair) -> None:
     try:
         admin.create_access_key(user, key)
     except AdminApiError:
@@ -113,16 +113,16 @@ def _give(admin: AdminClient, user: str, key: AccessKeyPair) -> None:
             raise
 
 
-def _derived(connection: Connection, user: str, number: int) -> AccessKeyPair:
+def _derive_key(connection: Connection, user: str, number: int) -> AccessKeyPair:
     """Derive a key pair, skipping secrets that start with `-` and would be parsed as options.
 
     Each attempt also has a different key ID, because an earlier release may have created the
     skipped pair.
     """
 
-    def digest(half: str, attempt: int) -> bytes:
+    def digest(purpose: str, attempt: int) -> bytes:
         version = "1" if attempt == 1 else f"1, attempt {attempt}"
-        message = f"rucket access key, format {version}\0{half}\0{number}\0{user}"
+        message = f"rucket access key, format {version}\0{purpose}\0{number}\0{user}"
         return hmac.digest(connection.secret_access_key.encode(), message.encode(), hashlib.sha256)
 
     attempt = 1

@@ -17,9 +17,9 @@ if TYPE_CHECKING:
 
     from cryptography.hazmat.primitives.asymmetric.types import PrivateKeyTypes
 
-_AUTHORITY_LIFE = dt.timedelta(days=20 * 365)
-_LIFE = dt.timedelta(days=365)
-_CLOCKS_APART = dt.timedelta(hours=1)
+_CA_LIFETIME = dt.timedelta(days=20 * 365)
+_CERTIFICATE_LIFETIME = dt.timedelta(days=365)
+_CLOCK_SKEW = dt.timedelta(hours=1)
 
 
 @dataclass(frozen=True, slots=True)
@@ -30,60 +30,64 @@ class Identity:
     key: str = field(repr=False)
 
 
-def make_authority(title: str) -> Identity:
+def create_ca(common_name: str) -> Identity:
     """Create a self-signed CA."""
-    name = x509.Name([x509.NameAttribute(x509.NameOID.COMMON_NAME, title)])
-    return _authority(name, ec.generate_private_key(ec.SECP256R1()))
+    name = x509.Name([x509.NameAttribute(x509.NameOID.COMMON_NAME, common_name)])
+    return _self_signed_ca(name, ec.generate_private_key(ec.SECP256R1()))
 
 
-def renew_authority(before: Identity) -> Identity:
+def renew_ca(previous: Identity) -> Identity:
     """Issue a new CA certificate with the same name and key.
 
     Clients that trust the previous CA certificate also trust the certificates issued afterwards.
     """
-    return _authority(_read(before.certificate).subject, _private_key(before.key))
+    return _self_signed_ca(_read(previous.certificate).subject, _private_key(previous.key))
 
 
-def _authority(name: x509.Name, key: ec.EllipticCurvePrivateKey) -> Identity:
+def _self_signed_ca(name: x509.Name, key: ec.EllipticCurvePrivateKey) -> Identity:
     builder = (
-        _builder(name, key.public_key(), _AUTHORITY_LIFE)
+        _builder(name, key.public_key(), _CA_LIFETIME)
         .issuer_name(name)
         .add_extension(x509.BasicConstraints(ca=True, path_length=0), critical=True)
-        .add_extension(_usage(is_authority=True), critical=True)
+        .add_extension(_usage(is_ca=True), critical=True)
     )
-    return _signed(builder, key, key)
+    return _sign(builder, key, key)
 
 
-def issue(authority: Identity, names: Iterable[str]) -> Identity:
+def issue(ca: Identity, names: Iterable[str]) -> Identity:
     """Issue a server certificate that is valid for `names`."""
-    key, signing_key = ec.generate_private_key(ec.SECP256R1()), _private_key(authority.key)
-    issuer = _read(authority.certificate)
-    listed = list(dict.fromkeys(names))
-    title = x509.Name([x509.NameAttribute(x509.NameOID.COMMON_NAME, listed[0][:64])])
+    key, signing_key = ec.generate_private_key(ec.SECP256R1()), _private_key(ca.key)
+    issuer = _read(ca.certificate)
+    unique_names = list(dict.fromkeys(names))
+    subject = x509.Name([x509.NameAttribute(x509.NameOID.COMMON_NAME, unique_names[0][:64])])
     identifier = x509.AuthorityKeyIdentifier.from_issuer_public_key(signing_key.public_key())
     builder = (
-        _builder(title, key.public_key(), _LIFE)
+        _builder(subject, key.public_key(), _CERTIFICATE_LIFETIME)
         .issuer_name(issuer.subject)
         .add_extension(x509.BasicConstraints(ca=False, path_length=None), critical=True)
-        .add_extension(_usage(is_authority=False), critical=True)
+        .add_extension(_usage(is_ca=False), critical=True)
         .add_extension(x509.ExtendedKeyUsage([ExtendedKeyUsageOID.SERVER_AUTH]), critical=False)
-        .add_extension(x509.SubjectAlternativeName(map(_general_name, listed)), critical=False)
+        .add_extension(
+            x509.SubjectAlternativeName(map(_general_name, unique_names)), critical=False
+        )
         .add_extension(identifier, critical=False)
     )
-    return _signed(builder, key, signing_key)
+    return _sign(builder, key, signing_key)
 
 
-def is_due(certificate: str) -> bool:
+def needs_renewal(certificate: str) -> bool:
     """Return whether a certificate is past half of its lifetime and should be renewed."""
     found = _read(certificate)
-    half = found.not_valid_before_utc + (found.not_valid_after_utc - found.not_valid_before_utc) / 2
-    return dt.datetime.now(dt.UTC) > half
+    midpoint = (
+        found.not_valid_before_utc + (found.not_valid_after_utc - found.not_valid_before_utc) / 2
+    )
+    return dt.datetime.now(dt.UTC) > midpoint
 
 
-def certificate_problem(given: Identity, names: Iterable[str]) -> str:
+def certificate_problem(identity: Identity, names: Iterable[str]) -> str:
     """Return why a user-supplied certificate is invalid for `names`, or an empty string."""
     try:
-        certificate, key = _read(given.certificate), _any_private_key(given.key)
+        certificate, key = _read(identity.certificate), _any_private_key(identity.key)
     except (ValueError, TypeError) as error:
         return (
             f"can't be read: {error}. The certificate and the key must be in PEM format, and the "
@@ -99,19 +103,19 @@ def certificate_problem(given: Identity, names: Iterable[str]) -> str:
         return "has no host in its subjectAltName, so clients would reject it"
     hosts = extension.value.get_values_for_type(x509.DNSName)
     addresses = extension.value.get_values_for_type(x509.IPAddress)
-    known = {*hosts, *map(str, addresses)}
+    valid_names = {*hosts, *map(str, addresses)}
     for name in names:
         wildcard = "*." + name.partition(".")[2]
-        if name not in known and (_is_address(name) or wildcard not in known):
+        if name not in valid_names and (_is_address(name) or wildcard not in valid_names):
             return (
                 f"is not valid for {name}, which clients use to reach a node. It is valid for "
-                f"{', '.join(sorted(known)) or 'no names'}"
+                f"{', '.join(sorted(valid_names)) or 'no names'}"
             )
     return ""
 
 
 def _builder(
-    subject: x509.Name, key: ec.EllipticCurvePublicKey, life: dt.timedelta
+    subject: x509.Name, key: ec.EllipticCurvePublicKey, lifetime: dt.timedelta
 ) -> x509.CertificateBuilder:
     now = dt.datetime.now(dt.UTC)
     return (
@@ -119,13 +123,13 @@ def _builder(
         .subject_name(subject)
         .public_key(key)
         .serial_number(x509.random_serial_number())
-        .not_valid_before(now - _CLOCKS_APART)
-        .not_valid_after(now + life)
+        .not_valid_before(now - _CLOCK_SKEW)
+        .not_valid_after(now + lifetime)
         .add_extension(x509.SubjectKeyIdentifier.from_public_key(key), critical=False)
     )
 
 
-def _signed(
+def _sign(
     builder: x509.CertificateBuilder,
     key: ec.EllipticCurvePrivateKey,
     signing_key: ec.EllipticCurvePrivateKey,
@@ -136,11 +140,11 @@ def _signed(
     return Identity(certificate.decode(), text.decode())
 
 
-def _usage(*, is_authority: bool) -> x509.KeyUsage:
+def _usage(*, is_ca: bool) -> x509.KeyUsage:
     return x509.KeyUsage(
-        digital_signature=not is_authority,
-        key_cert_sign=is_authority,
-        crl_sign=is_authority,
+        digital_signature=not is_ca,
+        key_cert_sign=is_ca,
+        crl_sign=is_ca,
         content_commitment=False,
         key_encipherment=False,
         data_encipherment=False,

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 
 from rucket_platform.clients.s3 import Buckets
 from rucket_platform.errors import ResourceRefused, ServerUnreachable
-from rucket_platform.provider.resource_kind import Effect, Found, changed, require_connection
+from rucket_platform.provider.resource_kind import Effect, ReadResult, changed, require_connection
 from rucket_platform.topology import BUCKET_SETTINGS
 
 if TYPE_CHECKING:
@@ -54,19 +54,19 @@ class BucketKind:
             buckets.configure(inputs["bucket"], _declared(inputs))
         return inputs["bucket"], dict(inputs)
 
-    def read(self, resource_id: str, state: Properties, inputs: Properties) -> Found | None:
+    def read(self, resource_id: str, state: Properties, inputs: Properties) -> ReadResult | None:
         """Read the bucket's declared settings. If the region is down, keep the recorded state."""
         try:
             with self._buckets() as buckets:
                 if not buckets.exists(resource_id):
                     return None
-                seen = buckets.settings(resource_id, _declared(inputs))
+                observed = buckets.settings(resource_id, _declared(inputs))
         except ServerUnreachable:
             if not state:
                 raise
-            return Found(state, inputs)
+            return ReadResult(state, inputs)
         declared = inputs if state else {"bucket": resource_id, "force_destroy": False}
-        return Found({**declared, **seen}, declared)
+        return ReadResult({**declared, **observed}, declared)
 
     def update(self, resource_id: str, state: Properties, inputs: Properties) -> Properties:
         """Apply the changed settings. `force_destroy` is stored only in the Pulumi state."""

@@ -14,13 +14,13 @@ from rucket_platform.errors import ResourceRefused
 from rucket_platform.provider.authority import (
     Identity,
     certificate_problem,
-    is_due,
+    create_ca,
     issue,
-    make_authority,
-    renew_authority,
+    needs_renewal,
+    renew_ca,
 )
 from rucket_platform.provider.properties import UNKNOWN, Properties, is_unknown
-from rucket_platform.provider.resource_kind import Effect, Found, changed
+from rucket_platform.provider.resource_kind import Effect, ReadResult, changed
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -48,13 +48,13 @@ class CertificatesKind:
 
     def check(self, inputs: Properties) -> dict[str, str]:
         """Verify that clients would accept a user-supplied certificate."""
-        given = _given(inputs)
-        if given is None:
+        supplied = _supplied_identity(inputs)
+        if supplied is None:
             return {}
         # The names of machines that do not exist yet are checked once they are known.
         known = [names for names in inputs["names"].values() if not is_unknown(names)]
         names = dict.fromkeys(name for names in known for name in names[:1])
-        reason = certificate_problem(given, names)
+        reason = certificate_problem(supplied, names)
         return {"given_certificate": reason} if reason else {}
 
     def diff(self, state: Properties, inputs: Properties) -> dict[str, Effect]:
@@ -64,16 +64,16 @@ class CertificatesKind:
 
     def preview(self, state: Properties, inputs: Properties) -> Properties:
         """Predict the state. Certificates that have yet to be issued are unknown."""
-        if _given(inputs) is not None:
-            return self._ensured(state, inputs)
+        if _supplied_identity(inputs) is not None:
+            return self._ensure(state, inputs)
         known = {key: state.get(key) or UNKNOWN for key in ("authority", "authority_key")}
         return {**inputs, **known, "issued": UNKNOWN}
 
     def create(self, inputs: Properties) -> tuple[str, Properties]:
         """Use the supplied certificate, or issue a certificate for each node."""
-        return inputs["stack"], self._ensured({}, inputs)
+        return inputs["stack"], self._ensure({}, inputs)
 
-    def read(self, resource_id: str, state: Properties, inputs: Properties) -> Found | None:
+    def read(self, resource_id: str, state: Properties, inputs: Properties) -> ReadResult | None:
         """Check whether any certificate is due for renewal."""
         if not state:
             raise ResourceRefused(
@@ -82,56 +82,59 @@ class CertificatesKind:
         texts = []
         if state.get("authority_key") is not None:  # The user renews supplied certificates.
             issued = state["issued"].values()
-            texts = [state["authority"], *(one["certificate"] for one in issued)]
-        return Found({**state, "renewal": "due" if any(map(is_due, texts)) else "not due"}, inputs)
+            texts = [state["authority"], *(entry["certificate"] for entry in issued)]
+        return ReadResult(
+            {**state, "renewal": "due" if any(map(needs_renewal, texts)) else "not due"}, inputs
+        )
 
     def update(self, resource_id: str, state: Properties, inputs: Properties) -> Properties:
         """Issue the certificates that are new or due, and keep the rest."""
         del resource_id
-        return self._ensured(state, inputs)
+        return self._ensure(state, inputs)
 
     def delete(self, resource_id: str, state: Properties) -> None:
         """Do nothing, because the resource exists only in the state."""
 
-    def _ensured(self, state: Properties, inputs: Properties) -> Properties:
-        given = _given(inputs)
-        if given is not None:
-            issued = dict.fromkeys(inputs["names"], _properties(given))
+    def _ensure(self, state: Properties, inputs: Properties) -> Properties:
+        supplied = _supplied_identity(inputs)
+        if supplied is not None:
+            issued = dict.fromkeys(inputs["names"], _properties(supplied))
             return {**inputs, "authority": inputs.get("given_authority"), "issued": issued}
-        authority, before = _authority(state, inputs["stack"]), _issued_before(state, inputs)
-        more = [*(inputs.get("more_names") or ()), *_LOOPBACK]
+        ca, reusable = _ensure_ca(state, inputs["stack"]), _reusable_certificates(state, inputs)
+        shared_names = [*(inputs.get("more_names") or ()), *_LOOPBACK]
         issued = {
-            node: before.get(node) or _properties(issue(authority, [*names, *more]))
+            node: reusable.get(node) or _properties(issue(ca, [*names, *shared_names]))
             for node, names in inputs["names"].items()
         }
         return {
             **inputs,
-            "authority": authority.certificate,
-            "authority_key": authority.key,
+            "authority": ca.certificate,
+            "authority_key": ca.key,
             "issued": issued,
         }
 
 
-def _given(inputs: Properties) -> Identity | None:
+def _supplied_identity(inputs: Properties) -> Identity | None:
     certificate, key = inputs.get("given_certificate"), inputs.get("given_key")
     return None if certificate is None or key is None else Identity(certificate, key)
 
 
-def _authority(state: Properties, stack: str) -> Identity:
+def _ensure_ca(state: Properties, stack: str) -> Identity:
     if state.get("authority_key") is None:
-        return make_authority(f"Rucket, stack {stack}")
+        return create_ca(f"Rucket, stack {stack}")
     known = Identity(state["authority"], state["authority_key"])
-    return renew_authority(known) if is_due(known.certificate) else known
+    return renew_ca(known) if needs_renewal(known.certificate) else known
 
 
-def _issued_before(state: Properties, inputs: Properties) -> dict[str, dict[str, str]]:
+def _reusable_certificates(state: Properties, inputs: Properties) -> dict[str, dict[str, str]]:
     """Return the previously issued certificates that can be reused."""
     if state.get("authority_key") is None or changed(("more_names",), state, inputs):
         return {}
     return {
-        node: one
-        for node, one in state["issued"].items()
-        if state["names"][node] == inputs["names"].get(node) and not is_due(one["certificate"])
+        node: entry
+        for node, entry in state["issued"].items()
+        if state["names"][node] == inputs["names"].get(node)
+        and not needs_renewal(entry["certificate"])
     }
 
 

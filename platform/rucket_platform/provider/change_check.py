@@ -13,11 +13,11 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any
 
 from rucket_platform.errors import ResourceRefused
-from rucket_platform.provider.data_guard import how_to_give_up
+from rucket_platform.provider.data_guard import discard_data_advice
 from rucket_platform.provider.engine_operation import is_destroying
 from rucket_platform.provider.region_layout import RegionLayout
 from rucket_platform.provider.region_leaving import lost_regions
-from rucket_platform.provider.resource_kind import Effect, Found, changed
+from rucket_platform.provider.resource_kind import Effect, ReadResult, changed
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -45,10 +45,10 @@ class _RecordKind:
         """Record the inputs."""
         return "record", dict(inputs)
 
-    def read(self, resource_id: str, state: Properties, inputs: Properties) -> Found | None:
+    def read(self, resource_id: str, state: Properties, inputs: Properties) -> ReadResult | None:
         """Return the recorded state."""
         del resource_id
-        return Found(state, inputs) if state else None
+        return ReadResult(state, inputs) if state else None
 
     def update(self, resource_id: str, state: Properties, inputs: Properties) -> Properties:
         """Record the new inputs."""
@@ -88,13 +88,13 @@ class RemovalGuardKind(_RecordKind):
         regions.
         """
         del resource_id
-        unnamed = sorted(set(state["regions"]) - lost_regions())
-        if unnamed and not is_destroying():
+        unconfirmed = sorted(set(state["regions"]) - lost_regions())
+        if unconfirmed and not is_destroying():
             raise ResourceRefused(
-                f"The Pulumi program no longer declares the deployment of {', '.join(unnamed)}, "
-                "so `up` would remove all of its nodes. No data was removed. Restore the "
-                "deployment under its previous name, or run `pulumi destroy`. "
-                f"{how_to_give_up(unnamed)}"
+                "The Pulumi program no longer declares the deployment of "
+                f"{', '.join(unconfirmed)}, so `up` would remove all of its nodes. No data was "
+                "removed. Restore the deployment under its previous name, or run `pulumi "
+                f"destroy`. {discard_data_advice(unconfirmed)}"
             )
 
 

@@ -39,7 +39,7 @@ class Change:
     properties: tuple[str, ...] = ()
 
 
-def _below(parent: str, *names: str) -> tuple[str, ...]:
+def _field_paths(parent: str, *names: str) -> tuple[str, ...]:
     return tuple(f"{parent}.{name}" for name in names)
 
 
@@ -65,8 +65,8 @@ SUBSTRATE = Change(
     "`up` cannot migrate data between local processes, hosts and Kubernetes, or to another state "
     "directory. Deploy a new region, and copy the objects to it.",
 )
-KUBERNETES_PLACE = Change(
-    _below(_PODS, "namespace", "context", "values"),
+KUBERNETES_LOCATION = Change(
+    _field_paths(_PODS, "namespace", "context", "values"),
     _REFUSED,
     "Changing the namespace, the Kubernetes cluster, `fullnameOverride` or "
     "`persistence.existingClaim` would start the pods on different volumes. Deploy a new region, "
@@ -80,7 +80,7 @@ MEMBERSHIP = Change(
     "second `up`.",
 )
 HOST_MOVE = Change(
-    (f"{_NODE}.host", *_below("hosts[]", "name", "address", "port")),
+    (f"{_NODE}.host", *_field_paths("hosts[]", "name", "address", "port")),
     _REFUSED,
     "A node's data stays on its machine. You can change a node's `host` only if "
     "`RUCKET_LOST_HOSTS` lists the old host, and only for a minority of the nodes at a time. "
@@ -121,7 +121,7 @@ CHANGES = (
     ),
     Change(
         (
-            *_below("hosts[]", "user", "jump_host", "host_key", "runtime"),
+            *_field_paths("hosts[]", "user", "jump_host", "host_key", "runtime"),
             f"{_DEVICE}.allow_root_disk",
             f"{_PODS}.endpoint",
         ),
@@ -131,38 +131,46 @@ CHANGES = (
     ),
     Change(
         (
-            *_below("endpoint", "port", "hosts"),
-            *_below("monitoring", "port", "grafana_port", "retention", "host", "alertmanagers"),
+            *_field_paths("endpoint", "port", "hosts"),
+            *_field_paths(
+                "monitoring", "port", "grafana_port", "retention", "host", "alertmanagers"
+            ),
         ),
         _IN_PLACE,
         "This change restarts the load balancer or Prometheus. If Prometheus moves to another "
         "host, its existing metrics are not copied.",
     ),
     Change(
-        _below(f"{_REGION}.buckets[]", "name", "force_destroy", *BUCKET_SETTINGS),
+        _field_paths(f"{_REGION}.buckets[]", "name", "force_destroy", *BUCKET_SETTINGS),
         _IN_PLACE,
         "`up` creates, configures and deletes buckets to match the stack file. To delete or "
         "rename a bucket that is not empty, first set `force_destroy: true` and run `up`.",
     ),
     Change(
-        _below(f"{_REGION}.users[]", "name", "display_name", "email", "access_keys", "policy"),
+        _field_paths(
+            f"{_REGION}.users[]", "name", "display_name", "email", "access_keys", "policy"
+        ),
         _IN_PLACE,
         "`up` creates, updates and deletes users and keys to match the stack file. A user who "
         "still owns buckets cannot be deleted.",
     ),
     Change(
-        _below(f"{_REGION}.users[]", "iam", "policies", "boundary", "tags"),
+        _field_paths(f"{_REGION}.users[]", "iam", "policies", "boundary", "tags"),
         _IN_PLACE,
         "Attached policies, permissions boundaries and tags are updated in place. Switching "
         "between an IAM user and a separate account creates a new user with new keys.",
     ),
     Change(
         (
-            *_below(f"{_REGION}.policies[]", "name", "document", "tags"),
-            *_below(f"{_REGION}.groups[]", "name", "members", "policy", "policies"),
-            *_below(f"{_REGION}.roles[]", "name", "trust_policy", "max_session_s", "description"),
-            *_below(f"{_REGION}.roles[]", "policy", "policies", "boundary", "tags"),
-            *_below(f"{_REGION}.oidc_providers[]", "url", "client_ids", "thumbprints", "tags"),
+            *_field_paths(f"{_REGION}.policies[]", "name", "document", "tags"),
+            *_field_paths(f"{_REGION}.groups[]", "name", "members", "policy", "policies"),
+            *_field_paths(
+                f"{_REGION}.roles[]", "name", "trust_policy", "max_session_s", "description"
+            ),
+            *_field_paths(f"{_REGION}.roles[]", "policy", "policies", "boundary", "tags"),
+            *_field_paths(
+                f"{_REGION}.oidc_providers[]", "url", "client_ids", "thumbprints", "tags"
+            ),
         ),
         _IN_PLACE,
         "`up` creates, updates and deletes IAM resources to match the stack file. Changing a "
@@ -172,10 +180,10 @@ CHANGES = (
     Change(
         (
             *("settings", f"{_REGION}.settings", f"{_NODE}.settings", "bind", "image"),
-            *_below(_NODE, "port", "metrics_port", "console_port", "geo_port"),
-            *_below(f"{_REGION}.credentials", "access_key_id", "secret_access_key"),
-            *_below(_DEVICE, "weight", "storage_classes", "draining"),
-            *("hosts[].location", *_below(_PODS, "values", "region_address")),
+            *_field_paths(_NODE, "port", "metrics_port", "console_port", "geo_port"),
+            *_field_paths(f"{_REGION}.credentials", "access_key_id", "secret_access_key"),
+            *_field_paths(_DEVICE, "weight", "storage_classes", "draining"),
+            *("hosts[].location", *_field_paths(_PODS, "values", "region_address")),
         ),
         _ROLLING,
         "The nodes restart one at a time and keep their data.",
@@ -191,12 +199,12 @@ CHANGES = (
         "and keep their data.",
     ),
     Change(
-        _below("tls", "names", "certificate", "key", "authority"),
+        _field_paths("tls", "names", "certificate", "key", "authority"),
         _ROLLING,
         "Nodes load a new certificate without a restart. Turning TLS on or off restarts them.",
     ),
     Change(
-        (f"{_NODE}.cluster_port", *_below("hosts[]", "address", "private_address", "port")),
+        (f"{_NODE}.cluster_port", *_field_paths("hosts[]", "address", "private_address", "port")),
         _ROLLING,
         "The nodes keep their data. If their peer addresses change, all nodes restart at the "
         "same time and the region is unavailable for a few seconds.",
@@ -230,7 +238,7 @@ CHANGES = (
     REGION_REMOVAL,
     S3_REGION,
     SUBSTRATE,
-    KUBERNETES_PLACE,
+    KUBERNETES_LOCATION,
     MEMBERSHIP,
     HOST_MOVE,
     SINGLE_DATA_DIRECTORY,

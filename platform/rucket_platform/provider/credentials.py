@@ -24,8 +24,8 @@ from typing import TYPE_CHECKING, Any
 from rucket_platform.errors import ResourceRefused
 from rucket_platform.provider.end_of_replication import REGIONS
 from rucket_platform.provider.properties import UNKNOWN, Properties, is_unknown
-from rucket_platform.provider.region_leaving import is_given_up
-from rucket_platform.provider.resource_kind import Effect, Found, changed
+from rucket_platform.provider.region_leaving import is_declared_lost
+from rucket_platform.provider.resource_kind import Effect, ReadResult, changed
 from rucket_platform.substrates.node_files import NodeFiles, write_private
 from rucket_platform.topology import MEMBER_COUNT_MIN, DataRemoval
 
@@ -74,12 +74,12 @@ class CredentialsKind:
         """Update in place. A new directory replaces the resource, except in Kubernetes."""
         in_place = changed(("data", "stored", "members", *_GIVEN), state, inputs)
         effects = dict.fromkeys(in_place, Effect.UPDATE)
-        moved = Effect.UPDATE if inputs.get("in_kubernetes") else Effect.REPLACE
-        return effects | dict.fromkeys(changed(("directory",), state, inputs), moved)
+        move_effect = Effect.UPDATE if inputs.get("in_kubernetes") else Effect.REPLACE
+        return effects | dict.fromkeys(changed(("directory",), state, inputs), move_effect)
 
     def preview(self, state: Properties, inputs: Properties) -> Properties:
         """Predict the state. Values that have yet to be generated are unknown."""
-        known = _known(state, Path(inputs["directory"]))
+        known = _merged_state(state, Path(inputs["directory"]))
         _require_enough_members(known, inputs)
         unknown = dict.fromkeys(_keys(inputs), UNKNOWN)
         return _state(inputs, {**unknown, **state, **given_pair(inputs)}, stored=True)
@@ -89,9 +89,9 @@ class CredentialsKind:
 
         If there are none, generate a new key pair.
         """
-        return inputs["directory"], self._ensured({}, inputs)
+        return inputs["directory"], self._ensure({}, inputs)
 
-    def read(self, resource_id: str, state: Properties, inputs: Properties) -> Found | None:
+    def read(self, resource_id: str, state: Properties, inputs: Properties) -> ReadResult | None:
         """Check whether the credentials file still matches the state."""
         stored = _stored(Path(inputs["directory"] if state else resource_id))
         if not state:
@@ -100,13 +100,13 @@ class CredentialsKind:
             imported = {"directory": resource_id, "data": DataRemoval.KEEP.value}
             if stored.get("members"):
                 imported["members"] = stored["members"]
-            return Found(_state(imported, stored, stored=True), imported)
-        return Found(_state(inputs, state, stored=stored == _content(state)), inputs)
+            return ReadResult(_state(imported, stored, stored=True), imported)
+        return ReadResult(_state(inputs, state, stored=stored == _content(state)), inputs)
 
     def update(self, resource_id: str, state: Properties, inputs: Properties) -> Properties:
         """Keep the credentials unless the inputs specify a different pair."""
         del resource_id
-        return self._ensured(state, inputs)
+        return self._ensure(state, inputs)
 
     def delete(self, resource_id: str, state: Properties) -> None:
         """Delete the credentials file unless the data is kept."""
@@ -117,21 +117,21 @@ class CredentialsKind:
             if directory.exists() and not any(directory.iterdir()):
                 directory.rmdir()
 
-    def _ensured(self, state: Properties, inputs: Properties) -> Properties:
+    def _ensure(self, state: Properties, inputs: Properties) -> Properties:
         directory = Path(inputs["directory"])
-        known = _known(state, directory)
+        known = _merged_state(state, directory)
         _require_enough_members(known, inputs)
         state = _state(
             inputs, {**_generated(), **_shared(inputs), **known, **given_pair(inputs)}, stored=True
         )
         sealing_key = stored_sealing_key(directory)
         if inputs.get("members") and not known.get("members"):
-            sealing_key = _sealing_key_of_first(directory, inputs["members"])
+            sealing_key = _standalone_sealing_key(directory, inputs["members"])
         _store(directory, _content(state), sealing_key)
         return state
 
 
-def _known(state: Properties, directory: Path) -> Properties:
+def _merged_state(state: Properties, directory: Path) -> Properties:
     """Return the state, plus any values that an interrupted `up` wrote only to the file."""
     return {**(_stored(directory) or {}), **state}
 
@@ -144,11 +144,13 @@ def stored_sealing_key(directory: Path) -> str | None:
 def _require_enough_members(known: Properties, inputs: Properties) -> None:
     before, after = known.get("members") or [], inputs.get("members") or []
     directory = Path(inputs["directory"])
-    with_data = _with_data(directory)
-    stays = set(before) == set(after) or len(set(before) & set(after)) >= MEMBER_COUNT_MIN
+    with_data = _nodes_with_data(directory)
+    keeps_enough_nodes = (
+        set(before) == set(after) or len(set(before) & set(after)) >= MEMBER_COUNT_MIN
+    )
     grows = not before and len(with_data) == 1 and with_data <= set(after)
-    is_replaced = is_given_up(directory.name) and not set(before) & set(after)
-    if with_data and not stays and not grows and not is_replaced:
+    is_replaced = is_declared_lost(directory.name) and not set(before) & set(after)
+    if with_data and not keeps_enough_nodes and not grows and not is_replaced:
         raise ResourceRefused(
             f"this change replaces too many nodes at once: {directory} still holds the data of "
             f"{', '.join(before or sorted(with_data))}. A cluster must keep at least three of "
@@ -159,13 +161,13 @@ def _require_enough_members(known: Properties, inputs: Properties) -> None:
         )
 
 
-def _with_data(directory: Path) -> set[str]:
+def _nodes_with_data(directory: Path) -> set[str]:
     return {file.parent.name for file in directory.glob("*/rucket.toml")}
 
 
-def _sealing_key_of_first(directory: Path, members: list[str]) -> str | None:
+def _standalone_sealing_key(directory: Path, members: list[str]) -> str | None:
     """Return the sealing key of the cluster node that previously ran standalone, if any."""
-    for name in _with_data(directory) & set(members):
+    for name in _nodes_with_data(directory) & set(members):
         storage = NodeFiles(directory / name).read_settings().get("storage", {})
         key_file = Path(storage.get("data_dir", directory / name / "data")) / "keys/sealing.key"
         if key_file.exists():

@@ -34,7 +34,7 @@ if TYPE_CHECKING:
     from rucket_platform.substrates.helm_releases import HelmReleases
 
 
-_MACHINE = ("name", "address", "port")
+_HOST_IDENTITY_KEYS = ("name", "address", "port")
 
 
 class DataGuard:
@@ -58,18 +58,18 @@ class DataGuard:
         """Check every region, and report all refusals together."""
         declared = {region.name: region for region in after}
         self._declared |= declared
-        staying = [declared[old.name] for old in before if old.name in declared]
+        remaining = [declared[old.name] for old in before if old.name in declared]
         refusals = []
         for old in before:
-            found = DeployedRegion(old, self._releases)
+            deployed = DeployedRegion(old, self._releases)
             try:
                 if old.name in declared:
-                    self._check_region(old, declared[old.name], found)
-                    _check_membership(old, declared[old.name], found)
+                    self._check_region(old, declared[old.name], deployed)
+                    _check_membership(old, declared[old.name], deployed)
                     _check_buckets(old, declared[old.name], after)
                     _check_identities(old, after)
                 else:
-                    self._check_removal(old, staying, found)
+                    self._check_removal(old, remaining, deployed)
             except ResourceRefused as error:
                 refusals.append(str(error))
         if refusals:
@@ -83,76 +83,78 @@ class DataGuard:
         """Check the deletion of a node, or of the region's Helm release if `node` is None."""
         if is_destroying():
             return
-        found = DeployedRegion(region, self._releases, was_deployed=True)
+        deployed = DeployedRegion(region, self._releases, was_deployed=True)
         declared = self._declared.get(region.name)
         if node is not None and declared is not None and node not in declared.nodes:
             # The node is drained before it stops, if the declared nodes have taken over.
             if DeployedRegion(declared, self._releases).continues_without(node):
                 return
-            self._require_expendable(region, found, rows.MEMBERSHIP)
+            self._require_expendable(region, deployed, rows.MEMBERSHIP)
         else:
-            self._check_removal(region, list(self._declared.values()), found)
+            self._check_removal(region, list(self._declared.values()), deployed)
 
-    def _check_region(self, old: RegionLayout, new: RegionLayout, found: DeployedRegion) -> None:
+    def _check_region(self, old: RegionLayout, new: RegionLayout, deployed: DeployedRegion) -> None:
         if old.name != new.name:
-            self._require_expendable(old, found, rows.REGION_REMOVAL)
+            self._require_expendable(old, deployed, rows.REGION_REMOVAL)
         elif old.directory != new.directory or (old.hosts is None) != (new.hosts is None):
-            self._require_expendable(old, found, rows.SUBSTRATE)
-        elif self._has_other_volumes(old, new, found):
-            self._require_expendable(old, found, rows.KUBERNETES_PLACE)
+            self._require_expendable(old, deployed, rows.SUBSTRATE)
+        elif self._changes_volumes(old, new, deployed):
+            self._require_expendable(old, deployed, rows.KUBERNETES_LOCATION)
         else:
-            self._check_s3_region(old, new, found)
-            self._check_hosts(old, new, found)
-            self._check_data_directory(old, new, found)
+            self._check_s3_region(old, new, deployed)
+            self._check_hosts(old, new, deployed)
+            self._check_data_directory(old, new, deployed)
 
     def _check_removal(
-        self, old: RegionLayout, staying: Iterable[RegionLayout], found: DeployedRegion
+        self, old: RegionLayout, remaining: Iterable[RegionLayout], deployed: DeployedRegion
     ) -> None:
-        heirs = [one for one in staying if one.replicas and one.s3_region in old.replicas]
+        successors = [one for one in remaining if one.replicas and one.s3_region in old.replicas]
         # The replication resource waits for the data handover before any node changes.
-        if heirs and old.name not in self._declared and not found.has_never_joined:
+        if successors and old.name not in self._declared and not deployed.has_never_joined:
             return
         advice = ""
-        if old.replicas and not heirs:
+        if old.replicas and not successors:
             advice = (
                 "To transfer the region's data, leave `replicate: true` and one of the other "
                 "regions in the stack file."
             )
-        self._require_expendable(old, found, rows.REGION_REMOVAL, advice)
+        self._require_expendable(old, deployed, rows.REGION_REMOVAL, advice)
 
-    def _has_other_volumes(
-        self, old: RegionLayout, new: RegionLayout, found: DeployedRegion
+    def _changes_volumes(
+        self, old: RegionLayout, new: RegionLayout, deployed: DeployedRegion
     ) -> bool:
         if (old.namespace, old.volumes) != (new.namespace, new.volumes):
             return True
-        if old.context == new.context or not found.exists:
+        if old.context == new.context or not deployed.exists:
             return False
-        return not self._releases.is_also_in(old.release, new.context)
+        return not self._releases.is_same_release_in(old.release, new.context)
 
-    def _check_s3_region(self, old: RegionLayout, new: RegionLayout, found: DeployedRegion) -> None:
-        if old.s3_region == new.s3_region or found.has_s3_region(new.s3_region):
+    def _check_s3_region(
+        self, old: RegionLayout, new: RegionLayout, deployed: DeployedRegion
+    ) -> None:
+        if old.s3_region == new.s3_region or deployed.has_s3_region(new.s3_region):
             return
-        if (old.replicas and found.exists) or self._holds_data(old, found):
+        if (old.replicas and deployed.exists) or self._holds_data(old, deployed):
             raise _refusal(old, rows.S3_REGION, f"Restore `s3_region: {old.s3_region}`.")
 
-    def _check_hosts(self, old: RegionLayout, new: RegionLayout, found: DeployedRegion) -> None:
+    def _check_hosts(self, old: RegionLayout, new: RegionLayout, deployed: DeployedRegion) -> None:
         before, after = old.hosts or {}, new.hosts or {}
         moved = [
             node
             for node in sorted(before.keys() & after.keys())
             if not is_unknown([before[node], after[node]])
-            and any(before[node].get(key) != after[node].get(key) for key in _MACHINE)
+            and any(before[node].get(key) != after[node].get(key) for key in _HOST_IDENTITY_KEYS)
         ]
         if not moved:
             return
         # The same machine under another address still has the node.
-        arrived = DeployedRegion(replace(new, nodes=moved), self._releases).settings
-        empty = [node for node in moved if node not in arrived]
+        configured = DeployedRegion(replace(new, nodes=moved), self._releases).settings
+        empty = [node for node in moved if node not in configured]
         if 2 * len(empty) >= len(before):
-            self._require_expendable(old, found, rows.HOST_MOVE)
+            self._require_expendable(old, deployed, rows.HOST_MOVE)
         for node in empty:
             host = before[node]["name"]
-            if host not in (after[node]["name"], *lost_hosts()) and found.exists:
+            if host not in (after[node]["name"], *lost_hosts()) and deployed.exists:
                 advice = (
                     f"Node {node} has its data on host {host}. If that host is permanently lost, "
                     f"run: {LOST_HOSTS}={host} {command('up')}"
@@ -160,41 +162,43 @@ class DataGuard:
                 raise _refusal(old, rows.HOST_MOVE, advice)
 
     def _check_data_directory(
-        self, old: RegionLayout, new: RegionLayout, found: DeployedRegion
+        self, old: RegionLayout, new: RegionLayout, deployed: DeployedRegion
     ) -> None:
         for node in old.nodes if len(old.nodes) == 1 else ():
             path = new.data_dirs.get(node)
-            if path not in (None, old.data_dirs[node]) and not found.has_data_dir(node, str(path)):
-                self._require_expendable(old, found, rows.SINGLE_DATA_DIRECTORY)
+            if path not in (None, old.data_dirs[node]) and not deployed.has_data_dir(
+                node, str(path)
+            ):
+                self._require_expendable(old, deployed, rows.SINGLE_DATA_DIRECTORY)
 
     def _require_expendable(
-        self, region: RegionLayout, found: DeployedRegion, row: Change, advice: str = ""
+        self, region: RegionLayout, deployed: DeployedRegion, row: Change, advice: str = ""
     ) -> None:
-        if region.name not in lost_regions() and self._holds_data(region, found):
-            raise _refusal(region, row, f"{advice} {how_to_give_up([region.name])}".strip())
+        if region.name not in lost_regions() and self._holds_data(region, deployed):
+            raise _refusal(region, row, f"{advice} {discard_data_advice([region.name])}".strip())
 
-    def _holds_data(self, region: RegionLayout, found: DeployedRegion) -> bool:
+    def _holds_data(self, region: RegionLayout, deployed: DeployedRegion) -> bool:
         store = (region.directory, region.namespace, frozenset(region.nodes))
         with self._lock:
             if store in self._empty.get(region.name, ()):
                 return False
             # A location where nothing is deployed proves nothing about the region's data.
-            if found.exists and not found.holds_data:
+            if deployed.exists and not deployed.holds_data:
                 self._empty.setdefault(region.name, set()).add(store)
-            return found.holds_data
+            return deployed.holds_data
 
 
-def how_to_give_up(regions: Collection[str]) -> str:
+def discard_data_advice(regions: Collection[str]) -> str:
     """Return a message that explains how to accept the loss of the given regions' data."""
     names = shlex.quote(" ".join(sorted({*regions, *lost_regions()})))
     return f"To discard the data, run `up` with {LOST_REGIONS}={names} in the environment."
 
 
-def _check_membership(old: RegionLayout, new: RegionLayout, found: DeployedRegion) -> None:
+def _check_membership(old: RegionLayout, new: RegionLayout, deployed: DeployedRegion) -> None:
     after = set(new.nodes)
-    if not after or not old.nodes or set(old.nodes) == after or not found.exists:
+    if not after or not old.nodes or set(old.nodes) == after or not deployed.exists:
         return
-    before = found.members
+    before = deployed.members
     if before <= after or len(before & after) >= MEMBER_COUNT_MIN:
         return
     if before & after:
@@ -202,13 +206,13 @@ def _check_membership(old: RegionLayout, new: RegionLayout, found: DeployedRegio
             old, rows.MEMBERSHIP, f"The region's current nodes are {', '.join(sorted(before))}."
         )
     if old.name not in lost_regions():
-        raise _refusal(old, rows.MEMBERSHIP, how_to_give_up([old.name]))
+        raise _refusal(old, rows.MEMBERSHIP, discard_data_advice([old.name]))
 
 
 def _check_buckets(old: RegionLayout, new: RegionLayout, regions: Sequence[RegionLayout]) -> None:
-    elsewhere = {name for region in regions if region.replicas for name in region.buckets}
+    replicated_buckets = {name for region in regions if region.replicas for name in region.buckets}
     for name, is_deleted in old.buckets.items():
-        if is_deleted and name not in new.buckets and name in elsewhere:
+        if is_deleted and name not in new.buckets and name in replicated_buckets:
             raise _refusal(old, rows.BUCKET_MOVE, f"The affected bucket is {name}.")
 
 

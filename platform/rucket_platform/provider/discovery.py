@@ -69,7 +69,9 @@ def _replace(file: Path, text: str, mode: int) -> None:
     if file.is_file() and file.read_text(encoding="utf-8") == text:
         return
     file.parent.mkdir(parents=True, exist_ok=True)
-    with tempfile.NamedTemporaryFile("w", encoding="utf-8", dir=file.parent, delete=False) as draft:
-        draft.write(text)
-    Path(draft.name).chmod(mode)
-    Path(draft.name).replace(file)
+    with tempfile.NamedTemporaryFile(
+        "w", encoding="utf-8", dir=file.parent, delete=False
+    ) as temporary:
+        temporary.write(text)
+    Path(temporary.name).chmod(mode)
+    Path(temporary.name).replace(file)

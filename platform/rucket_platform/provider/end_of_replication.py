@@ -21,7 +21,7 @@ REGIONS = "regions_of_deployment"
 _SHARED = "shared_access_key_id"  # Set only in replicating regions.
 
 
-def require_copies(before: Properties, inputs: Properties) -> dict[str, str]:
+def check_replication_shutdown(before: Properties, inputs: Properties) -> dict[str, str]:
     """Reject a change that disables replication while removing a replicating region.
 
     The check runs on the credentials resource of a region that remains.
@@ -36,14 +36,14 @@ def require_copies(before: Properties, inputs: Properties) -> dict[str, str]:
     """
     if before.get(_SHARED) is None or inputs.get(_SHARED) is not None:
         return {}
-    known = before.get(REGIONS)
-    if known is None and not lost_regions():
+    previous_regions = before.get(REGIONS)
+    if previous_regions is None and not lost_regions():
         return {
             "": "an earlier release deployed this stack and did not record its regions. First "
             "leave `replicate: true` in the stack file and run `up`, and then remove the "
             "setting."
         }
-    leaving = sorted({*(known or ())} - {*inputs[REGIONS]} - lost_regions())
+    leaving = sorted({*(previous_regions or ())} - {*inputs[REGIONS]} - lost_regions())
     if not leaving:
         return {}
     return {

@@ -9,7 +9,7 @@ from rucket_platform.hosts.front import HostLoadBalancers
 from rucket_platform.provider.host_properties import host_of
 from rucket_platform.provider.properties import UNKNOWN, Properties, is_unknown
 from rucket_platform.provider.resource_kind import changed
-from rucket_platform.provider.service import ServiceKind, ServicesByPlace
+from rucket_platform.provider.service import ServiceDispatcher, ServiceKind
 from rucket_platform.settings_file.server_config import join_address
 from rucket_platform.substrates.front_process import LoadBalancerPlan, LoadBalancerProcesses
 from rucket_platform.substrates.substrate import NodeStatus
@@ -17,10 +17,10 @@ from rucket_platform.substrates.substrate import NodeStatus
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
-_Seen = tuple[NodeStatus, int | None]
+_Observation = tuple[NodeStatus, int | None]
 
 
-class EndpointKind(ServiceKind[LoadBalancerPlan, _Seen]):
+class EndpointKind(ServiceKind[LoadBalancerPlan, _Observation]):
     """Manages a load balancer, which runs as a local process or as a service on a host."""
 
     token = "rucket:platform:Endpoint"
@@ -39,13 +39,13 @@ class EndpointKind(ServiceKind[LoadBalancerPlan, _Seen]):
         """Build a plan from inputs or from recorded state."""
         return load_balancer_plan(values)
 
-    def state(self, inputs: Properties, seen: _Seen) -> Properties:
+    def state(self, inputs: Properties, observation: _Observation) -> Properties:
         """Build the state from the inputs and an observation."""
-        status, pid = seen
+        status, pid = observation
         return {**inputs, **_address(inputs), "status": status.value, "pid": pid}
 
 
-class LoadBalancers(ServicesByPlace[LoadBalancerPlan, _Seen]):
+class LoadBalancers(ServiceDispatcher[LoadBalancerPlan, _Observation]):
     """Runs load balancers, and reports their status and, for a local process, their PID."""
 
     def __init__(self) -> None:
@@ -69,9 +69,9 @@ def load_balancer_plan(values: Mapping[str, Any]) -> LoadBalancerPlan:
 
 def _address(inputs: Properties) -> Properties:
     # TLS terminates at the nodes, and either all nodes use it or none do.
-    speaks_tls = "=https://" in "".join(map(str, inputs["regions"]))
+    uses_tls = "=https://" in "".join(map(str, inputs["regions"]))
     if is_unknown(inputs["regions"]) or is_unknown(inputs.get("host")):
         return {"endpoint": UNKNOWN}
     host = inputs.get("host")
     address = join_address(inputs["bind"] if host is None else host["address"], inputs["port"])
-    return {"endpoint": f"{'https' if speaks_tls else 'http'}://{address}"}
+    return {"endpoint": f"{'https' if uses_tls else 'http'}://{address}"}

@@ -16,8 +16,8 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from rucket_platform.errors import ResourceRefused, SubstrateError
-from rucket_platform.hosts.restart_turns import RollingRestarts
-from rucket_platform.provider.resource_kind import Effect, Found, PartialCreateError, changed
+from rucket_platform.hosts.restart_turns import RestartLock
+from rucket_platform.provider.resource_kind import Effect, PartialCreateError, ReadResult, changed
 from rucket_platform.substrates.helm_releases import HelmReleases, ReleasePlan
 from rucket_platform.substrates.substrate import NodeStatus
 
@@ -41,9 +41,9 @@ class HelmReleaseKind:
     }
     desired: Mapping[str, str] = {"status": NodeStatus.RUNNING.value}
 
-    def __init__(self, releases: HelmReleases, turns: RollingRestarts | None = None) -> None:
+    def __init__(self, releases: HelmReleases, restarts: RestartLock | None = None) -> None:
         self._releases = releases
-        self._turns = turns or RollingRestarts()
+        self._restarts = restarts or RestartLock()
 
     def check(self, inputs: Properties) -> dict[str, str]:
         """Accept all inputs, which the topology and the chart validate."""
@@ -60,7 +60,7 @@ class HelmReleaseKind:
         effects = dict.fromkeys(changed((*_IN_PLACE, "status"), state, inputs), Effect.UPDATE)
         effects |= dict.fromkeys(changed(_REPLACING, state, inputs), Effect.REPLACE)
         context = inputs.get("context")
-        if "context" in effects and self._releases.is_also_in(release_plan(state), context):
+        if "context" in effects and self._releases.is_same_release_in(release_plan(state), context):
             effects["context"] = Effect.UPDATE
         return effects
 
@@ -90,25 +90,25 @@ class HelmReleaseKind:
         """Upgrade the release once no other region is restarting."""
         del resource_id
         plan, stack = release_plan(inputs), str(inputs.get("stack", ""))
-        with self._turns.take((stack, plan.name)):
-            if (unwell := self._turns.stopped.get(stack)) is not None:
+        with self._restarts.acquire((stack, plan.name)):
+            if (failed := self._restarts.failed_nodes.get(stack)) is not None:
                 raise SubstrateError(
-                    f"region {plan.name} was left unchanged, because the update of {unwell} "
+                    f"region {plan.name} was left unchanged, because the update of {failed} "
                     "failed. Fix that failure, and run `up` again."
                 )
             try:
                 self._releases.ensure(plan)
             except SubstrateError:
-                self._turns.stopped[stack] = f"region {plan.name}"
+                self._restarts.failed_nodes[stack] = f"region {plan.name}"
                 raise
         return _updated(state, inputs)
 
-    def read(self, resource_id: str, state: Properties, inputs: Properties) -> Found | None:
+    def read(self, resource_id: str, state: Properties, inputs: Properties) -> ReadResult | None:
         """Check whether the release exists and its last upgrade succeeded."""
         if not state:
             raise ResourceRefused(f"{resource_id} can't be imported. Declare the region instead.")
         status = self._releases.status(release_plan(state))
-        return None if status is NodeStatus.ABSENT else Found(_state(state, status), inputs)
+        return None if status is NodeStatus.ABSENT else ReadResult(_state(state, status), inputs)
 
     def delete(self, resource_id: str, state: Properties) -> None:
         """Uninstall the release."""
@@ -142,9 +142,11 @@ def release_plan(inputs: Mapping[str, object]) -> ReleasePlan:
 
 
 def _updated(state: Properties, inputs: Properties) -> Properties:
-    before = state.get("previous_image" if state.get("image") == inputs.get("image") else "image")
-    noted = {} if before is None else {"previous_image": before}
-    return _state({**inputs, **noted}, NodeStatus.RUNNING)
+    previous_image = state.get(
+        "previous_image" if state.get("image") == inputs.get("image") else "image"
+    )
+    history = {} if previous_image is None else {"previous_image": previous_image}
+    return _state({**inputs, **history}, NodeStatus.RUNNING)
 
 
 def _state(inputs: Properties, status: NodeStatus) -> Properties:

@@ -17,12 +17,12 @@ from rucket_platform.errors import ResourceRefused, SubstrateError, TopologyErro
 from rucket_platform.hosts.agent import messages
 from rucket_platform.hosts.checks import (
     HostFacts,
-    HostNeeds,
+    HostRequirements,
     find_blocked_ports,
     find_problems,
     find_warnings,
-    look,
-    on_all,
+    gather_facts,
+    run_on_hosts,
     wait_for_boot,
 )
 from rucket_platform.hosts.connection import call
@@ -30,7 +30,7 @@ from rucket_platform.hosts.node_needs import directories_of
 from rucket_platform.hosts.release import RELEASE, build_archive, release_name
 from rucket_platform.provider.host_properties import host_of
 from rucket_platform.provider.properties import Properties, is_unknown
-from rucket_platform.provider.resource_kind import Effect, Found, changed
+from rucket_platform.provider.resource_kind import Effect, ReadResult, changed
 from rucket_platform.topology import Host, check_host
 
 if TYPE_CHECKING:
@@ -75,43 +75,47 @@ class HostCheckKind:
 
     def create(self, inputs: Properties) -> tuple[str, Properties]:
         """Check all hosts, and copy the release to the hosts that lack it."""
-        return inputs["stack"], self._ensured(inputs, {})
+        return inputs["stack"], self._ensure(inputs, {})
 
     def update(self, resource_id: str, state: Properties, inputs: Properties) -> Properties:
         """Check the hosts as `create` does, and record the previous release for a rollback."""
         del resource_id
-        return self._ensured(inputs, state)
+        return self._ensure(inputs, state)
 
-    def read(self, resource_id: str, state: Properties, inputs: Properties) -> Found | None:
+    def read(self, resource_id: str, state: Properties, inputs: Properties) -> ReadResult | None:
         """Check whether all hosts are reachable and have the release."""
         if not state:
             raise ResourceRefused(f"{resource_id} can't be imported. Declare the hosts instead.")
-        needs = _needs(inputs)
-        found, unresponsive = look(needs)
-        problems = [*unresponsive, *find_problems(needs, found, inputs["release"])]
-        problems += [f"{one.host.name} lacks the release" for one in _lacking(found, inputs)]
-        return Found({**state, "hosts": "; ".join(problems) or _READY}, inputs)
+        requirements = _requirements(inputs)
+        found, unresponsive = gather_facts(requirements)
+        problems = [*unresponsive, *find_problems(requirements, found, inputs["release"])]
+        problems += [
+            f"{entry.host.name} lacks the release" for entry in _missing_release(found, inputs)
+        ]
+        return ReadResult({**state, "hosts": "; ".join(problems) or _READY}, inputs)
 
     def delete(self, resource_id: str, state: Properties) -> None:
         """Do nothing, because removing a node cleans up the releases on its host."""
 
-    def _ensured(self, inputs: Properties, state: Properties) -> Properties:
-        needs, known = _needs(inputs), _known_hosts(state)
-        new = [one for one in needs if one.host not in known]
+    def _ensure(self, inputs: Properties, state: Properties) -> Properties:
+        requirements, known = _requirements(inputs), _known_hosts(state)
+        new = [entry for entry in requirements if entry.host not in known]
         wait_for_boot(new, inputs.get("boot_timeout_s") or 0)
         found = self._require_usable(inputs, state)
-        off = {one.host for one in needs} - {one.host for one in found}
+        offline = {entry.host for entry in requirements} - {entry.host for entry in found}
         if not state or changed(("nodes",), state, inputs):
-            _refuse(find_blocked_ports(_without(off, needs)))
-        _install(_lacking(found, inputs), inputs)
+            _raise_if_problems(find_blocked_ports(_without_hosts(offline, requirements)))
+        _install(_missing_release(found, inputs), inputs)
         # A host that is off may lack the release, so the next `up` has to check again.
-        skipped = {"hosts": f"off: {', '.join(sorted(host.name for host in off))}"} if off else {}
+        skipped = (
+            {"hosts": f"off: {', '.join(sorted(host.name for host in offline))}"} if offline else {}
+        )
         return _state(inputs, state, found) | skipped
 
     def _require_usable(self, inputs: Properties, state: Properties) -> list[HostFacts]:
-        needs = _needs(inputs)
-        found, unresponsive = look(needs, may_be_off=_known_hosts(state))
-        _refuse([*unresponsive, *find_problems(needs, found, inputs["release"])])
+        requirements = _requirements(inputs)
+        found, unresponsive = gather_facts(requirements, may_be_off=_known_hosts(state))
+        _raise_if_problems([*unresponsive, *find_problems(requirements, found, inputs["release"])])
         for warning in find_warnings(found):
             _logger.warning("%s", warning)
         return found
@@ -122,12 +126,14 @@ def _known_hosts(state: Properties) -> set[Host]:
     return {host_of(node["host"]) for node in state.get("nodes", ())}
 
 
-def _without(off: set[Host], needs: list[HostNeeds]) -> list[HostNeeds]:
-    addresses = {address for host in off for address in (host.address, host.address_of_region)}
+def _without_hosts(
+    offline: set[Host], requirements: list[HostRequirements]
+) -> list[HostRequirements]:
+    addresses = {address for host in offline for address in (host.address, host.internal_address)}
     return [
-        replace(one, reaches=tuple(pair for pair in one.reaches if pair[0] not in addresses))
-        for one in needs
-        if one.host not in off
+        replace(entry, reaches=tuple(pair for pair in entry.reaches if pair[0] not in addresses))
+        for entry in requirements
+        if entry.host not in offline
     ]
 
 
@@ -137,9 +143,9 @@ def _with_known_hosts(inputs: Properties) -> Properties:
     return {**inputs, "nodes": [{**node, "reaches": []} for node in known]}
 
 
-def _needs(inputs: Properties) -> list[HostNeeds]:
+def _requirements(inputs: Properties) -> list[HostRequirements]:
     return [
-        HostNeeds(
+        HostRequirements(
             host=host_of(node["host"]),
             owner={"stack": inputs["stack"], "region": node["region"], "node": node["node"]},
             data_dir=node["data_dir"],
@@ -155,39 +161,46 @@ def _needs(inputs: Properties) -> list[HostNeeds]:
     ]
 
 
-def _lacking(found: list[HostFacts], inputs: Properties) -> list[HostFacts]:
-    return [one for one in found if inputs["release"] not in one.facts["releases"]]
+def _missing_release(found: list[HostFacts], inputs: Properties) -> list[HostFacts]:
+    return [entry for entry in found if inputs["release"] not in entry.facts["releases"]]
 
 
 def _install(missing: list[HostFacts], inputs: Properties) -> None:
     release = inputs["release"]
     if missing and release != release_name():
         raise ResourceRefused(
-            f"{', '.join(one.host.name for one in missing)}: release {release} is no longer "
+            f"{', '.join(entry.host.name for entry in missing)}: release {release} is no longer "
             "installed, and this checkout builds a different release. Check out the revision "
             "that the release was built from, and run `up`."
         )
     archives = {
-        kind: build_archive(release, kind[0], kind[1]) for kind in {_kind(one) for one in missing}
+        platform: build_archive(release, platform[0], platform[1])
+        for platform in {_platform(entry) for entry in missing}
     }
-    kinds = {one.host.name: _kind(one) for one in missing}
+    platforms = {entry.host.name: _platform(entry) for entry in missing}
 
-    def install(one: HostNeeds) -> None:
-        kind = kinds[one.host.name]
-        is_compiled = kind[1] == sys.version_info[:2]
+    def install(entry: HostRequirements) -> None:
+        platform = platforms[entry.host.name]
+        is_compiled = platform[1] == sys.version_info[:2]
         request: messages.InstallRequest = {"release": release, "compile": not is_compiled}
-        call(one.host, messages.INSTALL, request, archives[kind])
+        call(entry.host, messages.INSTALL, request, archives[platform])
 
-    needs = [one for one in _needs(inputs) if one.host.name in kinds]
-    _refuse([str(one) for one in on_all(install, needs) if isinstance(one, SubstrateError)])
+    requirements = [entry for entry in _requirements(inputs) if entry.host.name in platforms]
+    _raise_if_problems(
+        [
+            str(entry)
+            for entry in run_on_hosts(install, requirements)
+            if isinstance(entry, SubstrateError)
+        ]
+    )
 
 
-def _kind(one: HostFacts) -> tuple[str, tuple[int, int]]:
-    major, minor = one.facts["python"]
-    return one.facts["machine"], (major, minor)
+def _platform(entry: HostFacts) -> tuple[str, tuple[int, int]]:
+    major, minor = entry.facts["python"]
+    return entry.facts["machine"], (major, minor)
 
 
-def _refuse(problems: list[str]) -> None:
+def _raise_if_problems(problems: list[str]) -> None:
     if problems:
         lines = "\n".join(f"  - {problem}" for problem in problems)
         raise ResourceRefused(
@@ -204,7 +217,9 @@ def _state(inputs: Properties, state: Properties, found: list[HostFacts]) -> Pro
     known = state.get("previous_release")
     if inputs["release"] == known == os.environ.get(RELEASE):
         return {**inputs, "previous_release": known, "hosts": _READY}
-    others = [release for one in found if (release := one.facts["release"]) != inputs["release"]]
-    counts = Counter(filter(None, others))
-    before = next((name for name, count in counts.items() if 2 * count > len(found)), known)
-    return {**inputs, "previous_release": before, "hosts": _READY}
+    other_releases = [
+        release for entry in found if (release := entry.facts["release"]) != inputs["release"]
+    ]
+    counts = Counter(filter(None, other_releases))
+    previous = next((name for name, count in counts.items() if 2 * count > len(found)), known)
+    return {**inputs, "previous_release": previous, "hosts": _READY}

@@ -16,22 +16,22 @@ from rucket_platform.clients.health import Health, probe
 from rucket_platform.errors import HostOff, HostUnreachable, ResourceRefused, SubstrateError
 from rucket_platform.hosts.agent import messages
 from rucket_platform.hosts.connection import call
-from rucket_platform.hosts.neighbours import LOST_HOSTS, how_to_replace
+from rucket_platform.hosts.neighbours import LOST_HOSTS, replacement_advice
 from rucket_platform.hosts.nodes import HostNodes, HostObservation, HostPlan
 from rucket_platform.invocation import command
 from rucket_platform.provider.change_classes import ChangeClass, node_properties
 from rucket_platform.provider.host_properties import host_of, lost_hosts
-from rucket_platform.provider.leaving import leave_cluster_peers
+from rucket_platform.provider.leaving import decommission_node
 from rucket_platform.provider.node import (
     CERTIFICATE,
     scheme_of,
     sections_of,
-    wait_for_joining,
+    wait_until_joined,
     with_history,
 )
 from rucket_platform.provider.properties import UNKNOWN, Properties, is_unknown
-from rucket_platform.provider.region_leaving import is_given_up
-from rucket_platform.provider.resource_kind import Effect, Found, changed
+from rucket_platform.provider.region_leaving import is_declared_lost
+from rucket_platform.provider.resource_kind import Effect, ReadResult, changed
 from rucket_platform.settings_file.geo_section import GEO
 from rucket_platform.settings_file.server_config import ServerSettings, client_url, join_address
 from rucket_platform.substrates.certificate_files import certificate_of
@@ -43,7 +43,7 @@ if TYPE_CHECKING:
 
 _REPLACING = ("region", "node")
 _RESTARTING = node_properties(ChangeClass.ROLLING, without=("image", "command"))
-_QUIET = node_properties(ChangeClass.IN_PLACE, without=())
+_IN_PLACE = node_properties(ChangeClass.IN_PLACE, without=())
 _DESIRED = {"status": NodeStatus.RUNNING.value, "config": ConfigStatus.AS_DECLARED.value}
 _CONNECTION_TIMEOUT_S = 2.0
 
@@ -56,7 +56,7 @@ class HostNodeKind:
     token = "rucket:platform:HostNode"
     secrets = frozenset({"secret_access_key", "certificate_key", *SECRET_SETTINGS})
     inputs: Mapping[str, bool] = {
-        **dict.fromkeys(("stack", *_REPLACING, *_RESTARTING, *_QUIET), True),
+        **dict.fromkeys(("stack", *_REPLACING, *_RESTARTING, *_IN_PLACE), True),
         "sections": False,
         "root_disk_paths": False,
         **dict.fromkeys(CERTIFICATE, False),
@@ -64,7 +64,7 @@ class HostNodeKind:
     desired: Mapping[str, str] = _DESIRED
 
     def __init__(
-        self, nodes: HostNodes, may_start_empty: Callable[[str], bool] = is_given_up
+        self, nodes: HostNodes, may_start_empty: Callable[[str], bool] = is_declared_lost
     ) -> None:
         self._nodes, self._may_start_empty = nodes, may_start_empty
 
@@ -75,7 +75,7 @@ class HostNodeKind:
 
     def diff(self, state: Properties, inputs: Properties) -> dict[str, Effect]:
         """Compare the inputs with the recorded or refreshed state."""
-        in_place = changed((*_RESTARTING, *_QUIET, *CERTIFICATE, *_DESIRED), state, inputs)
+        in_place = changed((*_RESTARTING, *_IN_PLACE, *CERTIFICATE, *_DESIRED), state, inputs)
         replacing = changed(_REPLACING, state, inputs)
         return dict.fromkeys(in_place, Effect.UPDATE) | dict.fromkeys(replacing, Effect.REPLACE)
 
@@ -87,42 +87,42 @@ class HostNodeKind:
 
     def create(self, inputs: Properties) -> tuple[str, Properties]:
         """Start the node, or adopt a node that is already running as declared."""
-        return f"{inputs['stack']}/{inputs['region']}/{inputs['node']}", self._ensured({}, inputs)
+        return f"{inputs['stack']}/{inputs['region']}/{inputs['node']}", self._ensure({}, inputs)
 
     def update(self, resource_id: str, state: Properties, inputs: Properties) -> Properties:
         """Restart the node to apply new inputs or to repair it."""
         del resource_id
         plan = host_plan(inputs)
-        neighbours = self._nodes.neighbours(plan)
+        peers = self._nodes.peers(plan)
         try:
-            neighbours.settings(plan.node.name)
+            peers.settings(plan.node.name)
         except HostOff as error:
-            problem = f"{error}. {how_to_replace(plan.host)}"
+            problem = f"{error}. {replacement_advice(plan.host)}"
             is_pending = bool(changed((*_RESTARTING, *CERTIFICATE), state, inputs))
             is_moved = state["hosts"][plan.node.name] != inputs["hosts"][plan.node.name]
-            if is_moved or (is_pending and not neighbours.ready(list(plan.hosts))):
+            if is_moved or (is_pending and not peers.ready(list(plan.hosts))):
                 raise ResourceRefused(problem) from error
             _logger.warning("Node %s was skipped: %s", plan.node.name, problem)
             return {**state, "data": inputs["data"], "status": NodeStatus.UNREACHABLE.value}
-        return self._ensured(state, inputs)
+        return self._ensure(state, inputs)
 
-    def read(self, resource_id: str, state: Properties, inputs: Properties) -> Found | None:
+    def read(self, resource_id: str, state: Properties, inputs: Properties) -> ReadResult | None:
         """Check whether the node is running as declared."""
         if not state:
             raise ResourceRefused(
                 f"{resource_id} can't be imported. Declare the node on its host instead."
             )
-        seen = self._nodes.observe(host_plan(state))
-        if seen.seen.status is NodeStatus.ABSENT:
+        observed = self._nodes.observe(host_plan(state))
+        if observed.observation.status is NodeStatus.ABSENT:
             return None
-        return Found(_state(state, seen), inputs)
+        return ReadResult(_state(state, observed), inputs)
 
     def delete(self, resource_id: str, state: Properties) -> None:
         """Drain and stop the node, then keep or delete its data as declared."""
         del resource_id
         plan = host_plan(state)
         is_lost = plan.host.name in lost_hosts()
-        self._leave(plan, is_lost=is_lost)
+        self._decommission(plan, is_lost=is_lost)
         if is_lost:
             return
         try:
@@ -133,7 +133,7 @@ class HostNodeKind:
                 f"{command('up')}"
             ) from error
 
-    def _leave(self, plan: HostPlan, *, is_lost: bool) -> None:
+    def _decommission(self, plan: HostPlan, *, is_lost: bool) -> None:
         settings = {}
         for name, host in plan.hosts.items():
             try:
@@ -143,9 +143,9 @@ class HostNodeKind:
             except SubstrateError:
                 settings[name] = {}
         name, port = plan.node.name, plan.node.settings.port
-        own = settings.pop(name)
-        if is_lost and not own:
-            own = dict(plan.node.settings.sections)
+        node_settings = settings.pop(name)
+        if is_lost and not node_settings:
+            node_settings = dict(plan.node.settings.sections)
         endpoints = {
             other: client_url(
                 join_address(plan.hosts[other].address, _port(found, port)), found.get("server", {})
@@ -154,22 +154,24 @@ class HostNodeKind:
         }
 
         def is_dead() -> bool:
-            return is_lost or self._nodes.observe(plan).seen.pid is None
+            return is_lost or self._nodes.observe(plan).observation.pid is None
 
         certificate = plan.node.certificate
-        authority = None if certificate is None else certificate.authority
-        given_up = is_lost or is_given_up(plan.node.region)
-        leave_cluster_peers(name, own, settings, endpoints, is_dead, authority, is_lost=given_up)
+        ca_pem = None if certificate is None else certificate.authority
+        accepts_data_loss = is_lost or is_declared_lost(plan.node.region)
+        decommission_node(
+            name, node_settings, settings, endpoints, is_dead, ca_pem, is_lost=accepts_data_loss
+        )
 
-    def _ensured(self, state: Properties, inputs: Properties) -> Properties:
+    def _ensure(self, state: Properties, inputs: Properties) -> Properties:
         plan = host_plan(inputs)
         plan = replace(plan, node=with_history(plan.node, state, inputs, self._may_start_empty))
-        seen = self._nodes.ensure(plan)
+        observed = self._nodes.ensure(plan)
         if plan.node.settings.sections.get(GEO):
             endpoint = _addresses(inputs)["endpoint"]
             if probe(endpoint, timeout_s=_CONNECTION_TIMEOUT_S) is not Health.UNREACHABLE:
-                wait_for_joining(inputs, endpoint)
-        return _state(inputs, seen)
+                wait_until_joined(inputs, endpoint)
+        return _state(inputs, observed)
 
 
 def host_plan(inputs: Mapping[str, Any]) -> HostPlan:
@@ -201,27 +203,27 @@ def host_plan(inputs: Mapping[str, Any]) -> HostPlan:
     )
 
 
-def _port(settings: Mapping[str, Any], usual: int) -> int:
-    return int(str(settings.get("server", {}).get("bind", usual)).rpartition(":")[2])
+def _port(settings: Mapping[str, Any], default: int) -> int:
+    return int(str(settings.get("server", {}).get("bind", default)).rpartition(":")[2])
 
 
 def _state(inputs: Properties, found: HostObservation) -> Properties:
     return {
         **inputs,
         **_addresses(inputs),
-        "status": found.seen.status.value,
-        "config": found.seen.config.value,
-        "pid": found.seen.pid,
+        "status": found.observation.status.value,
+        "config": found.observation.config.value,
+        "pid": found.observation.pid,
         "version": found.release,
     }
 
 
 def _addresses(inputs: Mapping[str, Any]) -> Properties:
-    described = inputs["hosts"][inputs["node"]]
-    if is_unknown(described):
+    properties = inputs["hosts"][inputs["node"]]
+    if is_unknown(properties):
         return dict.fromkeys(("endpoint", "metrics"), UNKNOWN)
-    host = host_of(described)
-    metrics = join_address(host.address_of_region, int(inputs["metrics_port"]))
+    host = host_of(properties)
+    metrics = join_address(host.internal_address, int(inputs["metrics_port"]))
     return {
         "endpoint": f"{scheme_of(inputs)}://{join_address(host.address, int(inputs['port']))}",
         "metrics": f"http://{metrics}/metrics",

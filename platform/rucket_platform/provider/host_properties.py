@@ -24,7 +24,7 @@ def host_properties(host: Host) -> dict[str, Any]:
     return {key: value for key, value in asdict(host).items() if value is not None}
 
 
-def changes_of_place(state: Mapping[str, Any], inputs: Mapping[str, Any]) -> list[str]:
+def location_changes(state: Mapping[str, Any], inputs: Mapping[str, Any]) -> list[str]:
     """Return the changed properties that move a service and therefore force a replacement.
 
     A host is identified by its name, so a new address does not count as a move. `directory` is

@@ -22,16 +22,16 @@ from rucket_platform.invocation import command
 from rucket_platform.provider.credentials import generated_pair, given_pair
 from rucket_platform.provider.end_of_replication import REGIONS
 from rucket_platform.provider.host_properties import host_of, lost_hosts
-from rucket_platform.provider.leaving_hosts import LeavingHosts, s3_regions
-from rucket_platform.provider.leaving_pods import LeavingPods, noted_release
+from rucket_platform.provider.leaving_hosts import RemovedHostRegion, s3_regions
+from rucket_platform.provider.leaving_pods import RemovedKubernetesRegion, recorded_release
 from rucket_platform.provider.properties import UNKNOWN, Properties, is_unknown
 from rucket_platform.provider.region_leaving import (
-    LeavingRegion,
-    is_given_up,
-    leave_deployment,
+    RemovedRegion,
+    decommission_region,
+    is_declared_lost,
     lost_regions,
 )
-from rucket_platform.provider.resource_kind import Effect, Found, changed
+from rucket_platform.provider.resource_kind import Effect, ReadResult, changed
 from rucket_platform.settings_file.cluster_section import CLUSTER, member_addresses
 from rucket_platform.settings_file.geo_section import GEO
 from rucket_platform.topology import MEMBER_COUNT_MIN
@@ -44,7 +44,7 @@ if TYPE_CHECKING:
 _SECRET_BYTES = 32
 _GIVEN = ("given_access_key_id", "given_secret_access_key")
 _SHARED = ("shared_access_key_id", "shared_secret_access_key")
-_KEPT = ("access_key_id", "secret_access_key", "secret")
+_PERSISTED_KEYS = ("access_key_id", "secret_access_key", "secret")
 
 
 class HostSecretsKind:
@@ -76,20 +76,20 @@ class HostSecretsKind:
 
     def preview(self, state: Properties, inputs: Properties) -> Properties:
         """Predict the state. Values that have yet to be recovered or generated are unknown."""
-        _require_staying(_names(state), inputs)
-        _require_hosts(state, inputs)
-        return {**dict.fromkeys(_KEPT, UNKNOWN), **state, **inputs, **given_pair(inputs)}
+        _require_enough_members(_names(state), inputs)
+        _require_same_hosts(state, inputs)
+        return {**dict.fromkeys(_PERSISTED_KEYS, UNKNOWN), **state, **inputs, **given_pair(inputs)}
 
     def create(self, inputs: Properties) -> tuple[str, Properties]:
         """Take the secrets from the inputs, the hosts or other regions, or else generate them."""
-        responses = _send_request(inputs)
+        responses = _fetch_settings(inputs)
         found = [response["settings"] for response in responses if response["settings"]]
         before = {name for settings in found for name in _members(settings)}
-        _require_staying(before if inputs["section"] == CLUSTER else set(), inputs)
+        _require_enough_members(before if inputs["section"] == CLUSTER else set(), inputs)
         shared = [inputs.get(key) for key in _SHARED]
         values = {**generated_pair(), "secret": secrets.token_hex(_SECRET_BYTES)}
         if None not in shared and not is_unknown(shared):
-            values |= dict(zip(_KEPT[:2], map(str, shared), strict=True))
+            values |= dict(zip(_PERSISTED_KEYS[:2], map(str, shared), strict=True))
         for settings in found[:1]:
             values["access_key_id"] = settings["auth"]["access_key"]
             values["secret_access_key"] = settings["auth"]["secret_key"]
@@ -100,26 +100,26 @@ class HostSecretsKind:
         resource_id = f"{inputs['stack']}/{inputs['section']}"
         return resource_id, {**inputs, **values, **given_pair(inputs), "sealing_key": sealing_key}
 
-    def read(self, resource_id: str, state: Properties, inputs: Properties) -> Found | None:
+    def read(self, resource_id: str, state: Properties, inputs: Properties) -> ReadResult | None:
         """Return the recorded state, which is authoritative."""
         if not state:
             raise ResourceRefused(
                 f"{resource_id} can't be imported. No import is needed, because `up` reads "
                 "existing secrets from the hosts."
             )
-        return Found(state, inputs)
+        return ReadResult(state, inputs)
 
     def update(self, resource_id: str, state: Properties, inputs: Properties) -> Properties:
         """Keep the secrets unless the inputs specify different credentials."""
         del resource_id
-        _require_staying(_names(state), inputs)
-        _require_hosts(state, inputs)
+        _require_enough_members(_names(state), inputs)
+        _require_same_hosts(state, inputs)
         _wait_for_leaving_regions(state, inputs, self._releases)
         sealing_key = state.get("sealing_key")
         if len(_names(state)) == 1 and len(_names(inputs)) > 1 and inputs["section"] == CLUSTER:
-            sealing_key = _sealing_key(_send_request(inputs), inputs)
-        kept = {key: state[key] for key in _KEPT}
-        return {**inputs, **kept, **given_pair(inputs), "sealing_key": sealing_key}
+            sealing_key = _sealing_key(_fetch_settings(inputs), inputs)
+        persisted = {key: state[key] for key in _PERSISTED_KEYS}
+        return {**inputs, **persisted, **given_pair(inputs), "sealing_key": sealing_key}
 
     def delete(self, resource_id: str, state: Properties) -> None:
         """Do nothing, because the nodes keep or delete the secrets along with their data."""
@@ -131,12 +131,12 @@ def _names(values: Properties) -> set[str]:
     return {node[key] for node in values.get("nodes", ())}
 
 
-def _require_staying(before: set[str], inputs: Properties) -> None:
+def _require_enough_members(before: set[str], inputs: Properties) -> None:
     after = _names(inputs)
     if inputs["section"] == GEO:
         return  # Removed regions hand over their data instead.
     grows = len(before) == 1 and before <= after
-    is_replaced = is_given_up(inputs["nodes"][0]["region"]) and not before & after
+    is_replaced = is_declared_lost(inputs["nodes"][0]["region"]) and not before & after
     if is_replaced or grows:
         return
     if before and before != after and len(before & after) < MEMBER_COUNT_MIN:
@@ -158,27 +158,29 @@ def _wait_for_leaving_regions(
     """
     if inputs["section"] != GEO:
         return
-    pods, staying_pods = (values.get("pods") or {} for values in (state, inputs))
-    leaving: list[LeavingRegion] = []
+    pods, remaining_pods = (values.get("pods") or {} for values in (state, inputs))
+    leaving: list[RemovedRegion] = []
     for region in sorted(_names(state) - _names(inputs) - lost_regions()):
         nodes = [node for node in state["nodes"] if node["region"] == region]
-        leaving.append(LeavingHosts(nodes, inputs["stack"]))
+        leaving.append(RemovedHostRegion(nodes, inputs["stack"]))
     leaving += [
-        LeavingPods(noted_release(region, pods[region]), releases)
-        for region in sorted(pods.keys() - staying_pods.keys() - lost_regions())
+        RemovedKubernetesRegion(recorded_release(region, pods[region]), releases)
+        for region in sorted(pods.keys() - remaining_pods.keys() - lost_regions())
     ]
     if not leaving:
         return
     # Ignore newly added regions, which are backfilled later.
-    staying = {str(noted["s3_region"]) for name, noted in staying_pods.items() if name in pods}
-    staying_nodes = [node for node in inputs["nodes"] if node["region"] in _names(state)]
-    if staying_nodes or not staying:
-        staying |= s3_regions(staying_nodes, inputs["stack"])
-    for one in leaving:
-        leave_deployment(one, frozenset(staying))
+    remaining = {
+        str(location["s3_region"]) for name, location in remaining_pods.items() if name in pods
+    }
+    remaining_nodes = [node for node in inputs["nodes"] if node["region"] in _names(state)]
+    if remaining_nodes or not remaining:
+        remaining |= s3_regions(remaining_nodes, inputs["stack"])
+    for removed in leaving:
+        decommission_region(removed, frozenset(remaining))
 
 
-def _require_hosts(state: Properties, inputs: Properties) -> None:
+def _require_same_hosts(state: Properties, inputs: Properties) -> None:
     """Refuse to move a node to another host, because its data would stay behind."""
     before = {node["node"]: node["host"]["name"] for node in state.get("nodes", ())}
     for node in inputs["nodes"] if inputs["section"] == CLUSTER else ():
@@ -193,7 +195,7 @@ def _require_hosts(state: Properties, inputs: Properties) -> None:
             )
 
 
-def _send_request(inputs: Properties) -> list[messages.NodeSettings]:
+def _fetch_settings(inputs: Properties) -> list[messages.NodeSettings]:
     """Read the settings of all hosts.
 
     Every host must respond, because any host may store the secrets.
@@ -214,15 +216,15 @@ def _members(settings: Mapping[str, Any]) -> set[str]:
     return set(member_addresses(settings))
 
 
-def _sealing_key(answers: list[messages.NodeSettings], inputs: Properties) -> str | None:
+def _sealing_key(responses: list[messages.NodeSettings], inputs: Properties) -> str | None:
     """Return the sealing key of a formerly standalone node, for the whole cluster to use."""
     if inputs["section"] != CLUSTER or len(_names(inputs)) == 1:
         return None
-    for response in answers:
+    for response in responses:
         settings = response["settings"]
-        stated = settings.get("auth", {}).get("sealing_key")
-        if stated is not None:
-            return str(stated)
+        configured = settings.get("auth", {}).get("sealing_key")
+        if configured is not None:
+            return str(configured)
         if settings and not _members(settings) and response["sealing_key"] is not None:
             return str(response["sealing_key"])
     return None

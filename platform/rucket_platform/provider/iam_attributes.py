@@ -20,14 +20,14 @@ if TYPE_CHECKING:
 
 def policy_arn(iam: IamClient, reference: str) -> str:
     """Return the ARN of the policy that an input refers to."""
-    return reference if reference.startswith("arn:") else _stack_policies(iam) + reference
+    return reference if reference.startswith("arn:") else _policy_arn_prefix(iam) + reference
 
 
 def _reference(iam: IamClient, arn: str) -> str:
-    return arn.removeprefix(_stack_policies(iam))
+    return arn.removeprefix(_policy_arn_prefix(iam))
 
 
-def _stack_policies(iam: IamClient) -> str:
+def _policy_arn_prefix(iam: IamClient) -> str:
     return f"arn:aws:iam::{iam.account_id}:policy{IAM_PATH}"
 
 
@@ -43,17 +43,17 @@ def tag_list(tags: Mapping[str, str]) -> list[dict[str, str]]:
 
 def apply_tags(
     iam: IamClient,
-    noun: str,
+    entity_type: str,
     current: Mapping[str, str],
-    wanted: Mapping[str, str],
+    desired: Mapping[str, str],
     **name: str,
 ) -> None:
     """Update the tags of an IAM resource. The keyword argument identifies the resource."""
     # Remove first, because a key may differ from its replacement only in case.
-    if surplus := sorted(current.keys() - wanted.keys()):
-        iam.call(f"untag_{noun}", TagKeys=surplus, **name)
-    if missing := {key: value for key, value in wanted.items() if current.get(key) != value}:
-        iam.call(f"tag_{noun}", Tags=tag_list(missing), **name)
+    if surplus := sorted(current.keys() - desired.keys()):
+        iam.call(f"untag_{entity_type}", TagKeys=surplus, **name)
+    if missing := {key: value for key, value in desired.items() if current.get(key) != value}:
+        iam.call(f"tag_{entity_type}", Tags=tag_list(missing), **name)
 
 
 @dataclass(frozen=True, slots=True)
@@ -61,12 +61,12 @@ class Permissions:
     """The policies of one user, group or role."""
 
     iam: IamClient
-    noun: Literal["user", "group", "role"]
+    entity_type: Literal["user", "group", "role"]
     name: str
 
     @property
-    def _named(self) -> dict[str, str]:
-        return {f"{self.noun.title()}Name": self.name}
+    def _name_parameter(self) -> dict[str, str]:
+        return {f"{self.entity_type.title()}Name": self.name}
 
     def inline(self) -> dict[str, Any] | None:
         """Return the inline policy that the stack manages.
@@ -74,12 +74,12 @@ class Permissions:
         The names of any other inline policies are added to the result, so that they appear as
         drift.
         """
-        found = self.iam.if_present(
-            f"get_{self.noun}_policy", PolicyName=POLICY_NAME, **self._named
+        found = self.iam.call_if_exists(
+            f"get_{self.entity_type}_policy", PolicyName=POLICY_NAME, **self._name_parameter
         )
         policy: dict[str, Any] | None = None if found is None else found["PolicyDocument"]
-        if others := self._other_inline():
-            return {**(policy or {}), "undeclared inline policies": others}
+        if undeclared := self._other_inline():
+            return {**(policy or {}), "undeclared inline policies": undeclared}
         return policy
 
     def apply_inline(self, policy: Mapping[str, Any] | None) -> None:
@@ -89,37 +89,45 @@ class Permissions:
             removed.append(POLICY_NAME)
         else:
             self.iam.call(
-                f"put_{self.noun}_policy",
+                f"put_{self.entity_type}_policy",
                 PolicyName=POLICY_NAME,
                 PolicyDocument=json.dumps(policy),
-                **self._named,
+                **self._name_parameter,
             )
         for name in removed:
-            self.iam.if_present(f"delete_{self.noun}_policy", PolicyName=name, **self._named)
+            self.iam.call_if_exists(
+                f"delete_{self.entity_type}_policy", PolicyName=name, **self._name_parameter
+            )
 
     def _other_inline(self) -> list[str]:
-        names = self.iam.all_of(f"list_{self.noun}_policies", "PolicyNames", **self._named)
+        names = self.iam.list_all(
+            f"list_{self.entity_type}_policies", "PolicyNames", **self._name_parameter
+        )
         return [name for name in names if name != POLICY_NAME]
 
     def attached(self) -> list[str]:
         """Return the attached policies in sorted order."""
-        policies = self.iam.all_of(
-            f"list_attached_{self.noun}_policies", "AttachedPolicies", **self._named
+        policies = self.iam.list_all(
+            f"list_attached_{self.entity_type}_policies", "AttachedPolicies", **self._name_parameter
         )
         return sorted(_reference(self.iam, policy["PolicyArn"]) for policy in policies)
 
-    def apply_attached(self, wanted: Collection[str]) -> None:
+    def apply_attached(self, desired: Collection[str]) -> None:
         """Attach the given policies and detach all other policies.
 
         Policies are detached first, to stay within the quota.
         """
         current = self.attached()
-        for reference in sorted({*current} - {*wanted}):
+        for reference in sorted({*current} - {*desired}):
             arn = policy_arn(self.iam, reference)
-            self.iam.if_present(f"detach_{self.noun}_policy", PolicyArn=arn, **self._named)
-        for reference in sorted({*wanted} - {*current}):
+            self.iam.call_if_exists(
+                f"detach_{self.entity_type}_policy", PolicyArn=arn, **self._name_parameter
+            )
+        for reference in sorted({*desired} - {*current}):
             arn = policy_arn(self.iam, reference)
-            self.iam.call(f"attach_{self.noun}_policy", PolicyArn=arn, **self._named)
+            self.iam.call(
+                f"attach_{self.entity_type}_policy", PolicyArn=arn, **self._name_parameter
+            )
 
     def boundary(self, record: Mapping[str, Any]) -> str | None:
         """Return the permissions boundary in IAM's description of the user or role."""
@@ -129,11 +137,13 @@ class Permissions:
     def put_boundary(self, reference: str) -> None:
         """Set the permissions boundary."""
         self.iam.call(
-            f"put_{self.noun}_permissions_boundary",
+            f"put_{self.entity_type}_permissions_boundary",
             PermissionsBoundary=policy_arn(self.iam, reference),
-            **self._named,
+            **self._name_parameter,
         )
 
     def delete_boundary(self) -> None:
         """Remove the permissions boundary if there is one."""
-        self.iam.if_present(f"delete_{self.noun}_permissions_boundary", **self._named)
+        self.iam.call_if_exists(
+            f"delete_{self.entity_type}_permissions_boundary", **self._name_parameter
+        )

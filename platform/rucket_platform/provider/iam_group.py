@@ -30,7 +30,7 @@ class IamGroupKind(IamRecordKind):
     }
 
     def _find(self, iam: IamClient, name: str) -> Properties | None:
-        found = iam.if_present("get_group", GroupName=name, MaxItems=1)
+        found = iam.call_if_exists("get_group", GroupName=name, MaxItems=1)
         return None if found is None else dict(found["Group"])
 
     def _create(self, iam: IamClient, inputs: Properties) -> Properties:
@@ -47,20 +47,20 @@ class IamGroupKind(IamRecordKind):
 
     def _apply(self, iam: IamClient, record: Properties, inputs: Properties) -> None:
         name = record["GroupName"]
-        current, wanted = _members(iam, name), {*inputs.get("members", ())}
+        current, desired = _members(iam, name), {*inputs.get("members", ())}
         # Departing members never get the new policies, and new members never get the old ones.
-        for user in sorted(current - wanted):
-            iam.if_present("remove_user_from_group", GroupName=name, UserName=user)
+        for user in sorted(current - desired):
+            iam.call_if_exists("remove_user_from_group", GroupName=name, UserName=user)
         permissions = Permissions(iam, "group", name)
         permissions.apply_inline(inputs.get("policy"))
         permissions.apply_attached(inputs.get("policies", ()))
-        for user in sorted(wanted - current):
+        for user in sorted(desired - current):
             iam.call("add_user_to_group", GroupName=name, UserName=user)
 
     def _delete(self, iam: IamClient, record: Properties) -> None:
         self._apply(iam, record, {})
-        iam.if_present("delete_group", GroupName=record["GroupName"])
+        iam.call_if_exists("delete_group", GroupName=record["GroupName"])
 
 
 def _members(iam: IamClient, group: str) -> set[str]:
-    return {user["UserName"] for user in iam.all_of("get_group", "Users", GroupName=group)}
+    return {user["UserName"] for user in iam.list_all("get_group", "Users", GroupName=group)}

@@ -31,7 +31,7 @@ class IamPolicyKind(IamRecordKind):
     inputs: Mapping[str, bool] = {"policy_name": True, "document": True, "tags": False}
 
     def _find(self, iam: IamClient, name: str) -> Properties | None:
-        found = iam.if_present("get_policy", PolicyArn=policy_arn(iam, name))
+        found = iam.call_if_exists("get_policy", PolicyArn=policy_arn(iam, name))
         return None if found is None else dict(found["Policy"])
 
     def _create(self, iam: IamClient, inputs: Properties) -> Properties:
@@ -62,7 +62,7 @@ class IamPolicyKind(IamRecordKind):
                 f"--policy-arn {arn}`, remove those uses, and run `up` again."
             )
         _prune_versions(iam, arn, keep=0)
-        iam.if_present("delete_policy", PolicyArn=arn)
+        iam.call_if_exists("delete_policy", PolicyArn=arn)
 
 
 def _document(iam: IamClient, record: Properties) -> Any:
@@ -74,6 +74,6 @@ def _document(iam: IamClient, record: Properties) -> Any:
 
 def _prune_versions(iam: IamClient, arn: str, *, keep: int) -> None:
     """Delete all versions except the default version and the newest `keep` other versions."""
-    newest_first = iam.all_of("list_policy_versions", "Versions", PolicyArn=arn)
+    newest_first = iam.list_all("list_policy_versions", "Versions", PolicyArn=arn)
     for version in [each for each in newest_first if not each["IsDefaultVersion"]][keep:]:
-        iam.if_present("delete_policy_version", PolicyArn=arn, VersionId=version["VersionId"])
+        iam.call_if_exists("delete_policy_version", PolicyArn=arn, VersionId=version["VersionId"])

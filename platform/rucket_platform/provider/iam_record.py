@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Any
 from rucket_platform.clients.iam import IamClient
 from rucket_platform.errors import AdminApiError, ResourceRefused, ServerUnreachable
 from rucket_platform.provider.properties import UNKNOWN, Properties
-from rucket_platform.provider.resource_kind import Effect, Found, changed, require_connection
+from rucket_platform.provider.resource_kind import Effect, ReadResult, changed, require_connection
 from rucket_platform.topology import IAM_PATH
 
 if TYPE_CHECKING:
@@ -21,10 +21,10 @@ if TYPE_CHECKING:
     from rucket_platform.clients.connection import Connection
 
 
-def require_own(title: str, name: str, stored_name: str, *, is_own: bool) -> None:
+def require_managed(title: str, name: str, stored_name: str, *, is_managed: bool) -> None:
     """Raise an error unless a stack created the existing record with exactly this name."""
-    if not is_own:
-        raise foreign(title, name)
+    if not is_managed:
+        raise unmanaged_error(title, name)
     if stored_name != name:
         # The engine would adopt the record under the new name, and delete it under the old name.
         raise ResourceRefused(
@@ -34,7 +34,7 @@ def require_own(title: str, name: str, stored_name: str, *, is_own: bool) -> Non
         )
 
 
-def foreign(title: str, name: str) -> ResourceRefused:
+def unmanaged_error(title: str, name: str) -> ResourceRefused:
     """Return the error for an existing record that was not created by a stack."""
     return ResourceRefused(
         f"{title} {name} already exists and was not created by a stack. Delete it, or choose "
@@ -82,19 +82,19 @@ class IamRecordKind(ABC):
         """Create the record, or adopt a record that remains from an earlier deployment."""
         return inputs[self.key], self.update(inputs[self.key], {}, inputs)
 
-    def read(self, resource_id: str, state: Properties, inputs: Properties) -> Found | None:
+    def read(self, resource_id: str, state: Properties, inputs: Properties) -> ReadResult | None:
         """Read the record. If the region is down, keep the recorded state."""
         try:
             with self._iam() as iam:
                 record = self._find(iam, resource_id)
-                if record is None or not self._is_own(record):
+                if record is None or not self._is_managed(record):
                     return None
-                seen = {self.key: resource_id, **self._observe(iam, record, inputs)}
+                observed = {self.key: resource_id, **self._observe(iam, record, inputs)}
         except ServerUnreachable:
             if not state:
                 raise
-            return Found(state, inputs)
-        return Found({**seen, "arn": record["Arn"]}, inputs or seen)
+            return ReadResult(state, inputs)
+        return ReadResult({**observed, "arn": record["Arn"]}, inputs or observed)
 
     def update(self, resource_id: str, state: Properties, inputs: Properties) -> Properties:
         """Create the record if it is missing, and apply the inputs."""
@@ -106,10 +106,10 @@ class IamRecordKind(ABC):
                     record = self._create(iam, inputs)
                 except AdminApiError as error:
                     if error.code == "EntityAlreadyExists":
-                        raise foreign(self.title, resource_id) from error
+                        raise unmanaged_error(self.title, resource_id) from error
                     raise
             name = record[self.name_field]
-            require_own(self.title, resource_id, name, is_own=self._is_own(record))
+            require_managed(self.title, resource_id, name, is_managed=self._is_managed(record))
             self._apply(iam, record, inputs)
         return {**inputs, "arn": record["Arn"]}
 
@@ -118,13 +118,13 @@ class IamRecordKind(ABC):
         del state
         with self._iam() as iam:
             record = self._find(iam, resource_id)
-            if record is not None and self._is_own(record):
+            if record is not None and self._is_managed(record):
                 self._delete(iam, record)
 
     def _iam(self) -> IamClient:
         return IamClient(require_connection(self._connection))
 
-    def _is_own(self, record: Mapping[str, Any]) -> bool:
+    def _is_managed(self, record: Mapping[str, Any]) -> bool:
         return bool(record["Path"] == IAM_PATH)
 
     @abstractmethod

@@ -35,7 +35,7 @@ class IamRoleKind(IamRecordKind):
     }
 
     def _find(self, iam: IamClient, name: str) -> Properties | None:
-        found = iam.if_present("get_role", RoleName=name)
+        found = iam.call_if_exists("get_role", RoleName=name)
         return None if found is None else dict(found["Role"])
 
     def _create(self, iam: IamClient, inputs: Properties) -> Properties:
@@ -84,7 +84,7 @@ class IamRoleKind(IamRecordKind):
         permissions = Permissions(iam, "role", name)
         permissions.apply_attached(())
         permissions.apply_inline(None)
-        iam.if_present("delete_role", RoleName=name)
+        iam.call_if_exists("delete_role", RoleName=name)
 
 
 def _with_arns(value: Any, account_id: str, *, is_principal: bool = False) -> Any:
@@ -98,7 +98,9 @@ def _with_arns(value: Any, account_id: str, *, is_principal: bool = False) -> An
         }
     if not is_principal or not isinstance(value, str):
         return value
-    noun, _, name = value.partition("/")
-    if noun in ("user", "role"):
-        return f"arn:aws:iam::{account_id}:{noun}{IAM_PATH}{name}"
-    return f"arn:aws:iam::{account_id}:{value}" if noun in ("root", "oidc-provider") else value
+    entity_type, _, name = value.partition("/")
+    if entity_type in ("user", "role"):
+        return f"arn:aws:iam::{account_id}:{entity_type}{IAM_PATH}{name}"
+    return (
+        f"arn:aws:iam::{account_id}:{value}" if entity_type in ("root", "oidc-provider") else value
+    )

@@ -16,9 +16,9 @@ from typing import TYPE_CHECKING
 from rucket_platform.clients.iam import POLICY_NAME, IamClient
 from rucket_platform.errors import ServerUnreachable
 from rucket_platform.provider.iam_attributes import Permissions, apply_tags, tags_of
-from rucket_platform.provider.iam_record import require_own
+from rucket_platform.provider.iam_record import require_managed
 from rucket_platform.provider.properties import UNKNOWN, Properties
-from rucket_platform.provider.resource_kind import Effect, Found, changed, require_connection
+from rucket_platform.provider.resource_kind import Effect, ReadResult, changed, require_connection
 from rucket_platform.topology import IAM_PATH
 
 if TYPE_CHECKING:
@@ -72,7 +72,7 @@ class IamUserKind:
         """Create the user, or adopt a user that remains from an earlier deployment."""
         return inputs["user"], self.update(inputs["user"], {}, inputs)
 
-    def read(self, resource_id: str, state: Properties, inputs: Properties) -> Found | None:
+    def read(self, resource_id: str, state: Properties, inputs: Properties) -> ReadResult | None:
         """Read the user. If the region is down, keep the recorded state."""
         try:
             with self._iam() as iam:
@@ -83,10 +83,17 @@ class IamUserKind:
         except ServerUnreachable:
             if not state:
                 raise
-            return Found(state, inputs)
+            return ReadResult(state, inputs)
         keys = _known_keys(state, record)
-        seen = {"user": resource_id, "policy": record.policy, "key_count": len(keys), **optional}
-        return Found({**seen, "user_id": record.user_id, "access_keys": keys}, inputs or seen)
+        observed = {
+            "user": resource_id,
+            "policy": record.policy,
+            "key_count": len(keys),
+            **optional,
+        }
+        return ReadResult(
+            {**observed, "user_id": record.user_id, "access_keys": keys}, inputs or observed
+        )
 
     def update(self, resource_id: str, state: Properties, inputs: Properties) -> Properties:
         """Apply the permissions and the number of keys. The oldest keys are deleted first."""
@@ -94,7 +101,9 @@ class IamUserKind:
         with self._iam() as iam:
             record = iam.find_user(resource_id) or iam.create_user(resource_id, IAM_PATH)
             stored_name = record.description["UserName"]
-            require_own("IAM user", resource_id, stored_name, is_own=record.path == IAM_PATH)
+            require_managed(
+                "IAM user", resource_id, stored_name, is_managed=record.path == IAM_PATH
+            )
             _apply(iam, record, inputs, _declared(state) | _declared(inputs))
             keys = _known_keys(state, record)[-count:] if count else []
             for access_key_id in {*record.access_key_ids} - {key["access_key_id"] for key in keys}:
@@ -120,12 +129,12 @@ def _declared(properties: Properties) -> set[str]:
 
 def _observe(iam: IamClient, record: IamUserRecord, managed: set[str]) -> Properties:
     permissions = Permissions(iam, "user", record.description["UserName"])
-    seen = {
+    observed = {
         "policies": permissions.attached() if "policies" in managed else None,
         "boundary": permissions.boundary(record.description),
         "tags": tags_of(record.description),
     }
-    return {key: seen[key] for key in managed}
+    return {key: observed[key] for key in managed}
 
 
 def _apply(iam: IamClient, record: IamUserRecord, inputs: Properties, managed: set[str]) -> None:
@@ -140,7 +149,7 @@ def _apply(iam: IamClient, record: IamUserRecord, inputs: Properties, managed: s
     if inputs.get("policy") is not None:
         iam.put_policy(name, inputs["policy"])
     elif record.policy is not None:
-        iam.if_present("delete_user_policy", UserName=name, PolicyName=POLICY_NAME)
+        iam.call_if_exists("delete_user_policy", UserName=name, PolicyName=POLICY_NAME)
     if "policies" in managed:
         permissions.apply_attached(inputs.get("policies") or ())
     if boundary is None and "boundary" in managed:

@@ -6,16 +6,16 @@ from typing import TYPE_CHECKING, Any
 
 from rucket_platform.clients.admin import AdminClient, SafetyCheck
 from rucket_platform.clients.connection import Connection
-from rucket_platform.clients.health import answering
+from rucket_platform.clients.health import first_ready_endpoint
 from rucket_platform.errors import AdminApiError, ResourceRefused, ServerUnreachable, WaitTimeout
-from rucket_platform.provider.engine_messages import tell
+from rucket_platform.provider.engine_messages import report_progress
 from rucket_platform.provider.engine_operation import is_destroying
-from rucket_platform.provider.region_leaving import is_given_up
+from rucket_platform.provider.region_leaving import is_declared_lost
 from rucket_platform.settings_file.cluster_section import member_addresses
 from rucket_platform.settings_file.server_config import client_url
 from rucket_platform.substrates.certificate_files import read_certificate
 from rucket_platform.substrates.node_files import NodeFiles
-from rucket_platform.substrates.obstacles import Obstacle, wait_until_clear
+from rucket_platform.substrates.obstacles import Blocker, wait_until_unblocked
 from rucket_platform.wait import wait_until
 
 if TYPE_CHECKING:
@@ -27,7 +27,7 @@ LEAVE_TIMEOUT_S = 60 * 60.0
 _SAFETY_TIMEOUT_S = 60.0
 
 
-def leave_cluster(directory: Path, is_dead: Callable[[], bool]) -> None:
+def decommission_local_node(directory: Path, is_dead: Callable[[], bool]) -> None:
     """Drain the local node in `directory`, and wait until the drain is complete.
 
     Returns immediately if the node is standalone or the whole region is being removed.
@@ -35,71 +35,73 @@ def leave_cluster(directory: Path, is_dead: Callable[[], bool]) -> None:
     Raises:
         ResourceRefused: The drain timed out.
     """
-    others = {
+    peer_settings = {
         file.parent.name: NodeFiles(file.parent).read_settings()
         for file in sorted(directory.parent.glob("*/rucket.toml"))
         if file.parent != directory
     }
     endpoints = {
         name: client_url(settings["server"]["bind"], settings["server"])
-        for name, settings in others.items()
+        for name, settings in peer_settings.items()
         if "server" in settings
     }
-    own = NodeFiles(directory).read_settings()
+    node_settings = NodeFiles(directory).read_settings()
     certificate = read_certificate(directory)
-    authority = None if certificate is None else certificate.authority
-    is_lost = is_given_up(directory.parent.name)
-    leave_cluster_peers(directory.name, own, others, endpoints, is_dead, authority, is_lost=is_lost)
+    ca_pem = None if certificate is None else certificate.authority
+    is_lost = is_declared_lost(directory.parent.name)
+    decommission_node(
+        directory.name, node_settings, peer_settings, endpoints, is_dead, ca_pem, is_lost=is_lost
+    )
 
 
-def leave_cluster_peers(
+def decommission_node(
     name: str,
-    own: Mapping[str, Any],
-    others: Mapping[str, Mapping[str, Any]],
+    node_settings: Mapping[str, Any],
+    peer_settings: Mapping[str, Mapping[str, Any]],
     endpoints: Mapping[str, str],
     is_dead: Callable[[], bool],
-    authority: str | None = None,
+    ca_pem: str | None = None,
     *,
     is_lost: bool = False,
 ) -> None:
-    """Like `leave_cluster`, for a node on any substrate.
+    """Like `decommission_local_node`, for a node on any substrate.
 
     Args:
-        others: The settings of the region's other nodes, by name.
+        peer_settings: The settings of the region's other nodes, by name.
         endpoints: The endpoints of those nodes, by name.
         is_dead: Returns whether the node is down and cannot be drained.
-        authority: The CA certificate of the other nodes, or None for the public CAs.
+        ca_pem: The CA certificate of the other nodes, or None for the public CAs.
         is_lost: Whether the operator has accepted the loss of any data that only this node holds.
 
     Raises:
         ResourceRefused: The drain timed out.
     """
-    going_on = {
+    remaining = {
         other: settings
-        for other, settings in others.items()
+        for other, settings in peer_settings.items()
         if (members := member_addresses(settings)) and name not in members
     }
-    if not going_on or not member_addresses(own) or is_destroying():
+    if not remaining or not member_addresses(node_settings) or is_destroying():
         return
-    one = next(iter(going_on.values()))
+    first = next(iter(remaining.values()))
     region = Connection(
-        answering([endpoints[other] for other in going_on]),
-        one["server"]["region"],
-        one["auth"]["access_key"],
-        one["auth"]["secret_key"],
-        authority=authority,
+        first_ready_endpoint([endpoints[other] for other in remaining]),
+        first["server"]["region"],
+        first["auth"]["access_key"],
+        first["auth"]["secret_key"],
+        authority=ca_pem,
     )
     client = AdminClient(region)
     cannot_drain = is_dead()
     if cannot_drain and not is_lost:
-        _wait_until_expendable(client, name)
+        _wait_until_safe_to_destroy(client, name)
     client.remove_node(name, is_lost=cannot_drain)
-    tell(f"draining node {name} before removing it from its region")
+    report_progress(f"draining node {name} before removing it from its region")
     try:
         wait_until(
             lambda: name not in client.node_names(),
             timeout_s=LEAVE_TIMEOUT_S,
-            what=f"{name} to be drained",
+            description=f"{name} to be drained",
         )
     except WaitTimeout as error:
         raise ResourceRefused(
@@ -107,27 +109,27 @@ def leave_cluster_peers(
             "Run `up` again. `rucket cluster rebalance` shows the progress."
         ) from error
     if not is_lost:
-        _wait_until_expendable(client, name)
+        _wait_until_safe_to_destroy(client, name)
 
 
-def _wait_until_expendable(client: AdminClient, name: str) -> None:
+def _wait_until_safe_to_destroy(client: AdminClient, name: str) -> None:
     """Wait until the node passes the `safe-to-destroy` check.
 
     Returns immediately if the server does not support that check.
     """
 
-    def find() -> Obstacle | None:
+    def find_blocker() -> Blocker | None:
         try:
             reasons = client.run_check(SafetyCheck.DESTROY, [name])
             if not reasons:
                 return None
             missing = sum(backlog.missing_blobs for backlog in client.backlogs().values())
         except (AdminApiError, ServerUnreachable) as error:
-            return Obstacle(f"The check failed: {error}.")
-        return Obstacle(" ".join(reasons), missing or None)
+            return Blocker(f"The check failed: {error}.")
+        return Blocker(" ".join(reasons), missing or None)
 
-    wait_until_clear(
-        find,
+    wait_until_unblocked(
+        find_blocker,
         title=f"Waiting to remove node {name}",
         wait_timeout_s=_SAFETY_TIMEOUT_S,
         refuse=lambda reason: ResourceRefused(

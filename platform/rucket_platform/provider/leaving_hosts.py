@@ -1,4 +1,4 @@
-"""Implements `LeavingRegion` for a region on hosts."""
+"""Implements `RemovedRegion` for a region on hosts."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ if TYPE_CHECKING:
 _RESTART_TIMEOUT_S = 180.0
 
 
-class LeavingHosts:
+class RemovedHostRegion:
     """Accesses a region through its hosts, since the server ports may be unreachable.
 
     Args:
@@ -51,7 +51,7 @@ class LeavingHosts:
             return None
         for node, response in zip(self._nodes, found, strict=True):
             if response is not None and response["is_ready"]:
-                return self._send_request(node, response["settings"])
+                return self._fetch_geo_status(node, response["settings"])
         raise SubstrateError("none of the region's nodes is ready")
 
     def refuse_clients(self) -> None:
@@ -66,7 +66,7 @@ class LeavingHosts:
                 host, messages.HIDE, messages.HideRequest(owner=owner, timeout_s=_RESTART_TIMEOUT_S)
             )
 
-        hidden = _on_all(self._nodes, self._stack, hide)
+        hidden = _call_all_hosts(self._nodes, self._stack, hide)
         unresponsive = [
             node["node"]
             for node, response in zip(self._nodes, hidden, strict=True)
@@ -75,7 +75,7 @@ class LeavingHosts:
         if unresponsive:
             raise SubstrateError(f"node {', '.join(unresponsive)} can't be restarted")
 
-    def _send_request(self, node: Properties, settings: Mapping[str, Any]) -> GeoStatus | None:
+    def _fetch_geo_status(self, node: Properties, settings: Mapping[str, Any]) -> GeoStatus | None:
         if not settings.get(GEO):
             return None
         auth = settings["auth"]
@@ -112,14 +112,14 @@ def s3_regions(nodes: Sequence[Properties], stack: str) -> frozenset[str]:
 
 
 def _settings_of(nodes: Sequence[Properties], stack: str) -> list[messages.NodeSettings | None]:
-    return _on_all(
+    return _call_all_hosts(
         nodes,
         stack,
         lambda host, owner: call(host, messages.SETTINGS, messages.OwnerRequest(owner=owner)),
     )
 
 
-def _on_all(
+def _call_all_hosts(
     nodes: Sequence[Properties],
     stack: str,
     send: Callable[[Host, messages.Owner], messages.Response],

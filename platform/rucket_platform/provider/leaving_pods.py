@@ -1,4 +1,4 @@
-"""Implements `LeavingRegion` for a region in Kubernetes."""
+"""Implements `RemovedRegion` for a region in Kubernetes."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ if TYPE_CHECKING:
     from rucket_platform.clients.admin import GeoStatus
 
 
-class LeavingPods:
+class RemovedKubernetesRegion:
     """Accesses a region from inside its pods, since the Service may be unreachable."""
 
     def __init__(self, plan: ReleasePlan, releases: HelmReleases) -> None:
@@ -43,12 +43,12 @@ class LeavingPods:
         self._releases.refuse_clients(self._plan)
 
 
-def noted_release(name: str, noted: Mapping[str, Any]) -> ReleasePlan:
+def recorded_release(name: str, location: Mapping[str, Any]) -> ReleasePlan:
     """Build a region's release plan from its recorded location, without any chart values."""
     return ReleasePlan(
         name=name,
-        namespace=str(noted["namespace"]),
-        context=noted.get("context"),
+        namespace=str(location["namespace"]),
+        context=location.get("context"),
         values={},
-        timeout_s=float(noted["start_timeout_s"]),
+        timeout_s=float(location["start_timeout_s"]),
     )

@@ -1,4 +1,4 @@
-"""Implements `LeavingRegion` for a region of local processes or containers."""
+"""Implements `RemovedRegion` for a region of local processes or containers."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 
 from rucket_platform.clients.admin import AdminClient, GeoStatus
 from rucket_platform.clients.connection import Connection
-from rucket_platform.clients.health import answering, is_live
+from rucket_platform.clients.health import first_ready_endpoint, is_live
 from rucket_platform.errors import ServerUnreachable
 from rucket_platform.settings_file.cluster_section import loopback_host
 from rucket_platform.settings_file.geo_section import GEO
@@ -23,7 +23,7 @@ if TYPE_CHECKING:
 _PROBE_TIMEOUT_S = 2.0
 
 
-class LeavingProcesses:
+class RemovedLocalRegion:
     """Accesses a local region through the node settings in `directory`.
 
     To refuse clients, the nodes restart on random ports.
@@ -68,16 +68,16 @@ class LeavingProcesses:
         replicating = [each for each in settings if each.get(GEO)]
         if not replicating:
             return None
-        one = replicating[0]
+        first = replicating[0]
         servers = [each["server"] for each in replicating]
-        endpoint = answering([client_url(server["bind"], server) for server in servers])
+        endpoint = first_ready_endpoint([client_url(server["bind"], server) for server in servers])
         if not is_live(endpoint, timeout_s=_PROBE_TIMEOUT_S):
             raise ServerUnreachable("none of the region's nodes is responding")
-        auth, certificate = one["auth"], read_certificate(nodes[0])
+        auth, certificate = first["auth"], read_certificate(nodes[0])
         return AdminClient(
             Connection(
                 endpoint,
-                one["server"]["region"],
+                first["server"]["region"],
                 auth["access_key"],
                 auth["secret_key"],
                 authority=None if certificate is None else certificate.authority,

@@ -9,8 +9,8 @@ from rucket_platform.hosts.monitoring import HostMonitoring
 from rucket_platform.provider.host_properties import host_of
 from rucket_platform.provider.properties import UNKNOWN, Properties
 from rucket_platform.provider.resource_kind import changed
-from rucket_platform.provider.service import ServiceKind, ServicesByPlace
-from rucket_platform.substrates.monitoring_files import MonitoringPlan, MonitoringView, Scraped
+from rucket_platform.provider.service import ServiceDispatcher, ServiceKind
+from rucket_platform.substrates.monitoring_files import MonitoringPlan, MonitoringView, ScrapeTarget
 from rucket_platform.substrates.monitoring_processes import MonitoringProcesses
 from rucket_platform.topology import DataRemoval
 
@@ -39,17 +39,17 @@ class MonitoringKind(ServiceKind[MonitoringPlan, MonitoringView]):
         """Build a plan from inputs or from recorded state."""
         return monitoring_plan(values)
 
-    def state(self, inputs: Properties, seen: MonitoringView) -> Properties:
+    def state(self, inputs: Properties, observation: MonitoringView) -> Properties:
         """Build the state from the inputs and an observation."""
         addresses = {
-            "prometheus": seen.prometheus,
-            "grafana": seen.grafana,
-            "tunnel": seen.tunnel,
+            "prometheus": observation.prometheus,
+            "grafana": observation.grafana,
+            "tunnel": observation.tunnel,
         }
-        return {**inputs, **addresses, "status": seen.status.value}
+        return {**inputs, **addresses, "status": observation.status.value}
 
 
-class Watching(ServicesByPlace[MonitoringPlan, MonitoringView]):
+class MonitoringServices(ServiceDispatcher[MonitoringPlan, MonitoringView]):
     """Runs Prometheus and Grafana locally or on a host."""
 
     def __init__(self) -> None:
@@ -63,7 +63,7 @@ def monitoring_plan(values: Mapping[str, Any]) -> MonitoringPlan:
         port=int(values["port"]),
         grafana_port=int(values["grafana_port"]),
         retention=str(values["retention"]),
-        scraped=tuple(map(_scraped, values["scraped"])),
+        scraped=tuple(map(_parse_scrape_target, values["scraped"])),
         start_timeout_s=float(values["start_timeout_s"]),
         stack=str(values["stack"]),
         host=host_of(values["host"]) if values.get("host") else None,
@@ -72,7 +72,7 @@ def monitoring_plan(values: Mapping[str, Any]) -> MonitoringPlan:
     )
 
 
-def _scraped(text: str) -> Scraped:
-    place, _, url = text.partition("=")
-    region, _, node = place.partition("/")
-    return Scraped(region, node, url)
+def _parse_scrape_target(text: str) -> ScrapeTarget:
+    label, _, url = text.partition("=")
+    region, _, node = label.partition("/")
+    return ScrapeTarget(region, node, url)

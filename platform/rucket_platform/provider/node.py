@@ -16,10 +16,10 @@ from rucket_platform.clients.connection import Connection
 from rucket_platform.errors import AdminApiError, ResourceRefused, ServerUnreachable
 from rucket_platform.provider.change_classes import ChangeClass, node_properties
 from rucket_platform.provider.credentials import stored_sealing_key
-from rucket_platform.provider.leaving import leave_cluster
+from rucket_platform.provider.leaving import decommission_local_node
 from rucket_platform.provider.properties import UNKNOWN, Properties, is_unknown
-from rucket_platform.provider.region_leaving import is_given_up
-from rucket_platform.provider.resource_kind import Effect, Found, changed
+from rucket_platform.provider.region_leaving import is_declared_lost
+from rucket_platform.provider.resource_kind import Effect, ReadResult, changed
 from rucket_platform.settings_file.cluster_section import CLUSTER, member_addresses
 from rucket_platform.settings_file.geo_section import GEO
 from rucket_platform.settings_file.server_config import ServerSettings, join_address
@@ -55,7 +55,7 @@ _REPLACING = ("directory", "region", "node")
 _RESTARTING = node_properties(ChangeClass.ROLLING, without=("release",))
 CERTIFICATE = ("certificate", "certificate_key", "authority")
 """The TLS inputs. The server reloads a changed certificate without a restart."""
-_QUIET = node_properties(ChangeClass.IN_PLACE, without=("hosts", "root_disk_paths"))
+_IN_PLACE = node_properties(ChangeClass.IN_PLACE, without=("hosts", "root_disk_paths"))
 _DESIRED = {"status": NodeStatus.RUNNING.value, "config": ConfigStatus.AS_DECLARED.value}
 
 
@@ -69,7 +69,7 @@ class NodeKind:
     token = "rucket:platform:Node"
     secrets = frozenset({"secret_access_key", "certificate_key", *SECRET_SETTINGS})
     inputs: Mapping[str, bool] = {
-        **dict.fromkeys((*_REPLACING, *_RESTARTING, *_QUIET), True),
+        **dict.fromkeys((*_REPLACING, *_RESTARTING, *_IN_PLACE), True),
         "sections": False,
         "image": False,
         **dict.fromkeys(CERTIFICATE, False),
@@ -77,36 +77,36 @@ class NodeKind:
     desired: Mapping[str, str] = _DESIRED
 
     def __init__(
-        self, substrate: Substrate, may_start_empty: Callable[[str], bool] = is_given_up
+        self, substrate: Substrate, may_start_empty: Callable[[str], bool] = is_declared_lost
     ) -> None:
         self._substrate, self._may_start_empty = substrate, may_start_empty
 
     def check(self, inputs: Properties) -> dict[str, str]:
         """Reject inputs that would cause a failure later."""
-        wrong: dict[str, str] = {}
+        errors: dict[str, str] = {}
         for key in ("directory", "data_dir"):
             if not is_unknown(inputs[key]) and not Path(inputs[key]).is_absolute():
-                wrong[key] = "the value must be an absolute path"
+                errors[key] = "the value must be an absolute path"
         if not is_unknown(inputs["data"]) and inputs["data"] not in tuple(DataRemoval):
-            wrong["data"] = "the value must be `keep` or `delete`"
+            errors["data"] = "the value must be `keep` or `delete`"
         if inputs["access_key_id"] == DEFAULT_ACCESS_KEY_ID and not is_loopback(inputs["bind"]):
-            wrong["access_key_id"] = "the default credentials are allowed on loopback only"
+            errors["access_key_id"] = "the default credentials are allowed on loopback only"
         if inputs["access_key_id"] == DEFAULT_ACCESS_KEY_ID and inputs.get("image") is not None:
-            wrong["access_key_id"] = "the default credentials are not allowed in containers"
-        return wrong
+            errors["access_key_id"] = "the default credentials are not allowed in containers"
+        return errors
 
     def diff(self, state: Properties, inputs: Properties) -> dict[str, Effect]:
         """Compare the inputs with the recorded or refreshed state."""
-        in_place = changed((*_RESTARTING, *_QUIET, *CERTIFICATE, *_DESIRED), state, inputs)
+        in_place = changed((*_RESTARTING, *_IN_PLACE, *CERTIFICATE, *_DESIRED), state, inputs)
         is_single = not member_addresses(state.get("sections") or {})
         replacing = changed((*_REPLACING, "data_dir") if is_single else _REPLACING, state, inputs)
         return dict.fromkeys(in_place, Effect.UPDATE) | dict.fromkeys(replacing, Effect.REPLACE)
 
     def preview(self, state: Properties, inputs: Properties) -> Properties:
         """Predict the state. The process ID and version are unknown if a restart is needed."""
-        speaks_otherwise = bool(state.get("certificate")) != bool(inputs.get("certificate"))
-        others = changed((*_RESTARTING, *_DESIRED), state, inputs)
-        restarts = not state or speaks_otherwise or bool(others)
+        toggles_tls = bool(state.get("certificate")) != bool(inputs.get("certificate"))
+        other_changes = changed((*_RESTARTING, *_DESIRED), state, inputs)
+        restarts = not state or toggles_tls or bool(other_changes)
         return {
             **inputs,
             **_addresses(inputs),
@@ -116,24 +116,24 @@ class NodeKind:
 
     def create(self, inputs: Properties) -> tuple[str, Properties]:
         """Start the node, or adopt a node that is already running as declared."""
-        return inputs["directory"], self._ensured({}, inputs)
+        return inputs["directory"], self._ensure({}, inputs)
 
     def update(self, resource_id: str, state: Properties, inputs: Properties) -> Properties:
         """Restart the node to apply new settings or to repair it."""
         del resource_id
-        return self._ensured(state, inputs)
+        return self._ensure(state, inputs)
 
-    def read(self, resource_id: str, state: Properties, inputs: Properties) -> Found | None:
+    def read(self, resource_id: str, state: Properties, inputs: Properties) -> ReadResult | None:
         """Check whether the node is running with the declared settings."""
         declared = inputs if state else _imported(Path(resource_id))
-        seen = self._substrate.observe(_plan(declared))
-        if seen.status is NodeStatus.ABSENT and not Path(declared["data_dir"]).exists():
+        observation = self._substrate.observe(_plan(declared))
+        if observation.status is NodeStatus.ABSENT and not Path(declared["data_dir"]).exists():
             return None
-        return Found(state=_state(declared, seen), inputs=declared)
+        return ReadResult(state=_state(declared, observation), inputs=declared)
 
     def delete(self, resource_id: str, state: Properties) -> None:
         """Drain and stop the node, then keep or delete its data as declared."""
-        leave_cluster(Path(resource_id), lambda: self._is_dead(Path(resource_id), state))
+        decommission_local_node(Path(resource_id), lambda: self._is_dead(Path(resource_id), state))
         self._substrate.remove(
             Path(resource_id),
             Path(state["data_dir"]),
@@ -144,12 +144,12 @@ class NodeKind:
         status, _ = self._substrate.status(directory, _addresses(state)["endpoint"])
         return status in (NodeStatus.DEAD, NodeStatus.ABSENT)
 
-    def _ensured(self, state: Properties, inputs: Properties) -> Properties:
+    def _ensure(self, state: Properties, inputs: Properties) -> Properties:
         plan = with_history(_plan(inputs), state, inputs, self._may_start_empty)
-        seen = self._substrate.ensure(plan)
+        observation = self._substrate.ensure(plan)
         if plan.settings.sections.get(GEO):
-            wait_for_joining(inputs, _addresses(inputs)["endpoint"])
-        return _state(inputs, seen)
+            wait_until_joined(inputs, _addresses(inputs)["endpoint"])
+        return _state(inputs, observation)
 
 
 def _plan(inputs: Properties) -> NodePlan:
@@ -178,7 +178,9 @@ def with_history(
     plan: NodePlan, state: Properties, inputs: Properties, may_start_empty: Callable[[str], bool]
 ) -> NodePlan:
     """Add the node's former directories and its data removal policy to a plan."""
-    former = DiskLayout.of(state["data_dir"], state.get("sections") or {}) if state else None
+    former = (
+        DiskLayout.from_settings(state["data_dir"], state.get("sections") or {}) if state else None
+    )
     return replace(
         plan,
         may_start_empty=may_start_empty(plan.region),
@@ -205,14 +207,14 @@ def sections_of(inputs: Mapping[str, Any], directory: Path) -> dict[str, Any]:
     return sections
 
 
-def _state(inputs: Properties, seen: Observation) -> Properties:
+def _state(inputs: Properties, observation: Observation) -> Properties:
     return {
         **inputs,
         **_addresses(inputs),
-        "status": seen.status.value,
-        "config": seen.config.value,
-        "pid": seen.pid,
-        "version": _version(inputs) if seen.status is NodeStatus.RUNNING else None,
+        "status": observation.status.value,
+        "config": observation.config.value,
+        "pid": observation.pid,
+        "version": _version(inputs) if observation.status is NodeStatus.RUNNING else None,
     }
 
 
@@ -227,7 +229,7 @@ def scheme_of(inputs: Mapping[str, Any]) -> str:
     return "https" if inputs.get("certificate") else "http"
 
 
-def wait_for_joining(inputs: Properties, endpoint: str) -> None:
+def wait_until_joined(inputs: Properties, endpoint: str) -> None:
     """Wait until a new region has joined replication.
 
     This must happen before buckets and users are created, because a region with data does not join
@@ -238,7 +240,7 @@ def wait_for_joining(inputs: Properties, endpoint: str) -> None:
         wait_until(
             lambda: not admin.is_about_to_join(),
             timeout_s=float(inputs["start_timeout_s"]),
-            what=f"region {inputs['region']} to join the deployment",
+            description=f"region {inputs['region']} to join the deployment",
         )
     except (AdminApiError, ServerUnreachable):
         # Creating buckets and users will fail too, and the next `up` checks again.
@@ -276,7 +278,7 @@ def _imported(directory: Path) -> Properties:
         )
     sections = read_toml(file)
 
-    def take(section: str, key: str) -> Any:
+    def pop_setting(section: str, key: str) -> Any:
         try:
             return sections[section].pop(key)
         except (KeyError, AttributeError):
@@ -289,19 +291,19 @@ def _imported(directory: Path) -> Properties:
     if certificate is not None:
         for key in tls_settings(directory):
             sections["server"].pop(key, None)
-    bind, _, port = str(take("server", "bind")).rpartition(":")
+    bind, _, port = str(pop_setting("server", "bind")).rpartition(":")
     container = ContainerFiles(directory).read_record()
     return {
         "directory": str(directory),
         "region": directory.parent.name,
         "node": directory.name,
-        "s3_region": take("server", "region"),
-        "data_dir": take("storage", "data_dir"),
+        "s3_region": pop_setting("server", "region"),
+        "data_dir": pop_setting("storage", "data_dir"),
         "bind": bind.strip("[]") if container is None else container.bind,
         "port": int(port),
-        "metrics_port": take("metrics", "port"),
-        "access_key_id": take("auth", "access_key"),
-        "secret_access_key": take("auth", "secret_key"),
+        "metrics_port": pop_setting("metrics", "port"),
+        "access_key_id": pop_setting("auth", "access_key"),
+        "secret_access_key": pop_setting("auth", "secret_key"),
         "sections": {
             name: values for name, values in sections.items() if values and name != "metrics"
         },

@@ -21,7 +21,7 @@ if TYPE_CHECKING:
     from rucket_platform.clients.iam import IamClient
     from rucket_platform.provider.properties import Properties
 
-_MARK = {OWNER_TAG: "true"}
+_OWNER_TAGS = {OWNER_TAG: "true"}
 
 
 class OidcProviderKind(IamRecordKind):
@@ -36,12 +36,12 @@ class OidcProviderKind(IamRecordKind):
         "tags": False,
     }
 
-    def _is_own(self, record: Mapping[str, Any]) -> bool:
+    def _is_managed(self, record: Mapping[str, Any]) -> bool:
         return OWNER_TAG in tags_of(record)
 
     def _find(self, iam: IamClient, name: str) -> Properties | None:
         arn = f"arn:aws:iam::{iam.account_id}:oidc-provider/{name.partition('://')[2]}"
-        found = iam.if_present("get_open_id_connect_provider", OpenIDConnectProviderArn=arn)
+        found = iam.call_if_exists("get_open_id_connect_provider", OpenIDConnectProviderArn=arn)
         if found is None:
             return None
         # IAM omits the scheme if it is HTTPS.
@@ -50,8 +50,12 @@ class OidcProviderKind(IamRecordKind):
 
     def _create(self, iam: IamClient, inputs: Properties) -> Properties:
         url = inputs["url"]
-        created = iam.call("create_open_id_connect_provider", Url=url, Tags=tag_list(_MARK))
-        return {"Arn": created["OpenIDConnectProviderArn"], "Url": url, "Tags": tag_list(_MARK)}
+        created = iam.call("create_open_id_connect_provider", Url=url, Tags=tag_list(_OWNER_TAGS))
+        return {
+            "Arn": created["OpenIDConnectProviderArn"],
+            "Url": url,
+            "Tags": tag_list(_OWNER_TAGS),
+        }
 
     def _observe(self, iam: IamClient, record: Properties, inputs: Properties) -> Properties:
         del iam, inputs
@@ -62,16 +66,18 @@ class OidcProviderKind(IamRecordKind):
         }
 
     def _apply(self, iam: IamClient, record: Properties, inputs: Properties) -> None:
-        named = {"OpenIDConnectProviderArn": record["Arn"]}
-        current, wanted = {*record.get("ClientIDList", ())}, {*inputs.get("client_ids", ())}
-        for each in sorted(current - wanted):
-            iam.call("remove_client_id_from_open_id_connect_provider", ClientID=each, **named)
-        for each in sorted(wanted - current):
-            iam.call("add_client_id_to_open_id_connect_provider", ClientID=each, **named)
+        target = {"OpenIDConnectProviderArn": record["Arn"]}
+        current, desired = {*record.get("ClientIDList", ())}, {*inputs.get("client_ids", ())}
+        for each in sorted(current - desired):
+            iam.call("remove_client_id_from_open_id_connect_provider", ClientID=each, **target)
+        for each in sorted(desired - current):
+            iam.call("add_client_id_to_open_id_connect_provider", ClientID=each, **target)
         thumbprints = inputs.get("thumbprints", [])
-        iam.call("update_open_id_connect_provider_thumbprint", ThumbprintList=thumbprints, **named)
-        tags = {**inputs.get("tags", {}), **_MARK}
-        apply_tags(iam, "open_id_connect_provider", tags_of(record), tags, **named)
+        iam.call("update_open_id_connect_provider_thumbprint", ThumbprintList=thumbprints, **target)
+        tags = {**inputs.get("tags", {}), **_OWNER_TAGS}
+        apply_tags(iam, "open_id_connect_provider", tags_of(record), tags, **target)
 
     def _delete(self, iam: IamClient, record: Properties) -> None:
-        iam.if_present("delete_open_id_connect_provider", OpenIDConnectProviderArn=record["Arn"])
+        iam.call_if_exists(
+            "delete_open_id_connect_provider", OpenIDConnectProviderArn=record["Arn"]
+        )

@@ -48,27 +48,29 @@ class PlainErrorServicer(ProviderServicer):
 def _with_plain_errors(
     method: Callable[[Any, Any], Awaitable[Any]],
 ) -> Callable[[Any, Any], Awaitable[Any]]:
-    async def answer(request: Any, context: Any) -> Any:
+    async def handle(request: Any, context: Any) -> Any:
         try:
             return await method(request, context)
         except Exception as error:
             # The SDK raises a new exception that includes the stack. The original is its context.
             cause = error.__context__
             if isinstance(cause, PartialCreateError):
-                context.set_trailing_metadata(_to_be_recorded(cause, request))
+                context.set_trailing_metadata(_partial_create_trailer(cause, request))
             if isinstance(cause, PlatformError):
                 await context.abort(grpc.StatusCode.FAILED_PRECONDITION, str(cause))
             raise
 
-    return answer
+    return handle
 
 
-def _to_be_recorded(error: PartialCreateError, request: Any) -> tuple[tuple[str, bytes], ...]:
+def _partial_create_trailer(
+    error: PartialCreateError, request: Any
+) -> tuple[tuple[str, bytes], ...]:
     """Build the gRPC trailer that reports a partially created resource.
 
     The Pulumi SDK has no support for this.
     """
-    made = provider_pb2.ErrorResourceInitFailed(
+    detail = provider_pb2.ErrorResourceInitFailed(
         id=error.resource_id,
         properties=PropertyValue.marshal_map(error.state),
         inputs=request.properties,
@@ -77,7 +79,7 @@ def _to_be_recorded(error: PartialCreateError, request: Any) -> tuple[tuple[str,
     status = status_pb2.Status(
         code=grpc.StatusCode.FAILED_PRECONDITION.value[0], message=str(error)
     )
-    status.details.add().Pack(made)
+    status.details.add().Pack(detail)
     return (("grpc-status-details-bin", status.SerializeToString()),)
 
 
@@ -87,7 +89,7 @@ def serve(provider: Provider, arguments: list[str]) -> None:
     Args:
         arguments: The arguments from the engine, starting with the engine's address.
     """
-    _end_with_parent()
+    _exit_with_parent()
     engine_messages.connect(arguments[0])
     asyncio.run(_serve(provider, arguments))
 
@@ -107,7 +109,7 @@ async def _serve(provider: Provider, arguments: list[str]) -> None:
     await server.wait_for_termination()
 
 
-def _end_with_parent() -> None:
+def _exit_with_parent() -> None:
     parent = os.getppid()
 
     def watch() -> None:

@@ -9,13 +9,13 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from rucket_platform.errors import PlatformError
-from rucket_platform.hosts.neighbours import HostNeighbours
+from rucket_platform.hosts.neighbours import HostPeers
 from rucket_platform.provider.host_properties import host_of
 from rucket_platform.provider.properties import is_unknown
 from rucket_platform.settings_file.cluster_section import member_addresses
 from rucket_platform.settings_file.geo_section import GEO
 from rucket_platform.substrates.helm_releases import ReleasePlan
-from rucket_platform.substrates.neighbours import NeighbourDirectories
+from rucket_platform.substrates.neighbours import LocalPeers
 from rucket_platform.substrates.substrate import NodeStatus
 
 if TYPE_CHECKING:
@@ -23,7 +23,7 @@ if TYPE_CHECKING:
 
     from rucket_platform.clients.admin import AdminClient
     from rucket_platform.substrates.helm_releases import HelmReleases
-    from rucket_platform.substrates.neighbours import Neighbours
+    from rucket_platform.substrates.neighbours import Peers
 
 _HELM_TIMEOUT_S = 60.0
 
@@ -60,7 +60,7 @@ class RegionLayout:
     identities: list[str] = field(default_factory=list)
 
     @classmethod
-    def of_node(cls, values: Mapping[str, Any]) -> RegionLayout:
+    def from_node(cls, values: Mapping[str, Any]) -> RegionLayout:
         """Build the region's layout from the inputs or state of a `Node` or `HostNode`."""
         sections = _known_tables(values.get("sections"))
         directory = values.get("directory")
@@ -76,7 +76,7 @@ class RegionLayout:
         )
 
     @classmethod
-    def of_release(cls, values: Mapping[str, Any]) -> RegionLayout:
+    def from_release(cls, values: Mapping[str, Any]) -> RegionLayout:
         """Build the region's layout from the inputs or state of a `HelmRelease`."""
         chart = values["values"]
         return cls(
@@ -116,25 +116,25 @@ class DeployedRegion:
     ) -> None:
         self._layout, self._releases, self._was_deployed = layout, releases, was_deployed
         self._names = list(layout.nodes)
-        self._neighbours: Neighbours
+        self._peers: Peers
         if layout.directory is not None:
-            self._neighbours = NeighbourDirectories(Path(layout.directory) / layout.name)
+            self._peers = LocalPeers(Path(layout.directory) / layout.name)
         else:
             hosts = (layout.hosts or {}).items()
             known = {name: host_of(host) for name, host in hosts if not is_unknown(host)}
-            self._neighbours = HostNeighbours(layout.stack, layout.name, known)
+            self._peers = HostPeers(layout.stack, layout.name, known)
 
     @cached_property
     def settings(self) -> dict[str, Mapping[str, Any]]:
         """The settings of each reachable, configured node."""
-        found = {name: self._neighbours.settings(name) for name in self._names}
+        found = {name: self._peers.settings(name) for name in self._names}
         return {name: settings for name, settings in found.items() if settings}
 
     @cached_property
     def exists(self) -> bool:
         """Whether the region has been deployed at the location that the layout describes."""
         if self._layout.namespace is None:
-            problems = map(self._neighbours.host_problem, self._names)
+            problems = map(self._peers.host_problem, self._names)
             return bool(self.settings) or (self._was_deployed and any(problems))
         try:
             return self._releases.status(self._layout.release) is not NodeStatus.ABSENT
@@ -164,8 +164,8 @@ class DeployedRegion:
     @property
     def members(self) -> set[str]:
         """The region's current nodes."""
-        listed = [set(member_addresses(one)) or {name} for name, one in self.settings.items()]
-        return set.intersection(*listed) if listed else set(self._names)
+        memberships = [set(member_addresses(one)) or {name} for name, one in self.settings.items()]
+        return set.intersection(*memberships) if memberships else set(self._names)
 
     def has_s3_region(self, s3_region: str) -> bool:
         """Whether the nodes already use the given S3 region name."""
@@ -174,22 +174,22 @@ class DeployedRegion:
 
     def has_data_dir(self, node: str, data_dir: str) -> bool:
         """Whether the node already uses this data directory."""
-        present = self.settings.get(node, {}).get("storage", {}).get("data_dir", "")
-        return bool(posixpath.normpath(present) == posixpath.normpath(data_dir))
+        current = self.settings.get(node, {}).get("storage", {}).get("data_dir", "")
+        return bool(posixpath.normpath(current) == posixpath.normpath(data_dir))
 
     def continues_without(self, node: str) -> bool:
         """Whether any ready node belongs to a cluster that no longer includes the given node."""
-        others = [
+        remaining = [
             name
             for name, settings in self.settings.items()
             if (members := member_addresses(settings)) and node not in members
         ]
-        return bool(self._neighbours.ready(others))
+        return bool(self._peers.ready(remaining))
 
     @cached_property
     def _admins(self) -> list[AdminClient]:
-        ready = self._neighbours.ready(list(self.settings))
-        return list(filter(None, map(self._neighbours.admin, ready)))
+        ready = self._peers.ready(list(self.settings))
+        return list(filter(None, map(self._peers.admin, ready)))
 
 
 def _known_tables(tables: object) -> dict[str, Any]:

@@ -8,10 +8,10 @@ from typing import TYPE_CHECKING, Protocol
 
 from rucket_platform.errors import PlatformError, ResourceRefused
 from rucket_platform.invocation import command
-from rucket_platform.provider.engine_messages import tell
+from rucket_platform.provider.engine_messages import report_progress
 
 if TYPE_CHECKING:
-    from rucket_platform.clients.admin import GeoStatus, OtherRegion
+    from rucket_platform.clients.admin import GeoStatus, PeerRegionStatus
 
 LEAVE_TIMEOUT_S = 60 * 60.0
 """The maximum wait for the handover. After a timeout, the next `up` continues waiting."""
@@ -19,9 +19,9 @@ LEAVE_TIMEOUT_S = 60 * 60.0
 LOST_REGIONS = "RUCKET_LOST_REGIONS"
 """The environment variable that lists, separated by spaces, the regions whose data may be lost."""
 
-_HINDERED = ("refused", "unreachable")
+_BLOCKED_STATES = ("refused", "unreachable")
 # Tolerate the brief outage of a restarting region.
-_TIMEOUT_S = 20.0
+_BLOCKED_TIMEOUT_S = 20.0
 _PAUSE_S = 0.5
 _PAUSE_S_MAX = 5.0
 
@@ -31,12 +31,12 @@ def lost_regions() -> frozenset[str]:
     return frozenset(os.environ.get(LOST_REGIONS, "").split())
 
 
-def is_given_up(region: str) -> bool:
+def is_declared_lost(region: str) -> bool:
     """Whether the operator has accepted the loss of the region's data."""
     return region in lost_regions()
 
 
-class LeavingRegion(Protocol):
+class RemovedRegion(Protocol):
     """A region that is being removed, on any substrate."""
 
     @property
@@ -61,8 +61,8 @@ class LeavingRegion(Protocol):
         ...
 
 
-def leave_deployment(
-    region: LeavingRegion, staying: frozenset[str], *, timeout_s: float = LEAVE_TIMEOUT_S
+def decommission_region(
+    region: RemovedRegion, remaining: frozenset[str], *, timeout_s: float = LEAVE_TIMEOUT_S
 ) -> None:
     """Wait until the remaining regions have received all data from `region`.
 
@@ -71,7 +71,7 @@ def leave_deployment(
     joined replication or the operator has accepted the loss of its data.
 
     Args:
-        staying: The S3 names of the remaining regions, excluding any that are being added.
+        remaining: The S3 names of the remaining regions, excluding any that are being added.
         timeout_s: The maximum duration of each wait.
 
     Raises:
@@ -83,44 +83,46 @@ def leave_deployment(
     try:
         status = region.geo_status()
     except PlatformError as error:
-        raise _refusal(region.name, _silence(error)) from error
+        raise _refusal(region.name, _unreadable_status(error)) from error
     if status is None or not status.is_joined:
         return
-    if not staying:
+    if not remaining:
         raise _refusal(
             region.name, "the stack has no other region that replicates this region's data"
         )
-    _wait_for_peers(region, staying, timeout_s)
-    tell(f"region {region.name}: all data has been replicated, and the region now refuses clients")
+    _wait_for_peers(region, remaining, timeout_s)
+    report_progress(
+        f"region {region.name}: all data has been replicated, and the region now refuses clients"
+    )
     try:
         region.refuse_clients()
     except PlatformError as error:
         raise _refusal(
             region.name, f"the region is still accepting client requests ({error})"
         ) from error
-    _wait_for_peers(region, staying, timeout_s)
+    _wait_for_peers(region, remaining, timeout_s)
 
 
-def _wait_for_peers(region: LeavingRegion, staying: frozenset[str], timeout_s: float) -> None:
+def _wait_for_peers(region: RemovedRegion, remaining: frozenset[str], timeout_s: float) -> None:
     started_s = healthy_s = time.monotonic()
     pause_s = _PAUSE_S
     while True:
-        hindrance, missing = _poll(region, staying)
+        blocked, missing = _poll(region, remaining)
         if not missing:
             return
         now_s = time.monotonic()
-        if not hindrance:
+        if not blocked:
             healthy_s = now_s
-        if now_s - healthy_s > _TIMEOUT_S:
-            raise _refusal(region.name, hindrance)
+        if now_s - healthy_s > _BLOCKED_TIMEOUT_S:
+            raise _refusal(region.name, blocked)
         if now_s - started_s > timeout_s:
             raise _refusal(region.name, f"after {timeout_s / 60:.0f} minutes {missing}")
-        tell(f"region {region.name} is leaving: {missing}")
+        report_progress(f"region {region.name} is leaving: {missing}")
         time.sleep(pause_s)
         pause_s = min(pause_s * 1.5, _PAUSE_S_MAX)
 
 
-def _poll(region: LeavingRegion, staying: frozenset[str]) -> tuple[str, str]:
+def _poll(region: RemovedRegion, remaining: frozenset[str]) -> tuple[str, str]:
     """Check the replication to the remaining regions, and return two descriptions.
 
     The first lists the regions to which replication is blocked. The second lists all regions that
@@ -129,22 +131,24 @@ def _poll(region: LeavingRegion, staying: frozenset[str]) -> tuple[str, str]:
     try:
         status = region.geo_status()
     except PlatformError as error:
-        silence = _silence(error)
-        return silence, silence
-    others = () if status is None else status.others
-    missing = [other for other in others if other.name in staying and not other.has_all]
-    return _told([other for other in missing if other.state in _HINDERED]), _told(missing)
+        problem = _unreadable_status(error)
+        return problem, problem
+    peers = () if status is None else status.peers
+    missing = [peer for peer in peers if peer.name in remaining and not peer.is_caught_up]
+    return _describe_backlogs(
+        [peer for peer in missing if peer.state in _BLOCKED_STATES]
+    ), _describe_backlogs(missing)
 
 
-def _silence(error: PlatformError) -> str:
+def _unreadable_status(error: PlatformError) -> str:
     return f"its replication status cannot be read ({error})"
 
 
-def _told(others: list[OtherRegion]) -> str:
+def _describe_backlogs(peers: list[PeerRegionStatus]) -> str:
     return "; ".join(
-        f"{other.name} is {other.state}{f' ({other.reason})' if other.reason else ''} and lacks "
-        f"{other.waiting_records} changes"
-        for other in others
+        f"{peer.name} is {peer.state}{f' ({peer.reason})' if peer.reason else ''} and lacks "
+        f"{peer.waiting_records} changes"
+        for peer in peers
     )
 
 

@@ -18,15 +18,15 @@ from typing import TYPE_CHECKING, Any
 
 from rucket_platform.errors import ResourceRefused
 from rucket_platform.provider.credentials import generated_pair, given_pair, stored_pair
-from rucket_platform.provider.leaving_pods import LeavingPods, noted_release
-from rucket_platform.provider.leaving_processes import LeavingProcesses
+from rucket_platform.provider.leaving_pods import RemovedKubernetesRegion, recorded_release
+from rucket_platform.provider.leaving_processes import RemovedLocalRegion
 from rucket_platform.provider.properties import UNKNOWN, Properties
 from rucket_platform.provider.region_leaving import (
-    LeavingRegion,
-    leave_deployment,
+    RemovedRegion,
+    decommission_region,
     lost_regions,
 )
-from rucket_platform.provider.resource_kind import Effect, Found, changed
+from rucket_platform.provider.resource_kind import Effect, ReadResult, changed
 from rucket_platform.substrates.node_files import write_private
 from rucket_platform.topology import DataRemoval
 
@@ -37,7 +37,7 @@ if TYPE_CHECKING:
     from rucket_platform.substrates.helm_releases import HelmReleases
 
 _GIVEN = ("given_access_key_id", "given_secret_access_key")
-_KEPT = ("access_key_id", "secret_access_key", "geo_secret")
+_PERSISTED_KEYS = ("access_key_id", "secret_access_key", "geo_secret")
 _SECRET_BYTES = 32
 
 
@@ -71,26 +71,28 @@ class ReplicationKind:
         """
         in_place = changed(("data", "regions", "pods", "stored", *_GIVEN), state, inputs)
         effects = dict.fromkeys(in_place, Effect.UPDATE)
-        moved = Effect.UPDATE if inputs.get("pods") else Effect.REPLACE
-        return effects | dict.fromkeys(changed(("directory",), state, inputs), moved)
+        move_effect = Effect.UPDATE if inputs.get("pods") else Effect.REPLACE
+        return effects | dict.fromkeys(changed(("directory",), state, inputs), move_effect)
 
     def preview(self, state: Properties, inputs: Properties) -> Properties:
         """Predict the state. Values that have yet to be recovered or generated are unknown."""
-        _require_names(state, inputs)
-        return _state(inputs, {**dict.fromkeys(_KEPT, UNKNOWN), **state, **given_pair(inputs)})
+        _require_same_s3_regions(state, inputs)
+        return _state(
+            inputs, {**dict.fromkeys(_PERSISTED_KEYS, UNKNOWN), **state, **given_pair(inputs)}
+        )
 
     def create(self, inputs: Properties) -> tuple[str, Properties]:
         """Take the secrets from the inputs, the file or a region, or else generate them."""
-        return inputs["directory"], self._ensured({}, inputs)
+        return inputs["directory"], self._ensure({}, inputs)
 
-    def read(self, resource_id: str, state: Properties, inputs: Properties) -> Found | None:
+    def read(self, resource_id: str, state: Properties, inputs: Properties) -> ReadResult | None:
         """Check whether the secrets file still matches the state."""
         if not state:
             raise ResourceRefused(
                 f"{resource_id} can't be imported. Set `replicate: true` instead."
             )
-        is_stored = _stored(Path(inputs["directory"])) == _kept(state)
-        return Found({**_state(inputs, state), "stored": is_stored}, inputs)
+        is_stored = _stored(Path(inputs["directory"])) == _persisted(state)
+        return ReadResult({**_state(inputs, state), "stored": is_stored}, inputs)
 
     def update(self, resource_id: str, state: Properties, inputs: Properties) -> Properties:
         """Wait until removed regions have handed over their data, then store the secrets.
@@ -98,16 +100,16 @@ class ReplicationKind:
         Raises:
             ResourceRefused: The handover is impossible or timed out.
         """
-        _require_names(state, inputs)
+        _require_same_s3_regions(state, inputs)
         before, after = (
             dict(region.split("=") for region in values["regions"]) for values in (state, inputs)
         )
-        staying = {name: after[name] for name in before.keys() & after.keys()}
+        remaining = {name: after[name] for name in before.keys() & after.keys()}
         for name in before:
-            if name not in staying and name not in lost_regions():
-                leaving = self._leaving(name, Path(resource_id), state, inputs)
-                leave_deployment(leaving, frozenset(staying.values()))
-        return self._ensured(state, inputs)
+            if name not in remaining and name not in lost_regions():
+                leaving = self._removed_region(name, Path(resource_id), state, inputs)
+                decommission_region(leaving, frozenset(remaining.values()))
+        return self._ensure(state, inputs)
 
     def delete(self, resource_id: str, state: Properties) -> None:
         """Delete the secrets file unless the data is kept."""
@@ -115,12 +117,12 @@ class ReplicationKind:
         if state["data"] == DataRemoval.DELETE:
             _file(Path(state["directory"])).unlink(missing_ok=True)
 
-    def _leaving(
+    def _removed_region(
         self, name: str, directory: Path, state: Properties, inputs: Properties
-    ) -> LeavingRegion:
+    ) -> RemovedRegion:
         pods = (state.get("pods") or {}).get(name)
         if pods is not None:
-            return LeavingPods(noted_release(name, pods), self._releases)
+            return RemovedKubernetesRegion(recorded_release(name, pods), self._releases)
         if inputs.get("pods") and not state.get("pods"):
             raise ResourceRefused(
                 f"region {name} may hold unreplicated data. The region cannot be checked, "
@@ -128,24 +130,24 @@ class ReplicationKind:
                 "Add the region back to the stack file, run `up`, and then remove the region "
                 "again."
             )
-        return LeavingProcesses(directory / name, self._nodes)
+        return RemovedLocalRegion(directory / name, self._nodes)
 
-    def _ensured(self, state: Properties, inputs: Properties) -> Properties:
+    def _ensure(self, state: Properties, inputs: Properties) -> Properties:
         directory = Path(inputs["directory"])
         values = {
             **generated_pair(),
             "geo_secret": secrets.token_hex(_SECRET_BYTES),
-            **_pair_of_first(directory, inputs["regions"]),
+            **_first_stored_pair(directory, inputs["regions"]),
             **_stored(directory),
             **state,
             **given_pair(inputs),
         }
         directory.mkdir(mode=0o700, parents=True, exist_ok=True)
-        write_private(_file(directory), json.dumps(_kept(values), indent=2) + "\n")
+        write_private(_file(directory), json.dumps(_persisted(values), indent=2) + "\n")
         return _state(inputs, values)
 
 
-def _require_names(state: Properties, inputs: Properties) -> None:
+def _require_same_s3_regions(state: Properties, inputs: Properties) -> None:
     before = dict(region.split("=") for region in state.get("regions", ()))
     for region in inputs["regions"]:
         name, _, s3_region = region.partition("=")
@@ -156,7 +158,7 @@ def _require_names(state: Properties, inputs: Properties) -> None:
             )
 
 
-def _pair_of_first(directory: Path, regions: list[str]) -> dict[str, str]:
+def _first_stored_pair(directory: Path, regions: list[str]) -> dict[str, str]:
     """Return the root credentials of the first region that already has credentials."""
     pairs = (stored_pair(directory / region.partition("=")[0]) for region in regions)
     return next((pair for pair in pairs if pair), {})
@@ -168,14 +170,14 @@ def _file(directory: Path) -> Path:
 
 def _stored(directory: Path) -> dict[str, str]:
     try:
-        return _kept(json.loads(_file(directory).read_text(encoding="utf-8")))
+        return _persisted(json.loads(_file(directory).read_text(encoding="utf-8")))
     except (FileNotFoundError, ValueError, KeyError, TypeError):
         return {}
 
 
-def _kept(values: Mapping[str, Any]) -> dict[str, str]:
-    return {key: str(values[key]) for key in _KEPT}
+def _persisted(values: Mapping[str, Any]) -> dict[str, str]:
+    return {key: str(values[key]) for key in _PERSISTED_KEYS}
 
 
 def _state(inputs: Properties, values: Mapping[str, Any]) -> Properties:
-    return {**inputs, **_kept(values), "stored": True}
+    return {**inputs, **_persisted(values), "stored": True}

@@ -6,7 +6,7 @@ from dataclasses import dataclass, replace
 from enum import StrEnum
 from typing import TYPE_CHECKING, Any, Protocol
 
-from rucket_platform.clients.health import answering
+from rucket_platform.clients.health import first_ready_endpoint
 from rucket_platform.errors import ResourceRefused, SubstrateError
 from rucket_platform.provider.properties import Properties, is_unknown
 
@@ -24,7 +24,7 @@ class Effect(StrEnum):
 
 
 @dataclass(frozen=True, slots=True)
-class Found:
+class ReadResult:
     """The result of reading a resource.
 
     Attributes:
@@ -77,7 +77,7 @@ class ResourceKind(Protocol):
     def create(self, inputs: Properties) -> tuple[str, Properties]:
         """Create the resource and return its ID and state. Safe to retry after an interruption."""
 
-    def read(self, resource_id: str, state: Properties, inputs: Properties) -> Found | None:
+    def read(self, resource_id: str, state: Properties, inputs: Properties) -> ReadResult | None:
         """Read the resource, or return None if it is gone. `state` is empty during an import."""
 
     def update(self, resource_id: str, state: Properties, inputs: Properties) -> Properties:
@@ -94,13 +94,13 @@ def changed(
     return [
         key
         for key in keys
-        if is_unknown(inputs.get(key)) or _normal(state.get(key)) != _normal(inputs.get(key))
+        if is_unknown(inputs.get(key)) or _normalize(state.get(key)) != _normalize(inputs.get(key))
     ]
 
 
-def unknown_and_missing(kind: ResourceKind, inputs: Properties) -> dict[str, str]:
+def check_input_keys(kind: ResourceKind, inputs: Properties) -> dict[str, str]:
     """Return an error message for each unrecognized input and each missing required input."""
-    wrong = {
+    unrecognized = {
         key: "this is not a valid key"
         for key in inputs
         if key not in kind.inputs and key not in kind.desired
@@ -110,7 +110,7 @@ def unknown_and_missing(kind: ResourceKind, inputs: Properties) -> dict[str, str
         for key, required in kind.inputs.items()
         if required and inputs.get(key) is None
     }
-    return wrong | missing
+    return unrecognized | missing
 
 
 def require_connection(connection: Connection | None) -> Connection:
@@ -125,10 +125,10 @@ def require_connection(connection: Connection | None) -> Connection:
             "`provider=region.provider` in a program, or `--provider NAME=URN` with `pulumi "
             "import`"
         )
-    endpoint = answering((connection.endpoint, *connection.other_endpoints))
+    endpoint = first_ready_endpoint((connection.endpoint, *connection.other_endpoints))
     return replace(connection, endpoint=endpoint)
 
 
-def _normal(value: Any) -> Any:
+def _normalize(value: Any) -> Any:
     # An empty collection is equivalent to a missing value.
     return value if value not in ({}, []) else None

@@ -35,14 +35,14 @@ from pulumi.provider.experimental.provider import (
 from rucket_platform.clients.connection import Connection
 from rucket_platform.errors import ResourceRefused
 from rucket_platform.hosts.nodes import HostNodes
-from rucket_platform.hosts.restart_turns import RollingRestarts
+from rucket_platform.hosts.restart_turns import RestartLock
 from rucket_platform.provider.access_key import AccessKeyKind
 from rucket_platform.provider.bucket import BucketKind
 from rucket_platform.provider.certificates import CertificatesKind
 from rucket_platform.provider.change_check import ChangeCheckKind, RemovalGuardKind, layouts_of
 from rucket_platform.provider.credentials import CredentialsKind
 from rucket_platform.provider.data_guard import DataGuard
-from rucket_platform.provider.end_of_replication import require_copies
+from rucket_platform.provider.end_of_replication import check_replication_shutdown
 from rucket_platform.provider.endpoint import EndpointKind, LoadBalancers
 from rucket_platform.provider.helm_release import HelmReleaseKind
 from rucket_platform.provider.host_check import HostCheckKind
@@ -52,7 +52,7 @@ from rucket_platform.provider.iam_group import IamGroupKind
 from rucket_platform.provider.iam_policy import IamPolicyKind
 from rucket_platform.provider.iam_role import IamRoleKind
 from rucket_platform.provider.iam_user import IamUserKind
-from rucket_platform.provider.monitoring import MonitoringKind, Watching
+from rucket_platform.provider.monitoring import MonitoringKind, MonitoringServices
 from rucket_platform.provider.node import NodeKind
 from rucket_platform.provider.oidc_provider import OidcProviderKind
 from rucket_platform.provider.properties import UNKNOWN, from_engine, is_unknown, to_engine
@@ -62,7 +62,7 @@ from rucket_platform.provider.resource_kind import (
     Effect,
     PartialCreateError,
     ResourceKind,
-    unknown_and_missing,
+    check_input_keys,
 )
 from rucket_platform.provider.schema import schema
 from rucket_platform.provider.user import UserKind
@@ -76,9 +76,9 @@ if TYPE_CHECKING:
 _CONNECTION_KEYS = ("endpoint", "s3_region", "access_key_id", "secret_access_key")
 # The kinds that hold a region's data.
 _LAYOUTS = {
-    NodeKind.token: RegionLayout.of_node,
-    HostNodeKind.token: RegionLayout.of_node,
-    HelmReleaseKind.token: RegionLayout.of_release,
+    NodeKind.token: RegionLayout.from_node,
+    HostNodeKind.token: RegionLayout.from_node,
+    HelmReleaseKind.token: RegionLayout.from_release,
 }
 _DIFF_KINDS = {
     (Effect.UPDATE, True, True): PropertyDiffKind.UPDATE,
@@ -130,17 +130,17 @@ class RucketProvider(Provider):
         self._declared.add(request.urn)
         kind = self._kind(request.type)
         inputs = from_engine(request.new_inputs) | dict(kind.desired)
-        wrong = (
-            unknown_and_missing(kind, inputs)
+        errors = (
+            check_input_keys(kind, inputs)
             or kind.check(inputs)
-            or require_copies(from_engine(request.old_inputs), inputs)
+            or check_replication_shutdown(from_engine(request.old_inputs), inputs)
         )
-        if not wrong and kind.token == ChangeCheckKind.token:
+        if not errors and kind.token == ChangeCheckKind.token:
             before = layouts_of(from_engine(request.old_inputs))
             await asyncio.to_thread(self._guard.check_deployment, before, layouts_of(inputs))
         return CheckResponse(
             inputs=to_engine(inputs, kind.secrets),
-            failures=[CheckFailure(key, reason) for key, reason in wrong.items()],
+            failures=[CheckFailure(key, reason) for key, reason in errors.items()],
         )
 
     async def diff(self, request: DiffRequest) -> DiffResponse:
@@ -237,18 +237,18 @@ def _kinds(
     substrate: Substrate, guard: DataGuard, connection: Connection | None
 ) -> tuple[ResourceKind, ...]:
     nodes, releases = NodeKind(substrate, guard.may_start_empty), HelmReleases()
-    turns = RollingRestarts()
+    restarts = RestartLock()
     return (
         nodes,
         CredentialsKind(),
         CertificatesKind(),
         ReplicationKind(nodes, releases),
         EndpointKind(LoadBalancers()),
-        MonitoringKind(Watching()),
-        HelmReleaseKind(releases, turns),
+        MonitoringKind(MonitoringServices()),
+        HelmReleaseKind(releases, restarts),
         HostCheckKind(),
         HostSecretsKind(releases),
-        HostNodeKind(HostNodes(turns), guard.may_start_empty),
+        HostNodeKind(HostNodes(restarts), guard.may_start_empty),
         ChangeCheckKind(),
         RemovalGuardKind(),
         BucketKind(connection),

@@ -11,8 +11,8 @@ from abc import ABC, abstractmethod
 from typing import TYPE_CHECKING, Any, Generic, Protocol, TypeVar
 
 from rucket_platform.errors import HostOff, ResourceRefused
-from rucket_platform.provider.host_properties import changes_of_place, lost_hosts
-from rucket_platform.provider.resource_kind import Effect, Found, changed
+from rucket_platform.provider.host_properties import location_changes, lost_hosts
+from rucket_platform.provider.resource_kind import Effect, ReadResult, changed
 from rucket_platform.substrates.substrate import NodeStatus
 
 if TYPE_CHECKING:
@@ -24,13 +24,13 @@ if TYPE_CHECKING:
 _logger = logging.getLogger(__name__)
 
 
-class _Placed(Protocol):
+class _HasHost(Protocol):
     @property
     def host(self) -> Host | None: ...
 
 
-_Plan = TypeVar("_Plan", bound=_Placed)
-_Plan_contra = TypeVar("_Plan_contra", bound=_Placed, contravariant=True)
+_Plan = TypeVar("_Plan", bound=_HasHost)
+_Plan_contra = TypeVar("_Plan_contra", bound=_HasHost, contravariant=True)
 _View = TypeVar("_View")
 _View_co = TypeVar("_View_co", covariant=True)
 
@@ -48,26 +48,26 @@ class Services(Protocol[_Plan_contra, _View_co]):
         """Stop and remove the service."""
 
 
-class ServicesByPlace(Generic[_Plan, _View]):
+class ServiceDispatcher(Generic[_Plan, _View]):
     """Runs a service on this machine, or on the host that its plan specifies."""
 
-    def __init__(self, here: Services[_Plan, _View], on_hosts: Services[_Plan, _View]) -> None:
-        self._here, self._on_hosts = here, on_hosts
+    def __init__(self, local: Services[_Plan, _View], on_hosts: Services[_Plan, _View]) -> None:
+        self._local, self._on_hosts = local, on_hosts
 
     def ensure(self, plan: _Plan) -> _View:
         """Ensure that the service is running as planned, restarting only if necessary."""
-        return self._at(plan).ensure(plan)
+        return self._services_for(plan).ensure(plan)
 
     def observe(self, plan: _Plan) -> _View:
         """Return the current state of the service."""
-        return self._at(plan).observe(plan)
+        return self._services_for(plan).observe(plan)
 
     def remove(self, plan: _Plan) -> None:
         """Stop and remove the service."""
-        self._at(plan).remove(plan)
+        self._services_for(plan).remove(plan)
 
-    def _at(self, plan: _Plan) -> Services[_Plan, _View]:
-        return self._here if plan.host is None else self._on_hosts
+    def _services_for(self, plan: _Plan) -> Services[_Plan, _View]:
+        return self._local if plan.host is None else self._on_hosts
 
 
 class ServiceKind(ABC, Generic[_Plan, _View]):
@@ -89,7 +89,7 @@ class ServiceKind(ABC, Generic[_Plan, _View]):
         """Build a plan from inputs or from recorded state."""
 
     @abstractmethod
-    def state(self, inputs: Properties, seen: _View) -> Properties:
+    def state(self, inputs: Properties, observation: _View) -> Properties:
         """Build the state from the inputs and an observation."""
 
     def check(self, inputs: Properties) -> dict[str, str]:
@@ -100,18 +100,18 @@ class ServiceKind(ABC, Generic[_Plan, _View]):
     def diff(self, state: Properties, inputs: Properties) -> dict[str, Effect]:
         """Compare the inputs with the recorded or refreshed state."""
         in_place = changed((*self.compared, "host", "start_timeout_s", "status"), state, inputs)
-        elsewhere = changes_of_place(state, inputs)
-        return dict.fromkeys(in_place, Effect.UPDATE) | dict.fromkeys(elsewhere, Effect.REPLACE)
+        moves = location_changes(state, inputs)
+        return dict.fromkeys(in_place, Effect.UPDATE) | dict.fromkeys(moves, Effect.REPLACE)
 
     def create(self, inputs: Properties) -> tuple[str, Properties]:
         """Start the service, or adopt a service that is already running as declared."""
-        return inputs["directory"], self._ensured(inputs)
+        return inputs["directory"], self._ensure(inputs)
 
     def update(self, resource_id: str, state: Properties, inputs: Properties) -> Properties:
         """Restart the service to apply new inputs or to repair it."""
         del resource_id
         try:
-            return self._ensured(inputs)
+            return self._ensure(inputs)
         except HostOff as error:
             if changed(("host",), state, inputs):
                 raise
@@ -122,13 +122,13 @@ class ServiceKind(ABC, Generic[_Plan, _View]):
             )
             return {**state, "status": NodeStatus.UNREACHABLE.value}
 
-    def read(self, resource_id: str, state: Properties, inputs: Properties) -> Found | None:
+    def read(self, resource_id: str, state: Properties, inputs: Properties) -> ReadResult | None:
         """Check whether the service is running."""
         if not state:
             raise ResourceRefused(
                 f"{resource_id} can't be imported. Declare it in the stack file instead."
             )
-        return Found(self.state(inputs, self._services.observe(self.plan(inputs))), inputs)
+        return ReadResult(self.state(inputs, self._services.observe(self.plan(inputs))), inputs)
 
     def delete(self, resource_id: str, state: Properties) -> None:
         """Stop the service, unless its host has been declared lost."""
@@ -137,5 +137,5 @@ class ServiceKind(ABC, Generic[_Plan, _View]):
         if plan.host is None or plan.host.name not in lost_hosts():
             self._services.remove(plan)
 
-    def _ensured(self, inputs: Properties) -> Properties:
+    def _ensure(self, inputs: Properties) -> Properties:
         return self.state(inputs, self._services.ensure(self.plan(inputs)))

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 from rucket_platform.clients.admin import AdminClient, UserRecord
 from rucket_platform.errors import AdminApiError, ResourceRefused, ServerUnreachable
 from rucket_platform.provider.properties import UNKNOWN, Properties
-from rucket_platform.provider.resource_kind import Effect, Found, changed, require_connection
+from rucket_platform.provider.resource_kind import Effect, ReadResult, changed, require_connection
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -65,19 +65,19 @@ class UserKind:
             )
         return name, self.update(name, {}, inputs)
 
-    def read(self, resource_id: str, state: Properties, inputs: Properties) -> Found | None:
+    def read(self, resource_id: str, state: Properties, inputs: Properties) -> ReadResult | None:
         """Read the user's declared details. If the region is down, keep the recorded state."""
         try:
             record = self._admin().find_user(resource_id)
         except ServerUnreachable:
             if not state:
                 raise
-            return Found(state, inputs)
+            return ReadResult(state, inputs)
         if record is None:
             return None
-        seen = {"user": record.name, "display_name": record.display_name, "email": record.email}
-        declared = inputs if state else {key: value for key, value in seen.items() if value}
-        return Found(_state({key: seen[key] for key in declared}, record), declared)
+        observed = {"user": record.name, "display_name": record.display_name, "email": record.email}
+        declared = inputs if state else {key: value for key, value in observed.items() if value}
+        return ReadResult(_state({key: observed[key] for key in declared}, record), declared)
 
     def update(self, resource_id: str, state: Properties, inputs: Properties) -> Properties:
         """Update the user's display name and email address."""

@@ -9,7 +9,7 @@ import plotly.graph_objects as go
 from markupsafe import escape
 from plotly.offline import get_plotlyjs
 
-from rucket_platform.reports.content import Drawing
+from rucket_platform.reports.content import SeriesStyle
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -18,17 +18,17 @@ if TYPE_CHECKING:
 
 # The Okabe-Ito palette, which is colour-blind safe on both light and dark backgrounds.
 _COLOURS = ("#0072b2", "#d55e00", "#009e73", "#cc79a7", "#e69f00", "#56b4e9", "#8a8a8a")
-_INK = "#7d8590"
+_TEXT_COLOUR = "#7d8590"
 _GRID = "rgba(125,133,144,0.25)"
 _BAND_COLOURS = ("#d55e00", "#56b4e9", "#cc79a7", "#009e73", "#e69f00", "#0072b2", "#8a8a8a")
 _BAND_OPACITY = 0.2
-_MOMENT = 0.05
+_BAND_WIDTH_MIN = 0.05
 """The minimum duration of a band. Shorter bands would be invisible and are drawn as lines."""
 # Charts with more labelled bars are drawn horizontally, so that the labels fit on a phone.
-_NAMES_BELOW_MAX = 6
+_VERTICAL_BARS_MAX = 6
 _BAR_HEIGHT_PX = 22
 _MARGINS_PX = 90
-_DECADES_WITH_DIGITS_MAX = 3
+_MINOR_TICK_DECADES_MAX = 3
 
 
 def script() -> str:
@@ -37,21 +37,26 @@ def script() -> str:
     return source
 
 
-def drawn(chart: Chart) -> str:
+def render(chart: Chart) -> str:
     """Return the HTML of a chart. The page must include `script` once, before the first chart."""
-    names = _names(chart)
-    lies = len(names) > _NAMES_BELOW_MAX
+    names = _category_labels(chart)
+    is_horizontal = len(names) > _VERTICAL_BARS_MAX
     figure = go.Figure(
-        [_trace(series, position, lies=lies) for position, series in enumerate(chart.series)]
+        [
+            _trace(series, position, is_horizontal=is_horizontal)
+            for position, series in enumerate(chart.series)
+        ]
     )
     _add_bands(figure, chart.bands)
     axis = {"gridcolor": _GRID, "zeroline": False, "automargin": True}
     figure.update_layout(
-        height=max(chart.height_px, _BAR_HEIGHT_PX * len(names) + _MARGINS_PX if lies else 0),
+        height=max(
+            chart.height_px, _BAR_HEIGHT_PX * len(names) + _MARGINS_PX if is_horizontal else 0
+        ),
         margin={"l": 8, "r": 8, "t": 8, "b": 8},
         paper_bgcolor="rgba(0,0,0,0)",
         plot_bgcolor="rgba(0,0,0,0)",
-        font={"color": _INK, "family": "system-ui, sans-serif"},
+        font={"color": _TEXT_COLOUR, "family": "system-ui, sans-serif"},
         hovermode="x unified",
         barmode="group",
         legend={"orientation": "h", "y": 1, "yanchor": "bottom", "x": 0},
@@ -60,7 +65,7 @@ def drawn(chart: Chart) -> str:
             **axis,
             "title": {"text": chart.x_title},
             **_scale([x for series in chart.series for x in series.x], chart.is_x_logarithmic),
-            **_ends(chart),
+            **_x_range(chart),
         },
         yaxis={
             **axis,
@@ -69,7 +74,7 @@ def drawn(chart: Chart) -> str:
             **_scale([y for series in chart.series for y in series.y], chart.is_y_logarithmic),
         },
     )
-    if lies:
+    if is_horizontal:
         figure.update_layout(
             xaxis={"title": {"text": chart.y_title}, "type": "linear", "rangemode": "tozero"},
             yaxis={"title": {"text": chart.x_title}, "type": "category", "autorange": "reversed"},
@@ -90,45 +95,45 @@ def _scale(
 
     A short range gets ticks at 1, 2 and 5 in each decade. A long range gets only powers of ten.
     """
-    known = [value for value in values if isinstance(value, int | float) and value > 0]
-    if not is_logarithmic or not known:
+    positive = [value for value in values if isinstance(value, int | float) and value > 0]
+    if not is_logarithmic or not positive:
         return {}
-    decades = range(math.floor(math.log10(min(known))), math.ceil(math.log10(max(known))) + 1)
-    digits = (1,) if len(decades) > _DECADES_WITH_DIGITS_MAX else (1, 2, 5)
+    decades = range(math.floor(math.log10(min(positive))), math.ceil(math.log10(max(positive))) + 1)
+    digits = (1,) if len(decades) > _MINOR_TICK_DECADES_MAX else (1, 2, 5)
     ticks = [digit * 10.0**decade for decade in decades for digit in digits]
     return {"type": "log", "tickvals": ticks, "ticktext": [f"{tick:g}" for tick in ticks]}
 
 
-def _ends(chart: Chart) -> dict[str, object]:
+def _x_range(chart: Chart) -> dict[str, object]:
     """Remove the x-axis padding of a scatter chart, so that it aligns with line charts."""
-    at = [x for series in chart.series for x in series.x if isinstance(x, int | float)]
-    has_points = any(series.drawing is Drawing.POINTS for series in chart.series)
-    if not has_points or not at or chart.is_x_logarithmic:
+    x_values = [x for series in chart.series for x in series.x if isinstance(x, int | float)]
+    has_points = any(series.drawing is SeriesStyle.POINTS for series in chart.series)
+    if not has_points or not x_values or chart.is_x_logarithmic:
         return {}
-    return {"range": [min(at), max(at)]}
+    return {"range": [min(x_values), max(x_values)]}
 
 
-def _names(chart: Chart) -> list[str]:
+def _category_labels(chart: Chart) -> list[str]:
     """Return the category labels of a bar chart."""
     return [
         x
         for series in chart.series[:1]
         for x in series.x
-        if series.drawing is Drawing.BARS and isinstance(x, str)
+        if series.drawing is SeriesStyle.BARS and isinstance(x, str)
     ]
 
 
-def _trace(series: Series, position: int, *, lies: bool) -> go.Bar | go.Scatter:
+def _trace(series: Series, position: int, *, is_horizontal: bool) -> go.Bar | go.Scatter:
     colour = _COLOURS[position % len(_COLOURS)]
     x, y = list(series.x), list(series.y)
-    if series.drawing is Drawing.BARS:
-        if lies:
+    if series.drawing is SeriesStyle.BARS:
+        if is_horizontal:
             return go.Bar(name=series.name, x=y, y=x, orientation="h", marker={"color": colour})
         return go.Bar(name=series.name, x=x, y=y, marker={"color": colour})
     line = {"color": colour, "width": 2}
-    if series.drawing is Drawing.STEPS:
+    if series.drawing is SeriesStyle.STEPS:
         line["shape"] = "hv"
-    mode = "markers" if series.drawing is Drawing.POINTS else "lines"
+    mode = "markers" if series.drawing is SeriesStyle.POINTS else "lines"
     return go.Scatter(
         name=series.name, x=x, y=y, mode=mode, line=line, marker={"color": colour, "size": 6}
     )
@@ -139,18 +144,18 @@ def _add_bands(figure: go.Figure, bands: Sequence[Band]) -> None:
     names = list(dict.fromkeys(band.name for band in bands))
     for position, band in enumerate(bands):
         colour = _BAND_COLOURS[names.index(band.name) % len(_BAND_COLOURS)]
-        is_moment = band.end - band.start < _MOMENT
+        is_instant = band.end - band.start < _BAND_WIDTH_MIN
         figure.add_shape(
-            type="line" if is_moment else "rect",
+            type="line" if is_instant else "rect",
             x0=band.start,
-            x1=band.start if is_moment else band.end,
+            x1=band.start if is_instant else band.end,
             y0=0,
             y1=1,
             yref="paper",
             layer="below",
-            line={"color": colour, "dash": "dot", "width": 2 if is_moment else 0},
+            line={"color": colour, "dash": "dot", "width": 2 if is_instant else 0},
             fillcolor=colour,
-            opacity=1 if is_moment else _BAND_OPACITY,
+            opacity=1 if is_instant else _BAND_OPACITY,
             name=str(escape(band.name)),
             legendgroup=f"band {band.name}",
             showlegend=band.name not in {earlier.name for earlier in bands[:position]},

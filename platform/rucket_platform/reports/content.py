@@ -48,7 +48,7 @@ class Log:
     text: str
 
 
-class Drawing(StrEnum):
+class SeriesStyle(StrEnum):
     """How a series is drawn."""
 
     LINE = "line"
@@ -64,7 +64,7 @@ class Series:
     name: str
     x: tuple[float | str, ...]
     y: tuple[float | None, ...]
-    drawing: Drawing = Drawing.LINE
+    drawing: SeriesStyle = SeriesStyle.LINE
 
 
 @dataclass(frozen=True, slots=True)

@@ -17,7 +17,7 @@ from rucket_platform.errors import ReportError
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping
 
-_MARK = ".rucket-report"
+_MARKER = ".rucket-report"
 _FREE_BYTES_MIN = 32 * 1024 * 1024
 """A report takes 5 to 15 MiB, mostly for Plotly's code and the per-request latencies."""
 
@@ -28,10 +28,10 @@ def check_folder(folder: Path) -> None:
     Raises:
         ReportError: `folder` contains unrelated files, is not writable or lacks free space.
     """
-    _check_place(folder)
+    _check_destination(folder)
     try:
         folder.parent.mkdir(parents=True, exist_ok=True)
-        with _workplace(folder):
+        with _staging_directory(folder):
             free_bytes = shutil.disk_usage(folder.parent).free
     except OSError as error:
         raise ReportError(f"cannot write a report to {folder}: {error}") from error
@@ -48,16 +48,16 @@ def write_folder(folder: Path, files: Mapping[str, str | bytes]) -> None:
     Raises:
         ReportError: The files could not be written. The previous report is unchanged.
     """
-    _check_place(folder)
+    _check_destination(folder)
     try:
         folder.parent.mkdir(parents=True, exist_ok=True)
-        with _workplace(folder) as workplace:
-            new, old = workplace / "new", workplace / "old"
+        with _staging_directory(folder) as staging:
+            new, old = staging / "new", staging / "old"
             new.mkdir()
             for name, content in files.items():
                 data = content.encode() if isinstance(content, str) else content
                 (new / name).write_bytes(data)
-            (new / _MARK).touch()
+            (new / _MARKER).touch()
             with suppress(FileNotFoundError):
                 folder.rename(old)
             try:
@@ -69,22 +69,22 @@ def write_folder(folder: Path, files: Mapping[str, str | bytes]) -> None:
         raise ReportError(f"cannot write the report to {folder}: {error}") from error
 
 
-def _check_place(folder: Path) -> None:
+def _check_destination(folder: Path) -> None:
     if not folder.exists():
         return
     if not folder.is_dir():
         raise ReportError(f"{folder} is a file. Choose a folder for the report.")
-    if any(folder.iterdir()) and not (folder / _MARK).exists():
+    if any(folder.iterdir()) and not (folder / _MARKER).exists():
         raise ReportError(
             f"{folder} holds other files and is not a report folder. Choose an empty or new folder."
         )
 
 
 @contextmanager
-def _workplace(folder: Path) -> Iterator[Path]:
+def _staging_directory(folder: Path) -> Iterator[Path]:
     """Create a temporary directory next to `folder`, and always delete it on exit."""
-    place = Path(tempfile.mkdtemp(prefix=f".{folder.name}-", dir=folder.parent))
+    path = Path(tempfile.mkdtemp(prefix=f".{folder.name}-", dir=folder.parent))
     try:
-        yield place
+        yield path
     finally:
-        shutil.rmtree(place, ignore_errors=True)
+        shutil.rmtree(path, ignore_errors=True)

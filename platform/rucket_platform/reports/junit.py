@@ -14,7 +14,7 @@ if TYPE_CHECKING:
     from rucket_platform.reports.content import Case
 
 # XML 1.0 cannot represent these characters, but a server's response may contain them.
-_UNWRITABLE = re.compile("[^\t\n\r\x20-\ud7ff\ue000-\ufffd\U00010000-\U0010ffff]")
+_INVALID_XML_CHARACTER = re.compile("[^\t\n\r\x20-\ud7ff\ue000-\ufffd\U00010000-\U0010ffff]")
 _ELEMENTS = {
     Outcome.FAILED: "failure",
     Outcome.ERROR: "error",
@@ -32,7 +32,7 @@ def junit_xml(cases: Iterable[Case]) -> bytes:
         suite = ET.SubElement(
             root,
             "testsuite",
-            name=_writable(name),
+            name=_sanitize(name),
             tests=str(len(members)),
             failures=str(_count(members, Outcome.FAILED)),
             errors=str(_count(members, Outcome.ERROR)),
@@ -53,14 +53,14 @@ def _add_case(suite: ET.Element, case: Case) -> None:
     element = ET.SubElement(
         suite,
         "testcase",
-        classname=_writable(case.suite),
-        name=_writable(case.name),
+        classname=_sanitize(case.suite),
+        name=_sanitize(case.name),
         time=f"{case.duration_s:.3f}",
     )
     if case.outcome in _ELEMENTS:
-        detail = ET.SubElement(element, _ELEMENTS[case.outcome], message=_writable(case.message))
-        detail.text = _writable(case.detail)
+        detail = ET.SubElement(element, _ELEMENTS[case.outcome], message=_sanitize(case.message))
+        detail.text = _sanitize(case.detail)
 
 
-def _writable(text: str) -> str:
-    return _UNWRITABLE.sub("\N{REPLACEMENT CHARACTER}", text)
+def _sanitize(text: str) -> str:
+    return _INVALID_XML_CHARACTER.sub("\N{REPLACEMENT CHARACTER}", text)

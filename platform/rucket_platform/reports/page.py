@@ -27,18 +27,18 @@ _SMALL = 0.01
 
 def html(report: Report) -> str:
     """Render the report as HTML."""
-    found = [block for section in report.sections for block in section.blocks]
+    blocks = [block for section in report.sections for block in section.blocks]
     # Markup is used only for trusted HTML: our own, or Plotly's, which escapes its input.
-    drawn = {block: Markup(charts.drawn(block)) for block in found if isinstance(block, Chart)}
+    rendered = {block: Markup(charts.render(block)) for block in blocks if isinstance(block, Chart)}
     return _template().render(
         report=report,
-        charts=drawn,
-        script=Markup(charts.script()) if drawn else "",
+        charts=rendered,
+        script=Markup(charts.script()) if rendered else "",
         style=Markup(_text("page.css")),
     )
 
 
-def shown(value: Cell) -> str:
+def format_cell(value: Cell) -> str:
     """Format a value for display, with four significant digits and thousands separators."""
     if value is None:
         return "\N{EN DASH}"
@@ -68,7 +68,7 @@ def _template() -> Template:
     environment = Environment(
         autoescape=True, undefined=StrictUndefined, trim_blocks=True, lstrip_blocks=True
     )
-    environment.filters["cell"] = shown
+    environment.filters["cell"] = format_cell
     environment.filters["is_numeric"] = is_numeric
     environment.filters["kind"] = lambda block: type(block).__name__
     return environment.from_string(_text("page.html.j2"))

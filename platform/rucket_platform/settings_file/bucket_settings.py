@@ -60,17 +60,17 @@ def read_bucket_settings(values: Mapping[str, object], path: str, bucket: str) -
         for name in BUCKET_SETTINGS
         if values.get(name) is not None
     }
-    _check_together(settings, path)
+    _check_conflicts(settings, path)
     return settings
 
 
 def _read(name: str, value: object, path: str, bucket: str) -> Any:
     if name == "versioning":
-        return _word(value, _VERSIONING, path)
+        return _read_choice(value, _VERSIONING, path)
     if name == "ownership":
-        return _word(value, _OWNERSHIPS, path)
+        return _read_choice(value, _OWNERSHIPS, path)
     if name == "acl" and not isinstance(value, Mapping):
-        return _word(value, _CANNED_ACLS, path)
+        return _read_choice(value, _CANNED_ACLS, path)
     if not isinstance(value, Mapping):
         raise TopologyError(path, "the value must be a mapping")
     if not value and name in _MAY_BE_EMPTY:
@@ -85,10 +85,10 @@ def _read(name: str, value: object, path: str, bucket: str) -> Any:
     return document
 
 
-def _word(value: object, known: tuple[str, ...], path: str) -> str:
-    if isinstance(value, str) and value in known:
+def _read_choice(value: object, allowed: tuple[str, ...], path: str) -> str:
+    if isinstance(value, str) and value in allowed:
         return value
-    raise TopologyError(path, f"the value must be one of {', '.join(known)}, not {value!r}")
+    raise TopologyError(path, f"the value must be one of {', '.join(allowed)}, not {value!r}")
 
 
 def _read_tags(tags: Mapping[str, object], path: str) -> Document:
@@ -97,21 +97,25 @@ def _read_tags(tags: Mapping[str, object], path: str) -> Document:
             path, f"the bucket has {len(tags)} tags, but S3 allows at most {_TAGS_MAX}"
         )
     for key, value in tags.items():
-        place = f"{path}.{key}"
+        field_path = f"{path}.{key}"
         if not isinstance(value, str):
-            raise TopologyError(place, f"the value must be a string (in quotes), not {value!r}")
+            raise TopologyError(
+                field_path, f"the value must be a string (in quotes), not {value!r}"
+            )
         if not 1 <= len(key) <= _TAG_KEY_LENGTH_MAX:
-            raise TopologyError(place, f"a tag key must have 1 to {_TAG_KEY_LENGTH_MAX} characters")
+            raise TopologyError(
+                field_path, f"a tag key must have 1 to {_TAG_KEY_LENGTH_MAX} characters"
+            )
         if len(value) > _TAG_VALUE_LENGTH_MAX:
             raise TopologyError(
-                place, f"a tag value must have at most {_TAG_VALUE_LENGTH_MAX} characters"
+                field_path, f"a tag value must have at most {_TAG_VALUE_LENGTH_MAX} characters"
             )
         if key.lower().startswith("aws:"):
-            raise TopologyError(place, "the tag prefix aws: is reserved by S3")
+            raise TopologyError(field_path, "the tag prefix aws: is reserved by S3")
     return dict(tags)
 
 
-def _check_together(settings: Mapping[str, Any], path: str) -> None:
+def _check_conflicts(settings: Mapping[str, Any], path: str) -> None:
     """Reject settings that are valid individually but conflict with each other."""
     if "object_lock" in settings and settings.get("versioning") == "Suspended":
         raise TopologyError(
@@ -151,20 +155,20 @@ def _check_acl(acl: Document, path: str) -> None:
     if "Grants" not in acl:
         raise TopologyError(f"{path}.Grants", "this field is missing")
     for position, grant in enumerate(acl["Grants"]):
-        place = f"{path}.Grants[{position}]"
+        field_path = f"{path}.Grants[{position}]"
         for part in ("Grantee", "Permission"):
             if part not in grant:
-                raise TopologyError(f"{place}.{part}", "this field is missing")
-        named = {"CanonicalUser": "ID", "Group": "URI"}.get(grant["Grantee"]["Type"])
-        if named is None:
+                raise TopologyError(f"{field_path}.{part}", "this field is missing")
+        id_field = {"CanonicalUser": "ID", "Group": "URI"}.get(grant["Grantee"]["Type"])
+        if id_field is None:
             raise TopologyError(
-                f"{place}.Grantee.Type",
+                f"{field_path}.Grantee.Type",
                 "the value must be CanonicalUser or Group. For a user of this region, write "
                 "`Type: CanonicalUser` and `ID: user/NAME`.",
             )
-        if not grant["Grantee"].get(named):
-            raise TopologyError(f"{place}.Grantee.{named}", "this field is missing")
-        if named == "ID":
+        if not grant["Grantee"].get(id_field):
+            raise TopologyError(f"{field_path}.Grantee.{id_field}", "this field is missing")
+        if id_field == "ID":
             grant["Grantee"]["ID"] = read_canonical_id(grant["Grantee"]["ID"])
 
 
@@ -175,36 +179,36 @@ def _check_object_lock(lock: Document, path: str) -> None:
         )
     if "Rule" not in lock:
         return
-    place = f"{path}.Rule.DefaultRetention"
+    field_path = f"{path}.Rule.DefaultRetention"
     retention = lock["Rule"].get("DefaultRetention", {})
     if "Mode" not in retention:
-        raise TopologyError(f"{place}.Mode", "this field is missing")
-    given = _exactly_one(retention, tuple(_RETENTION_MAX), place)
-    _check_range(retention, given, (1, _RETENTION_MAX[given]), place)
+        raise TopologyError(f"{field_path}.Mode", "this field is missing")
+    given = _exactly_one(retention, tuple(_RETENTION_MAX), field_path)
+    _check_range(retention, given, (1, _RETENTION_MAX[given]), field_path)
 
 
 def _check_encryption(encryption: Document, path: str) -> None:
     rules = _rules(encryption, "Rules", 1, path)
     default = rules[0].get("ApplyServerSideEncryptionByDefault")
-    place = f"{path}.Rules[0].ApplyServerSideEncryptionByDefault"
+    field_path = f"{path}.Rules[0].ApplyServerSideEncryptionByDefault"
     if default is None:
-        raise TopologyError(place, "this field is missing")
+        raise TopologyError(field_path, "this field is missing")
     if default["SSEAlgorithm"] not in ("AES256", "aws:kms"):
-        raise TopologyError(f"{place}.SSEAlgorithm", "the value must be AES256 or aws:kms")
+        raise TopologyError(f"{field_path}.SSEAlgorithm", "the value must be AES256 or aws:kms")
     if "KMSMasterKeyID" in default and default["SSEAlgorithm"] == "AES256":
         raise TopologyError(
-            f"{place}.KMSMasterKeyID", "this field requires `SSEAlgorithm: aws:kms`"
+            f"{field_path}.KMSMasterKeyID", "this field requires `SSEAlgorithm: aws:kms`"
         )
 
 
 def _check_cors(cors: Document, path: str) -> None:
     for position, rule in enumerate(_rules(cors, "CORSRules", _CORS_RULES_MAX, path)):
-        place = f"{path}.CORSRules[{position}]"
+        field_path = f"{path}.CORSRules[{position}]"
         for part in ("AllowedMethods", "AllowedOrigins"):
             if not rule[part]:
-                raise TopologyError(f"{place}.{part}", "the value must not be empty")
+                raise TopologyError(f"{field_path}.{part}", "the value must not be empty")
         for number, method in enumerate(rule["AllowedMethods"]):
-            _word(method, _CORS_METHODS, f"{place}.AllowedMethods[{number}]")
+            _read_choice(method, _CORS_METHODS, f"{field_path}.AllowedMethods[{number}]")
         for part, wildcards_max in (
             ("AllowedOrigins", 1),
             ("AllowedHeaders", 1),
@@ -213,7 +217,7 @@ def _check_cors(cors: Document, path: str) -> None:
             for number, text in enumerate(rule.get(part, [])):
                 if text.count("*") > wildcards_max:
                     raise TopologyError(
-                        f"{place}.{part}[{number}]",
+                        f"{field_path}.{part}[{number}]",
                         f"the value has too many '*' wildcards (the limit is {wildcards_max})",
                     )
 
@@ -221,11 +225,13 @@ def _check_cors(cors: Document, path: str) -> None:
 def _check_lifecycle(lifecycle: Document, path: str) -> None:
     ids: list[str] = []
     for position, rule in enumerate(_rules(lifecycle, "Rules", _LIFECYCLE_RULES_MAX, path)):
-        place = f"{path}.Rules[{position}]"
+        field_path = f"{path}.Rules[{position}]"
         if rule.get("ID") in ids:
-            raise TopologyError(f"{place}.ID", f"{rule['ID']!r} is already the ID of another rule")
+            raise TopologyError(
+                f"{field_path}.ID", f"{rule['ID']!r} is already the ID of another rule"
+            )
         ids += [rule["ID"]] if "ID" in rule else []
-        _check_lifecycle_rule(rule, place)
+        _check_lifecycle_rule(rule, field_path)
 
 
 def _check_lifecycle_rule(rule: Document, path: str) -> None:
@@ -243,30 +249,30 @@ def _check_lifecycle_rule(rule: Document, path: str) -> None:
         )
     _check_lifecycle_filter(rule, path)
     if "Expiration" in rule:
-        place = f"{path}.Expiration"
-        _exactly_one(rule["Expiration"], ("Days", "Date", "ExpiredObjectDeleteMarker"), place)
-        _check_range(rule["Expiration"], "Days", (1, None), place)
-        _check_midnight(rule["Expiration"], place)
+        field_path = f"{path}.Expiration"
+        _exactly_one(rule["Expiration"], ("Days", "Date", "ExpiredObjectDeleteMarker"), field_path)
+        _check_range(rule["Expiration"], "Days", (1, None), field_path)
+        _check_midnight(rule["Expiration"], field_path)
     for position, transition in enumerate(rule.get("Transitions", [])):
-        place = f"{path}.Transitions[{position}]"
-        _exactly_one(transition, ("Days", "Date"), place)
-        _check_range(transition, "Days", (0, None), place)
-        _check_midnight(transition, place)
-        _check_storage_class(transition, place)
+        field_path = f"{path}.Transitions[{position}]"
+        _exactly_one(transition, ("Days", "Date"), field_path)
+        _check_range(transition, "Days", (0, None), field_path)
+        _check_midnight(transition, field_path)
+        _check_storage_class(transition, field_path)
     for position, transition in enumerate(rule.get("NoncurrentVersionTransitions", [])):
-        place = f"{path}.NoncurrentVersionTransitions[{position}]"
-        _check_range(transition, "NoncurrentDays", (0, None), place)
-        _check_storage_class(transition, place)
+        field_path = f"{path}.NoncurrentVersionTransitions[{position}]"
+        _check_range(transition, "NoncurrentDays", (0, None), field_path)
+        _check_storage_class(transition, field_path)
     noncurrent = rule.get("NoncurrentVersionExpiration", {})
-    place = f"{path}.NoncurrentVersionExpiration"
+    field_path = f"{path}.NoncurrentVersionExpiration"
     if "NoncurrentVersionExpiration" in rule and not noncurrent:
-        raise TopologyError(place, "this action needs NoncurrentDays")
-    _check_range(noncurrent, "NoncurrentDays", (1, None), place)
+        raise TopologyError(field_path, "this action needs NoncurrentDays")
+    _check_range(noncurrent, "NoncurrentDays", (1, None), field_path)
     if "AbortIncompleteMultipartUpload" in rule:
-        place = f"{path}.AbortIncompleteMultipartUpload"
-        _exactly_one(rule["AbortIncompleteMultipartUpload"], ("DaysAfterInitiation",), place)
+        field_path = f"{path}.AbortIncompleteMultipartUpload"
+        _exactly_one(rule["AbortIncompleteMultipartUpload"], ("DaysAfterInitiation",), field_path)
         _check_range(
-            rule["AbortIncompleteMultipartUpload"], "DaysAfterInitiation", (1, None), place
+            rule["AbortIncompleteMultipartUpload"], "DaysAfterInitiation", (1, None), field_path
         )
 
 
@@ -277,7 +283,7 @@ def _check_lifecycle_filter(rule: Document, path: str) -> None:
         raise TopologyError(f"{path}.Filter.And", "the value must not be empty")
     if found.get("And", found).keys() <= {"Prefix"}:
         return
-    for place, is_requested in (
+    for field_path, is_requested in (
         ("AbortIncompleteMultipartUpload", "AbortIncompleteMultipartUpload" in rule),
         (
             "Expiration.ExpiredObjectDeleteMarker",
@@ -286,7 +292,7 @@ def _check_lifecycle_filter(rule: Document, path: str) -> None:
     ):
         if is_requested:
             raise TopologyError(
-                f"{path}.{place}", "this action requires a Filter that contains only a Prefix"
+                f"{path}.{field_path}", "this action requires a Filter that contains only a Prefix"
             )
 
 
@@ -307,22 +313,22 @@ def _check_website(website: Document, path: str) -> None:
         return
     rules = _rules(website, "RoutingRules", _ROUTING_RULES_MAX, path)
     for position, rule in enumerate(rules):
-        place = f"{path}.RoutingRules[{position}]"
+        field_path = f"{path}.RoutingRules[{position}]"
         for part, name, codes in (
             ("Redirect", "HttpRedirectCode", range(301, 400)),
             ("Condition", "HttpErrorCodeReturnedEquals", range(400, 600)),
         ):
             if rule.get(part) == {}:
-                raise TopologyError(f"{place}.{part}", "the value must not be empty")
+                raise TopologyError(f"{field_path}.{part}", "the value must not be empty")
             code = rule.get(part, {}).get(name)
             if code is not None and code not in map(str, codes):
-                known = f"{codes[0]} to {codes[-1]}"
+                allowed = f"{codes[0]} to {codes[-1]}"
                 raise TopologyError(
-                    f"{place}.{part}.{name}", f"the value must be {known}, not {code!r}"
+                    f"{field_path}.{part}.{name}", f"the value must be {allowed}, not {code!r}"
                 )
         if {"ReplaceKeyWith", "ReplaceKeyPrefixWith"} <= rule["Redirect"].keys():
             raise TopologyError(
-                f"{place}.Redirect.ReplaceKeyWith",
+                f"{field_path}.Redirect.ReplaceKeyWith",
                 "this field cannot be combined with ReplaceKeyPrefixWith",
             )
 
@@ -349,10 +355,10 @@ def _exactly_one(values: Document, keys: tuple[str, ...], path: str) -> str:
 
 
 def _check_range(values: Document, key: str, bounds: tuple[int, int | None], path: str) -> None:
-    least, most = bounds
+    minimum, maximum = bounds
     value = values.get(key)
-    if value is not None and (value < least or (most is not None and value > most)):
-        limit = f"{least} or more" if most is None else f"{least} to {most}"
+    if value is not None and (value < minimum or (maximum is not None and value > maximum)):
+        limit = f"{minimum} or more" if maximum is None else f"{minimum} to {maximum}"
         raise TopologyError(f"{path}.{key}", f"the value must be {limit}, not {value}")
 
 
@@ -362,8 +368,8 @@ def _check_midnight(values: Document, path: str) -> None:
 
 
 def _check_storage_class(transition: Document, path: str) -> None:
-    known = ("STANDARD_IA", "ONEZONE_IA", "INTELLIGENT_TIERING", "GLACIER_IR")
-    _word(transition.get("StorageClass"), known, f"{path}.StorageClass")
+    allowed = ("STANDARD_IA", "ONEZONE_IA", "INTELLIGENT_TIERING", "GLACIER_IR")
+    _read_choice(transition.get("StorageClass"), allowed, f"{path}.StorageClass")
 
 
 _MAY_BE_EMPTY = frozenset({"policy", "tags", "lifecycle", "cors", "website", "public_access_block"})

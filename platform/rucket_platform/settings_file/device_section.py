@@ -16,10 +16,10 @@ def device_settings(node: Node) -> dict[str, list[dict[str, Any]]]:
     subdirectory, and writes new blobs there only if `storage.devices` lists the subdirectory. The
     setting is omitted for a single device without options.
     """
-    first, *others = node.devices
+    first, *additional = node.devices
     devices = [_table(first, posixpath.join(first.path_on_host, "blobs"))]
-    devices += [_table(device, device.path_on_host) for device in others]
-    return {"devices": devices} if others or len(devices[0]) > 1 else {}
+    devices += [_table(device, device.path_on_host) for device in additional]
+    return {"devices": devices} if additional or len(devices[0]) > 1 else {}
 
 
 def _table(device: Device, path: str) -> dict[str, Any]:

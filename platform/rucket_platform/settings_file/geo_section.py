@@ -34,10 +34,10 @@ def geo_address(node: Node, bind: str) -> str:
         node: A node of a replicating region.
         bind: The address at which the node serves clients.
     """
-    return join_address(loopback_host(bind), node.port_for_regions)
+    return join_address(loopback_host(bind), node.replication_port)
 
 
-def own_geo_address(sections: Mapping[str, Mapping[str, Any]]) -> tuple[str, int] | None:
+def local_geo_address(sections: Mapping[str, Mapping[str, Any]]) -> tuple[str, int] | None:
     """Return the host and port of `geo.bind`, or None if it is not set."""
     host, _, port = str(sections.get(GEO, {}).get("bind", "")).rpartition(":")
     return (host.strip("[]"), int(port)) if host and port.isdecimal() else None

@@ -15,35 +15,35 @@ if TYPE_CHECKING:
     from rucket_platform.topology import Host, Node, Region, Topology
 
 DATA_DIRECTORY = "/var/lib/rucket"
-GEO_PORT_OF_PODS = 9004
+KUBERNETES_GEO_PORT = 9004
 
 
-def peers_on_hosts(region: Region, node: Node, topology: Topology) -> dict[str, Any]:
+def host_cluster_settings(region: Region, node: Node, topology: Topology) -> dict[str, Any]:
     """Return the `[cluster]` settings of `node`: its peers, bind address and failure domains."""
     host = topology.host_of(node)
     settings: dict[str, Any] = {
         "peers": [
-            f"{one.name}="
-            f"{join_address(topology.host_of(one).address_of_region, one.cluster_ports[0])}"
-            for one in region.nodes
+            f"{peer.name}="
+            f"{join_address(topology.host_of(peer).internal_address, peer.cluster_ports[0])}"
+            for peer in region.nodes
         ]
     }
-    if not _is_ip(host.address_of_region):
-        settings["bind"] = join_address(everywhere(host), node.cluster_ports[0])
+    if not _is_ip(host.internal_address):
+        settings["bind"] = join_address(wildcard_address(host), node.cluster_ports[0])
     if host.location is not None:
         settings["location"] = host.location
     return settings
 
 
-def regions_on_hosts(node: Node, topology: Topology) -> dict[str, Any]:
+def host_geo_settings(node: Node, topology: Topology) -> dict[str, Any]:
     """Return the `[geo]` settings of `node`: all regions and its replication bind address."""
     return {
-        "regions": addresses_of_regions(topology),
-        "bind": join_address(everywhere(topology.host_of(node)), node.port_for_regions),
+        "regions": replication_addresses(topology),
+        "bind": join_address(wildcard_address(topology.host_of(node)), node.replication_port),
     }
 
 
-def addresses_of_regions(topology: Topology) -> list[str]:
+def replication_addresses(topology: Topology) -> list[str]:
     """Return the replication addresses of all regions.
 
     A region on hosts has an address per node, and a region in Kubernetes has a single address.
@@ -51,19 +51,19 @@ def addresses_of_regions(topology: Topology) -> list[str]:
     addresses = []
     for region in topology.regions:
         if region.kubernetes is None:
-            reached = [
-                (topology.host_of(one).address, one.port_for_regions) for one in region.nodes
+            targets = [
+                (topology.host_of(peer).address, peer.replication_port) for peer in region.nodes
             ]
         else:
-            reached = [(str(region.kubernetes.region_address), GEO_PORT_OF_PODS)]
-        addresses += [f"{region.s3_region}={join_address(*address)}" for address in reached]
+            targets = [(str(region.kubernetes.region_address), KUBERNETES_GEO_PORT)]
+        addresses += [f"{region.s3_region}={join_address(*address)}" for address in targets]
     return addresses
 
 
-def metrics_on_host(host: Host) -> dict[str, Any]:
+def host_metrics_settings(host: Host) -> dict[str, Any]:
     """Return `[metrics]` settings that bind to the region's private network if possible."""
-    address = host.address_of_region
-    return {"bind": address if _is_ip(address) else everywhere(host)}
+    address = host.internal_address
+    return {"bind": address if _is_ip(address) else wildcard_address(host)}
 
 
 def ports_of(node: Node, topology: Topology) -> list[int]:
@@ -71,24 +71,24 @@ def ports_of(node: Node, topology: Topology) -> list[int]:
     region = next(region for region in topology.regions if node in region.nodes)
     ports = [node.port, node.metrics_port]
     ports += () if node.console_port is None else (node.console_port,)
-    ports += node.cluster_ports if region.has_members else ()
-    return [*ports, node.port_for_regions] if topology.replicate else ports
+    ports += node.cluster_ports if region.is_cluster else ()
+    return [*ports, node.replication_port] if topology.replicate else ports
 
 
-def reached_by(node: Node, topology: Topology) -> list[tuple[str, int]]:
+def peer_addresses_of(node: Node, topology: Topology) -> list[tuple[str, int]]:
     """Return the address and port of every peer that `node` connects to."""
-    reached: list[tuple[str, int]] = []
+    targets: list[tuple[str, int]] = []
     for region in topology.regions:
         for other in region.nodes:
             host = topology.host_of(other)
             if node in region.nodes and other != node:
-                reached += [(host.address_of_region, port) for port in other.cluster_ports]
+                targets += [(host.internal_address, port) for port in other.cluster_ports]
             elif node not in region.nodes and topology.replicate:
-                reached.append((host.address, other.port_for_regions))
-    return reached
+                targets.append((host.address, other.replication_port))
+    return targets
 
 
-def everywhere(host: Host) -> str:
+def wildcard_address(host: Host) -> str:
     """Return the wildcard address for the address family of the host's public address."""
     return "::" if ":" in host.address else "0.0.0.0"
 

@@ -75,7 +75,9 @@ def read_policy(value: Mapping[str, Any], path: str, bucket: str | None) -> dict
     Raises:
         TopologyError: The policy is invalid. The error names the first invalid field.
     """
-    return _read_document(value, path, lambda one, place: _read_statement(one, place, bucket))
+    return _read_document(
+        value, path, lambda one, field_path: _read_statement(one, field_path, bucket)
+    )
 
 
 def read_trust_policy(value: Mapping[str, Any], path: str) -> dict[str, Any]:
@@ -97,16 +99,17 @@ def _read_document(
         raise TopologyError(f"{path}.Version", f"the value must be {_VERSIONS[0]}, not {version!r}")
     if "Version" in policy:
         policy["Version"] = version
-    place = f"{path}.Statement"
+    field_path = f"{path}.Statement"
     statements = policy.get("Statement")
     if isinstance(statements, Mapping):
-        policy["Statement"] = read(statements, place)
+        policy["Statement"] = read(statements, field_path)
     elif isinstance(statements, list) and statements:
         policy["Statement"] = [
-            read(statement, f"{place}[{position}]") for position, statement in enumerate(statements)
+            read(statement, f"{field_path}[{position}]")
+            for position, statement in enumerate(statements)
         ]
     else:
-        raise TopologyError(place, "the value must be a non-empty list of statements")
+        raise TopologyError(field_path, "the value must be a non-empty list of statements")
     size_bytes = len(json.dumps(policy, default=str).encode())
     if size_bytes > SIZE_BYTES_MAX:
         raise TopologyError(
@@ -150,21 +153,22 @@ def _read_trust_statement(value: object, path: str) -> dict[str, Any]:
             raise TopologyError(
                 f"{path}.{element}", "this field is not allowed in a trust policy. Remove it."
             )
-    principals, place = statement.get("Principal"), f"{path}.Principal"
+    principals, field_path = statement.get("Principal"), f"{path}.Principal"
     if not isinstance(principals, Mapping) or not principals:
-        raise TopologyError(place, "the value must be a mapping, such as {AWS: user/NAME}")
-    _refuse_unknown(principals, ("AWS", "Federated", "Service"), place)
+        raise TopologyError(field_path, "the value must be a mapping, such as {AWS: user/NAME}")
+    _refuse_unknown(principals, ("AWS", "Federated", "Service"), field_path)
     for kind, names in principals.items():
-        for where, name in _texts(names, f"{place}.{kind}"):
+        for item_path, name in _strings(names, f"{field_path}.{kind}"):
             if kind == "AWS" and not _TRUSTED.fullmatch(name) and not _is_iam_arn(name):
                 raise TopologyError(
-                    where, f"{name!r} is not root, user/NAME, role/NAME, an account ID or an ARN"
+                    item_path,
+                    f"{name!r} is not root, user/NAME, role/NAME, an account ID or an ARN",
                 )
     action = _one_of(statement, "Action", path)
-    for where, text in _texts(statement[action], f"{path}.{action}"):
+    for item_path, text in _strings(statement[action], f"{path}.{action}"):
         if text != "*" and not text.lower().startswith("sts:"):
             raise TopologyError(
-                where, f"{text!r} is not an STS action. Use a value such as sts:AssumeRole"
+                item_path, f"{text!r} is not an STS action. Use a value such as sts:AssumeRole"
             )
     return {**statement, "Principal": dict(principals)}
 
@@ -178,16 +182,16 @@ def _read_statement(value: object, path: str, bucket: str | None) -> dict[str, A
         raise TopologyError(f"{path}.NotPrincipal", "this field is allowed only with Effect: Deny")
     principals = _read_principals(statement[principal], f"{path}.{principal}")
     action = _one_of(statement, "Action", path)
-    for place, text in _texts(statement[action], f"{path}.{action}"):
+    for field_path, text in _strings(statement[action], f"{path}.{action}"):
         if text != "*" and not _is_s3_action(text, ACTIONS):
             raise TopologyError(
-                place, f"{text!r} is not an S3 action. Use a value such as s3:GetObject"
+                field_path, f"{text!r} is not an S3 action. Use a value such as s3:GetObject"
             )
     resource = _one_of(statement, "Resource", path)
-    for place, text in _texts(statement[resource], f"{path}.{resource}"):
+    for field_path, text in _strings(statement[resource], f"{path}.{resource}"):
         if not _is_within(text, bucket):
             raise TopologyError(
-                place,
+                field_path,
                 f"{text!r} does not refer to this bucket. Use {_ARN}{bucket} or {_ARN}{bucket}/*",
             )
     _check_conditions(statement.get("Condition") or {}, f"{path}.Condition")
@@ -202,17 +206,17 @@ def _read_user_statement(statement: Mapping[str, Any], path: str) -> dict[str, A
                 f"{path}.{element}", "this field is not allowed in an identity policy. Remove it."
             )
     action = _one_of(statement, "Action", path)
-    for place, text in _texts(statement[action], f"{path}.{action}"):
+    for field_path, text in _strings(statement[action], f"{path}.{action}"):
         is_other = text in ("*", "*:*") or _OTHER_ACTION.fullmatch(text)
         if not is_other and not _is_s3_action(text, [*ACTIONS, "ListAllMyBuckets"]):
             raise TopologyError(
-                place, f"{text!r} is not a known action. Use a value such as s3:GetObject"
+                field_path, f"{text!r} is not a known action. Use a value such as s3:GetObject"
             )
     resource = _one_of(statement, "Resource", path)
-    for place, text in _texts(statement[resource], f"{path}.{resource}"):
+    for field_path, text in _strings(statement[resource], f"{path}.{resource}"):
         if text != "*" and not text.startswith("arn:"):
             raise TopologyError(
-                place, f"{text!r} is not an ARN. Use a value such as {_ARN}photos/*"
+                field_path, f"{text!r} is not an ARN. Use a value such as {_ARN}photos/*"
             )
     return dict(statement)
 
@@ -234,12 +238,12 @@ def _read_principals(value: object, path: str) -> Any:
     _refuse_unknown(value, _PRINCIPALS, path)
     principals = {}
     for kind, names in value.items():
-        texts = _texts(names, f"{path}.{kind}")
-        for place, name in texts:
+        texts = _strings(names, f"{path}.{kind}")
+        for field_path, name in texts:
             is_account = name.isascii() and name.isdigit()
             if kind == "AWS" and name != "*" and not is_account and not _is_iam_arn(name):
                 raise TopologyError(
-                    place,
+                    field_path,
                     f"{name!r} is neither an account nor an ARN. To name a user of this region, "
                     "write `CanonicalUser: user/NAME`.",
                 )
@@ -280,7 +284,7 @@ def _one_of(statement: Mapping[str, Any], name: str, path: str) -> str:
     return given[0]
 
 
-def _texts(value: object, path: str) -> list[tuple[str, str]]:
+def _strings(value: object, path: str) -> list[tuple[str, str]]:
     """Return (path, string) pairs for a value that is a string or a list of strings."""
     if isinstance(value, str):
         return [(path, value)]
@@ -294,8 +298,8 @@ def _is_within(resource: str, bucket: str) -> bool:
     if resource == "*":
         return True
     literal, *rest = _WILDCARD.split(resource.removeprefix(_ARN), maxsplit=1)
-    can_be_it = bucket.startswith(literal) if rest else literal == bucket
-    return resource.startswith(_ARN) and (can_be_it or literal.startswith(f"{bucket}/"))
+    matches_bucket = bucket.startswith(literal) if rest else literal == bucket
+    return resource.startswith(_ARN) and (matches_bucket or literal.startswith(f"{bucket}/"))
 
 
 def _is_iam_arn(name: str) -> bool:

@@ -42,21 +42,21 @@ def proxy_settings(region: Region, topology: Topology) -> dict[str, Any]:
     declared = region.settings.get(SERVER, {}).get(PROXY_NETWORKS, [])
     if not isinstance(declared, list):
         return {}  # The server will report the invalid value.
-    return {PROXY_NETWORKS: list(dict.fromkeys((*declared, *_fronts(topology))))}
+    return {PROXY_NETWORKS: list(dict.fromkeys((*declared, *_load_balancer_addresses(topology))))}
 
 
-def _fronts(topology: Topology) -> list[str]:
+def _load_balancer_addresses(topology: Topology) -> list[str]:
     if not topology.hosts:
         return [_source("127.0.0.1" if topology.bind == "localhost" else topology.bind)]
     hosts = [topology.host_named(name) for name in topology.endpoint_hosts]
     # Depending on routing, a host may connect from either of its two addresses.
-    known_as = {name for host in hosts for name in (host.address, host.address_of_region)}
-    return sorted({_source(address) for name in known_as for address in _addresses(name)})
+    names = {name for host in hosts for name in (host.address, host.internal_address)}
+    return sorted({_source(address) for name in names for address in _addresses(name)})
 
 
-def _source(own: str) -> str:
+def _source(local_address: str) -> str:
     """Return the source address that a machine uses when it connects to its own address."""
-    address = ip_address(own)
+    address = ip_address(local_address)
     if address.is_loopback or address.is_unspecified:
         return _LOOPBACK_BY_VERSION[address.version]
     return str(address)
@@ -78,4 +78,4 @@ def _resolved(name: str) -> list[str]:
             f"cannot resolve {name} ({error}). The nodes need this host's IP address to accept "
             "it as a trusted proxy. Fix DNS, or declare the host by its IP address.",
         ) from error
-    return [str(place[0]) for *_, place in found]
+    return [str(socket_address[0]) for *_, socket_address in found]

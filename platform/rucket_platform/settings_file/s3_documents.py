@@ -20,7 +20,7 @@ if TYPE_CHECKING:
     from botocore.model import Shape
 
 # The server does not support these newer fields and would silently ignore them, as S3 does.
-_NOT_OFFERED = frozenset({"BlockedEncryptionTypes", "DefaultEventHold"})
+_UNSUPPORTED_FIELDS = frozenset({"BlockedEncryptionTypes", "DefaultEventHold"})
 
 
 def read_document(operation: str, parameter: str, value: object, path: str) -> dict[str, Any]:
@@ -76,7 +76,9 @@ def _read(value: object, shape: Shape, path: str) -> Any:
 def _read_structure(value: object, shape: StructureShape, path: str) -> dict[str, Any]:
     if not isinstance(value, Mapping):
         raise TopologyError(path, "the value must be a mapping")
-    members = {name: item for name, item in shape.members.items() if name not in _NOT_OFFERED}
+    members = {
+        name: item for name, item in shape.members.items() if name not in _UNSUPPORTED_FIELDS
+    }
     for name in value:
         if name not in members:
             known = ", ".join(members)

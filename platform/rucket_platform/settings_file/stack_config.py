@@ -167,7 +167,7 @@ def _monitoring(monitoring: declared.Monitoring) -> Monitoring:
 
 
 def _region(region: declared.Region, path: str, shared: Settings, substrate: str) -> Region:
-    own = _settings(region.settings, f"{path}.settings")
+    overrides = _settings(region.settings, f"{path}.settings")
     return Region(
         name=region.name,
         s3_region=region.name if region.s3_region is None else region.s3_region,
@@ -176,8 +176,8 @@ def _region(region: declared.Region, path: str, shared: Settings, substrate: str
             _node(node, f"{path}.nodes[{position}]") for position, node in enumerate(region.nodes)
         ),
         settings={
-            section: {**shared.get(section, {}), **own.get(section, {})}
-            for section in sorted({*shared, *own})
+            section: {**shared.get(section, {}), **overrides.get(section, {})}
+            for section in sorted({*shared, *overrides})
         },
         credentials=None if region.credentials is None else Credentials(**dict(region.credentials)),
         buckets=tuple(

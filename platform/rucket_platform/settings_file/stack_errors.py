@@ -50,7 +50,7 @@ def _reason(problem: ErrorDetails) -> str:
         expected = _EXPECTED[kind]
     else:
         return problem["msg"]
-    reason = f"the value must be {expected}, not {_shown(value, problem['loc'])}"
+    reason = f"the value must be {expected}, not {_describe_value(value, problem['loc'])}"
     if kind == "string_type" and isinstance(value, int | float):
         return f"{reason}. Put the value in quotes"
     if kind == "setting_type" and isinstance(value, Mapping):
@@ -67,7 +67,7 @@ def _unknown_key(location: tuple[int | str, ...]) -> str:
     return f"this is not a valid key{hint}. The valid keys are {', '.join(known)}"
 
 
-def _shown(value: object, location: tuple[int | str, ...]) -> str:
+def _describe_value(value: object, location: tuple[int | str, ...]) -> str:
     """Return the value for a message, or only its type if it may be or contain a secret."""
     if isinstance(value, Mapping):
         return "a mapping"

@@ -30,7 +30,7 @@ def one_of(*words: str) -> WithJsonSchema:
     return WithJsonSchema({"type": "string", "enum": list(words)})
 
 
-def _whole(value: object) -> object:
+def _int_if_whole(value: object) -> object:
     return int(value) if isinstance(value, float) and value.is_integer() else value
 
 
@@ -40,7 +40,7 @@ def _string_keys(value: object) -> object:
 
 def _setting(value: object) -> object:
     if isinstance(value, str | bool | int | float):
-        return _whole(value)
+        return _int_if_whole(value)
     if isinstance(value, list | tuple) and all(isinstance(item, str) for item in value):
         return list(value)
     if isinstance(value, list | tuple) and all(isinstance(item, Mapping) for item in value):
@@ -53,7 +53,7 @@ def _setting(value: object) -> object:
 Text: TypeAlias = Annotated[str, Strict()]
 Flag: TypeAlias = Annotated[bool, Strict()]
 Number: TypeAlias = Annotated[float, Strict()]
-Integer: TypeAlias = Annotated[int, Strict(), BeforeValidator(_whole)]
+Integer: TypeAlias = Annotated[int, Strict(), BeforeValidator(_int_if_whole)]
 Secret: TypeAlias = Annotated[Text, WithJsonSchema({"anyOf": [_STRING, ENCRYPTED]})]
 # Released stack files may have any empty value, such as "" or {}, in place of an empty list.
 Texts: TypeAlias = Annotated[Sequence[Text], BeforeValidator(lambda value: value or ())]

@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 
 _ERROR_LINE = re.compile(r"\(at line (\d+), ")
 # Typographic quotes, spaces and hyphens that word processors and web pages substitute.
-_TYPESET = re.compile("[\u00a0\u200b\u2010-\u201f\ufeff]")
+_TYPOGRAPHIC_CHARACTER = re.compile("[\u00a0\u200b\u2010-\u201f\ufeff]")
 
 
 def read_text(path: Path) -> str:
@@ -85,9 +85,11 @@ def read_toml(path: Path) -> dict[str, Any]:
 
 def _hint(text: str, message: str) -> str:
     """Return a hint if the failing line contains a typographic character that TOML rejects."""
-    place = _ERROR_LINE.search(message)
-    typeset = place and _TYPESET.search(text.split("\n")[int(place[1]) - 1])
-    if not typeset:
+    line_match = _ERROR_LINE.search(message)
+    character = line_match and _TYPOGRAPHIC_CHARACTER.search(
+        text.split("\n")[int(line_match[1]) - 1]
+    )
+    if not character:
         return ""
-    name = unicodedata.name(typeset[0], "BYTE ORDER MARK").lower()
+    name = unicodedata.name(character[0], "BYTE ORDER MARK").lower()
     return f'. This line contains a {name}. Use plain quotes ("), spaces and hyphens.'

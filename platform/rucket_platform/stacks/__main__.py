@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING
 
 from rich.console import Console
 
-from rucket_platform.clients.health import answering
+from rucket_platform.clients.health import first_ready_endpoint
 from rucket_platform.errors import PlatformError, StackError
 from rucket_platform.hosts.rebooting import reboot
 from rucket_platform.invocation import (
@@ -23,26 +23,26 @@ from rucket_platform.invocation import (
 )
 from rucket_platform.provider.endpoint import LoadBalancers
 from rucket_platform.provider.host_node import HostNodeKind, host_plan
-from rucket_platform.provider.monitoring import Watching
+from rucket_platform.provider.monitoring import MonitoringServices
 from rucket_platform.stacks.automation import Engine
-from rucket_platform.stacks.end_of_replication import require_one_that_stays, separate_regions
-from rucket_platform.stacks.example_commands import exports_for, lines_for, lines_for_all
+from rucket_platform.stacks.end_of_replication import require_remaining_region, unreplicated_regions
+from rucket_platform.stacks.example_commands import deployment_lines, exports_for, region_lines
 from rucket_platform.stacks.login import without_secrets
-from rucket_platform.stacks.outputs import as_json, find_region, read_outputs, write_authority
-from rucket_platform.stacks.replication import lines_for_separate, query_regions, replication_table
-from rucket_platform.stacks.rollback import has_rollback, releases_before
+from rucket_platform.stacks.outputs import as_json, find_region, read_outputs, write_ca_file
+from rucket_platform.stacks.replication import join_hints, query_regions, replication_table
+from rucket_platform.stacks.rollback import has_rollback, rollback_variables
 from rucket_platform.stacks.status import (
     certificates_due,
     check_endpoints,
     check_monitoring,
     check_nodes,
-    table_of,
+    status_table,
 )
 from rucket_platform.stacks.upgrades import (
     NEWER_FORMAT,
-    finish_upgrades,
-    line_for_unfinished,
-    unfinished_regions,
+    finalize_upgrades,
+    pending_upgrade_advice,
+    regions_with_pending_upgrade,
 )
 from rucket_platform.stacks.workspace import (
     Workspace,
@@ -50,7 +50,7 @@ from rucket_platform.stacks.workspace import (
     open_workspace,
     overriding_variables,
 )
-from rucket_platform.substrates.by_image import ByImage
+from rucket_platform.substrates.by_image import LocalSubstrate
 from rucket_platform.substrates.substrate import NodeStatus
 from rucket_platform.tools.install import ensure_tools
 from rucket_platform.tools.progress import Progress
@@ -73,12 +73,12 @@ class Commands:
         self._tools: ToolSet = ensure_tools(self._progress)
         self._engine = Engine(workspace, self._tools, self._progress)
         if workspace.uses_login:
-            self._progress.say(f"using the Pulumi backend {without_secrets(workspace.backend_url)}")
+            self._progress.log(f"using the Pulumi backend {without_secrets(workspace.backend_url)}")
 
     def up(self) -> int:
         """Deploy the stack and print usage examples."""
         stack = self._workspace.stack
-        self._require_a_region_that_stays()
+        self._require_remaining_region()
         changes = self._engine.up()
         _print(
             f"{changes} resource(s) changed; stack {stack} is up"
@@ -86,21 +86,21 @@ class Commands:
             else f"{stack} is up already"
         )
         deployment = read_outputs(self._engine.outputs())
-        write_authority(deployment, self._workspace.authority_file)
-        for line in lines_for_all(deployment):
+        write_ca_file(deployment, self._workspace.ca_file)
+        for line in deployment_lines(deployment):
             _print(line)
         for region in deployment.regions:
-            _print("\n" + "\n".join(lines_for(region, stack)))
+            _print("\n" + "\n".join(region_lines(region, stack)))
         if deployment.replicates:
-            for line in lines_for_separate(query_regions(deployment.regions), stack):
+            for line in join_hints(query_regions(deployment.regions), stack):
                 _print("\n" + line)
-        self._report_unfinished(deployment)
+        self._report_pending_upgrades(deployment)
         return 0
 
     def preview(self) -> int:
         """Show what `up` would change, or why it would be refused."""
         stack = self._workspace.stack
-        self._require_a_region_that_stays()
+        self._require_remaining_region()
         changes = self._engine.preview()
         _print(
             f"{changes} resource(s) would change in stack {stack}"
@@ -109,32 +109,36 @@ class Commands:
         )
         return 0
 
-    def _require_a_region_that_stays(self) -> None:
-        separate = separate_regions(self._workspace.stack_file)
+    def _require_remaining_region(self) -> None:
+        separate = unreplicated_regions(self._workspace.stack_file)
         if separate is not None and "regions" in (outputs := self._engine.last_outputs()):
-            require_one_that_stays(read_outputs(outputs), separate)
+            require_remaining_region(read_outputs(outputs), separate)
 
     def finish(self) -> int:
         """Finalize the upgrade in each region.
 
         This enables formats that the old release cannot read.
         """
-        for line in finish_upgrades(read_outputs(self._engine.outputs()).regions):
+        for line in finalize_upgrades(read_outputs(self._engine.outputs()).regions):
             _print(line)
         return 0
 
     def reboot(self) -> int:
         """Reboot the hosts one at a time."""
         nodes = [
-            one["outputs"] for one in self._engine.resources() if one["type"] == HostNodeKind.token
+            entry["outputs"]
+            for entry in self._engine.resources()
+            if entry["type"] == HostNodeKind.token
         ]
         if not nodes:
             raise StackError(f"stack {self._workspace.stack} has no hosts")
         skipped = []
         # Finish each region before starting the next.
-        for node in sorted(nodes, key=lambda one: (str(one["region"]), str(one["node"]))):
+        for node in sorted(nodes, key=lambda entry: (str(entry["region"]), str(entry["node"]))):
             plan = host_plan(node)
-            with self._progress.step(f"rebooting {plan.host.name}", usually="a few minutes"):
+            with self._progress.step(
+                f"rebooting {plan.host.name}", typical_duration="a few minutes"
+            ):
                 if not reboot(plan):
                     skipped.append(plan.host.name)
         if skipped:
@@ -147,7 +151,7 @@ class Commands:
 
     def rollback(self) -> int:
         """Roll hosts and pods back to the previous release."""
-        variables = releases_before(self._engine.resources(), self._workspace.stack_file)
+        variables = rollback_variables(self._engine.resources(), self._workspace.stack_file)
         if not variables:
             raise StackError(
                 f"stack {self._workspace.stack} has no previous release to roll back to. "
@@ -155,58 +159,58 @@ class Commands:
                 "processes and containers, see docs/operations/upgrades.md."
             )
         os.environ.update(variables)
-        before = " and ".join(variables.values())
+        previous = " and ".join(variables.values())
         try:
             self._engine.up()
         except StackError as error:
             if NEWER_FORMAT not in str(error):
                 raise
             raise StackError(
-                f"{error}\nthe upgrade is finalized, so {before} can no longer read the data. To "
+                f"{error}\nthe upgrade is finalized, so {previous} can no longer read the data. To "
                 "roll back, restore a backup from before the upgrade. See "
                 "docs/operations/backup.md."
             ) from error
         _print(
-            f"stack {self._workspace.stack} was rolled back to {before}. Running `up` again will "
+            f"stack {self._workspace.stack} was rolled back to {previous}. Running `up` again will "
             "undo the rollback."
         )
         return 0
 
-    def _report_unfinished(self, deployment: DeploymentOutputs) -> None:
-        unfinished = unfinished_regions(deployment.regions)
+    def _report_pending_upgrades(self, deployment: DeploymentOutputs) -> None:
+        unfinished = regions_with_pending_upgrade(deployment.regions)
         if unfinished:
-            can_go_back = has_rollback(self._engine.resources())
+            can_roll_back = has_rollback(self._engine.resources())
             stack = self._workspace.stack
-            _print("\n" + line_for_unfinished(unfinished, stack, has_rollback=can_go_back))
+            _print("\n" + pending_upgrade_advice(unfinished, stack, has_rollback=can_roll_back))
 
     def down(self) -> int:
         """Destroy the stack, keeping or deleting its data as declared."""
         removed = self._engine.destroy()
-        self._workspace.authority_file.unlink(missing_ok=True)
+        self._workspace.ca_file.unlink(missing_ok=True)
         _print(f"{removed} resource(s) removed; stack {self._workspace.stack} is down")
         return 0
 
     def status(self) -> int:
         """Show the live status of nodes and replication. Returns 1 unless everything is running."""
         resources = self._engine.resources()
-        nodes = check_nodes(resources, ByImage())
+        nodes = check_nodes(resources, LocalSubstrate())
         if not nodes:
             _print(f"stack {self._workspace.stack} has no nodes")
             return 0
         # Use a wide layout in a pipe, because a table wrapped at 80 columns is hard to parse.
         width = None if sys.stdout.isatty() else _PIPE_WIDTH
         console = Console(width=width)
-        console.print(table_of(nodes))
+        console.print(status_table(nodes))
         states = [node.status for node in nodes]
         for endpoint in check_endpoints(resources, LoadBalancers()):
             states.append(endpoint.status)
             console.print(f"\nendpoint {endpoint.url} {endpoint.status.value}", highlight=False)
-        watching = check_monitoring(resources, Watching())
-        if watching is not None:
-            states.append(watching.status)
-            urls = " ".join(filter(None, (watching.prometheus, watching.grafana)))
-            urls += f" via {watching.tunnel}" if watching.tunnel else ""
-            console.print(f"\nmonitoring {urls} {watching.status.value}", highlight=False)
+        monitoring = check_monitoring(resources, MonitoringServices())
+        if monitoring is not None:
+            states.append(monitoring.status)
+            urls = " ".join(filter(None, (monitoring.prometheus, monitoring.grafana)))
+            urls += f" via {monitoring.tunnel}" if monitoring.tunnel else ""
+            console.print(f"\nmonitoring {urls} {monitoring.status.value}", highlight=False)
         if certificates_due(resources):
             up = command("up", self._workspace.stack)
             console.print(f"\ncertificates must be renewed within six months: run `{up}`")
@@ -214,15 +218,15 @@ class Commands:
         if deployment.replicates:
             console.print()
             console.print(replication_table(query_regions(deployment.regions)))
-        self._report_unfinished(deployment)
+        self._report_pending_upgrades(deployment)
         return 0 if all(state is NodeStatus.RUNNING for state in states) else _EXIT_FAILED
 
     def outputs(self, *, show_secrets: bool) -> int:
         """Print the outputs as one JSON object."""
         deployment = read_outputs(self._engine.outputs())
-        authority_file = write_authority(deployment, self._workspace.authority_file)
-        shown = as_json(deployment, show_secrets=show_secrets, authority_file=authority_file)
-        _print(json.dumps(shown, indent=2))
+        ca_file = write_ca_file(deployment, self._workspace.ca_file)
+        document = as_json(deployment, show_secrets=show_secrets, ca_file=ca_file)
+        _print(json.dumps(document, indent=2))
         return 0
 
     def env(self) -> int:
@@ -239,17 +243,17 @@ class Commands:
     def credentials(self, region_name: str | None, user_name: str | None) -> int:
         """Print shell commands that configure S3 clients for a region or the load balancer."""
         deployment = read_outputs(self._engine.outputs())
-        authority_file = write_authority(deployment, self._workspace.authority_file)
+        ca_file = write_ca_file(deployment, self._workspace.ca_file)
         if region_name is None and deployment.endpoint is not None:
             region = find_region(deployment.regions, deployment.preferred_region)
             endpoint = deployment.endpoint
             if deployment.endpoint_has_public_certificate:
-                authority_file = None
+                ca_file = None
         else:
             region = find_region(deployment.regions, region_name)
-            endpoint = answering(region.endpoints)
+            endpoint = first_ready_endpoint(region.endpoints)
         user = deployment.find_user(region, user_name) if user_name else None
-        for line in exports_for(region, user, endpoint, authority_file):
+        for line in exports_for(region, user, endpoint, ca_file):
             _print(line)
         return 0
 
@@ -281,7 +285,7 @@ def _parser() -> argparse.ArgumentParser:
         description=__doc__,
     )
     commands = parser.add_subparsers(dest="command", required=True, metavar="COMMAND")
-    described = {
+    descriptions = {
         "preview": "show what `up` would change, or why it would be refused",
         "up": "deploy or repair the stack",
         "finish": "finalize an upgrade, after which you cannot roll back",
@@ -293,7 +297,7 @@ def _parser() -> argparse.ArgumentParser:
         "env": "print the environment variables for running plain pulumi in the project",
         "credentials": "print the environment variables for S3 clients",
     }
-    for name, description in described.items():
+    for name, description in descriptions.items():
         subparser = commands.add_parser(name, help=description, description=description)
         subparser.add_argument(
             "--stack",

@@ -35,7 +35,7 @@ if TYPE_CHECKING:
 _PARALLEL = 128
 
 
-class _PulumiAt(automation.PulumiCommand):
+class _PulumiExecutable(automation.PulumiCommand):
     """A Pulumi executable in any directory. The SDK's class requires a directory named `bin`."""
 
     def __init__(self, executable: Path) -> None:
@@ -52,10 +52,10 @@ class Engine:
         self._workspace = workspace
         self._progress = progress
         self._environment = dict(environment(workspace, tools))
-        self._command = _PulumiAt(tools.pulumi)
+        self._command = _PulumiExecutable(tools.pulumi)
         self._selected: automation.Stack | None = None
         # Cache the outputs of `up`, because fetching them again takes two more engine runs.
-        self._outputs_of_up: automation.OutputMap | None = None
+        self._cached_outputs: automation.OutputMap | None = None
 
     def create_stack(self) -> None:
         """Create the stack's state if it does not exist.
@@ -64,7 +64,9 @@ class Engine:
         would write its encryption settings into the checked-in stack file.
         """
         prepare(self._workspace)
-        if self._is_known():  # Creating needs the lock, which an interrupted `up` may still hold.
+        if (
+            self._stack_exists()
+        ):  # Creating needs the lock, which an interrupted `up` may still hold.
             return
         workspace = self._workspace
         if not workspace.stack_file.exists():
@@ -75,7 +77,7 @@ class Engine:
             # Plain `pulumi` expects the encryption settings in the stack file of the project.
             directory = str(workspace.infra) if workspace.uses_login else stub
             # With a remote backend, a colleague may have created the stack in the meantime.
-            with _translated(), suppress(automation.StackAlreadyExistsError):
+            with _as_stack_error(), suppress(automation.StackAlreadyExistsError):
                 automation.create_stack(
                     workspace.qualified_stack, work_dir=directory, opts=self._options()
                 )
@@ -87,10 +89,10 @@ class Engine:
             StackError: The deployment failed. The message names the resources and the reasons.
         """
         self.create_stack()
-        return self._work(
+        return self._run_operation(
             "deploying",
             "under half a minute",
-            lambda stack, **how: stack.up(show_secrets=False, **how),
+            lambda stack, **options: stack.up(show_secrets=False, **options),
         )
 
     def preview(self) -> int:
@@ -100,10 +102,10 @@ class Engine:
             StackError: `up` would be refused. The message gives the reason.
         """
         self.create_stack()
-        return self._work(
+        return self._run_operation(
             "previewing",
             "a few seconds",
-            lambda stack, **how: stack.preview(**how),
+            lambda stack, **options: stack.preview(**options),
             is_preview=True,
         )
 
@@ -114,10 +116,10 @@ class Engine:
             StackError: A resource could not be removed.
         """
         self.require_stack()
-        return self._work(
+        return self._run_operation(
             "removing",
             "under half a minute",
-            lambda stack, **how: stack.destroy(show_secrets=False, **how),
+            lambda stack, **options: stack.destroy(show_secrets=False, **options),
         )
 
     def outputs(self) -> dict[str, Any]:
@@ -137,16 +139,16 @@ class Engine:
 
     def last_outputs(self) -> dict[str, Any]:
         """Like `outputs`, but returns an empty dict if nothing has been deployed."""
-        if not self._is_known():
+        if not self._stack_exists():
             return {}
-        with _translated():
-            outputs = self._outputs_of_up or self._stack().outputs()
+        with _as_stack_error():
+            outputs = self._cached_outputs or self._stack().outputs()
         return {name: output.value for name, output in outputs.items()}
 
     def resources(self) -> list[dict[str, Any]]:
         """Return the resources recorded in the state, with secrets decrypted."""
         self.require_stack()
-        with _translated():
+        with _as_stack_error():
             deployment = self._stack().export_stack().deployment or {}
         return list(deployment.get("resources") or [])
 
@@ -156,19 +158,19 @@ class Engine:
         Raises:
             StackError: The stack does not exist.
         """
-        if not self._is_known():
+        if not self._stack_exists():
             raise StackError(
                 f"stack {self._workspace.stack} has not been brought up yet, so run "
                 f"`{command('up', self._workspace.stack)}` first"
             )
 
-    def _is_known(self) -> bool:
-        if self._workspace.has_files and not self._workspace.checkpoint.exists():
+    def _stack_exists(self) -> bool:
+        if self._workspace.has_local_state and not self._workspace.checkpoint.exists():
             return False
         prepare(self._workspace)
-        if self._workspace.has_files:
+        if self._workspace.has_local_state:
             return True
-        with _translated():
+        with _as_stack_error():
             try:
                 self._select()
             except automation.StackNotFoundError:
@@ -177,25 +179,32 @@ class Engine:
 
     def _salt(self) -> str | None:
         """Fetch the encryption salt from a backend whose files cannot be read directly."""
-        if self._workspace.has_files:
+        if self._workspace.has_local_state:
             return None
         deployment = self._stack().export_stack().deployment or {}
         salt = (deployment.get("secrets_providers") or {}).get("state", {}).get("salt")
         return None if salt is None else str(salt)
 
-    def _work(
-        self, title: str, usually: str, operate: Callable[..., object], *, is_preview: bool = False
+    def _run_operation(
+        self,
+        title: str,
+        typical_duration: str,
+        operate: Callable[..., object],
+        *,
+        is_preview: bool = False,
     ) -> int:
-        self._outputs_of_up = None
+        self._cached_outputs = None
         if break_stale_locks(self._workspace):
-            self._progress.say("removing the lock left by an interrupted run")
+            self._progress.log("removing the lock left by an interrupted run")
         stack = self._stack()
-        with _translated():
+        with _as_stack_error():
             dropped = drop_pending_operations(self._workspace, stack)
         if dropped:
-            self._progress.say(f"restarting {dropped} operations from an interrupted run")
+            self._progress.log(f"restarting {dropped} operations from an interrupted run")
         log = EngineLog(self._workspace.engine_log)
-        step = self._progress.step(f"{title} {self._workspace.stack}", usually=usually)
+        step = self._progress.step(
+            f"{title} {self._workspace.stack}", typical_duration=typical_duration
+        )
         # Ctrl-C also reaches the engine. Keep reading its output so that it can release its lock.
         with step as show, without_salt(self._workspace, self._salt), interrupts_deferred():
             display = EngineDisplay(self._progress, show, is_preview=is_preview)
@@ -213,13 +222,13 @@ class Engine:
             finally:
                 log.close()
         if isinstance(result, automation.UpResult):
-            self._outputs_of_up = result.outputs
+            self._cached_outputs = result.outputs
         return display.change_count
 
     def _failure(
         self, title: str, error: automation.CommandError, problems: list[str]
     ) -> StackError:
-        reasons = problems or [_plain(error)]
+        reasons = problems or [_error_message(error)]
         return StackError(
             f"{title} {self._workspace.stack} failed:\n"
             + "\n".join(f"  {reason}" for reason in reasons)
@@ -227,7 +236,7 @@ class Engine:
         )
 
     def _stack(self) -> automation.Stack:
-        with _translated():
+        with _as_stack_error():
             return self._select()
 
     def _select(self) -> automation.Stack:
@@ -250,14 +259,14 @@ class Engine:
 
 
 @contextmanager
-def _translated() -> Iterator[None]:
+def _as_stack_error() -> Iterator[None]:
     try:
         yield
     except automation.CommandError as error:
-        raise StackError(_plain(error)) from error
+        raise StackError(_error_message(error)) from error
 
 
-def _plain(error: automation.CommandError) -> str:
+def _error_message(error: automation.CommandError) -> str:
     text = str(error)
     # The engine has no error code for a wrong passphrase.
     if "incorrect passphrase" in text:

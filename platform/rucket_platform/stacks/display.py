@@ -26,7 +26,9 @@ _NOISE = (
     "preview failed",
     "an unhandled error occurred: program exited with non-zero exit code",
 )
-_LIST_OF_ONE = "1 error occurred:\n\t* "  # Precedes the error of a partially created resource.
+_SINGLE_ERROR_PREFIX = (
+    "1 error occurred:\n\t* "  # Precedes the error of a partially created resource.
+)
 _KINDS = {
     "rucket:platform:Node": "node",
     "rucket:platform:HostNode": "node",
@@ -87,17 +89,17 @@ class EngineDisplay:
             return
         self.change_count += 1
         sign, verb = _VERBS[step.op]
-        because = f" ({', '.join(sorted(step.detailed_diff))})" if step.detailed_diff else ""
-        self._progress.say(f"  {sign} {_title(step)} {self._tense}{verb}{because}")
+        changed_keys = f" ({', '.join(sorted(step.detailed_diff))})" if step.detailed_diff else ""
+        self._progress.log(f"  {sign} {_title(step)} {self._tense}{verb}{changed_keys}")
 
     def _warn(self, message: str) -> None:
         text = message.removeprefix("warning: ")
         if text not in self._warnings:
             self._warnings.add(text)
-            self._progress.say(f"warning: {text}")
+            self._progress.log(f"warning: {text}")
 
     def _problem(self, urn: str | None, message: str) -> None:
-        text = message.strip().removeprefix("error: ").removeprefix(_LIST_OF_ONE)
+        text = message.strip().removeprefix("error: ").removeprefix(_SINGLE_ERROR_PREFIX)
         if text and not text.startswith(_NOISE) and text not in self.problems:
             self.problems.append(f"{_name(urn)}: {text}" if urn else text)
 

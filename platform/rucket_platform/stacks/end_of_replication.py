@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     from rucket_platform.stacks.outputs import DeploymentOutputs
 
 
-def separate_regions(stack_file: Path) -> frozenset[str] | None:
+def unreplicated_regions(stack_file: Path) -> frozenset[str] | None:
     """Return the region names in a stack file, or None if the regions replicate.
 
     Also returns None for an invalid file, whose errors the engine reports later.
@@ -38,20 +38,20 @@ def separate_regions(stack_file: Path) -> frozenset[str] | None:
         return None
 
 
-def require_one_that_stays(deployment: DeploymentOutputs, separate: frozenset[str]) -> None:
+def require_remaining_region(deployment: DeploymentOutputs, declared: frozenset[str]) -> None:
     """Require at least one of the replicating regions to remain in the stack.
 
     The check is skipped if the operator has accepted the loss of all regions' data.
 
     Args:
         deployment: The current deployment.
-        separate: The names of the declared regions, which do not replicate.
+        declared: The names of the declared regions, which do not replicate.
 
     Raises:
         StackError: No region would remain. The message explains what to do.
     """
     names = [region.name for region in deployment.regions]
-    if deployment.replicates and not separate & {*names} and {*names} - lost_regions():
+    if deployment.replicates and not declared & {*names} and {*names} - lost_regions():
         raise StackError(
             f"this change would lose the data in {', '.join(names)}, because no region would "
             "remain to receive it. Make the change in two steps. First, keep at least one of "

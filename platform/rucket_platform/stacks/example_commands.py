@@ -17,14 +17,14 @@ if TYPE_CHECKING:
     from rucket_platform.stacks.outputs import DeploymentOutputs, RegionOutputs, UserOutputs
 
 
-def lines_for_all(deployment: DeploymentOutputs) -> list[str]:
+def deployment_lines(deployment: DeploymentOutputs) -> list[str]:
     """Return the lines that `up` prints about replication and shared services, if any."""
     names = [region.name for region in deployment.regions]
     lines = []
     if deployment.replicates and len(names) > 1:
-        listed = f"{', '.join(names[:-1])} and {names[-1]}"
+        region_list = f"{', '.join(names[:-1])} and {names[-1]}"
         lines.append(
-            f"{listed} replicate to each other: objects written to any region are readable in "
+            f"{region_list} replicate to each other: objects written to any region are readable in "
             "all regions"
         )
     if deployment.endpoint is not None:
@@ -35,7 +35,7 @@ def lines_for_all(deployment: DeploymentOutputs) -> list[str]:
     return lines
 
 
-def lines_for(region: RegionOutputs, stack: str) -> list[str]:
+def region_lines(region: RegionOutputs, stack: str) -> list[str]:
     """Return the lines that `up` prints for a region."""
     endpoint = region.endpoints[0]
     bucket = f"hello-{region.name}"
@@ -50,12 +50,12 @@ def lines_for(region: RegionOutputs, stack: str) -> list[str]:
         f".paginate(Bucket='{bucket}')), 'objects')"
     )
     # Unlike the other clients, rclone does not use AWS_CA_BUNDLE.
-    trusted = '--ca-cert "$AWS_CA_BUNDLE" ' if region.authority else ""
+    ca_option = '--ca-cert "$AWS_CA_BUNDLE" ' if region.authority else ""
     credentials = command("credentials", stack, region=region.name)
     title = f"{region.name}: "
     nodes = [
-        f"{one}   metrics {metrics}"
-        for one, metrics in zip(region.endpoints, region.metrics, strict=True)
+        f"{node_url}   metrics {metrics}"
+        for node_url, metrics in zip(region.endpoints, region.metrics, strict=True)
     ]
     nodes += [
         f"web console {url} (sign in with the key from `{credentials}`)" for url in region.consoles
@@ -65,7 +65,7 @@ def lines_for(region: RegionOutputs, stack: str) -> list[str]:
         f'  eval "$({credentials})"',
         f"  aws --endpoint-url {endpoint} s3 mb s3://{bucket}",
         f"  aws --endpoint-url {endpoint} s3 cp {sample} s3://{bucket}/",
-        f'  rclone {trusted}lsl "{remote}"',
+        f'  rclone {ca_option}lsl "{remote}"',
         f'  {python} -c "{script}"',
     ]
 
@@ -74,7 +74,7 @@ def exports_for(
     region: RegionOutputs,
     user: UserOutputs | None,
     endpoint: str,
-    authority_file: Path | None = None,
+    ca_file: Path | None = None,
 ) -> list[str]:
     """Return shell commands that configure S3 clients for a region.
 
@@ -82,7 +82,7 @@ def exports_for(
         region: The region whose credentials are exported.
         user: A declared user, or None for root.
         endpoint: The URL of a node or of the load balancer.
-        authority_file: The path of the CA certificate, if clients need it.
+        ca_file: The path of the CA certificate, if clients need it.
     """
     access_key_id, secret = (region.access_key_id, region.secret_access_key)
     if user is not None:
@@ -93,7 +93,7 @@ def exports_for(
         "AWS_REGION": region.s3_region,
         "AWS_DEFAULT_REGION": region.s3_region,
         "AWS_ENDPOINT_URL_S3": endpoint,
-        **({} if authority_file is None else {"AWS_CA_BUNDLE": str(authority_file)}),
+        **({} if ca_file is None else {"AWS_CA_BUNDLE": str(ca_file)}),
     }
     # Stale values of these variables would override the exported credentials.
     cleared = "unset AWS_SESSION_TOKEN AWS_PROFILE"

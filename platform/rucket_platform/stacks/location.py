@@ -93,28 +93,28 @@ def _by_path(file: Path) -> StackLocation:
             directory / str(project.get("stackConfigDir") or "")
         ).resolve() == file.parent.resolve():
             return StackLocation(directory, name, file, project)
-    if (namesake := stack_files(file.parent).get(name, file)) != file:
+    if (duplicate := stack_files(file.parent).get(name, file)) != file:
         raise StackError(
-            f"{file} and {namesake} both declare a stack named {name}, and would share its data "
+            f"{file} and {duplicate} both declare a stack named {name}, and would share its data "
             f"directory. Rename one of the files."
         )
     return StackLocation(file.parent, name, file, None)
 
 
 def _current_project() -> Path:
-    if named := os.environ.get(PROJECT_VARIABLE):
-        return Path(named).absolute()
-    here, repository = Path.cwd(), checkout()
-    if stack_files(here):
-        return here
-    if (project := enclosing_project(here)) is not None:
+    if override := os.environ.get(PROJECT_VARIABLE):
+        return Path(override).absolute()
+    cwd, repository = Path.cwd(), checkout()
+    if stack_files(cwd):
+        return cwd
+    if (project := enclosing_project(cwd)) is not None:
         return project
-    if is_checkout_project(here / "infra"):
-        return here / "infra"
+    if is_checkout_project(cwd / "infra"):
+        return cwd / "infra"
     if repository is not None and uses_make():
         return repository / "infra"
     raise StackError(
-        f"there is no Pulumi project in {here} or above it. Change to your project, pass the "
+        f"there is no Pulumi project in {cwd} or above it. Change to your project, pass the "
         f"path of a stack file with --stack, or create a project with `{command('init')}`."
     )
 

@@ -28,8 +28,8 @@ def selected_backend(project: Mapping[str, Any]) -> str | None:
 
 def credentials_directory() -> Path:
     """Return the directory in which `pulumi login` stores the user's logins."""
-    named = os.environ.get("PULUMI_CREDENTIALS_PATH") or os.environ.get("PULUMI_HOME")
-    return Path(named) if named else Path.home() / ".pulumi"
+    override = os.environ.get("PULUMI_CREDENTIALS_PATH") or os.environ.get("PULUMI_HOME")
+    return Path(override) if override else Path.home() / ".pulumi"
 
 
 def has_login(directory: Path, backend_url: str) -> bool:

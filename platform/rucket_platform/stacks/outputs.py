@@ -99,7 +99,7 @@ def read_outputs(outputs: Mapping[str, Any]) -> DeploymentOutputs:
     )
 
 
-def write_authority(deployment: DeploymentOutputs, file: Path) -> Path | None:
+def write_ca_file(deployment: DeploymentOutputs, file: Path) -> Path | None:
     """Write the CA certificate to `file` and return its path, or None if clients need none."""
     # All regions of a deployment share the same CA.
     authority = next((region.authority for region in deployment.regions if region.authority), None)
@@ -131,13 +131,13 @@ def find_region(regions: tuple[RegionOutputs, ...], name: str | None) -> RegionO
 
 
 def as_json(
-    deployment: DeploymentOutputs, *, show_secrets: bool, authority_file: Path | None = None
+    deployment: DeploymentOutputs, *, show_secrets: bool, ca_file: Path | None = None
 ) -> dict[str, Any]:
     """Convert the outputs to a JSON object.
 
     Args:
         show_secrets: Whether to include secrets instead of masking them.
-        authority_file: The path of the CA certificate, if clients need it.
+        ca_file: The path of the CA certificate, if clients need it.
     """
     common = {
         "replicates": deployment.replicates or None,
@@ -145,7 +145,7 @@ def as_json(
         "preferred_region": deployment.preferred_region,
         "endpoint_has_public_certificate": deployment.endpoint_has_public_certificate,
         "monitoring": dict(deployment.monitoring),
-        "authority_file": None if authority_file is None else str(authority_file),
+        "authority_file": None if ca_file is None else str(ca_file),
     }
     regions = {region.name: _region_json(region, show_secrets) for region in deployment.regions}
     return {key: value for key, value in common.items() if value} | {"regions": regions}

@@ -83,7 +83,7 @@ def drop_pending_operations(workspace: Workspace, stack: automation.Stack) -> in
         StackError: The creation of another provider's resource was interrupted.
     """
     # Check the file first, because exporting the state is slow and is rarely needed.
-    if workspace.has_files:
+    if workspace.has_local_state:
         checkpoint = workspace.checkpoint.read_text(encoding="utf-8")
         if "pending_operations" not in checkpoint:
             return 0
@@ -93,7 +93,7 @@ def drop_pending_operations(workspace: Workspace, stack: automation.Stack) -> in
     unresolved = [operation for operation in pending if _may_have_left_an_orphan(operation)]
     if unresolved:
         # Importing a state clears all its pending operations, so the state must stay as it is.
-        raise StackError(_how_to_resolve(workspace, unresolved))
+        raise StackError(_resolution_advice(workspace, unresolved))
     if pending:
         stack.import_stack(automation.Deployment(version=state.version, deployment=deployment))
     return len(pending)
@@ -109,7 +109,7 @@ def _may_have_left_an_orphan(operation: Mapping[str, Any]) -> bool:
     return operation["type"] == "creating" and not kind.startswith(("rucket:", "pulumi:providers:"))
 
 
-def _how_to_resolve(workspace: Workspace, operations: list[Mapping[str, Any]]) -> str:
+def _resolution_advice(workspace: Workspace, operations: list[Mapping[str, Any]]) -> str:
     urns = "".join(f"\n  {operation['resource']['urn']}" for operation in operations)
     return (
         f"an earlier run was interrupted while it created these resources:{urns}\n"

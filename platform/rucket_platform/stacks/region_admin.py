@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Final
 
 from rucket_platform.clients.admin import AdminClient
 from rucket_platform.clients.connection import Connection
-from rucket_platform.clients.health import answering
+from rucket_platform.clients.health import first_ready_endpoint
 from rucket_platform.errors import ServerUnreachable, SubstrateError
 from rucket_platform.substrates.pods import SETTINGS
 
@@ -23,7 +23,7 @@ if TYPE_CHECKING:
     from rucket_platform.substrates.pods import Pods
 
 _FINISH: Final = ("rucket", "cluster", "finish-upgrade", *SETTINGS)
-_OF_EARLIER_RELEASE: Final = "No such option"
+_UNSUPPORTED_OPTION_ERROR: Final = "No such option"
 
 
 class PodAdmin:
@@ -38,15 +38,15 @@ class PodAdmin:
     def __init__(self, pods: Pods, pod: str | None = None) -> None:
         self._pods, self._pod = pods, pod
 
-    def is_upgrade_finished(self) -> bool:
+    def is_upgrade_finalized(self) -> bool:
         """Return whether the upgrade is finalized, or True if the pod does not report this."""
-        return bool(self._upgrade().get("is_finished", True))
+        return bool(self._upgrade_status().get("is_finished", True))
 
     def newest_version(self) -> int:
         """Return the newest cluster version that the pod supports, or 0 if it is not reported."""
-        return int(self._upgrade().get("newest_version", 0))
+        return int(self._upgrade_status().get("newest_version", 0))
 
-    def finish_upgrade(self) -> None:
+    def finalize_upgrade(self) -> None:
         """Finalize the upgrade to enable new formats. Refused while nodes run mixed releases."""
         with _as_unreachable():
             self._pods.execute(self._pod, _FINISH)
@@ -56,12 +56,12 @@ class PodAdmin:
         with _as_unreachable():
             return self._pods.geo_status()
 
-    def _upgrade(self) -> dict[str, Any]:
+    def _upgrade_status(self) -> dict[str, Any]:
         with _as_unreachable():
             try:
                 return self._pods.request(self._pod, (*_FINISH, "--dry-run", "-f", "json"))
             except SubstrateError as error:
-                if _OF_EARLIER_RELEASE in str(error):
+                if _UNSUPPORTED_OPTION_ERROR in str(error):
                     return {}
                 raise
 
@@ -72,7 +72,7 @@ def admin_of(region: RegionOutputs, endpoint: str | None = None) -> AdminClient 
         return PodAdmin(region.pods)
     return AdminClient(
         Connection(
-            endpoint or answering(region.endpoints),
+            endpoint or first_ready_endpoint(region.endpoints),
             region.s3_region,
             region.access_key_id,
             region.secret_access_key,
@@ -81,7 +81,7 @@ def admin_of(region: RegionOutputs, endpoint: str | None = None) -> AdminClient 
     )
 
 
-def admins_of_nodes(region: RegionOutputs) -> list[AdminClient | PodAdmin]:
+def node_admins(region: RegionOutputs) -> list[AdminClient | PodAdmin]:
     """Return an admin client for each node of the region.
 
     Raises:

@@ -7,16 +7,16 @@ from typing import TYPE_CHECKING
 
 from rich.table import Table
 
-from rucket_platform.clients.health import answering
+from rucket_platform.clients.health import first_ready_endpoint
 from rucket_platform.errors import AdminApiError, ServerUnreachable
 from rucket_platform.invocation import command, program
 from rucket_platform.stacks.region_admin import admin_of
-from rucket_platform.stacks.status import size_text
+from rucket_platform.stacks.status import format_size
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
-    from rucket_platform.clients.admin import GeoStatus, OtherRegion
+    from rucket_platform.clients.admin import GeoStatus, PeerRegionStatus
     from rucket_platform.stacks.outputs import RegionOutputs
 
 _COLOURS = {"following": "green", "filling": "yellow", "waiting": "yellow", "starting": "yellow"}
@@ -38,7 +38,7 @@ class RegionReport:
 
 def query_regions(regions: Iterable[RegionOutputs]) -> tuple[RegionReport, ...]:
     """Query the replication status of each region through a ready node."""
-    return tuple(_send_request(region) for region in regions)
+    return tuple(_query_region(region) for region in regions)
 
 
 def replication_table(reports: tuple[RegionReport, ...]) -> Table:
@@ -57,20 +57,20 @@ def replication_table(reports: tuple[RegionReport, ...]) -> Table:
                 report.name, "-", "[yellow]standalone[/]", "", "", conflicts, "not joined"
             )
         else:
-            for other in status.others:
+            for peer in status.peers:
                 table.add_row(
                     report.name,
-                    names.get(other.name, other.name),
-                    f"[{_COLOURS.get(other.state, 'red')}]{other.state}[/]",
-                    f"{other.lag_s:.1f} s",
-                    _on_its_way(other),
+                    names.get(peer.name, peer.name),
+                    f"[{_COLOURS.get(peer.state, 'red')}]{peer.state}[/]",
+                    f"{peer.lag_s:.1f} s",
+                    _format_backlog(peer),
                     str(status.conflict_count),
-                    other.reason,
+                    peer.reason,
                 )
     return table
 
 
-def lines_for_separate(reports: tuple[RegionReport, ...], stack: str) -> list[str]:
+def join_hints(reports: tuple[RegionReport, ...], stack: str) -> list[str]:
     """Return a hint for each region that has existing data and must be joined manually."""
     return [
         f"{report.name} has existing data and does not replicate until you join it to the "
@@ -81,8 +81,8 @@ def lines_for_separate(reports: tuple[RegionReport, ...], stack: str) -> list[st
     ]
 
 
-def _send_request(region: RegionOutputs) -> RegionReport:
-    endpoint = answering(region.endpoints)
+def _query_region(region: RegionOutputs) -> RegionReport:
+    endpoint = first_ready_endpoint(region.endpoints)
     try:
         status = admin_of(region, endpoint).geo_status()
     except (AdminApiError, ServerUnreachable):
@@ -90,8 +90,8 @@ def _send_request(region: RegionOutputs) -> RegionReport:
     return RegionReport(region.name, endpoint, status)
 
 
-def _on_its_way(other: OtherRegion) -> str:
-    if not other.waiting_records and not other.waiting_bytes:
+def _format_backlog(peer: PeerRegionStatus) -> str:
+    if not peer.waiting_records and not peer.waiting_bytes:
         return "nothing"
-    changes = f"{other.waiting_records} changes"
-    return f"{changes}, {size_text(other.waiting_bytes)}" if other.waiting_bytes else changes
+    changes = f"{peer.waiting_records} changes"
+    return f"{changes}, {format_size(peer.waiting_bytes)}" if peer.waiting_bytes else changes

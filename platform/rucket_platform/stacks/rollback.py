@@ -22,18 +22,18 @@ if TYPE_CHECKING:
 
 def has_rollback(resources: Sequence[Mapping[str, Any]]) -> bool:
     """Return whether the stack supports rollback. Only host and Kubernetes stacks do."""
-    return any(one["type"] in {HostCheckKind.token, HelmReleaseKind.token} for one in resources)
+    return any(entry["type"] in {HostCheckKind.token, HelmReleaseKind.token} for entry in resources)
 
 
-def releases_before(resources: Sequence[Mapping[str, Any]], stack_file: Path) -> dict[str, str]:
+def rollback_variables(resources: Sequence[Mapping[str, Any]], stack_file: Path) -> dict[str, str]:
     """Return the environment variables that make `up` deploy the previous release or image."""
     checks, releases = (
-        [one["outputs"] for one in resources if one["type"] == kind.token]
+        [entry["outputs"] for entry in resources if entry["type"] == kind.token]
         for kind in (HostCheckKind, HelmReleaseKind)
     )
     declared = _declared_image(stack_file)
     # A region whose upgrade failed or never started still has the previous image as `image`.
-    images = [one.get(key) for key in ("image", "previous_image") for one in releases]
+    images = [entry.get(key) for key in ("image", "previous_image") for entry in releases]
     found = {
         RELEASE: checks[0].get("previous_release") if checks else None,
         IMAGE: next((image for image in images if image not in {None, declared}), None),

@@ -25,13 +25,13 @@ _ENCRYPTED_VALUE = re.compile(r"\bsecure:")
 
 @contextmanager
 def without_salt(
-    workspace: Workspace, ask_engine: Callable[[], str | None] | None = None
+    workspace: Workspace, fetch_salt: Callable[[], str | None] | None = None
 ) -> Iterator[None]:
     """Restore the stack file after the block, without the salt that the state already holds.
 
     Args:
         workspace: The workspace that owns the stack file.
-        ask_engine: Returns the salt of a state that is not stored in a local directory.
+        fetch_salt: Returns the salt of a state that is not stored in a local directory.
 
     Raises:
         UnreadableFile: The stack file has an encoding that the engine cannot read.
@@ -46,10 +46,10 @@ def without_salt(
     try:
         yield
     finally:
-        salt = _state_salt(workspace) or (ask_engine() if ask_engine is not None else None)
-        wanted = remove_salt(text, salt)
-        if wanted != text:
-            content = wanted.encode()
+        salt = _state_salt(workspace) or (fetch_salt() if fetch_salt is not None else None)
+        stripped = remove_salt(text, salt)
+        if stripped != text:
+            content = stripped.encode()
         if file.read_bytes() != content:
             file.write_bytes(content)
 

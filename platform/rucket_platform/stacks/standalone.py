@@ -30,10 +30,10 @@ def write_project(directory: Path, name: str, stack: str, stack_file: Path, stat
     directory.mkdir(parents=True, exist_ok=True)
     # Each file is replaced atomically, because another command may be reading the project.
     with tempfile.TemporaryDirectory(dir=directory.parent) as scratch:
-        draft = Path(scratch)
-        (draft / "Pulumi.yaml").write_text(_PROJECT.format(name=name), encoding="utf-8")
+        staging = Path(scratch)
+        (staging / "Pulumi.yaml").write_text(_PROJECT.format(name=name), encoding="utf-8")
         program = _PROGRAM.format(directory=str(stack_file.parent), state=str(state))
-        (draft / "__main__.py").write_text(program, encoding="utf-8")
-        (draft / f"Pulumi.{stack}.yaml").symlink_to(stack_file)
-        for file in list(draft.iterdir()):
+        (staging / "__main__.py").write_text(program, encoding="utf-8")
+        (staging / f"Pulumi.{stack}.yaml").symlink_to(stack_file)
+        for file in list(staging.iterdir()):
             file.replace(directory / file.name)

@@ -15,12 +15,12 @@ from rucket_platform.clients.admin import AdminClient, MemberRecord
 from rucket_platform.clients.connection import Connection
 from rucket_platform.errors import AdminApiError, ServerUnreachable, SubstrateError
 from rucket_platform.hosts.nodes import HostNodes
-from rucket_platform.provider.authority import is_due
+from rucket_platform.provider.authority import needs_renewal
 from rucket_platform.provider.certificates import CertificatesKind
 from rucket_platform.provider.endpoint import EndpointKind, LoadBalancers, load_balancer_plan
 from rucket_platform.provider.helm_release import release_plan
 from rucket_platform.provider.host_node import host_plan
-from rucket_platform.provider.monitoring import MonitoringKind, Watching, monitoring_plan
+from rucket_platform.provider.monitoring import MonitoringKind, MonitoringServices, monitoring_plan
 from rucket_platform.substrates.helm_releases import HelmReleases
 from rucket_platform.substrates.substrate import NodeStatus, Substrate
 
@@ -69,61 +69,63 @@ def check_nodes(
     resources: Iterable[Mapping[str, Any]], substrate: Substrate
 ) -> tuple[NodeView, ...]:
     """Check every node in the state, on any substrate."""
-    looks: dict[str, Callable[[Mapping[str, Any]], NodeView]] = {
-        _NODE_TYPE: lambda outputs: _poll(outputs, substrate),
+    inspectors: dict[str, Callable[[Mapping[str, Any]], NodeView]] = {
+        _NODE_TYPE: lambda outputs: _inspect_local(outputs, substrate),
         _HOST_NODE_TYPE: _inspect_host,
         _RELEASE_TYPE: _inspect_release,
     }
 
-    def look(resource: Mapping[str, Any]) -> tuple[Mapping[str, Any], NodeView]:
+    def inspect(resource: Mapping[str, Any]) -> tuple[Mapping[str, Any], NodeView]:
         outputs = resource["outputs"]
-        return outputs, looks[resource["type"]](outputs)
+        return outputs, inspectors[resource["type"]](outputs)
 
-    found = [one for one in resources if one["type"] in looks]
+    found = [entry for entry in resources if entry["type"] in inspectors]
     # Nodes that are created concurrently are recorded in arbitrary order.
-    found.sort(key=lambda one: (one["outputs"]["region"], one["outputs"].get("node", "")))
+    found.sort(key=lambda entry: (entry["outputs"]["region"], entry["outputs"].get("node", "")))
     with ThreadPoolExecutor(max_workers=max(1, len(found))) as pool:
-        seen = list(pool.map(look, found))
+        views = list(pool.map(inspect, found))
     roles: dict[tuple[str, str], str] = {}
-    for region in dict.fromkeys(node.region for _, node in seen):
-        members = [(outputs, node) for outputs, node in seen if node.region == region]
+    for region in dict.fromkeys(node.region for _, node in views):
+        members = [(outputs, node) for outputs, node in views if node.region == region]
         if len(members) > 1:
             roles |= {(region, name): role for name, role in _roles(members).items()}
-    return tuple(replace(node, role=roles.get((node.region, node.node), "")) for _, node in seen)
+    return tuple(replace(node, role=roles.get((node.region, node.node), "")) for _, node in views)
 
 
 def check_endpoints(
-    resources: Iterable[Mapping[str, Any]], fronts: LoadBalancers
+    resources: Iterable[Mapping[str, Any]], load_balancers: LoadBalancers
 ) -> tuple[EndpointView, ...]:
     """Check the load balancer on this machine or on each of its hosts."""
-    found = [one["outputs"] for one in resources if one["type"] == EndpointKind.token]
+    found = [entry["outputs"] for entry in resources if entry["type"] == EndpointKind.token]
     return tuple(
-        EndpointView(str(outputs["endpoint"]), fronts.observe(load_balancer_plan(outputs))[0])
+        EndpointView(
+            str(outputs["endpoint"]), load_balancers.observe(load_balancer_plan(outputs))[0]
+        )
         for outputs in found
     )
 
 
 def check_monitoring(
-    resources: Iterable[Mapping[str, Any]], watching: Watching
+    resources: Iterable[Mapping[str, Any]], monitoring: MonitoringServices
 ) -> MonitoringView | None:
     """Check the monitoring services. Returns None if the stack has none."""
     for resource in resources:
         if resource["type"] == MonitoringKind.token:
-            return watching.observe(monitoring_plan(resource["outputs"]))
+            return monitoring.observe(monitoring_plan(resource["outputs"]))
     return None
 
 
 def certificates_due(resources: Iterable[Mapping[str, Any]]) -> bool:
     """Return whether any certificate that the stack issued is due for renewal."""
     return any(
-        is_due(one["certificate"])
+        needs_renewal(entry["certificate"])
         for resource in resources
         if resource["type"] == CertificatesKind.token and resource["outputs"].get("authority_key")
-        for one in _in_clear(resource["outputs"]["issued"]).values()
+        for entry in _plaintext(resource["outputs"]["issued"]).values()
     )
 
 
-def table_of(nodes: Iterable[NodeView]) -> Table:
+def status_table(nodes: Iterable[NodeView]) -> Table:
     """Build the node status table."""
     table = Table(box=None, pad_edge=False)
     columns = ("region", "node", "status", "pid", "role", "version", "endpoint", "disk", "data")
@@ -139,13 +141,13 @@ def table_of(nodes: Iterable[NodeView]) -> Table:
             node.role,
             node.version,
             node.endpoint,
-            "-" if node.used_bytes is None else size_text(node.used_bytes),
+            "-" if node.used_bytes is None else format_size(node.used_bytes),
             escape(node.failure or node.data_dir),
         )
     return table
 
 
-def _poll(outputs: Mapping[str, Any], substrate: Substrate) -> NodeView:
+def _inspect_local(outputs: Mapping[str, Any], substrate: Substrate) -> NodeView:
     status, pid = substrate.status(Path(outputs["directory"]), outputs["endpoint"])
     data_dir = Path(outputs["data_dir"])
     return NodeView(
@@ -166,8 +168,8 @@ def _inspect_host(outputs: Mapping[str, Any]) -> NodeView:
     return NodeView(
         region=plan.node.region,
         node=plan.node.name,
-        status=found.seen.status,
-        pid=found.seen.pid,
+        status=found.observation.status,
+        pid=found.observation.pid,
         version=found.release or "-",
         endpoint=str(outputs["endpoint"]),
         data_dir=f"{plan.host.name}:{plan.node.settings.data_dir}",
@@ -197,12 +199,14 @@ def _inspect_release(outputs: Mapping[str, Any]) -> NodeView:
 def _roles(members: Iterable[tuple[Mapping[str, Any], NodeView]]) -> dict[str, str]:
     """Return each node's Raft role as reported by the first node that responds, if any does."""
     running = [(outputs, node) for outputs, node in members if node.pid is not None]
-    for outputs, node in sorted(running, key=lambda one: one[1].status is not NodeStatus.RUNNING):
+    for outputs, node in sorted(
+        running, key=lambda entry: entry[1].status is not NodeStatus.RUNNING
+    ):
         connection = Connection(
             node.endpoint,
             str(outputs["s3_region"]),
             str(outputs["access_key_id"]),
-            _in_clear(outputs["secret_access_key"]),
+            _plaintext(outputs["secret_access_key"]),
             authority=outputs.get("authority"),
         )
         try:
@@ -219,7 +223,7 @@ def _role(member: MemberRecord) -> str:
     return f"{member.role}, {member.behind_entries} behind"
 
 
-def _in_clear(value: Any) -> Any:
+def _plaintext(value: Any) -> Any:
     """Unwrap a value from an exported state, in which secrets are wrapped and JSON-encoded."""
     is_secret = isinstance(value, dict) and "plaintext" in value
     return json.loads(value["plaintext"]) if is_secret else value
@@ -237,11 +241,11 @@ def _disk_use_bytes(directory: Path) -> int:
 
 
 def _shortened(path: Path) -> str:
-    here = Path.cwd()
-    return str(path.relative_to(here)) if path.is_relative_to(here) else str(path)
+    cwd = Path.cwd()
+    return str(path.relative_to(cwd)) if path.is_relative_to(cwd) else str(path)
 
 
-def size_text(size_bytes: float) -> str:
+def format_size(size_bytes: float) -> str:
     """Format a size with a binary unit."""
     for unit in _UNITS:
         if size_bytes < 1024:

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 from rucket_platform.errors import AdminApiError, ServerUnreachable, StackError
 from rucket_platform.invocation import command
-from rucket_platform.stacks.region_admin import admin_of, admins_of_nodes
+from rucket_platform.stacks.region_admin import admin_of, node_admins
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator
@@ -18,12 +18,12 @@ NEWER_FORMAT = "a newer Rucket wrote it"
 """Part of the server's error message for data that a newer release has written."""
 
 
-def unfinished_regions(regions: Iterable[RegionOutputs]) -> list[str]:
+def regions_with_pending_upgrade(regions: Iterable[RegionOutputs]) -> list[str]:
     """Return the names of the reachable regions whose upgrade is not finalized."""
-    return [region.name for region in regions if not _is_finished(region)]
+    return [region.name for region in regions if not _is_finalized(region)]
 
 
-def line_for_unfinished(names: list[str], stack: str, *, has_rollback: bool) -> str:
+def pending_upgrade_advice(names: list[str], stack: str, *, has_rollback: bool) -> str:
     """Return advice on how to finalize or roll back a pending upgrade.
 
     Args:
@@ -31,14 +31,14 @@ def line_for_unfinished(names: list[str], stack: str, *, has_rollback: bool) -> 
         stack: The name of the stack.
         has_rollback: Whether the stack supports the `rollback` command.
     """
-    back = f"`{command('rollback', stack)}`" if has_rollback else "the previous release"
+    rollback = f"`{command('rollback', stack)}`" if has_rollback else "the previous release"
     return (
         f"the upgrade of {', '.join(names)} is not finalized: run `{command('finish', stack)}` "
-        f"when you have verified the new release. Until then, you can roll back with {back}"
+        f"when you have verified the new release. Until then, you can roll back with {rollback}"
     )
 
 
-def finish_upgrades(regions: Iterable[RegionOutputs]) -> Iterator[str]:
+def finalize_upgrades(regions: Iterable[RegionOutputs]) -> Iterator[str]:
     """Finalize the upgrade of each region in sequence, and yield a status line for each.
 
     Raises:
@@ -47,24 +47,24 @@ def finish_upgrades(regions: Iterable[RegionOutputs]) -> Iterator[str]:
             unchanged.
     """
     regions = tuple(regions)
-    _require_one_release(regions)
+    _require_same_release(regions)
     for region in regions:
         client = admin_of(region)
-        with _naming(region):
-            was_finished = client.is_upgrade_finished()
-            if not was_finished:
-                client.finish_upgrade()
-        yield f"{region.name}: the upgrade {'was already' if was_finished else 'is'} finalized"
+        with _region_errors(region):
+            was_finalized = client.is_upgrade_finalized()
+            if not was_finalized:
+                client.finalize_upgrade()
+        yield f"{region.name}: the upgrade {'was already' if was_finalized else 'is'} finalized"
 
 
-def _require_one_release(regions: Iterable[RegionOutputs]) -> None:
+def _require_same_release(regions: Iterable[RegionOutputs]) -> None:
     """Require the same release everywhere, because a finalized region cannot be rolled back."""
     known = {region.name: _newest_versions(region) for region in regions}
     newest = max((version for versions in known.values() for version in versions), default=0)
-    behind = [name for name, versions in known.items() if min(versions) < newest]
-    if behind:
+    outdated = [name for name, versions in known.items() if min(versions) < newest]
+    if outdated:
         raise StackError(
-            f"nodes of {', '.join(behind)} run an earlier release: run `{command('up')}` first. "
+            f"nodes of {', '.join(outdated)} run an earlier release: run `{command('up')}` first. "
             "The upgrade was not finalized, because all nodes must run the same release."
         )
 
@@ -75,8 +75,8 @@ def _newest_versions(region: RegionOutputs) -> list[int]:
     Unresponsive nodes are skipped, because the region refuses to finalize while a node is down.
     """
     found: list[int] = []
-    with _naming(region):
-        for admin in admins_of_nodes(region):
+    with _region_errors(region):
+        for admin in node_admins(region):
             with suppress(AdminApiError, ServerUnreachable):
                 found.append(admin.newest_version())
         if not found:
@@ -85,15 +85,15 @@ def _newest_versions(region: RegionOutputs) -> list[int]:
 
 
 @contextmanager
-def _naming(region: RegionOutputs) -> Iterator[None]:
+def _region_errors(region: RegionOutputs) -> Iterator[None]:
     try:
         yield
     except (AdminApiError, ServerUnreachable) as error:
         raise StackError(f"region {region.name}: {error}") from error
 
 
-def _is_finished(region: RegionOutputs) -> bool:
+def _is_finalized(region: RegionOutputs) -> bool:
     try:
-        return admin_of(region).is_upgrade_finished()
+        return admin_of(region).is_upgrade_finalized()
     except (AdminApiError, ServerUnreachable):
         return True

@@ -94,14 +94,14 @@ class Workspace:
         return self.shared_backend_url or f"file://{self.backend}"
 
     @property
-    def has_files(self) -> bool:
+    def has_local_state(self) -> bool:
         """Whether the state is in a local directory whose files and locks Rucket may read."""
         return self.backend_url.startswith("file://") and not self.uses_login
 
     @property
     def backend(self) -> Path:
         """The directory of the file backend. Unused if the stack has another kind of backend."""
-        if self.shared_backend_url is not None and self.has_files:
+        if self.shared_backend_url is not None and self.has_local_state:
             return Path(self.shared_backend_url.removeprefix("file://")).expanduser()
         return self.state / "pulumi" / "state"
 
@@ -121,7 +121,7 @@ class Workspace:
         return self.backend / ".pulumi" / "locks" / "organization" / self.project / self.stack
 
     @property
-    def authority_file(self) -> Path:
+    def ca_file(self) -> Path:
         """The file with the nodes' CA certificate, for use by clients."""
         return self.state / self.stack / "authority.pem"
 
@@ -140,7 +140,7 @@ def open_workspace(stack: str | None) -> Workspace:
     location = locate_stack(stack)
     directory = location.directory
     default = default_state_directory(directory)
-    if (named := os.environ.get(PROJECT_VARIABLE)) and directory == Path(named).absolute():
+    if (override := os.environ.get(PROJECT_VARIABLE)) and directory == Path(override).absolute():
         default = directory.parent / ".rucket"
     state = Path(os.environ.get("RUCKET_STATE_DIR") or default).absolute()
     passphrase_file = os.environ.get("RUCKET_PASSPHRASE_FILE")
@@ -177,7 +177,7 @@ def _has_own_backend(workspace: Workspace) -> bool:
     return (
         workspace.shared_backend_url is not None
         or workspace.checkpoint.exists()
-        or _is_of_checkout(workspace)
+        or _belongs_to_checkout(workspace)
     )
 
 
@@ -190,10 +190,10 @@ def _is_exported_by_env(backend: str) -> bool:
     return home is not None and backend == f"file://{Path(home).parent / 'state'}"
 
 
-def _is_of_checkout(workspace: Workspace) -> bool:
+def _belongs_to_checkout(workspace: Workspace) -> bool:
     """Whether the project is, or has the same name as, a checkout's `infra` or `infra/aws`."""
-    places = (workspace.infra, workspace.infra.parent)
-    return bool(os.environ.get(PROJECT_VARIABLE)) or any(map(is_checkout_project, places))
+    candidates = (workspace.infra, workspace.infra.parent)
+    return bool(os.environ.get(PROJECT_VARIABLE)) or any(map(is_checkout_project, candidates))
 
 
 def prepare(workspace: Workspace) -> None:
@@ -203,7 +203,7 @@ def prepare(workspace: Workspace) -> None:
         StackError: The stack exists, but its passphrase file is missing.
     """
     directories = [workspace.state, workspace.state / "pulumi"]
-    for directory in (*directories, *([workspace.backend] if workspace.has_files else [])):
+    for directory in (*directories, *([workspace.backend] if workspace.has_local_state else [])):
         directory.mkdir(mode=0o700, parents=True, exist_ok=True)
     ignore = workspace.state / ".gitignore"
     if workspace.state.name == ".rucket" and not ignore.exists():
@@ -245,7 +245,7 @@ def environment(workspace: Workspace, tools: ToolSet) -> Mapping[str, str]:
         "RUCKET_PYTHON": sys.executable,
     }
     # If a shell kept this variable needlessly, the next project would share this one's data.
-    if _is_of_checkout(workspace) or os.environ.get("RUCKET_STATE_DIR"):
+    if _belongs_to_checkout(workspace) or os.environ.get("RUCKET_STATE_DIR"):
         variables["RUCKET_STATE_DIR"] = str(workspace.state)
     if workspace.uses_login:
         if workspace.shared_passphrase_file is not None:
@@ -259,7 +259,7 @@ def environment(workspace: Workspace, tools: ToolSet) -> Mapping[str, str]:
         # The state records how secrets are encrypted, so the stack file does not have to.
         "PULUMI_FALLBACK_TO_STATE_SECRETS_MANAGER": "true",
     }
-    if _is_of_checkout(workspace):
+    if _belongs_to_checkout(workspace):
         variables["PULUMI_DISABLE_AUTOMATIC_PLUGIN_ACQUISITION"] = "true"
     is_service = workspace.backend_url.startswith(("https://", "http://"))
     if is_service and not has_login(home, workspace.backend_url):

@@ -12,7 +12,7 @@ from rucket_platform.substrates.container_files import ContainerFiles
 from rucket_platform.substrates.containers import Containers
 from rucket_platform.substrates.disk_changes import change_disks, finish_disk_change
 from rucket_platform.substrates.local_process import LocalProcesses
-from rucket_platform.substrates.neighbours import NeighbourDirectories
+from rucket_platform.substrates.neighbours import LocalPeers
 from rucket_platform.substrates.node_files import NodeFiles
 from rucket_platform.substrates.rolling_restarts import wait_to_restart
 
@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     from rucket_platform.substrates.substrate import NodePlan, NodeStatus, Observation, Substrate
 
 
-class ByImage:
+class LocalSubstrate:
     """The local substrate, which can switch a node between a process and a container.
 
     The files in a node's directory record how it currently runs. A container engine is needed only
@@ -35,43 +35,45 @@ class ByImage:
 
     def ensure(self, plan: NodePlan) -> Observation:
         """Start or restart the node as planned. See `Substrate`."""
-        neighbours = NeighbourDirectories(plan.directory)
+        peers = LocalPeers(plan.directory)
         disks = _LocalDisks(self, plan, self._run)
-        change_disks(plan, disks, neighbours)
-        seen = self._run(plan)
-        finish_disk_change(plan, disks, neighbours)
-        return seen
+        change_disks(plan, disks, peers)
+        observation = self._run(plan)
+        finish_disk_change(plan, disks, peers)
+        return observation
 
     def _run(self, plan: NodePlan) -> Observation:
         planned: Substrate = self._processes if plan.image is None else self._containers
         if _in_container(plan.directory) == (plan.image is not None):
             return planned.ensure(plan)
         # The process or container must release its ports and data before its successor starts.
-        disks, neighbours = _LocalDisks(self, plan, self._run), NeighbourDirectories(plan.directory)
-        with wait_to_restart(plan, neighbours) if disks.is_running() else nullcontext():
+        disks, peers = _LocalDisks(self, plan, self._run), LocalPeers(plan.directory)
+        with wait_to_restart(plan, peers) if disks.is_running() else nullcontext():
             disks.stop()
             return planned.ensure(plan)
 
     def observe(self, plan: NodePlan) -> Observation:
         """Return the node's current state. See `Substrate`."""
-        return self._present(plan.directory).observe(plan)
+        return self._current_substrate(plan.directory).observe(plan)
 
     def status(self, directory: Path, endpoint: str) -> tuple[NodeStatus, int | None]:
         """Return the node's status and process ID. See `Substrate`."""
-        return self._present(directory).status(directory, endpoint)
+        return self._current_substrate(directory).status(directory, endpoint)
 
     def remove(self, directory: Path, data_dir: Path, *, delete_data: bool) -> None:
         """Stop and remove the node. See `Substrate`."""
-        self._present(directory).remove(directory, data_dir, delete_data=delete_data)
+        self._current_substrate(directory).remove(directory, data_dir, delete_data=delete_data)
 
-    def _present(self, directory: Path) -> Substrate:
+    def _current_substrate(self, directory: Path) -> Substrate:
         return self._containers if _in_container(directory) else self._processes
 
 
 class _LocalDisks:
     """The `NodeDisks` of a process or container on this machine."""
 
-    def __init__(self, nodes: ByImage, plan: NodePlan, run: Callable[[NodePlan], object]) -> None:
+    def __init__(
+        self, nodes: LocalSubstrate, plan: NodePlan, run: Callable[[NodePlan], object]
+    ) -> None:
         self._nodes, self._plan, self._run = nodes, plan, run
 
     def is_running(self) -> bool:

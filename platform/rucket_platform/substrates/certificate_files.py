@@ -59,12 +59,12 @@ def tls_settings(directory: Path) -> dict[str, str]:
 def write_certificate(directory: Path, certificate: Certificate) -> None:
     """Write the TLS files that are missing or have changed."""
     (directory / "tls").mkdir(mode=0o700, exist_ok=True)
-    before = read_certificate(directory)
+    current = read_certificate(directory)
     for name, path in _files(directory).items():
         text = getattr(certificate, name)
         if text is None:
             path.unlink(missing_ok=True)
-        elif before is None or getattr(before, name) != text:
+        elif current is None or getattr(current, name) != text:
             write_private(path, text)
 
 

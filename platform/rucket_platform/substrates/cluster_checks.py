@@ -12,47 +12,45 @@ from typing import TYPE_CHECKING
 
 from rucket_platform.clients.admin import SafetyCheck
 from rucket_platform.errors import AdminApiError, ServerUnreachable
-from rucket_platform.substrates.obstacles import Obstacle
+from rucket_platform.substrates.obstacles import Blocker
 from rucket_platform.topology import MEMBER_COUNT_MIN
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
     from rucket_platform.clients.admin import NodeBacklog
-    from rucket_platform.substrates.neighbours import Neighbours
+    from rucket_platform.substrates.neighbours import Peers
 
 _SMALLEST_QUORUM = 2
 _STEADY_BACKLOG_S = 30.0
 
 
-def obstacle_to_stopping(
-    name: str, members: Sequence[str], neighbours: Neighbours
-) -> Obstacle | None:
+def stop_blocker(name: str, members: Sequence[str], peers: Peers) -> Blocker | None:
     """Check whether the cluster keeps serving without the node."""
     if len(members) < MEMBER_COUNT_MIN:
         return None  # No restart of such a region can keep a quorum.
-    cluster = _Cluster(members, neighbours)
-    others = [one for one in cluster.ready if one != name]
-    reasons = cluster.run_check(SafetyCheck.STOP, name) if others else None
+    cluster = _Cluster(members, peers)
+    ready_peers = [node for node in cluster.ready if node != name]
+    reasons = cluster.run_check(SafetyCheck.STOP, name) if ready_peers else None
     if reasons:
-        return cluster.obstacle(name, " ".join(reasons))
+        return cluster.blocker(name, " ".join(reasons))
     # A node can vote before it is ready, so the check alone may leave clients without an endpoint.
     needed = len(members) // 2 + 1 if reasons is None else _SMALLEST_QUORUM
-    if len(others) >= needed:
+    if len(ready_peers) >= needed:
         return None
-    return cluster.obstacle(
+    return cluster.blocker(
         name,
         f"The cluster needs {needed} other nodes to be ready before this node can stop "
-        f"(currently ready: {len(others)}).",
+        f"(currently ready: {len(ready_peers)}).",
     )
 
 
-def has_checks(name: str, members: Sequence[str], neighbours: Neighbours) -> bool:
+def supports_safety_checks(name: str, members: Sequence[str], peers: Peers) -> bool:
     """Whether a ready node offers `ok-to-stop`."""
-    return _Cluster(members, neighbours).run_check(SafetyCheck.STOP, name) is not None
+    return _Cluster(members, peers).run_check(SafetyCheck.STOP, name) is not None
 
 
-class RedundancyWatch:
+class RedundancyCheck:
     """Checks whether a node can be erased, and whether its backfill is complete.
 
     While clients are writing, a node's backlog may never appear empty, because each new blob is
@@ -60,34 +58,34 @@ class RedundancyWatch:
     decision, because it examines the blobs themselves.
     """
 
-    def __init__(self, name: str, members: Sequence[str], neighbours: Neighbours) -> None:
-        self._name, self._members, self._neighbours = name, members, neighbours
-        self._others = [one for one in members if one != name]
-        self._smallest: int | None = None
+    def __init__(self, name: str, members: Sequence[str], peers: Peers) -> None:
+        self._name, self._members, self._peers = name, members, peers
+        self._other_nodes = [node for node in members if node != name]
+        self._smallest_backlog: int | None = None
         self._shrunk_s = 0.0
 
-    def obstacle_to_erasing(self) -> Obstacle | None:
+    def erase_blocker(self) -> Blocker | None:
         """Check that the other nodes are fully repaired and do not need this node's data."""
-        return self._find(repaired=self._others, expendable=[self._name])
+        return self._find(repaired=self._other_nodes, expendable=[self._name])
 
-    def obstacle_to_finishing(self) -> Obstacle | None:
+    def backfill_blocker(self) -> Blocker | None:
         """Check that this node is backfilled, so that the cluster can lose another node."""
-        return self._find(repaired=[self._name], expendable=self._others)
+        return self._find(repaired=[self._name], expendable=self._other_nodes)
 
-    def _find(self, repaired: Sequence[str], expendable: Sequence[str]) -> Obstacle | None:
-        cluster = _Cluster(self._members, self._neighbours)
+    def _find(self, repaired: Sequence[str], expendable: Sequence[str]) -> Blocker | None:
+        cluster = _Cluster(self._members, self._peers)
         backlogs = cluster.backlogs()
         if not backlogs or not backlogs.keys() & set(repaired):
-            return cluster.obstacle(
+            return cluster.blocker(
                 self._name,
                 "The cluster's redundancy is unknown, because no node is ready to report it.",
             )
         relevant = {name: backlogs[name] for name in repaired if name in backlogs}
         if counting := [name for name, backlog in relevant.items() if backlog.is_counting]:
-            self._smallest = None
-            return Obstacle(f"Missing blobs are still being counted on {', '.join(counting)}.", 0)
+            self._smallest_backlog = None
+            return Blocker(f"Missing blobs are still being counted on {', '.join(counting)}.", 0)
         missing = sum(backlog.missing_blobs for backlog in relevant.values())
-        repairing = Obstacle(
+        repairing = Blocker(
             f"{missing} blobs are still missing on {', '.join(relevant)}. "
             "`rucket cluster rebalance` shows the progress.",
             missing,
@@ -98,7 +96,7 @@ class RedundancyWatch:
             reasons = cluster.run_check(SafetyCheck.DESTROY, name)
             if reasons is None and missing:
                 return repairing
-            if reasons is None and not set(self._others) <= set(cluster.ready):
+            if reasons is None and not set(self._other_nodes) <= set(cluster.ready):
                 reasons = (
                     (
                         "The installed release does not support the safety check, so all other "
@@ -106,33 +104,33 @@ class RedundancyWatch:
                     ),
                 )
             if reasons:
-                return cluster.obstacle(self._name, " ".join(reasons))
+                return cluster.blocker(self._name, " ".join(reasons))
         return None
 
     def _is_shrinking(self, missing: int) -> bool:
-        if self._smallest is None or missing < self._smallest:
-            self._smallest, self._shrunk_s = missing, time.monotonic()
+        if self._smallest_backlog is None or missing < self._smallest_backlog:
+            self._smallest_backlog, self._shrunk_s = missing, time.monotonic()
         return time.monotonic() - self._shrunk_s < _STEADY_BACKLOG_S
 
 
 class _Cluster:
     """A cluster at the moment of one check."""
 
-    def __init__(self, members: Sequence[str], neighbours: Neighbours) -> None:
-        self._members, self._neighbours = members, neighbours
-        self.ready = neighbours.ready(members)
+    def __init__(self, members: Sequence[str], peers: Peers) -> None:
+        self._members, self._peers = members, peers
+        self.ready = peers.ready(members)
 
     def run_check(self, check: SafetyCheck, name: str) -> tuple[str, ...] | None:
         """Return the reasons why the action is unsafe, or None if no ready node has the check."""
         failure = None
-        for queried in sorted(self.ready, key=lambda one: one == name):
-            admin = self._neighbours.admin(queried)
+        for queried in sorted(self.ready, key=lambda node: node == name):
+            admin = self._peers.admin(queried)
             try:
                 reasons = None if admin is None else admin.run_check(check, [name])
             except (AdminApiError, ServerUnreachable) as error:
                 # A restart must stay possible, because it is how `admin_networks` is corrected.
-                is_closed = getattr(error, "status", None) == HTTPStatus.FORBIDDEN
-                if not (is_closed and check is SafetyCheck.STOP):
+                is_forbidden = getattr(error, "status", None) == HTTPStatus.FORBIDDEN
+                if not (is_forbidden and check is SafetyCheck.STOP):
                     failure = (f"`{check}` failed on node {queried}: {error}.",)
                 continue
             if reasons is not None:
@@ -141,23 +139,23 @@ class _Cluster:
 
     def backlogs(self) -> dict[str, NodeBacklog]:
         """The backlog of each reachable node. Empty if no ready node responds."""
-        for admin in filter(None, map(self._neighbours.admin, self.ready)):
+        for admin in filter(None, map(self._peers.admin, self.ready)):
             try:
                 return admin.backlogs()
             except (AdminApiError, ServerUnreachable):
                 continue
         return {}
 
-    def obstacle(self, name: str, reason: str) -> Obstacle:
-        """Build the `Obstacle` that includes the unavailable nodes or the remaining repair work."""
-        down = [one for one in self._members if one not in (name, *self.ready)]
+    def blocker(self, name: str, reason: str) -> Blocker:
+        """Build the `Blocker` that includes the unavailable nodes or the remaining repair work."""
+        down = [node for node in self._members if node not in (name, *self.ready)]
         if not down:
             backlogs = self.backlogs().values()
             missing = sum(backlog.missing_blobs for backlog in backlogs)
             is_repairing = missing or any(backlog.is_counting for backlog in backlogs)
-            return Obstacle(reason, missing if is_repairing else None)
-        problems = list(filter(None, map(self._neighbours.host_problem, down)))
+            return Blocker(reason, missing if is_repairing else None)
+        problems = list(filter(None, map(self._peers.host_problem, down)))
         remedy = " ".join(problems) or "Restore the unavailable nodes first."
-        return Obstacle(
+        return Blocker(
             f"Node {', '.join(down)} isn't ready. {reason} {remedy}", is_host_off=bool(problems)
         )

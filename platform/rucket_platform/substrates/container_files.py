@@ -54,8 +54,8 @@ class ContainerFiles:
     @property
     def container_name(self) -> str:
         """A name that is unique on this machine, because it is derived from the directory."""
-        place = hashlib.sha256(os.fsencode(self.directory)).hexdigest()[:12]
-        return f"rucket-{self.directory.parent.name}-{self.directory.name}-{place}"
+        suffix = hashlib.sha256(os.fsencode(self.directory)).hexdigest()[:12]
+        return f"rucket-{self.directory.parent.name}-{self.directory.name}-{suffix}"
 
     def read_record(self) -> ContainerRecord | None:
         """Read the record. Returns None if it is missing or truncated.
@@ -93,7 +93,7 @@ class ContainerFiles:
         write_private(self.record, json.dumps(body, indent=2) + "\n")
 
 
-def hand_over(path: Path, owner: int) -> None:
+def chown_recursive(path: Path, owner: int) -> None:
     """Change the owner of `path` recursively. Requires root."""
     os.chown(path, owner, owner)
     for folder, folders, files in os.walk(path):

@@ -39,10 +39,10 @@ from rucket_platform.settings_file.server_config import (
 from rucket_platform.substrates.container_files import (
     ContainerFiles,
     ContainerRecord,
-    hand_over,
+    chown_recursive,
 )
 from rucket_platform.substrates.node_files import NodeFiles, digest, write_private
-from rucket_platform.substrates.ports import require_free, require_free_for_nodes
+from rucket_platform.substrates.ports import require_free, require_free_peer_ports
 from rucket_platform.substrates.rolling_restarts import ensure_rolling
 from rucket_platform.substrates.substrate import (
     ConfigStatus,
@@ -59,8 +59,8 @@ if TYPE_CHECKING:
     from docker.models.containers import Container
 
 # The image's user. The server never runs as root, even if the deployment does.
-_UNPRIVILEGED = 10001
-_EVERYWHERE = "0.0.0.0"
+_UNPRIVILEGED_UID = 10001
+_WILDCARD_ADDRESS = "0.0.0.0"
 _CONFIG_IN_CONTAINER = "/etc/rucket/rucket.toml"
 _STOP_GRACE_S = 10
 _PROBE_TIMEOUT_S = 2.0
@@ -102,7 +102,7 @@ class Containers:
         with files.locked(), _engine() as engine:
             _remove_container(engine, directory)
             ContainerFiles(directory).record.unlink(missing_ok=True)
-            files.forget(data_dir, delete_data=delete_data)
+            files.clean_up(data_dir, delete_data=delete_data)
 
     def _restart(self, engine: DockerClient, plan: NodePlan, files: NodeFiles) -> None:
         _remove_container(engine, plan.directory)
@@ -111,18 +111,18 @@ class Containers:
     def _start(self, engine: DockerClient, plan: NodePlan, files: NodeFiles) -> None:
         assert plan.image is not None
         settings = plan.settings
-        require_free(_published_on(settings), *settings.client_ports)
-        require_free_for_nodes(settings, plan.name)
-        text = render(_inside(settings))
+        require_free(_publish_address(settings), *settings.client_ports)
+        require_free_peer_ports(settings, plan.name)
+        text = render(_container_settings(settings))
         write_private(files.config, text)
         data_dir, user = Path(settings.data_dir), _user()
         is_new = not data_dir.exists()
         data_dir.mkdir(mode=0o700, parents=True, exist_ok=True)
         if os.getuid() == 0:
-            hand_over(files.config, user)
+            chown_recursive(files.config, user)
             # Fix the ownership of all files if the node may have last run as a root process.
             if is_new or ContainerFiles(plan.directory).read_record() is None:
-                hand_over(data_dir, user)
+                chown_recursive(data_dir, user)
         record = ContainerRecord(None, plan.image, None, settings.bind, digest(text))
         ContainerFiles(plan.directory).write_record(record)
         container = _create(engine, plan, user)
@@ -157,12 +157,15 @@ def _observe(engine: DockerClient, plan: NodePlan) -> Observation:
     container = _find(engine, plan.directory)
     endpoint = f"http://{join_address(plan.settings.bind, plan.settings.port)}"
     status, pid = _status(container, plan.directory, endpoint)
-    on_disk, declared = NodeFiles(plan.directory).read_config(), render(_inside(plan.settings))
+    on_disk, declared = (
+        NodeFiles(plan.directory).read_config(),
+        render(_container_settings(plan.settings)),
+    )
     if on_disk is None:
         config = ConfigStatus.MISSING
     elif on_disk != declared:
         config = ConfigStatus.CHANGED_BY_HAND
-    elif pid is not None and not _is_of_plan(engine, container, plan):
+    elif pid is not None and not _matches_plan(engine, container, plan):
         config = ConfigStatus.NOT_LOADED
     else:
         config = ConfigStatus.AS_DECLARED
@@ -173,21 +176,21 @@ def _status(
     container: Container | None, directory: Path, endpoint: str
 ) -> tuple[NodeStatus, int | None]:
     if container is None or container.status not in {"running", "paused"}:
-        gone = NodeFiles(directory).read_config() is None and container is None
-        return (NodeStatus.ABSENT if gone else NodeStatus.DEAD), None
+        is_absent = NodeFiles(directory).read_config() is None and container is None
+        return (NodeStatus.ABSENT if is_absent else NodeStatus.DEAD), None
     pid = int(container.attrs["State"]["Pid"])
     try:
         wait_until(
             lambda: probe(endpoint, timeout_s=_PROBE_TIMEOUT_S) is Health.READY,
             timeout_s=_OBSERVE_TIMEOUT_S,
-            what="the node to respond",
+            description="the node to respond",
         )
     except WaitTimeout:
         return NodeStatus.NOT_READY, pid
     return NodeStatus.RUNNING, pid
 
 
-def _is_of_plan(engine: DockerClient, container: Container | None, plan: NodePlan) -> bool:
+def _matches_plan(engine: DockerClient, container: Container | None, plan: NodePlan) -> bool:
     """Return whether the container matches its record and the planned image and settings.
 
     If the image tag now points to a different image, the container is out of date. This is how
@@ -203,7 +206,7 @@ def _is_of_plan(engine: DockerClient, container: Container | None, plan: NodePla
         image_id = record.image_id
     return (
         record.container_id == container.id
-        and record.config_digest == digest(render(_inside(plan.settings)))
+        and record.config_digest == digest(render(_container_settings(plan.settings)))
         and record.bind == plan.settings.bind
         and (record.image, record.image_id) == (plan.image, image_id)
     )
@@ -216,7 +219,7 @@ def _create(engine: DockerClient, plan: NodePlan, user: int) -> Container:
         "name": ContainerFiles(plan.directory).container_name,
         "labels": {"rucket.region": plan.region, "rucket.node": plan.name},
         "command": ["serve", "-c", _CONFIG_IN_CONTAINER],
-        "user": f"{user}:{user if user == _UNPRIVILEGED else os.getgid()}",
+        "user": f"{user}:{user if user == _UNPRIVILEGED_UID else os.getgid()}",
         "mounts": [
             Mount(
                 _CONFIG_IN_CONTAINER, str(NodeFiles(plan.directory).config), "bind", read_only=True
@@ -244,7 +247,7 @@ def _create(engine: DockerClient, plan: NodePlan, user: int) -> Container:
 def _wait_ready(plan: NodePlan, container: Container) -> None:
     endpoint = f"http://{join_address(plan.settings.bind, plan.settings.port)}"
 
-    def has_ended() -> bool:
+    def has_exited() -> bool:
         container.reload()
         return container.status in {"exited", "dead"}
 
@@ -252,14 +255,14 @@ def _wait_ready(plan: NodePlan, container: Container) -> None:
     exit_code = None
     try:
         wait_until(
-            lambda: has_ended() or probe(endpoint, timeout_s=_PROBE_TIMEOUT_S) is Health.READY,
+            lambda: has_exited() or probe(endpoint, timeout_s=_PROBE_TIMEOUT_S) is Health.READY,
             timeout_s=plan.start_timeout_s,
-            what="the node to be ready",
+            description="the node to be ready",
         )
     except WaitTimeout:
         pass
     else:
-        if not has_ended():
+        if not has_exited():
             return
         exit_code = int(container.attrs["State"]["ExitCode"])
         reason = f"the process exited with code {exit_code}"
@@ -293,36 +296,36 @@ def _find(engine: DockerClient, directory: Path) -> Container | None:
 def _network(settings: ServerSettings) -> dict[str, Any]:
     if _shares_network(settings):
         return {"network_mode": "host"}
-    address = _published_on(settings)
+    address = _publish_address(settings)
     return {"ports": {f"{port}/tcp": (address, port) for port in settings.client_ports}}
 
 
 def _shares_network(settings: ServerSettings) -> bool:
     sections = settings.sections
-    knows_proxies = sections.get(SERVER, {}).get(PROXY_NETWORKS)
-    return bool(member_addresses(sections) or sections.get(GEO) or knows_proxies)
+    has_proxies = sections.get(SERVER, {}).get(PROXY_NETWORKS)
+    return bool(member_addresses(sections) or sections.get(GEO) or has_proxies)
 
 
-def _inside(settings: ServerSettings) -> ServerSettings:
+def _container_settings(settings: ServerSettings) -> ServerSettings:
     if _shares_network(settings):
         return settings
     sections = dict(settings.sections)
     if settings.console_port is not None:
         sections[CONSOLE] = {
             **sections[CONSOLE],
-            **console_settings(_EVERYWHERE, settings.console_port),
+            **console_settings(_WILDCARD_ADDRESS, settings.console_port),
         }
-    return replace(settings, bind=_EVERYWHERE, sections=sections)
+    return replace(settings, bind=_WILDCARD_ADDRESS, sections=sections)
 
 
-def _published_on(settings: ServerSettings) -> str:
+def _publish_address(settings: ServerSettings) -> str:
     # The engine can publish ports only on IP addresses.
     return "127.0.0.1" if settings.bind == "localhost" else settings.bind
 
 
 def _user() -> int:
     """Return the UID to run as: the current user, or the image's user instead of root."""
-    return os.getuid() or _UNPRIVILEGED
+    return os.getuid() or _UNPRIVILEGED_UID
 
 
 def _name(plan: NodePlan) -> str:

@@ -51,7 +51,9 @@ def erase(path: str, keep: Sequence[str]) -> None:
     The directory itself stays, because it may be a mount point.
     """
     directory = Path(path).resolve()
-    if content_of(path) != RETIRED or any(directory in Path(one).resolve().parents for one in keep):
+    if content_of(path) != RETIRED or any(
+        directory in Path(kept_path).resolve().parents for kept_path in keep
+    ):
         return
     for entry in directory.iterdir():
         if entry.name not in (_MARKER, "lost+found"):

@@ -21,7 +21,7 @@ from rucket_platform.substrates.node_files import NodeFiles, NodeRecord
 from rucket_platform.substrates.process_identity import (
     find_by_arguments,
     identify,
-    living_process,
+    live_process,
 )
 from rucket_platform.wait import wait_until
 
@@ -49,11 +49,11 @@ class DetachedProcess:
     def running(self) -> psutil.Process | None:
         """Find the running process, even if an interrupted start did not record it."""
         record = self.files.read_record()
-        process = None if record is None else living_process(record.process)
+        process = None if record is None else live_process(record.process)
         if process is not None:
             return process
         unrecorded = find_by_arguments(self.arguments)
-        return None if unrecorded is None else living_process(unrecorded)
+        return None if unrecorded is None else live_process(unrecorded)
 
     def start(
         self,
@@ -104,7 +104,7 @@ class DetachedProcess:
             wait_until(
                 lambda: process.poll() is not None or is_ready(),
                 timeout_s=timeout_s,
-                what=f"{self.title} to be ready",
+                description=f"{self.title} to be ready",
             )
         except WaitTimeout:
             self.stop(timeout_s=stop_timeout_s)
@@ -127,15 +127,15 @@ class DetachedProcess:
         process = self.running()
         if process is None:
             return
-        family = [process, *_descendants(process)]
+        tree = [process, *_descendants(process)]
         _send(process, signal.SIGTERM)
         try:
-            _wait_for_exit(family, timeout_s=timeout_s)
+            _wait_for_exit(tree, timeout_s=timeout_s)
         except WaitTimeout:
             _kill_session(process.pid)
-            for member in family:
+            for member in tree:
                 _send(member, signal.SIGKILL)
-            _wait_for_exit(family, timeout_s=_KILL_TIMEOUT_S)
+            _wait_for_exit(tree, timeout_s=_KILL_TIMEOUT_S)
 
 
 def _environment() -> dict[str, str]:
@@ -168,15 +168,15 @@ def _send(process: psutil.Process, signal_number: signal.Signals) -> None:
         return
 
 
-def _wait_for_exit(family: list[psutil.Process], *, timeout_s: float) -> None:
+def _wait_for_exit(tree: list[psutil.Process], *, timeout_s: float) -> None:
     wait_until(
-        lambda: all(_is_gone(member) for member in family),
+        lambda: all(_has_exited(member) for member in tree),
         timeout_s=timeout_s,
-        what=f"processes {[member.pid for member in family]} to exit",
+        description=f"processes {[member.pid for member in tree]} to exit",
     )
 
 
-def _is_gone(process: psutil.Process) -> bool:
+def _has_exited(process: psutil.Process) -> bool:
     try:
         return not process.is_running() or process.status() == psutil.STATUS_ZOMBIE
     except psutil.NoSuchProcess:

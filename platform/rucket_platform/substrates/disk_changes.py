@@ -19,19 +19,19 @@ from typing import TYPE_CHECKING, Any, Protocol
 
 from rucket_platform.errors import AdminApiError, ServerUnreachable, SubstrateError
 from rucket_platform.settings_file.cluster_section import member_addresses
-from rucket_platform.substrates.cluster_checks import RedundancyWatch
+from rucket_platform.substrates.cluster_checks import RedundancyCheck
 from rucket_platform.substrates.data_directories import EMPTY, RETIRED, UNREADABLE, USED
-from rucket_platform.substrates.obstacles import Obstacle, wait_until_clear, when_clear
+from rucket_platform.substrates.obstacles import Blocker, wait_until_unblocked, when_unblocked
 from rucket_platform.substrates.rolling_restarts import is_down
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
 
     from rucket_platform.clients.admin import DeviceRecord
-    from rucket_platform.substrates.neighbours import Neighbours
+    from rucket_platform.substrates.neighbours import Peers
     from rucket_platform.substrates.substrate import NodePlan
 
-MOVE_BY_HAND = (
+MANUAL_MOVE_ADVICE = (
     "To move a single server's data, run `down` with `data: keep`, move the directory yourself, "
     "change `devices`, and run `up`."
 )
@@ -74,7 +74,7 @@ class DiskLayout:
     devices: tuple[Mapping[str, Any], ...] = ()
 
     @classmethod
-    def of(cls, data_dir: str, sections: Mapping[str, Any]) -> DiskLayout:
+    def from_settings(cls, data_dir: str, sections: Mapping[str, Any]) -> DiskLayout:
         """Read the layout from a node's settings."""
         devices = sections.get("storage", {}).get("devices", ())
         return cls(posixpath.normpath(data_dir), tuple(devices))
@@ -88,44 +88,47 @@ class DiskLayout:
     @property
     def directories(self) -> tuple[str, ...]:
         """The data directory and the devices outside it."""
-        inside = PurePosixPath(self.data_dir)
-        outside = (one for one in self.blob_devices if inside not in PurePosixPath(one).parents)
+        root = PurePosixPath(self.data_dir)
+        outside = (entry for entry in self.blob_devices if root not in PurePosixPath(entry).parents)
         return (self.data_dir, *outside)
 
 
-def change_disks(plan: NodePlan, disks: NodeDisks, neighbours: Neighbours) -> None:
+def change_disks(plan: NodePlan, disks: NodeDisks, peers: Peers) -> None:
     """Move the node's data to the planned disks.
 
     Raises:
         SubstrateError: The change would put data at risk. The node keeps its data.
     """
-    settings = neighbours.settings(plan.name)
+    settings = peers.settings(plan.name)
     data_dir = settings.get("storage", {}).get("data_dir")
     if data_dir is None:
         return
-    present, members = DiskLayout.of(data_dir, settings), list(member_addresses(settings))
-    is_changed = present.directories != _layout(plan).directories
-    if is_changed or _was_interrupted(present, members, disks):
-        _DiskChange(plan, present, members, disks, neighbours).run()
+    current, members = (
+        DiskLayout.from_settings(data_dir, settings),
+        list(member_addresses(settings)),
+    )
+    is_changed = current.directories != _layout(plan).directories
+    if is_changed or _was_interrupted(current, members, disks):
+        _DiskChange(plan, current, members, disks, peers).run()
 
 
-def finish_disk_change(plan: NodePlan, disks: NodeDisks, neighbours: Neighbours) -> None:
+def finish_disk_change(plan: NodePlan, disks: NodeDisks, peers: Peers) -> None:
     """Wait for full redundancy, and then release the directories that the node no longer uses.
 
     Raises:
         SubstrateError: Repair has stopped making progress.
     """
     planned = _layout(plan).directories
-    left = [path for path in plan.former_directories if path not in planned]
-    if not left:
+    released = [path for path in plan.former_directories if path not in planned]
+    if not released:
         return
     members = list(member_addresses(plan.settings.sections))
     if members:
-        _wait_for_backfill(plan, members, neighbours)
+        _wait_for_backfill(plan, members, peers)
     try:
-        for device in _devices(plan, neighbours):
-            if device.state == "lost" and posixpath.normpath(device.path) in left:
-                admin = neighbours.admin(plan.name)
+        for device in _devices(plan, peers):
+            if device.state == "lost" and posixpath.normpath(device.path) in released:
+                admin = peers.admin(plan.name)
                 if admin is not None:
                     admin.forget_device(device.number)
     except (AdminApiError, ServerUnreachable) as error:
@@ -134,42 +137,46 @@ def finish_disk_change(plan: NodePlan, disks: NodeDisks, neighbours: Neighbours)
             f"be checked: {error}. Run `up` again."
         ) from error
     if plan.deletes_data:
-        disks.erase(left, keep=planned)
+        disks.erase(released, keep=planned)
 
 
 class _DiskChange:
     def __init__(
         self,
         plan: NodePlan,
-        present: DiskLayout,
+        current: DiskLayout,
         members: list[str],
         disks: NodeDisks,
-        neighbours: Neighbours,
+        peers: Peers,
     ) -> None:
-        self._plan, self._present, self._planned = plan, present, _layout(plan)
-        self._members, self._disks, self._neighbours = members, disks, neighbours
-        self._added = [one for one in self._planned.directories if one not in present.directories]
-        self._removed = [one for one in present.directories if one not in self._planned.directories]
-        self._contents = disks.contents([*present.directories, *self._added])
+        self._plan, self._current, self._planned = plan, current, _layout(plan)
+        self._members, self._disks, self._peers = members, disks, peers
+        self._added = [
+            entry for entry in self._planned.directories if entry not in current.directories
+        ]
+        self._removed = [
+            entry for entry in current.directories if entry not in self._planned.directories
+        ]
+        self._contents = disks.contents([*current.directories, *self._added])
 
     def run(self) -> None:
-        if self._was_moved_by_hand():
+        if self._was_moved_manually():
             return
         self._require_usable_directories()
-        stays = self._planned.data_dir == self._present.data_dir
-        if stays and not _was_interrupted(self._present, self._members, self._disks):
-            self._disks.erase(self._added, keep=self._present.directories)
+        keeps_data_dir = self._planned.data_dir == self._current.data_dir
+        if keeps_data_dir and not _was_interrupted(self._current, self._members, self._disks):
+            self._disks.erase(self._added, keep=self._current.directories)
             self._drain()
-        elif self._members and not self._is_given_up():
+        elif self._members and not self._is_declared_lost():
             self._rebuild()
         elif not self._plan.may_start_empty:
             raise self._refusal(
-                f"The region is a single server, so {self._present.data_dir} holds the only copy "
-                f"of its data. {MOVE_BY_HAND} To discard the data and start with an empty "
+                f"The region is a single server, so {self._current.data_dir} holds the only copy "
+                f"of its data. {MANUAL_MOVE_ADVICE} To discard the data and start with an empty "
                 f"region, set RUCKET_LOST_REGIONS={self._plan.region}."
             )
 
-    def _was_moved_by_hand(self) -> bool:
+    def _was_moved_manually(self) -> bool:
         """Whether the operator has stopped the node and moved its data to the new directories."""
         is_filled = all(self._contents[path] == USED for path in self._added)
         is_complete = len(self._added) >= len(self._removed) > 0
@@ -179,12 +186,12 @@ class _DiskChange:
         index = posixpath.join(self._planned.data_dir, "index")
         return self._disks.contents([index])[index] == USED
 
-    def _is_given_up(self) -> bool:
-        return self._plan.may_start_empty and is_down(self._neighbours, self._members)
+    def _is_declared_lost(self) -> bool:
+        return self._plan.may_start_empty and is_down(self._peers, self._members)
 
     def _require_usable_directories(self) -> None:
         for path in self._added:
-            for other in self._present.directories:
+            for other in self._current.directories:
                 new, old = PurePosixPath(path), PurePosixPath(other)
                 if new in old.parents or old in new.parents:
                     raise self._refusal(
@@ -204,12 +211,12 @@ class _DiskChange:
             self._require_forgotten(lost)
         if not readable:
             return
-        tables = self._present.blob_devices
+        tables = self._current.blob_devices
         draining = [{**tables[path], "draining": True} for path in readable]
         devices = (*self._planned.blob_devices.values(), *draining)
         self._disks.run(_with_layout(self._plan, replace(self._planned, devices=devices)))
-        wait_until_clear(
-            lambda: self._obstacle_to_removing(readable),
+        wait_until_unblocked(
+            lambda: self._drain_blocker(readable),
             title=f"Draining a disk of node {self._plan.name}",
             wait_timeout_s=self._plan.start_timeout_s,
             refuse=self._refusal,
@@ -219,7 +226,7 @@ class _DiskChange:
 
     def _require_forgotten(self, lost: Sequence[str]) -> None:
         try:
-            known = {posixpath.normpath(one.path) for one in _devices(self._plan, self._neighbours)}
+            known = {posixpath.normpath(entry.path) for entry in _devices(self._plan, self._peers)}
         except (AdminApiError, ServerUnreachable):
             known = set(lost)
         for path in known.intersection(lost):
@@ -229,51 +236,54 @@ class _DiskChange:
                 f"device forget {path} --yes`."
             )
 
-    def _obstacle_to_removing(self, paths: Sequence[str]) -> Obstacle | None:
+    def _drain_blocker(self, paths: Sequence[str]) -> Blocker | None:
         try:
-            devices = _devices(self._plan, self._neighbours)
+            devices = _devices(self._plan, self._peers)
         except (AdminApiError, ServerUnreachable) as error:
-            return Obstacle(f"Cannot list the node's devices: {error}.")
+            return Blocker(f"Cannot list the node's devices: {error}.")
         waiting = [
-            one
-            for one in devices
-            if posixpath.normpath(one.path) in paths and one.state != "drained"
+            entry
+            for entry in devices
+            if posixpath.normpath(entry.path) in paths and entry.state != "drained"
         ]
         if not waiting:
             return None
-        states = ", ".join(f"{one.path} ({one.state})" for one in waiting)
-        return Obstacle(
+        states = ", ".join(f"{entry.path} ({entry.state})" for entry in waiting)
+        return Blocker(
             f"Some blobs have not been moved off {states}. See the node's log for the reason.",
-            sum(one.used_bytes for one in waiting),
+            sum(entry.used_bytes for entry in waiting),
         )
 
     def _rebuild(self) -> None:
         plan, disks = self._plan, self._disks
-        find = RedundancyWatch(plan.name, self._members, self._neighbours).obstacle_to_erasing
+        find_blocker = RedundancyCheck(plan.name, self._members, self._peers).erase_blocker
         title = f"Waiting to rebuild node {plan.name}"
-        with when_clear(
-            find,
+        with when_unblocked(
+            find_blocker,
             title=title,
             wait_timeout_s=plan.start_timeout_s,
             refuse=self._refusal,
-            lock=self._neighbours.region_lock,
+            lock=self._peers.region_lock,
         ):
             was_running = disks.is_running()
             disks.stop()
             try:
                 # The node may have acknowledged writes between the first check and its stop.
-                wait_until_clear(
-                    find, title=title, wait_timeout_s=plan.start_timeout_s, refuse=self._refusal
+                wait_until_unblocked(
+                    find_blocker,
+                    title=title,
+                    wait_timeout_s=plan.start_timeout_s,
+                    refuse=self._refusal,
                 )
             except SubstrateError:
                 if was_running:
-                    disks.run(_with_layout(plan, self._present))
+                    disks.run(_with_layout(plan, self._current))
                 raise
-            disks.retire(self._present.directories)
+            disks.retire(self._current.directories)
             # A device belongs to its data directory, so the devices that stay start empty too.
             disks.erase(self._planned.directories, keep=self._removed)
             disks.run(plan)
-            _wait_for_backfill(plan, self._members, self._neighbours)
+            _wait_for_backfill(plan, self._members, self._peers)
 
     def _refusal(self, reason: str) -> SubstrateError:
         return SubstrateError(
@@ -283,35 +293,35 @@ class _DiskChange:
         )
 
 
-def _was_interrupted(present: DiskLayout, members: Sequence[str], disks: NodeDisks) -> bool:
+def _was_interrupted(current: DiskLayout, members: Sequence[str], disks: NodeDisks) -> bool:
     """Whether a rebuild has retired the node's directories, and may have erased some of them."""
-    return bool(members) and disks.contents([present.data_dir])[present.data_dir] == RETIRED
+    return bool(members) and disks.contents([current.data_dir])[current.data_dir] == RETIRED
 
 
-def _wait_for_backfill(plan: NodePlan, members: Sequence[str], neighbours: Neighbours) -> None:
+def _wait_for_backfill(plan: NodePlan, members: Sequence[str], peers: Peers) -> None:
     def refuse(reason: str) -> SubstrateError:
         return SubstrateError(
             f"Node {plan.region}/{plan.name} runs on its new disks, but the cluster has not "
             f"regained full redundancy. {reason} Run `up` again to continue."
         )
 
-    wait_until_clear(
-        RedundancyWatch(plan.name, members, neighbours).obstacle_to_finishing,
+    wait_until_unblocked(
+        RedundancyCheck(plan.name, members, peers).backfill_blocker,
         title=f"Backfilling node {plan.name}",
         wait_timeout_s=plan.start_timeout_s,
         refuse=refuse,
     )
 
 
-def _devices(plan: NodePlan, neighbours: Neighbours) -> tuple[DeviceRecord, ...]:
-    admin = neighbours.admin(plan.name)
+def _devices(plan: NodePlan, peers: Peers) -> tuple[DeviceRecord, ...]:
+    admin = peers.admin(plan.name)
     if admin is None:
         raise ServerUnreachable("the node's settings cannot be read")
     return admin.devices()
 
 
 def _layout(plan: NodePlan) -> DiskLayout:
-    return DiskLayout.of(plan.settings.data_dir, plan.settings.sections)
+    return DiskLayout.from_settings(plan.settings.data_dir, plan.settings.sections)
 
 
 def _with_layout(plan: NodePlan, layout: DiskLayout) -> NodePlan:

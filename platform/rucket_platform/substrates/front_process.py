@@ -86,16 +86,16 @@ class LoadBalancerProcesses:
         files = _files(plan.directory)
         files.prepare()
         with files.locked():
-            seen = self.observe(plan)
-            if seen[0] is NodeStatus.RUNNING:
-                return seen
+            observation = self.observe(plan)
+            if observation[0] is NodeStatus.RUNNING:
+                return observation
             process = _process(plan)
             process.stop(timeout_s=_STOP_TIMEOUT_S)
             require_free(plan.bind, plan.port)
             process.start(
                 self._command,
                 digest("\n".join(plan.arguments)),
-                is_ready=lambda: _listens(plan),
+                is_ready=lambda: _is_listening(plan),
                 timeout_s=plan.start_timeout_s,
                 stop_timeout_s=_STOP_TIMEOUT_S,
             )
@@ -112,9 +112,9 @@ class LoadBalancerProcesses:
             return NodeStatus.DEAD, None
         try:
             wait_until(
-                lambda: _listens(plan),
+                lambda: _is_listening(plan),
                 timeout_s=_OBSERVE_TIMEOUT_S,
-                what="the load balancer to listen",
+                description="the load balancer to listen",
             )
         except WaitTimeout:
             return NodeStatus.NOT_READY, process.pid
@@ -140,7 +140,7 @@ def _process(plan: LoadBalancerPlan) -> DetachedProcess:
     )
 
 
-def _listens(plan: LoadBalancerPlan) -> bool:
+def _is_listening(plan: LoadBalancerPlan) -> bool:
     try:
         socket.create_connection((plan.bind, plan.port), timeout=_CONNECT_TIMEOUT_S).close()
     except OSError:

@@ -22,10 +22,10 @@ if TYPE_CHECKING:
     from collections.abc import Mapping
 
 CHART: Final = resource("chart")
-_POLL_INTERVAL_S: Final = 30.0
+_STATUS_TIMEOUT_S: Final = 30.0
 _DEPLOYED: Final = "deployed"
 _LEAVING: Final = "refuses clients: it leaves its deployment"
-_CHANGED_BY_HAND: Final = "conflict occurred while applying"
+_FIELD_CONFLICT: Final = "conflict occurred while applying"
 _NOT_FOUND: Final = "release: not found"
 _UNREACHABLE: Final = "cluster unreachable"
 _ADDRESS_REFUSED: Final = "failed to allocate IP"
@@ -69,11 +69,11 @@ class HelmReleases:
         upgrade = partial(
             _helm, plan, *command, "-f", "-", values=plan.values, timeout_s=plan.timeout_s * 3
         )
-        done = upgrade()
-        if _CHANGED_BY_HAND in done.stderr:
-            done = upgrade("--force-conflicts")  # Helm 3 does not need this flag.
-        if done.returncode != 0:
-            reason = _reason(done)
+        result = upgrade()
+        if _FIELD_CONFLICT in result.stderr:
+            result = upgrade("--force-conflicts")  # Helm 3 does not need this flag.
+        if result.returncode != 0:
+            reason = _reason(result)
             raise SubstrateError(f"{plan.pods.title}: {reason}; {_advice(plan, reason)}")
 
     def status(self, plan: ReleasePlan) -> NodeStatus:
@@ -88,16 +88,16 @@ class HelmReleases:
         is_healthy = info["status"] == _DEPLOYED and info.get("description") != _LEAVING
         return NodeStatus.RUNNING if is_healthy else NodeStatus.NOT_READY
 
-    def is_also_in(self, plan: ReleasePlan, context: str | None) -> bool:
+    def is_same_release_in(self, plan: ReleasePlan, context: str | None) -> bool:
         """Return whether `context` points to the same release, by comparing install times.
 
         Raises:
             SubstrateError: Either context points to an unreachable cluster.
         """
-        there, here = _info(replace(plan, context=context)), _info(plan)
-        if there is None or here is None:
+        other_info, info = _info(replace(plan, context=context)), _info(plan)
+        if other_info is None or info is None:
             return False
-        return bool(there["first_deployed"] == here["first_deployed"])
+        return bool(other_info["first_deployed"] == info["first_deployed"])
 
     def refuse_clients(self, plan: ReleasePlan) -> None:
         """Disconnect all clients from the pods, which keep running. `ensure` reverses this.
@@ -111,14 +111,14 @@ class HelmReleases:
         timeout = ("--wait", "--timeout", f"{plan.timeout_s:.0f}s")
         command = ("upgrade", plan.name, str(CHART), "--reset-then-reuse-values", *timeout)
         values = {"geo": {"leaving": True}}
-        done = _helm(
+        result = _helm(
             plan,
             *(*command, "--description", _LEAVING, "-f", "-"),
             values=values,
             timeout_s=plan.timeout_s * 2,
         )
-        if done.returncode != 0:
-            raise SubstrateError(f"{plan.pods.title}: {_reason(done)}")
+        if result.returncode != 0:
+            raise SubstrateError(f"{plan.pods.title}: {_reason(result)}")
 
     def remove(self, plan: ReleasePlan) -> None:
         """Uninstall the release. The chart's values determine whether the volumes are kept.
@@ -127,9 +127,9 @@ class HelmReleases:
             SubstrateError: Helm failed.
         """
         options = ("--ignore-not-found", "--wait", "--timeout", f"{plan.timeout_s:.0f}s")
-        done = _helm(plan, "uninstall", plan.name, *options, timeout_s=plan.timeout_s * 2)
-        if done.returncode != 0:
-            raise SubstrateError(f"{plan.pods.title}: {_reason(done)}")
+        result = _helm(plan, "uninstall", plan.name, *options, timeout_s=plan.timeout_s * 2)
+        if result.returncode != 0:
+            raise SubstrateError(f"{plan.pods.title}: {_reason(result)}")
 
 
 def _helm(
@@ -155,12 +155,12 @@ def _helm(
 
 def _info(plan: ReleasePlan) -> dict[str, Any] | None:
     """Return Helm's status information for the release, or None if it is not installed."""
-    done = _helm(plan, "status", plan.name, "-o", "json", timeout_s=_POLL_INTERVAL_S)
-    if done.returncode == 0:
-        return dict(json.loads(done.stdout)["info"])
-    if _NOT_FOUND in done.stderr:
+    result = _helm(plan, "status", plan.name, "-o", "json", timeout_s=_STATUS_TIMEOUT_S)
+    if result.returncode == 0:
+        return dict(json.loads(result.stdout)["info"])
+    if _NOT_FOUND in result.stderr:
         return None
-    raise SubstrateError(f"{plan.pods.title}: {_reason(done)}")
+    raise SubstrateError(f"{plan.pods.title}: {_reason(result)}")
 
 
 def _advice(plan: ReleasePlan, reason: str) -> str:
@@ -186,16 +186,16 @@ def _advice(plan: ReleasePlan, reason: str) -> str:
 
 def _problems(plan: ReleasePlan) -> list[str]:
     """Return the reasons that kubectl reports for unready pods or a delayed change."""
-    troubles = []
+    problems = []
     with suppress(SubstrateError):
-        troubles += [problem_of(pod) for pod in plan.pods.all() if not is_ready(pod)]
-        troubles += plan.pods.obstacles()
-    return troubles
+        problems += [problem_of(pod) for pod in plan.pods.all() if not is_ready(pod)]
+        problems += plan.pods.blockers()
+    return problems
 
 
-def _reason(done: subprocess.CompletedProcess[str]) -> str:
-    lines = [line for line in done.stderr.splitlines() if not line.startswith("level=")]
+def _reason(result: subprocess.CompletedProcess[str]) -> str:
+    lines = [line for line in result.stderr.splitlines() if not line.startswith("level=")]
     return (
         " ".join(lines).removeprefix("Error: ").strip()
-        or f"helm exited with code {done.returncode}"
+        or f"helm exited with code {result.returncode}"
     )

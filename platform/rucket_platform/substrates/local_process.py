@@ -19,8 +19,8 @@ from rucket_platform.substrates.node_files import (
     digest,
     write_private,
 )
-from rucket_platform.substrates.ports import require_free, require_free_for_nodes
-from rucket_platform.substrates.process_identity import living_process
+from rucket_platform.substrates.ports import require_free, require_free_peer_ports
+from rucket_platform.substrates.process_identity import live_process
 from rucket_platform.substrates.rolling_restarts import ensure_rolling
 from rucket_platform.substrates.substrate import (
     ConfigStatus,
@@ -50,12 +50,12 @@ class LocalProcesses:
         with files.locked():
             if plan.certificate is not None:
                 write_certificate(plan.directory, plan.certificate)
-            seen = ensure_rolling(
+            observation = ensure_rolling(
                 plan, lambda: self.observe(plan), lambda: self._restart(plan, files)
             )
             if plan.certificate is None:
                 remove_certificate(plan.directory)
-            return seen
+            return observation
 
     def observe(self, plan: NodePlan) -> Observation:
         """Return the node's current state. See `Substrate`."""
@@ -87,7 +87,7 @@ class LocalProcesses:
             wait_until(
                 lambda: probe(endpoint, timeout_s=_PROBE_TIMEOUT_S) is Health.READY,
                 timeout_s=_OBSERVE_TIMEOUT_S,
-                what="the node to respond",
+                description="the node to respond",
             )
         except WaitTimeout:
             return NodeStatus.NOT_READY, process.pid
@@ -100,14 +100,14 @@ class LocalProcesses:
             return
         with files.locked():
             _process(files).stop(timeout_s=_stop_timeout_s(files))
-            files.forget(data_dir, delete_data=delete_data)
+            files.clean_up(data_dir, delete_data=delete_data)
 
     def _restart(self, plan: NodePlan, files: NodeFiles) -> None:
         settings, process = plan.settings, _process(files)
         process.stop(timeout_s=_stop_timeout_s(files))
         write_private(files.config, render(settings))
         require_free(settings.bind, *settings.client_ports)
-        require_free_for_nodes(settings, plan.name)
+        require_free_peer_ports(settings, plan.name)
         process.start(
             plan.command,
             digest(render(settings)),
@@ -136,7 +136,7 @@ def _config_on_disk(plan: NodePlan, on_disk: str | None) -> ConfigStatus:
 def _has_loaded(plan: NodePlan, record: NodeRecord | None) -> bool:
     return (
         record is not None
-        and living_process(record.process) is not None
+        and live_process(record.process) is not None
         and record.config_digest == digest(render(plan.settings))
         and record.command == plan.command
     )

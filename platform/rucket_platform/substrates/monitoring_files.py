@@ -30,7 +30,7 @@ _MANUAL = "manual"
 
 
 @dataclass(frozen=True, slots=True)
-class Scraped:
+class ScrapeTarget:
     """A node that Prometheus scrapes.
 
     Attributes:
@@ -62,7 +62,7 @@ class MonitoringPlan:
     port: int
     grafana_port: int
     retention: str
-    scraped: tuple[Scraped, ...]
+    scraped: tuple[ScrapeTarget, ...]
     start_timeout_s: float
     stack: str = ""
     host: Host | None = None
@@ -71,20 +71,20 @@ class MonitoringPlan:
 
 
 @dataclass(frozen=True, slots=True)
-class WatchingProgram:
+class MonitoringProgram:
     """The configuration of either Prometheus or Grafana.
 
     Attributes:
         health: The URL of the readiness check.
         arguments: The command-line arguments.
-        texts: The contents of the configuration files, by relative path.
+        config_files: The contents of the configuration files, by relative path.
     """
 
     name: str
     port: int
     health: str
     arguments: tuple[str, ...]
-    texts: Mapping[str, str]
+    config_files: Mapping[str, str]
 
 
 @dataclass(frozen=True, slots=True)
@@ -119,9 +119,9 @@ def view_of(
     return MonitoringView(worst, _url(plan.port), grafana, tunnel)
 
 
-def prometheus(plan: MonitoringPlan, settings: Path, data: Path) -> WatchingProgram:
+def prometheus(plan: MonitoringPlan, settings: Path, data: Path) -> MonitoringProgram:
     """Configure Prometheus, with configuration files in `settings` and metrics in `data`."""
-    return WatchingProgram(
+    return MonitoringProgram(
         "prometheus",
         plan.port,
         f"{_url(plan.port)}/-/ready",
@@ -134,13 +134,13 @@ def prometheus(plan: MonitoringPlan, settings: Path, data: Path) -> WatchingProg
             f"--web.external-url={_url(plan.port)}",
             f"--web.user-assets={settings / _MANUAL}",
         ),
-        _prometheus_texts(plan),
+        _prometheus_files(plan),
     )
 
 
 def grafana(
     plan: MonitoringPlan, settings: Path, data: Path, dashboards: Path, home: Path | None
-) -> WatchingProgram:
+) -> MonitoringProgram:
     """Configure Grafana with Prometheus as its data source.
 
     Args:
@@ -150,12 +150,12 @@ def grafana(
         dashboards: The directory with Rucket's dashboards.
         home: Grafana's installation directory.
     """
-    return WatchingProgram(
+    return MonitoringProgram(
         "grafana",
         plan.grafana_port,
         f"{_url(plan.grafana_port)}/api/health",
         (f"--homepath={home}", f"--config={settings / 'grafana.ini'}"),
-        _grafana_texts(plan, settings, data, dashboards),
+        _grafana_files(plan, settings, data, dashboards),
     )
 
 
@@ -163,17 +163,17 @@ def _url(port: int) -> str:
     return f"http://{MONITORING_ADDRESS}:{port}"
 
 
-def _prometheus_texts(plan: MonitoringPlan) -> dict[str, str]:
+def _prometheus_files(plan: MonitoringPlan) -> dict[str, str]:
     """Return Prometheus's files. The configuration is written as JSON, which is valid YAML.
 
     The rules and dashboards depend on the job name and on the `region` and `node` labels.
     """
     targets = [
         {
-            "targets": [urlsplit(one.url).netloc],
-            "labels": {"region": one.region, "node": one.node},
+            "targets": [urlsplit(target.url).netloc],
+            "labels": {"region": target.region, "node": target.node},
         }
-        for one in plan.scraped
+        for target in plan.scraped
     ]
     settings = {
         "global": {
@@ -203,7 +203,7 @@ def _alertmanager(url: str) -> dict[str, object]:
     }
 
 
-def _grafana_texts(
+def _grafana_files(
     plan: MonitoringPlan, settings: Path, data: Path, dashboards: Path
 ) -> dict[str, str]:
     source = {

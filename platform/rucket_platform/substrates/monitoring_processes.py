@@ -23,8 +23,8 @@ from rucket_platform.substrates.monitoring_files import (
     DASHBOARDS,
     MONITORING_ADDRESS,
     MonitoringPlan,
+    MonitoringProgram,
     MonitoringView,
-    WatchingProgram,
     grafana,
     prometheus,
     view_of,
@@ -45,7 +45,7 @@ class _Process:
         command: The command to run. Empty if the program is not installed.
     """
 
-    program: WatchingProgram
+    program: MonitoringProgram
     files: NodeFiles
     command: tuple[str, ...]
 
@@ -53,7 +53,9 @@ class _Process:
     def digest(self) -> str:
         program = self.program
         return digest(
-            json.dumps([self.command, program.arguments, dict(program.texts)], sort_keys=True)
+            json.dumps(
+                [self.command, program.arguments, dict(program.config_files)], sort_keys=True
+            )
         )
 
     @property
@@ -77,7 +79,7 @@ class _Process:
 
     def restart(self, timeout_s: float) -> None:
         self.process.stop(timeout_s=_STOP_TIMEOUT_S)
-        for name, text in self.program.texts.items():
+        for name, text in self.program.config_files.items():
             path = self.files.directory / name
             path.parent.mkdir(parents=True, exist_ok=True)
             write_private(path, text)
@@ -118,31 +120,33 @@ class MonitoringProcesses:
 
     def observe(self, plan: MonitoringPlan) -> MonitoringView:
         """Check both services and report the worse status."""
-        states = {one.program.name: one.status() for one in _installed(plan)}
+        states = {service.program.name: service.status() for service in _installed(plan)}
         return view_of(plan, states)
 
     def remove(self, plan: MonitoringPlan) -> None:
         """Stop both services. Recorded metrics are kept unless `plan.deletes_data` is set."""
-        for one in _both(plan):
-            if not one.files.directory.exists():
+        for service in _processes(plan):
+            if not service.files.directory.exists():
                 continue
-            with one.files.locked():
-                one.process.stop(timeout_s=_STOP_TIMEOUT_S)
-                one.files.record.unlink(missing_ok=True)
+            with service.files.locked():
+                service.process.stop(timeout_s=_STOP_TIMEOUT_S)
+                service.files.record.unlink(missing_ok=True)
         if plan.deletes_data:
             shutil.rmtree(plan.directory, ignore_errors=True)
 
 
 def _installed(plan: MonitoringPlan) -> list[_Process]:
     """Return Prometheus, followed by Grafana if it is installed."""
-    first, second = _both(plan)
-    return [first, second] if second.command else [first]
+    prometheus_process, grafana_process = _processes(plan)
+    return (
+        [prometheus_process, grafana_process] if grafana_process.command else [prometheus_process]
+    )
 
 
-def _both(plan: MonitoringPlan) -> tuple[_Process, _Process]:
+def _processes(plan: MonitoringPlan) -> tuple[_Process, _Process]:
     files = NodeFiles(plan.directory / "prometheus", "prometheus")
     found = shutil.which("prometheus")
-    first = _Process(
+    prometheus_process = _Process(
         prometheus(plan, files.directory, files.directory / "data"),
         files,
         () if found is None else (found,),
@@ -150,7 +154,9 @@ def _both(plan: MonitoringPlan) -> tuple[_Process, _Process]:
     files = NodeFiles(plan.directory / "grafana", "grafana")
     command, home = _grafana_command()
     data = files.directory / "data"
-    return first, _Process(grafana(plan, files.directory, data, DASHBOARDS, home), files, command)
+    return prometheus_process, _Process(
+        grafana(plan, files.directory, data, DASHBOARDS, home), files, command
+    )
 
 
 def _grafana_command() -> tuple[tuple[str, ...], Path | None]:
@@ -159,8 +165,8 @@ def _grafana_command() -> tuple[tuple[str, ...], Path | None]:
         found = shutil.which(name)
         if found is None:
             continue
-        top = Path(found).resolve().parents[1]
-        for home in (top, top / "share" / "grafana", Path("/usr/share/grafana")):
+        prefix = Path(found).resolve().parents[1]
+        for home in (prefix, prefix / "share" / "grafana", Path("/usr/share/grafana")):
             if (home / "conf" / "defaults.ini").is_file():
                 return (found, *subcommand), home
     return (), None

@@ -23,7 +23,7 @@ if TYPE_CHECKING:
 _PROBE_TIMEOUT_S = 2.0
 
 
-class Neighbours(Protocol):
+class Peers(Protocol):
     """The nodes of a region, by their names."""
 
     def settings(self, name: str) -> Mapping[str, Any]:
@@ -45,8 +45,8 @@ class Neighbours(Protocol):
         """The lock that allows only one single-server region to restart at a time."""
 
 
-class NeighbourDirectories:
-    """The `Neighbours` on this machine, whose directories have the same parent.
+class LocalPeers:
+    """The `Peers` on this machine, whose directories have the same parent.
 
     Args:
         directory: The directory of one of the nodes.
@@ -56,11 +56,11 @@ class NeighbourDirectories:
         self._region = directory.parent
 
     def settings(self, name: str) -> Mapping[str, Any]:
-        """See `Neighbours`."""
+        """See `Peers`."""
         return NodeFiles(self._region / name).read_settings()
 
     def ready(self, names: Sequence[str]) -> list[str]:
-        """See `Neighbours`."""
+        """See `Peers`."""
         servers = {name: self.settings(name).get("server", {}) for name in names}
         return [
             name
@@ -71,7 +71,7 @@ class NeighbourDirectories:
         ]
 
     def admin(self, name: str) -> AdminClient | None:
-        """See `Neighbours`."""
+        """See `Peers`."""
         settings = self.settings(name)
         server = settings.get("server", {})
         if "bind" not in server:
@@ -81,16 +81,16 @@ class NeighbourDirectories:
         return admin_client(settings, client_url(server["bind"], server), transport)
 
     def host_problem(self, name: str) -> str:
-        """See `Neighbours`."""
+        """See `Peers`."""
         del name
         return ""
 
     def region_lock(self) -> AbstractContextManager[None]:
-        """See `Neighbours`."""
+        """See `Peers`."""
         return locked(self._region)
 
     def deployment_lock(self) -> AbstractContextManager[None]:
-        """See `Neighbours`."""
+        """See `Peers`."""
         return locked(self._region.parent)
 
 

@@ -154,7 +154,7 @@ class NodeFiles:
             return ()
         return tuple(text.splitlines()[-lines:])
 
-    def forget(self, data_dir: Path, *, delete_data: bool) -> None:
+    def clean_up(self, data_dir: Path, *, delete_data: bool) -> None:
         """Delete the process record. With `delete_data`, also delete the data and the settings.
 
         The settings are kept with the data, because they contain the credentials for accessing it.
@@ -177,11 +177,11 @@ def digest(config_text: str) -> str:
 
 def write_private(path: Path, text: str) -> None:
     """Write a file atomically, with owner-only permissions."""
-    draft = path.with_name(path.name + ".new")
-    draft.unlink(missing_ok=True)
-    descriptor = os.open(draft, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600)
+    temporary = path.with_name(path.name + ".new")
+    temporary.unlink(missing_ok=True)
+    descriptor = os.open(temporary, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600)
     with open(descriptor, "w", encoding="utf-8") as file:  # noqa: PTH123 -- a descriptor
         file.write(text)
         file.flush()
         os.fsync(file.fileno())
-    draft.replace(path)
+    temporary.replace(path)

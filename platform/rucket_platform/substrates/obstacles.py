@@ -23,7 +23,7 @@ _logger = logging.getLogger(__name__)
 
 
 @dataclass(frozen=True, slots=True)
-class Obstacle:
+class Blocker:
     """The reason why an action has to wait.
 
     Attributes:
@@ -39,8 +39,8 @@ class Obstacle:
 
 
 @contextmanager
-def when_clear(
-    find: Callable[[], Obstacle | None],
+def when_unblocked(
+    find_blocker: Callable[[], Blocker | None],
     *,
     title: str,
     wait_timeout_s: float,
@@ -61,35 +61,38 @@ def when_clear(
         refuse: Builds the error from the reason of the last blocker.
     """
     waited_s, pause_s = 0.0, _PAUSE_S
-    smallest: int | None = None
+    smallest_backlog: int | None = None
     while True:
         with lock():
             started_s = time.monotonic()
-            obstacle = find()
-            if obstacle is None:
+            blocker = find_blocker()
+            if blocker is None:
                 yield
                 return
-        _logger.info("%s: %s", title, obstacle.reason)
-        limit_s = min(wait_timeout_s, _HOST_OFF_S) if obstacle.is_host_off else wait_timeout_s
-        if obstacle.backlog is not None:
+        _logger.info("%s: %s", title, blocker.reason)
+        limit_s = min(wait_timeout_s, _HOST_OFF_S) if blocker.is_host_off else wait_timeout_s
+        if blocker.backlog is not None:
             limit_s = max(wait_timeout_s, _STALLED_REPAIR_S)
             # A backlog of 0 means that the work has not been counted yet.
-            if obstacle.backlog and (smallest is None or obstacle.backlog < smallest):
-                smallest, waited_s = obstacle.backlog, 0.0
+            if blocker.backlog and (smallest_backlog is None or blocker.backlog < smallest_backlog):
+                smallest_backlog, waited_s = blocker.backlog, 0.0
         if waited_s >= limit_s:
-            raise refuse(obstacle.reason)
+            raise refuse(blocker.reason)
         time.sleep(pause_s)
         pause_s = min(pause_s * 1.5, _PAUSE_S_MAX)
         waited_s += time.monotonic() - started_s
 
 
-def wait_until_clear(
-    find: Callable[[], Obstacle | None],
+def wait_until_unblocked(
+    find_blocker: Callable[[], Blocker | None],
     *,
     title: str,
     wait_timeout_s: float,
     refuse: Callable[[str], PlatformError],
 ) -> None:
-    """Return once `find` reports no blocker. The arguments are those of `when_clear`."""
-    with when_clear(find, title=title, wait_timeout_s=wait_timeout_s, refuse=refuse):
+    """Return once `find_blocker` reports no blocker.
+
+    The arguments are those of `when_unblocked`.
+    """
+    with when_unblocked(find_blocker, title=title, wait_timeout_s=wait_timeout_s, refuse=refuse):
         return

@@ -8,7 +8,7 @@ import subprocess
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, Final
 
-from rucket_platform.clients.admin import GeoStatus, geo_status_of
+from rucket_platform.clients.admin import GeoStatus, parse_geo_status
 from rucket_platform.errors import SubstrateError
 
 if TYPE_CHECKING:
@@ -20,7 +20,7 @@ SETTINGS: Final = ("-c", "/etc/rucket/rucket.toml")
 """The option that gives the `rucket` command in a pod its server address and root credentials."""
 _POD_NAME_LABEL: Final = "statefulset.kubernetes.io/pod-name"
 _TIMEOUT_S: Final = 90.0
-_LAST_WORDS_LENGTH: Final = 600
+_LOG_TAIL_LENGTH: Final = 600
 
 
 @dataclass(frozen=True, slots=True)
@@ -39,8 +39,8 @@ class Pods:
     @property
     def title(self) -> str:
         """A description of the release for messages."""
-        where = "" if self.context is None else f" of {self.context}"
-        return f"release {self.release} in namespace {self.namespace}{where}"
+        suffix = "" if self.context is None else f" of {self.context}"
+        return f"release {self.release} in namespace {self.namespace}{suffix}"
 
     def command(self, *arguments: str) -> list[str]:
         """Return a kubectl command line for the release's namespace and context."""
@@ -55,7 +55,7 @@ class Pods:
     def kubectl(self, *arguments: str, text: str = "") -> str:
         """Run kubectl with `text` on stdin, and return its stdout."""
         try:
-            done = subprocess.run(
+            result = subprocess.run(
                 self.command(*arguments),
                 input=text,
                 capture_output=True,
@@ -67,20 +67,20 @@ class Pods:
             raise SubstrateError(
                 f"{self.title}: kubectl did not respond within {_TIMEOUT_S:.0f} s"
             ) from error
-        if done.returncode != 0:
-            raise SubstrateError(f"{self.title}: {done.stderr.strip()}")
-        return done.stdout
+        if result.returncode != 0:
+            raise SubstrateError(f"{self.title}: {result.stderr.strip()}")
+        return result.stdout
 
-    def get(self, *what: str) -> dict[str, Any]:
+    def get(self, *arguments: str) -> dict[str, Any]:
         """Fetch a Kubernetes object, such as `pod/eu-0`."""
-        return self._parsed(self.kubectl("get", *what, "--output=json"))
+        return self._parsed(self.kubectl("get", *arguments, "--output=json"))
 
     def all(self) -> list[dict[str, Any]]:
         """Return the pods of the StatefulSet, excluding the pods of jobs and tests."""
         selector = f"app.kubernetes.io/instance={self.release},{_POD_NAME_LABEL}"
         return list(self.get("pods", f"--selector={selector}")["items"])
 
-    def obstacles(self) -> list[str]:
+    def blockers(self) -> list[str]:
         """Return the reasons why a Helm hook has failed or is waiting, or an update is paused."""
         instance = f"app.kubernetes.io/instance={self.release}"
         found = []
@@ -92,13 +92,13 @@ class Pods:
                 found.append(problem_of(pod))
             elif pod["status"]["phase"] != "Succeeded":
                 log = " ".join(self.kubectl("logs", f"pod/{name}", "--tail=2").split())
-                found.append(f"pod {name} reports: {log[-_LAST_WORDS_LENGTH:]}")
+                found.append(f"pod {name} reports: {log[-_LOG_TAIL_LENGTH:]}")
         return found
 
     def execute(self, pod: str | None, command: Sequence[str]) -> str:
         """Run a command in the server container of `pod/NAME`, or of any ready pod if None."""
-        where = pod or f"statefulset/{self.release}"
-        return self.kubectl("exec", where, "--container", CONTAINER, "--", *command)
+        target = pod or f"statefulset/{self.release}"
+        return self.kubectl("exec", target, "--container", CONTAINER, "--", *command)
 
     def request(self, pod: str | None, command: Sequence[str]) -> dict[str, Any]:
         """Like `execute`, and parse the command's output as JSON."""
@@ -106,7 +106,7 @@ class Pods:
 
     def geo_status(self) -> GeoStatus:
         """Return the replication status that a ready pod reports."""
-        return geo_status_of(
+        return parse_geo_status(
             self.request(None, ("rucket", "geo", "status", *SETTINGS, "-f", "json"))
         )
 
@@ -122,8 +122,8 @@ class Pods:
 def is_ready(pod: Mapping[str, Any]) -> bool:
     """Whether Services route to the pod."""
     return "deletionTimestamp" not in pod["metadata"] and any(
-        one["type"] == "Ready" and one["status"] == "True"
-        for one in pod["status"].get("conditions", ())
+        condition["type"] == "Ready" and condition["status"] == "True"
+        for condition in pod["status"].get("conditions", ())
     )
 
 
@@ -135,11 +135,11 @@ def problem_of(pod: Mapping[str, Any]) -> str:
         *status.get("initContainerStatuses", ()),
         *status.get("containerStatuses", ()),
     ):
-        now, before = container["state"], container.get("lastState", {})
-        ended = now.get("terminated") or before.get("terminated") or {}
-        if ended.get("exitCode") and not container["ready"]:
-            reasons.append(ended.get("message") or ended.get("reason"))
-        reasons.append(now.get("waiting", {}).get("message"))
-    reasons += [one.get("message") for one in status.get("conditions", ())]
+        state, last_state = container["state"], container.get("lastState", {})
+        terminated = state.get("terminated") or last_state.get("terminated") or {}
+        if terminated.get("exitCode") and not container["ready"]:
+            reasons.append(terminated.get("message") or terminated.get("reason"))
+        reasons.append(state.get("waiting", {}).get("message"))
+    reasons += [condition.get("message") for condition in status.get("conditions", ())]
     reason = " ".join(str(next(filter(None, reasons), status.get("phase"))).split())
-    return f"pod {pod['metadata']['name']} isn't ready: {reason[-_LAST_WORDS_LENGTH:]}"
+    return f"pod {pod['metadata']['name']} isn't ready: {reason[-_LOG_TAIL_LENGTH:]}"

@@ -10,7 +10,7 @@ import psutil
 
 from rucket_platform.errors import PortInUse, SubstrateError, WaitTimeout
 from rucket_platform.settings_file.cluster_section import member_addresses
-from rucket_platform.settings_file.geo_section import own_geo_address
+from rucket_platform.settings_file.geo_section import local_geo_address
 from rucket_platform.wait import wait_until
 
 if TYPE_CHECKING:
@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 
 # Stay below the ephemeral port range. Otherwise an outgoing connection could take a port between
 # this check and the server's bind.
-_OFFERED = range(18_000, 32_000)
+_PORT_RANGE = range(18_000, 32_000)
 _TIMEOUT_S = 3.0
 
 
@@ -44,13 +44,14 @@ def find_free(address: str, count: int) -> tuple[int, ...]:
         SubstrateError: There are not enough free ports.
     """
     found: list[int] = []
-    for port in random.sample(_OFFERED, len(_OFFERED)):
+    for port in random.sample(_PORT_RANGE, len(_PORT_RANGE)):
         if is_free(address, port):
             found.append(port)
             if len(found) == count:
                 return tuple(found)
     raise SubstrateError(
-        f"cannot find {count} free ports on {address} between {_OFFERED[0]} and {_OFFERED[-1]}"
+        f"cannot find {count} free ports on {address} between {_PORT_RANGE[0]} and "
+        f"{_PORT_RANGE[-1]}"
     )
 
 
@@ -61,7 +62,7 @@ def find_free_pairs(address: str, count: int) -> tuple[int, ...]:
         SubstrateError: There are not enough free pairs.
     """
     found: list[int] = []
-    even = [port for port in _OFFERED if port % 2 == 0]
+    even = [port for port in _PORT_RANGE if port % 2 == 0]
     for port in random.sample(even, len(even)):
         if is_free(address, port) and is_free(address, port + 1):
             found.append(port)
@@ -69,7 +70,7 @@ def find_free_pairs(address: str, count: int) -> tuple[int, ...]:
                 return tuple(found)
     raise SubstrateError(
         f"cannot find {count} pairs of consecutive free ports on {address} between "
-        f"{_OFFERED[0]} and {_OFFERED[-1]}"
+        f"{_PORT_RANGE[0]} and {_PORT_RANGE[-1]}"
     )
 
 
@@ -85,25 +86,25 @@ def require_free(address: str, *ports: int) -> None:
             wait_until(
                 lambda port=port: is_free(address, port),  # type: ignore[misc]
                 timeout_s=_TIMEOUT_S,
-                what=f"port {port}",
+                description=f"port {port}",
             )
         except WaitTimeout:
             raise PortInUse(address, port, describe_holder(port)) from None
 
 
-def require_free_for_nodes(settings: ServerSettings, name: str) -> None:
+def require_free_peer_ports(settings: ServerSettings, name: str) -> None:
     """Like `require_free`, for the cluster and replication ports of node `name`.
 
     Raises:
         PortInUse: Another process keeps using a port.
     """
-    own = member_addresses(settings.sections).get(name)
-    if own is not None:
-        host, port = own
+    cluster_address = member_addresses(settings.sections).get(name)
+    if cluster_address is not None:
+        host, port = cluster_address
         require_free(host, port, port + 1)
-    for_regions = own_geo_address(settings.sections)
-    if for_regions is not None:
-        require_free(*for_regions)
+    geo_address = local_geo_address(settings.sections)
+    if geo_address is not None:
+        require_free(*geo_address)
 
 
 def describe_holder(port: int) -> str:

@@ -37,7 +37,7 @@ def identify(pid: int) -> ProcessIdentity | None:
         return None
 
 
-def living_process(identity: ProcessIdentity) -> psutil.Process | None:
+def live_process(identity: ProcessIdentity) -> psutil.Process | None:
     """Return the process, or None if it has exited, is a zombie or its PID has been reused."""
     try:
         process = psutil.Process(identity.pid)
@@ -54,12 +54,12 @@ def find_by_arguments(arguments: Sequence[str]) -> ProcessIdentity | None:
     share their parent's command line and may briefly outlive it, but they are younger and have
     distinct process names.
     """
-    wanted = list(arguments)
+    expected = list(arguments)
     found: list[ProcessIdentity] = []
     for process in psutil.process_iter():
         try:
             if (
-                process.cmdline()[-len(wanted) :] == wanted
+                process.cmdline()[-len(expected) :] == expected
                 and process.status() != psutil.STATUS_ZOMBIE
                 and not process.name().startswith(_CHILD_NAME_PREFIX)
             ):

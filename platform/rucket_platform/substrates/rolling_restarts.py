@@ -22,16 +22,16 @@ from typing import TYPE_CHECKING
 from rucket_platform.errors import SubstrateError, WaitTimeout
 from rucket_platform.settings_file.cluster_section import CLUSTER, member_addresses
 from rucket_platform.settings_file.geo_section import GEO
-from rucket_platform.substrates.cluster_checks import obstacle_to_stopping
-from rucket_platform.substrates.neighbours import NeighbourDirectories
-from rucket_platform.substrates.obstacles import when_clear
+from rucket_platform.substrates.cluster_checks import stop_blocker
+from rucket_platform.substrates.neighbours import LocalPeers
+from rucket_platform.substrates.obstacles import when_unblocked
 from rucket_platform.substrates.substrate import ConfigStatus, NodeStatus, Observation
 from rucket_platform.wait import wait_until
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
 
-    from rucket_platform.substrates.neighbours import Neighbours
+    from rucket_platform.substrates.neighbours import Peers
     from rucket_platform.substrates.substrate import NodePlan
 
 ALLOW_DOWNTIME = "RUCKET_ALLOW_DOWNTIME"
@@ -50,7 +50,7 @@ def ensure_rolling(
     plan: NodePlan,
     observe: Callable[[], Observation],
     restart: Callable[[], None],
-    neighbours: Neighbours | None = None,
+    peers: Peers | None = None,
 ) -> Observation:
     """Restart the node unless it is running as planned, as part of a rolling restart if needed.
 
@@ -58,18 +58,18 @@ def ensure_rolling(
         plan: The desired state of the node.
         observe: Returns the node's current state.
         restart: Starts or restarts the node as planned.
-        neighbours: The nodes of the region. Defaults to the nodes on this machine.
+        peers: The nodes of the region. Defaults to the nodes on this machine.
 
     Raises:
         SubstrateError: Too few peers are ready, or `restart` failed.
     """
-    seen = observe()
-    if _is_as_planned(seen):
-        return seen
-    if seen.pid is None:
+    observation = observe()
+    if _is_as_planned(observation):
+        return observation
+    if observation.pid is None:
         restart()
         return observe()
-    with wait_to_restart(plan, neighbours or NeighbourDirectories(plan.directory)) as has_waited:
+    with wait_to_restart(plan, peers or LocalPeers(plan.directory)) as has_waited:
         # The node may only have been waiting for the other nodes.
         if not has_waited or not _is_as_planned(observe()):
             restart()
@@ -77,25 +77,25 @@ def ensure_rolling(
 
 
 @contextmanager
-def wait_to_restart(plan: NodePlan, neighbours: Neighbours) -> Iterator[bool]:
+def wait_to_restart(plan: NodePlan, peers: Peers) -> Iterator[bool]:
     """Wait until a running node may restart, and yield whether `ok-to-stop` was required.
 
     Raises:
         SubstrateError: The node cannot be stopped safely.
     """
-    if _is_a_region_of_several(plan):
-        with neighbours.deployment_lock():
+    if _is_replicating_single_server(plan):
+        with peers.deployment_lock():
             yield False
-    elif _must_wait_to_stop(plan, neighbours):
+    elif _must_wait_to_stop(plan, peers):
         title = f"node {plan.region}/{plan.name} was left unchanged: it cannot be restarted safely"
-        with wait_to_stop(plan, neighbours, title):
+        with wait_to_stop(plan, peers, title):
             yield True
     else:
         yield False
 
 
 @contextmanager
-def wait_to_stop(plan: NodePlan, neighbours: Neighbours, refusal: str) -> Iterator[None]:
+def wait_to_stop(plan: NodePlan, peers: Peers, refusal: str) -> Iterator[None]:
     """Wait until the node passes `ok-to-stop`, and hold the region's lock during the block.
 
     Args:
@@ -107,8 +107,8 @@ def wait_to_stop(plan: NodePlan, neighbours: Neighbours, refusal: str) -> Iterat
     """
     # Nodes that are being added become ready only after the current members have restarted.
     is_member = bool(member_addresses(plan.settings.sections))
-    members = list(member_addresses(neighbours.settings(plan.name))) if is_member else []
-    if members and is_down(neighbours, members):
+    members = list(member_addresses(peers.settings(plan.name))) if is_member else []
+    if members and is_down(peers, members):
         yield
         return
     if is_downtime_allowed(plan):
@@ -124,12 +124,12 @@ def wait_to_stop(plan: NodePlan, neighbours: Neighbours, refusal: str) -> Iterat
             f"{ALLOW_DOWNTIME}={plan.region}."
         )
 
-    with when_clear(
-        partial(obstacle_to_stopping, plan.name, members, neighbours),
+    with when_unblocked(
+        partial(stop_blocker, plan.name, members, peers),
         title=f"Waiting to stop node {plan.name}",
         wait_timeout_s=plan.start_timeout_s,
         refuse=refuse,
-        lock=neighbours.region_lock,
+        lock=peers.region_lock,
     ):
         yield
 
@@ -139,16 +139,16 @@ def is_downtime_allowed(plan: NodePlan) -> bool:
     return plan.region in os.environ.get(ALLOW_DOWNTIME, "").split()
 
 
-def _is_as_planned(seen: Observation) -> bool:
-    return seen == Observation(NodeStatus.RUNNING, ConfigStatus.AS_DECLARED, seen.pid)
+def _is_as_planned(observation: Observation) -> bool:
+    return observation == Observation(NodeStatus.RUNNING, ConfigStatus.AS_DECLARED, observation.pid)
 
 
-def _is_a_region_of_several(plan: NodePlan) -> bool:
+def _is_replicating_single_server(plan: NodePlan) -> bool:
     planned = plan.settings.sections
     return bool(planned.get(GEO)) and not planned.get(CLUSTER)
 
 
-def _must_wait_to_stop(plan: NodePlan, neighbours: Neighbours) -> bool:
+def _must_wait_to_stop(plan: NodePlan, peers: Peers) -> bool:
     """Return whether the change can be applied by a rolling restart.
 
     If the peer addresses or the cluster secret change, a restarted node could not communicate with
@@ -156,23 +156,23 @@ def _must_wait_to_stop(plan: NodePlan, neighbours: Neighbours) -> bool:
     does not prevent a rolling restart.
     """
     planned = plan.settings.sections
-    present = neighbours.settings(plan.name)
+    current = peers.settings(plan.name)
     if (
         not planned.get(CLUSTER)
-        or present.get(CLUSTER, {}).get("secret") != planned[CLUSTER]["secret"]
+        or current.get(CLUSTER, {}).get("secret") != planned[CLUSTER]["secret"]
     ):
         return False
-    before, after = member_addresses(present), member_addresses(planned)
+    before, after = member_addresses(current), member_addresses(planned)
     return all(before[name] == after[name] for name in before.keys() & after.keys())
 
 
-def is_down(neighbours: Neighbours, members: list[str]) -> bool:
+def is_down(peers: Peers, members: list[str]) -> bool:
     """Return True if all nodes are still unready after waiting for a leader election."""
     try:
         wait_until(
-            lambda: bool(neighbours.ready(members)),
+            lambda: bool(peers.ready(members)),
             timeout_s=_ELECTION_TIMEOUT_S,
-            what="any node to be ready",
+            description="any node to be ready",
         )
     except WaitTimeout:
         return True

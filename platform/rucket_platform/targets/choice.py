@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from rucket_platform.errors import TargetError
-from rucket_platform.targets.own_server import own_server
+from rucket_platform.targets.own_server import local_server
 from rucket_platform.targets.reach import check_reachable
 from rucket_platform.targets.stack import stack_target
 from rucket_platform.targets.target import Account, Target
@@ -18,7 +18,7 @@ if TYPE_CHECKING:
     import argparse
     from collections.abc import Iterator, Mapping
 
-    from rucket_platform.targets.own_server import WantedUser
+    from rucket_platform.targets.own_server import UserSpec
     from rucket_platform.tools.progress import Progress
     from rucket_platform.topology import SettingValue
 
@@ -29,9 +29,9 @@ def add_options(parser: argparse.ArgumentParser) -> None:
         "target",
         "if you specify neither --endpoint nor --stack, a temporary Rucket server is started",
     )
-    which = group.add_mutually_exclusive_group()
-    which.add_argument("--endpoint", metavar="URL", help="any S3 server")
-    which.add_argument(
+    exclusive = group.add_mutually_exclusive_group()
+    exclusive.add_argument("--endpoint", metavar="URL", help="any S3 server")
+    exclusive.add_argument(
         "--stack", metavar="NAME|FILE", help="name or stack file of a deployed stack"
     )
     group.add_argument(
@@ -57,12 +57,12 @@ def add_options(parser: argparse.ArgumentParser) -> None:
 
 
 @contextmanager
-def chosen_target(
+def selected_target(
     options: argparse.Namespace,
     progress: Progress,
     *,
     settings: Mapping[str, Mapping[str, SettingValue]] | None = None,
-    users: tuple[WantedUser, ...] = (),
+    users: tuple[UserSpec, ...] = (),
 ) -> Iterator[Target]:
     """Yield a reachable target for the options. A local server runs until the context exits.
 
@@ -78,8 +78,8 @@ def chosen_target(
         SubstrateError: The local server did not start.
     """
     if options.endpoint is None and options.stack is None:
-        with own_server(settings, users) as server:
-            progress.say("starting a Rucket server for this run")
+        with local_server(settings, users) as server:
+            progress.log("starting a Rucket server for this run")
             yield server.start()
         return
     if options.stack is not None:
@@ -101,11 +101,11 @@ def endpoint_target(endpoint: str, s3_region: str, users_file: Path | None) -> T
     if users_file is not None:
         accounts = read_users_file(users_file)
     else:
-        accounts = (_account_of_environment(),)
+        accounts = (_account_from_environment(),)
     return Target(endpoint, (endpoint.rstrip("/"),), s3_region, accounts)
 
 
-def _account_of_environment() -> Account:
+def _account_from_environment() -> Account:
     try:
         return Account("main", os.environ["AWS_ACCESS_KEY_ID"], os.environ["AWS_SECRET_ACCESS_KEY"])
     except KeyError as error:

@@ -20,8 +20,8 @@ _ATTEMPTS_MAX = 2
 
 def remove_bucket(connection: Connection, bucket: str, progress: Progress) -> None:
     """Delete a run's bucket and its contents. A failure is reported to `progress`."""
-    if reason := _reason_to_leave(connection, bucket):
-        progress.say(f"a test bucket was left behind on {connection.endpoint}: {reason}")
+    if reason := _try_delete(connection, bucket):
+        progress.log(f"a test bucket was left behind on {connection.endpoint}: {reason}")
 
 
 def remove_buckets(connections: Iterable[Connection], prefix: str, progress: Progress) -> None:
@@ -32,21 +32,21 @@ def remove_buckets(connections: Iterable[Connection], prefix: str, progress: Pro
             try:
                 names = [name for name in buckets.names() if name.startswith(prefix)]
             except ServerUnreachable as error:
-                progress.say(f"cannot check for data that was left behind: {error}")
+                progress.log(f"cannot check for data that was left behind: {error}")
                 break
             except PlatformError as error:
-                progress.say(
+                progress.log(
                     f"cannot check for data that was left behind on {connection.endpoint}: {error}"
                 )
                 continue
         # Accounts may see each other's buckets. Report each bucket at most once.
         for name in names:
-            reasons[name] = _reason_to_leave(connection, name)
+            reasons[name] = _try_delete(connection, name)
     for reason in filter(None, reasons.values()):
-        progress.say(f"a test bucket was left behind: {reason}")
+        progress.log(f"a test bucket was left behind: {reason}")
 
 
-def _reason_to_leave(connection: Connection, bucket: str) -> str:
+def _try_delete(connection: Connection, bucket: str) -> str:
     """Delete a bucket. Returns the reason for a failure, or an empty string on success."""
     with interrupts_deferred(), Buckets(connection, attempt_count_max=_ATTEMPTS_MAX) as buckets:
         try:

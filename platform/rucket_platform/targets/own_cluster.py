@@ -12,7 +12,12 @@ from rucket_platform.command_line import interrupts_deferred
 from rucket_platform.errors import AdminApiError, ServerUnreachable, TargetError
 from rucket_platform.settings_file.cluster_section import CLUSTER
 from rucket_platform.substrates.ports import find_free_pairs
-from rucket_platform.targets.own_server import OwnServer, OwnServers, new_root, plan_server
+from rucket_platform.targets.own_server import (
+    LocalServer,
+    LocalServers,
+    generate_root_credentials,
+    plan_server,
+)
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Mapping, Sequence
@@ -33,7 +38,7 @@ _SECRET_BYTES = 32
 
 
 @dataclass(frozen=True, slots=True)
-class Place:
+class NodeLocation:
     """The directory and the wrapper command of a node.
 
     Attributes:
@@ -44,51 +49,63 @@ class Place:
     command_prefix: tuple[str, ...] = ()
 
 
-class OwnCluster(OwnServers):
+class LocalCluster(LocalServers):
     """The nodes of a local cluster. They are not running until `start` is called."""
 
     def __init__(
         self,
-        places: Sequence[Place],
+        locations: Sequence[NodeLocation],
         settings: Mapping[str, Mapping[str, SettingValue]] | None = None,
         forward: Forward | None = None,
     ) -> None:
-        members = range(len(places))
-        ways = [(one, other) for one in members for other in members if one != other]
-        ports = list(find_free_pairs(_HOST, 2 * len(places) + (len(ways) if forward else 0)))
-        serving = [ports.pop() for _ in members]
-        listening = [ports.pop() for _ in members]
-        reached = {(one, other): listening[other] for one in members for other in members}
+        members = range(len(locations))
+        links = [
+            (sender, receiver) for sender in members for receiver in members if sender != receiver
+        ]
+        ports = list(find_free_pairs(_HOST, 2 * len(locations) + (len(links) if forward else 0)))
+        s3_ports = [ports.pop() for _ in members]
+        cluster_ports = [ports.pop() for _ in members]
+        peer_ports = {
+            (sender, receiver): cluster_ports[receiver]
+            for sender in members
+            for receiver in members
+        }
         if forward is not None:
-            for one, other in ways:
-                reached[one, other] = ports.pop()
-                forward(one, other, reached[one, other], listening[other])
+            for sender, receiver in links:
+                peer_ports[sender, receiver] = ports.pop()
+                forward(sender, receiver, peer_ports[sender, receiver], cluster_ports[receiver])
         names = [f"node-{number + 1}" for number in members]
         secret = secrets.token_hex(_SECRET_BYTES)
-        root = new_root()
+        root = generate_root_credentials()
         sections = settings or {}
 
-        def section(one: int) -> dict[str, SettingValue]:
-            peers = [f"{names[other]}={_HOST}:{reached[one, other]}" for other in members]
-            own: dict[str, SettingValue] = {"node_id": names[one], "peers": peers, "secret": secret}
-            return dict(sections.get(CLUSTER, {})) | own
+        def section(sender: int) -> dict[str, SettingValue]:
+            peers = [
+                f"{names[receiver]}={_HOST}:{peer_ports[sender, receiver]}" for receiver in members
+            ]
+            generated: dict[str, SettingValue] = {
+                "node_id": names[sender],
+                "peers": peers,
+                "secret": secret,
+            }
+            return dict(sections.get(CLUSTER, {})) | generated
 
         super().__init__(
-            OwnServer(
+            LocalServer(
                 plan_server(
-                    place.directory,
+                    location.directory,
                     {**sections, CLUSTER: section(number)},
-                    place.command_prefix,
+                    location.command_prefix,
                     name=names[number],
-                    ports=(serving[number], serving[number] + 1),
+                    ports=(s3_ports[number], s3_ports[number] + 1),
                     root=root,
                 )
             )
-            for number, place in enumerate(places)
+            for number, location in enumerate(locations)
         )
 
 
-def joint_target(members: Sequence[Target]) -> Target:
+def combined_target(members: Sequence[Target]) -> Target:
     """Combine the nodes into a single target that has all their endpoints."""
     return replace(
         members[0],
@@ -98,7 +115,7 @@ def joint_target(members: Sequence[Target]) -> Target:
     )
 
 
-def view_members(members: Sequence[Target]) -> tuple[MemberRecord, ...]:
+def fetch_members(members: Sequence[Target]) -> tuple[MemberRecord, ...]:
     """Return the state of all nodes, sorted by name, from the first node that knows the leader.
 
     Raises:
@@ -118,19 +135,19 @@ def view_members(members: Sequence[Target]) -> tuple[MemberRecord, ...]:
 
 
 @contextmanager
-def own_cluster(
-    places: Sequence[Place],
+def local_cluster(
+    locations: Sequence[NodeLocation],
     settings: Mapping[str, Mapping[str, SettingValue]] | None = None,
     forward: Forward | None = None,
-) -> Iterator[OwnCluster]:
+) -> Iterator[LocalCluster]:
     """Yield a cluster that is not yet started. On exit, stop it and keep its directories.
 
     Args:
-        places: The directory of each node. At least three are required.
+        locations: The directory of each node. At least three are required.
         settings: Sections for every node's `rucket.toml`.
         forward: Sets up proxies between the nodes. By default, the nodes connect directly.
     """
-    cluster = OwnCluster(places, settings, forward)
+    cluster = LocalCluster(locations, settings, forward)
     try:
         yield cluster
     finally:

@@ -36,7 +36,7 @@ _START_TIMEOUT_S = 180.0  # Allows for a heavily loaded machine.
 
 
 @dataclass(frozen=True, slots=True)
-class WantedUser:
+class UserSpec:
     """A user to create for a run, in addition to root."""
 
     name: str
@@ -65,7 +65,7 @@ def plan_server(
         s3_region: The region name that clients sign requests for.
     """
     port, metrics_port = ports or find_free(_HOST, 2)
-    root = root or new_root()
+    root = root or generate_root_credentials()
     return NodePlan(
         region="own",
         name=name,
@@ -85,15 +85,15 @@ def plan_server(
     )
 
 
-def new_root() -> AccessKeyPair:
+def generate_root_credentials() -> AccessKeyPair:
     """Generate random root credentials."""
     return AccessKeyPair("root-" + secrets.token_hex(6), secrets.token_hex(20))
 
 
-class OwnServer:
+class LocalServer:
     """A local node. Calling `start` after a stop or a kill reuses the existing data."""
 
-    def __init__(self, plan: NodePlan, users: tuple[WantedUser, ...] = ()) -> None:
+    def __init__(self, plan: NodePlan, users: tuple[UserSpec, ...] = ()) -> None:
         self._substrate = LocalProcesses()
         self._users = users
         self._accounts: tuple[Account, ...] = ()
@@ -119,7 +119,7 @@ class OwnServer:
         if pid is None:
             raise TargetError(f"the server in {self.plan.directory} exited right after it started")
         if not self._accounts:
-            self._accounts = self._make_users()
+            self._accounts = self._create_users()
         return Target(
             name="Rucket",
             endpoints=(self.endpoint,),
@@ -148,25 +148,25 @@ class OwnServer:
     def copy_data(self) -> None:
         """Save a copy of the data directory. The server must be stopped."""
         shutil.copytree(
-            self.plan.settings.data_dir, self._copy, ignore=shutil.ignore_patterns("*.sock")
+            self.plan.settings.data_dir, self._copy_path, ignore=shutil.ignore_patterns("*.sock")
         )
 
     def restore_data(self) -> None:
         """Replace the data directory with the saved copy. The server must be stopped."""
         self.lose_data()
-        shutil.move(self._copy, self.plan.settings.data_dir)
+        shutil.move(self._copy_path, self.plan.settings.data_dir)
 
-    def damage_log(self) -> None:
+    def corrupt_wal(self) -> None:
         """Corrupt the start of every write-ahead log file. The server must be stopped."""
         for path in Path(self.plan.settings.data_dir).glob("wal/*.wal"):
             with path.open("r+b") as file:
                 file.write(b"?" * 4096)
 
     @property
-    def _copy(self) -> str:
+    def _copy_path(self) -> str:
         return f"{self.plan.settings.data_dir}.copy"
 
-    def _make_users(self) -> tuple[Account, ...]:
+    def _create_users(self) -> tuple[Account, ...]:
         settings = self.plan.settings
         admin = AdminClient(
             Connection(
@@ -193,13 +193,13 @@ class OwnServer:
                     email=record.email or "",
                 )
             )
-        canonical_id = self._canonical_id_of_root(admin)
+        canonical_id = self._root_canonical_id(admin)
         return (
             Account("root", settings.access_key_id, settings.secret_access_key, canonical_id),
             *accounts,
         )
 
-    def _canonical_id_of_root(self, admin: AdminClient) -> str:
+    def _root_canonical_id(self, admin: AdminClient) -> str:
         found: list[str] = []
 
         def is_responding() -> bool:
@@ -212,14 +212,16 @@ class OwnServer:
             found.append(root.canonical_id if root is not None else "")
             return True
 
-        wait_until(is_responding, timeout_s=_START_TIMEOUT_S, what=f"{self.plan.name} to respond")
+        wait_until(
+            is_responding, timeout_s=_START_TIMEOUT_S, description=f"{self.plan.name} to respond"
+        )
         return found[0]
 
 
-class OwnServers:
+class LocalServers:
     """A group of local nodes that are started and stopped together."""
 
-    def __init__(self, servers: Iterable[OwnServer]) -> None:
+    def __init__(self, servers: Iterable[LocalServer]) -> None:
         self.servers = tuple(servers)
 
     def start(self) -> tuple[Target, ...]:
@@ -238,12 +240,12 @@ class OwnServers:
 
 
 @contextmanager
-def own_server(
+def local_server(
     settings: Mapping[str, Mapping[str, SettingValue]] | None = None,
-    users: tuple[WantedUser, ...] = (),
+    users: tuple[UserSpec, ...] = (),
     directory: Path | None = None,
     command_prefix: tuple[str, ...] = (),
-) -> Iterator[OwnServer]:
+) -> Iterator[LocalServer]:
     """Yield a server that is not yet started. On exit, stop it and delete its directory.
 
     Args:
@@ -253,7 +255,7 @@ def own_server(
         command_prefix: A wrapper command that must `exec` the server.
     """
     folder = directory or Path(tempfile.mkdtemp(prefix="rucket-own-"))
-    server = OwnServer(plan_server(folder / "node", settings, command_prefix), users)
+    server = LocalServer(plan_server(folder / "node", settings, command_prefix), users)
     try:
         yield server
     finally:

@@ -38,9 +38,9 @@ def stack_target(stack: str, region_name: str | None, progress: Progress) -> Tar
     deployment = read_outputs(engine.outputs())
     target = target_of(stack, deployment, region_name)
     try:
-        return _introduced(target)
+        return _with_account_details(target)
     except ServerUnreachable as error:
-        region = _chosen_region(deployment, region_name)
+        region = _selected_region(deployment, region_name)
         if region.pods is None or not target.endpoint.endswith(".svc"):
             raise
         raise StackError(
@@ -59,7 +59,7 @@ def stack_hosts(
         StackError: See `stack_target`.
     """
     engine = _engine(stack, progress)
-    region = _chosen_region(read_outputs(engine.outputs()), region_name)
+    region = _selected_region(read_outputs(engine.outputs()), region_name)
     return hosts_of(engine.resources(), region.name)
 
 
@@ -71,7 +71,7 @@ def stack_pods(stack: str, region_name: str | None, progress: Progress) -> tuple
         SubstrateError: Kubernetes does not respond.
     """
     engine = _engine(stack, progress)
-    region = _chosen_region(read_outputs(engine.outputs()), region_name)
+    region = _selected_region(read_outputs(engine.outputs()), region_name)
     if region.pods is None:
         return ()
     (values,) = (
@@ -87,7 +87,7 @@ def stack_pods(stack: str, region_name: str | None, progress: Progress) -> tuple
 
 def hosts_of(resources: Sequence[Mapping[str, Any]], region_name: str) -> tuple[BreakableHost, ...]:
     """Return the hosts of a region, given the resources of its stack."""
-    checked = {
+    ports_by_node = {
         (node["region"], node["node"]): (*node["ports"], *(port for _, port in node["reaches"]))
         for resource in resources
         if resource["type"] == HostCheckKind.token
@@ -96,7 +96,7 @@ def hosts_of(resources: Sequence[Mapping[str, Any]], region_name: str) -> tuple[
     return tuple(
         BreakableHost(
             host_plan(outputs),
-            tuple(sorted({int(port) for port in checked[region_name, outputs["node"]]})),
+            tuple(sorted({int(port) for port in ports_by_node[region_name, outputs["node"]]})),
             outputs["data"] == DataRemoval.KEEP,
         )
         for resource in resources
@@ -109,7 +109,7 @@ def _engine(stack: str, progress: Progress) -> Engine:
     return Engine(open_workspace(stack), ensure_tools(progress), progress)
 
 
-def _chosen_region(deployment: DeploymentOutputs, name: str | None) -> RegionOutputs:
+def _selected_region(deployment: DeploymentOutputs, name: str | None) -> RegionOutputs:
     if name is None and deployment.replicates:
         return deployment.regions[0]
     return find_region(deployment.regions, name)
@@ -125,8 +125,8 @@ def target_of(stack: str, deployment: DeploymentOutputs, region_name: str | None
         StackError: The deployment has several independent regions, and none was named.
     """
     regions = deployment.regions
-    is_any = region_name is None and deployment.replicates
-    region = _chosen_region(deployment, region_name)
+    accepts_any_region = region_name is None and deployment.replicates
+    region = _selected_region(deployment, region_name)
     # Replicating regions share all users, regardless of which region declares them.
     declaring = regions if deployment.replicates else (region,)
     users = {user.name: user for one in declaring for user in one.users if user.access_keys}
@@ -141,7 +141,7 @@ def target_of(stack: str, deployment: DeploymentOutputs, region_name: str | None
         metrics=region.metrics,
         authority=region.authority,
     )
-    if not is_any or deployment.endpoint is None:
+    if not accepts_any_region or deployment.endpoint is None:
         return target
     return replace(
         target,
@@ -151,7 +151,7 @@ def target_of(stack: str, deployment: DeploymentOutputs, region_name: str | None
     )
 
 
-def _introduced(target: Target) -> Target:
+def _with_account_details(target: Target) -> Target:
     """Fetch each account's canonical ID, display name and email address from the server."""
     admin = AdminClient(target.connection())
     accounts = []

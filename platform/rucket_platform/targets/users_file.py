@@ -51,16 +51,16 @@ def read_users_file(path: Path) -> tuple[Account, ...]:
 
 
 def _account(path: Path, number: int, entry: Any) -> Account:
-    where = f"{path}: users[{number}]"
+    location = f"{path}: users[{number}]"
     if not isinstance(entry, dict):
-        raise TargetError(f"{where} is not a table")
+        raise TargetError(f"{location} is not a table")
     if unknown := sorted(set(entry) - set(_FIELDS)):
         raise TargetError(
-            f"{where} has the unknown key {unknown[0]}. The known keys are {', '.join(_FIELDS)}"
+            f"{location} has the unknown key {unknown[0]}. The known keys are {', '.join(_FIELDS)}"
         )
     for key in _REQUIRED:
         if not entry.get(key):
-            raise TargetError(f"{where} has no {key}")
-    if wrong := [key for key, value in entry.items() if not isinstance(value, str)]:
-        raise TargetError(f"{where}: {wrong[0]} is not a string")
+            raise TargetError(f"{location} has no {key}")
+    if invalid := [key for key, value in entry.items() if not isinstance(value, str)]:
+        raise TargetError(f"{location}: {invalid[0]} is not a string")
     return Account(**{_FIELDS[key]: value for key, value in entry.items()})

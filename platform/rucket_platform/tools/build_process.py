@@ -20,8 +20,8 @@ if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping, Sequence
     from pathlib import Path
 
-_END_TIMEOUT_S = 10.0
-_ENDINGS = (signal.SIGTERM, signal.SIGHUP)
+_EXIT_TIMEOUT_S = 10.0
+_TERMINATION_SIGNALS = (signal.SIGTERM, signal.SIGHUP)
 
 
 @contextmanager
@@ -41,7 +41,7 @@ def build_process(
         environment: The complete environment. Defaults to the environment of this process.
     """
     with (
-        _endings_as_interrupts(),
+        _termination_as_interrupt(),
         tempfile.TemporaryDirectory(prefix="rucket-build-") as scratch,
     ):
         process = None
@@ -62,7 +62,7 @@ def build_process(
             yield process
         finally:
             if process is not None:
-                _end(process)
+                _kill_group(process)
 
 
 def run_build(command: Sequence[str | Path], *, timeout_s: float) -> tuple[int, str]:
@@ -77,7 +77,7 @@ def run_build(command: Sequence[str | Path], *, timeout_s: float) -> tuple[int, 
         return process.returncode, text
 
 
-def _end(process: subprocess.Popen[str]) -> None:
+def _kill_group(process: subprocess.Popen[str]) -> None:
     assert process.stdout is not None
     if process.poll() is None:
         os.killpg(process.pid, signal.SIGKILL)
@@ -85,14 +85,14 @@ def _end(process: subprocess.Popen[str]) -> None:
         # Wait for the children, which could otherwise write to the directory while it is deleted.
         with suppress(WaitTimeout):
             wait_until(
-                lambda: not _group_runs(process.pid),
-                timeout_s=_END_TIMEOUT_S,
-                what="the killed processes to exit",
+                lambda: not _is_group_running(process.pid),
+                timeout_s=_EXIT_TIMEOUT_S,
+                description="the killed processes to exit",
             )
     process.stdout.close()
 
 
-def _group_runs(group: int) -> bool:
+def _is_group_running(group: int) -> bool:
     # Signal 0 cannot be used, because it also finds zombies if PID 1 does not reap them.
     return any(
         process.info["status"] != psutil.STATUS_ZOMBIE and _group_of(process.pid) == group
@@ -108,12 +108,14 @@ def _group_of(pid: int) -> int | None:
 
 
 @contextmanager
-def _endings_as_interrupts() -> Iterator[None]:
+def _termination_as_interrupt() -> Iterator[None]:
     """Convert unhandled SIGTERM and SIGHUP to `KeyboardInterrupt`, so that cleanup code runs."""
     if threading.current_thread() is not threading.main_thread():
         yield
         return
-    unhandled = [number for number in _ENDINGS if signal.getsignal(number) is signal.SIG_DFL]
+    unhandled = [
+        number for number in _TERMINATION_SIGNALS if signal.getsignal(number) is signal.SIG_DFL
+    ]
     for number in unhandled:
         signal.signal(number, _interrupt)
     try:

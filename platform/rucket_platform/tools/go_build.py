@@ -87,15 +87,15 @@ def build_from_modules(destination: Path, show: Callable[[str], None]) -> None:
     wrap_language_host(destination / _LANGUAGE_HOST.executable)
 
 
-def build_one(module: Module, destination: Path, show: Callable[[str], None]) -> None:
+def build_module(module: Module, destination: Path, show: Callable[[str], None]) -> None:
     """Like `build_from_modules`, but builds a single executable."""
     _build(_find_go(module.executable), module, destination, show)
 
 
-def _find_go(what: str, otherwise: str = "") -> str:
+def _find_go(tool: str, alternative: str = "") -> str:
     go = shutil.which("go")
     if go is None:
-        raise ToolError(_INSTALL_GO.format(what=what) + otherwise)
+        raise ToolError(_INSTALL_GO.format(what=tool) + alternative)
     return go
 
 

@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     from pathlib import Path
 
 HELM_VERSION = "4.2.0"
-_INSTALL_S = 300.0
+_INSTALL_TIMEOUT_S = 300.0
 _ADVICE = "install Helm 3.14 or newer: https://helm.sh/docs/intro/install"
 
 
@@ -34,18 +34,28 @@ def ensure_helm(progress: Progress) -> Path | str:
     """
     if found := shutil.which("helm"):
         return found
-    kept = cache_directory() / f"helm-{HELM_VERSION}-{release_platform()}"
-    helm = kept / "bin" / "helm"
+    cached = cache_directory() / f"helm-{HELM_VERSION}-{release_platform()}"
+    helm = cached / "bin" / "helm"
     if os.access(helm, os.X_OK):
         return helm
     micromamba = shutil.which("micromamba")
     if micromamba is None:
         raise ToolError(f"neither helm nor micromamba is on PATH. To continue, {_ADVICE}")
     package = f"kubernetes-helm={HELM_VERSION}"
-    with progress.step(f"installing Helm {HELM_VERSION} (first run only)", usually="a few seconds"):
-        command = [micromamba, "create", "--yes", "--prefix", str(kept), "--channel", "conda-forge"]
+    with progress.step(
+        f"installing Helm {HELM_VERSION} (first run only)", typical_duration="a few seconds"
+    ):
+        command = [
+            micromamba,
+            "create",
+            "--yes",
+            "--prefix",
+            str(cached),
+            "--channel",
+            "conda-forge",
+        ]
         try:
-            code, text = run_build([*command, package], timeout_s=_INSTALL_S)
+            code, text = run_build([*command, package], timeout_s=_INSTALL_TIMEOUT_S)
         except (OSError, subprocess.TimeoutExpired) as error:
             raise ToolError(
                 f"micromamba can't install Helm: {error}. To continue, {_ADVICE}"

@@ -23,7 +23,7 @@ from rucket_platform.tools.pinned import (
     ToolSet,
     cache_directory,
     is_complete,
-    set_name,
+    toolset_name,
 )
 from rucket_platform.tools.release import RELEASES_URL, download_release
 
@@ -44,26 +44,26 @@ def ensure_tools(progress: Progress, *, releases_url: str = RELEASES_URL) -> Too
         ToolError: The tools are unavailable. The message explains what to install.
     """
     cache = cache_directory()
-    kept = cache / set_name() / "bin"
+    cached = cache / toolset_name() / "bin"
     pulumi = shutil.which("pulumi")
-    if pulumi is not None and Path(pulumi).parent != kept:
+    if pulumi is not None and Path(pulumi).parent != cached:
         problem = _incompatibility(Path(pulumi))
         if problem is None:
             return ToolSet(Path(pulumi).absolute().parent, "on PATH")
-        progress.say(f"not using {pulumi}: {problem}. Using Pulumi {PULUMI_VERSION} instead.")
-    if is_complete(kept):
-        return ToolSet(kept, "already installed")
+        progress.log(f"not using {pulumi}: {problem}. Using Pulumi {PULUMI_VERSION} instead.")
+    if is_complete(cached):
+        return ToolSet(cached, "already installed")
     cache.mkdir(parents=True, exist_ok=True)
     with _exclusive(cache / "install.lock", progress):
-        if is_complete(kept):
-            return ToolSet(kept, "already installed by another process")
-        return ToolSet(kept, _install(kept.parent, progress, releases_url))
+        if is_complete(cached):
+            return ToolSet(cached, "already installed by another process")
+        return ToolSet(cached, _install(cached.parent, progress, releases_url))
 
 
 def _incompatibility(pulumi: Path) -> str | None:
     """Return why Rucket cannot use this Pulumi, or None if it can."""
-    places = os.pathsep.join([str(pulumi.resolve().parent), os.environ.get("PATH", "")])
-    if shutil.which("pulumi-language-python", path=places) is None:
+    search_path = os.pathsep.join([str(pulumi.resolve().parent), os.environ.get("PATH", "")])
+    if shutil.which("pulumi-language-python", path=search_path) is None:
         return "pulumi-language-python is neither in the same directory nor on PATH"
     try:
         response = subprocess.run(
@@ -86,10 +86,10 @@ def _incompatibility(pulumi: Path) -> str | None:
 
 
 def _install(destination: Path, progress: Progress, releases_url: str) -> str:
-    with tempfile.TemporaryDirectory(dir=destination.parent, prefix="installing-") as draft:
-        directory = Path(draft) / "bin"
+    with tempfile.TemporaryDirectory(dir=destination.parent, prefix="installing-") as staging:
+        directory = Path(staging) / "bin"
         directory.mkdir()
-        source = _fill(directory, progress, releases_url)
+        source = _download_or_build(directory, progress, releases_url)
         if not is_complete(directory):
             raise ToolError(f"the {source} does not contain all required tools")
         # Move the complete set into place atomically.
@@ -99,20 +99,20 @@ def _install(destination: Path, progress: Progress, releases_url: str) -> str:
     return source
 
 
-def _fill(directory: Path, progress: Progress, releases_url: str) -> str:
+def _download_or_build(directory: Path, progress: Progress, releases_url: str) -> str:
     try:
         with progress.step(
-            f"downloading Pulumi {PULUMI_VERSION}", usually="under a minute"
+            f"downloading Pulumi {PULUMI_VERSION}", typical_duration="under a minute"
         ) as show:
             download_release(directory, show, releases_url=releases_url)
     except ToolError as error:
-        progress.say(f"official release skipped: {error}")
+        progress.log(f"official release skipped: {error}")
     else:
         return "official release"
     for stale in directory.iterdir():
         shutil.rmtree(stale) if stale.is_dir() else stale.unlink()
     title = f"building Pulumi {PULUMI_VERSION} from Go modules (first run only)"
-    with progress.step(title, usually="4 to 7 minutes on 2 cores") as show:
+    with progress.step(title, typical_duration="4 to 7 minutes on 2 cores") as show:
         build_from_modules(directory, show)
     return "build from Go modules"
 
@@ -123,6 +123,6 @@ def _exclusive(path: Path, progress: Progress) -> Iterator[None]:
         try:
             fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
         except BlockingIOError:
-            progress.say("waiting for another process that is installing the tools")
+            progress.log("waiting for another process that is installing the tools")
             fcntl.flock(lock, fcntl.LOCK_EX)
         yield

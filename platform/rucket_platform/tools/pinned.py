@@ -44,9 +44,9 @@ class ToolSet:
 
 def cache_directory() -> Path:
     """Return the tool cache that all projects of this user share."""
-    named = os.environ.get("RUCKET_TOOLS_DIR")
-    if named:
-        return Path(named).absolute()
+    override = os.environ.get("RUCKET_TOOLS_DIR")
+    if override:
+        return Path(override).absolute()
     return user_cache() / "tools"
 
 
@@ -56,7 +56,7 @@ def release_platform() -> str:
     return f"{platform.system().lower()}-{_MACHINES.get(machine, machine)}"
 
 
-def set_name() -> str:
+def toolset_name() -> str:
     """Return the cache directory name, which is versioned so that releases never mix."""
     return f"pulumi-{PULUMI_VERSION}-{release_platform()}"
 

@@ -27,12 +27,12 @@ class Progress:
         self._console = console
         self._plain_period_s = plain_period_s
 
-    def say(self, line: str) -> None:
+    def log(self, line: str) -> None:
         """Print a line."""
         self._console.print(line, markup=False, highlight=False, soft_wrap=True)
 
     @contextmanager
-    def step(self, title: str, *, usually: str) -> Iterator[Callable[[str], None]]:
+    def step(self, title: str, *, typical_duration: str) -> Iterator[Callable[[str], None]]:
         """Show `title` as in progress until the block exits.
 
         Yields:
@@ -45,11 +45,14 @@ class Progress:
             detail[0] = text
 
         def line() -> str:
-            behind = f", {detail[0]}" if detail[0] else ""
-            return f"{title}: {_clock(time.monotonic() - started)} (usually {usually}){behind}"
+            suffix = f", {detail[0]}" if detail[0] else ""
+            return (
+                f"{title}: {_format_duration(time.monotonic() - started)} (usually "
+                f"{typical_duration}){suffix}"
+            )
 
         finished = threading.Event()
-        live = self._on_terminal if self._console.is_terminal else self._in_plain_lines
+        live = self._report_on_terminal if self._console.is_terminal else self._report_in_lines
         reporter = threading.Thread(target=live, args=(line, finished), daemon=True)
         reporter.start()
         try:
@@ -57,19 +60,19 @@ class Progress:
         finally:
             finished.set()
             reporter.join()
-        self.say(f"{title}: done in {_clock(time.monotonic() - started)}")
+        self.log(f"{title}: done in {_format_duration(time.monotonic() - started)}")
 
-    def _on_terminal(self, line: Callable[[], str], finished: threading.Event) -> None:
+    def _report_on_terminal(self, line: Callable[[], str], finished: threading.Event) -> None:
         with self._console.status(line()) as status:
             while not finished.wait(_TERMINAL_PERIOD_S):
                 status.update(line())
 
-    def _in_plain_lines(self, line: Callable[[], str], finished: threading.Event) -> None:
-        self.say(line())
+    def _report_in_lines(self, line: Callable[[], str], finished: threading.Event) -> None:
+        self.log(line())
         while not finished.wait(self._plain_period_s):
-            self.say(line())
+            self.log(line())
 
 
-def _clock(seconds: float) -> str:
+def _format_duration(seconds: float) -> str:
     minutes, rest = divmod(int(seconds), 60)
     return f"{minutes}:{rest:02d}"

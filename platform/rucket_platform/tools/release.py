@@ -44,19 +44,19 @@ def download_release(
     timeout = httpx.Timeout(_READ_TIMEOUT_S, connect=_CONNECT_TIMEOUT_S)
     try:
         with httpx.Client(timeout=timeout, follow_redirects=True) as client:
-            announced = _announced_digest(client, releases_url, archive)
+            published = _published_digest(client, releases_url, archive)
             path = destination / archive
             digest = _download(client, f"{releases_url}/{archive}", path, show)
     except httpx.HTTPError as error:
         raise ToolError(f"{releases_url} can't be reached ({error})") from error
-    if digest != announced:
+    if digest != published:
         raise ToolError(
-            f"{archive} has SHA-256 {digest}, but the published checksum is {announced}"
+            f"{archive} has SHA-256 {digest}, but the published checksum is {published}"
         )
     _unpack(path, destination)
 
 
-def _announced_digest(client: httpx.Client, releases_url: str, archive: str) -> str:
+def _published_digest(client: httpx.Client, releases_url: str, archive: str) -> str:
     response = client.get(f"{releases_url}/pulumi-{PULUMI_VERSION}-checksums.txt")
     response.raise_for_status()
     for line in response.text.splitlines():

@@ -7,7 +7,7 @@ import tempfile
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from rucket_platform.tools.go_build import TOXIPROXY, build_one
+from rucket_platform.tools.go_build import TOXIPROXY, build_module
 from rucket_platform.tools.pinned import cache_directory, release_platform
 
 if TYPE_CHECKING:
@@ -21,15 +21,15 @@ def ensure_toxiproxy(progress: Progress) -> Path:
         ToolError: Go is missing, or the build failed.
     """
     name = f"{TOXIPROXY.executable}-{TOXIPROXY.version}-{release_platform()}"
-    kept = cache_directory() / name
-    if os.access(kept, os.X_OK):
-        return kept
-    kept.parent.mkdir(parents=True, exist_ok=True)
+    cached = cache_directory() / name
+    if os.access(cached, os.X_OK):
+        return cached
+    cached.parent.mkdir(parents=True, exist_ok=True)
     title = f"building toxiproxy {TOXIPROXY.version} from its Go module (first run only)"
     with (
-        tempfile.TemporaryDirectory(dir=kept.parent, prefix="installing-") as draft,
-        progress.step(title, usually="under a minute") as show,
+        tempfile.TemporaryDirectory(dir=cached.parent, prefix="installing-") as staging,
+        progress.step(title, typical_duration="under a minute") as show,
     ):
-        build_one(TOXIPROXY, Path(draft), show)
-        (Path(draft) / TOXIPROXY.executable).replace(kept)
-    return kept
+        build_module(TOXIPROXY, Path(staging), show)
+        (Path(staging) / TOXIPROXY.executable).replace(cached)
+    return cached

@@ -16,17 +16,17 @@ def check_directories(topology: Topology) -> None:
 
     Nodes on hosts need no check, because each host runs only one node.
     """
-    taken: dict[str, str] = {}
+    owners: dict[str, str] = {}
     for region_position, region in enumerate(topology.regions):
         for position, node in enumerate(region.nodes):
             if node.host is not None:
                 continue
-            place, path = f"regions[{region_position}].nodes[{position}]", node.devices[0].path
+            node_path, path = f"regions[{region_position}].nodes[{position}]", node.devices[0].path
             # A relative path starts at the node's own directory.
             directory = posixpath.normpath(posixpath.join(region.name, node.name, path))
-            if taken.setdefault(directory, place) != place:
+            if owners.setdefault(directory, node_path) != node_path:
                 raise TopologyError(
-                    f"{place}.devices[0].path",
-                    f"{path!r} is also the data directory of {taken[directory]}. Give each node "
+                    f"{node_path}.devices[0].path",
+                    f"{path!r} is also the data directory of {owners[directory]}. Give each node "
                     "its own directory.",
                 )

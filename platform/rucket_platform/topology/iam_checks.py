@@ -32,22 +32,22 @@ _MANAGED_SIZE, _GROUP_SIZE, _ROLE_SIZE, _TRUST_SIZE = 6144, 5120, 10240, 4096
 
 def check_iam(topology: Topology, region: Region, path: str) -> None:
     """Check the groups, roles, managed policies and OIDC providers of one region."""
-    for place, provider in _placed(region, "oidc_providers", path):
-        _check_provider(provider, place)
+    for field_path, provider in _with_paths(region, "oidc_providers", path):
+        _check_provider(provider, field_path)
     _check_names(topology.regions if topology.replicate else (region,), region, path)
-    for place, policy in _placed(region, "policies", path):
-        _check_size(policy.document, _MANAGED_SIZE, f"{place}.document")
-        _check_tags(policy.tags, f"{place}.tags")
-    for place, group in _placed(region, "groups", path):
-        _check_group(region, group, place)
-    for place, role in _placed(region, "roles", path):
-        _check_role(region, role, place)
+    for field_path, policy in _with_paths(region, "policies", path):
+        _check_size(policy.document, _MANAGED_SIZE, f"{field_path}.document")
+        _check_tags(policy.tags, f"{field_path}.tags")
+    for field_path, group in _with_paths(region, "groups", path):
+        _check_group(region, group, field_path)
+    for field_path, role in _with_paths(region, "roles", path):
+        _check_role(region, role, field_path)
     for key in ("users", "roles"):
-        for place, holder in _placed(region, key, path):
-            _check_attachments(region, holder.policies or (), f"{place}.policies")
-            _check_tags(holder.tags or {}, f"{place}.tags")
+        for field_path, holder in _with_paths(region, key, path):
+            _check_attachments(region, holder.policies or (), f"{field_path}.policies")
+            _check_tags(holder.tags or {}, f"{field_path}.tags")
             if holder.boundary is not None:
-                _check_reference(region, holder.boundary, f"{place}.boundary")
+                _check_reference(region, holder.boundary, f"{field_path}.boundary")
     for user, count in Counter(name for one in region.groups for name in one.members).items():
         if count > _GROUPS_PER_USER_MAX:
             raise TopologyError(
@@ -56,25 +56,25 @@ def check_iam(topology: Topology, region: Region, path: str) -> None:
             )
 
 
-def _placed(region: Region, key: str, path: str) -> Iterator[tuple[str, Any]]:
+def _with_paths(region: Region, key: str, path: str) -> Iterator[tuple[str, Any]]:
     for position, record in enumerate(getattr(region, key)):
         yield f"{path}.{key}[{position}]", record
 
 
-def _check_names(sharing: Sequence[Region], region: Region, path: str) -> None:
+def _check_names(regions: Sequence[Region], region: Region, path: str) -> None:
     for key in (*_NAME_LENGTHS, "oidc_providers"):
-        counts = Counter(record.name.lower() for one in sharing for record in getattr(one, key))
+        counts = Counter(record.name.lower() for one in regions for record in getattr(one, key))
         length = _NAME_LENGTHS.get(key)
-        for place, record in _placed(region, key, path):
+        for field_path, record in _with_paths(region, key, path):
             if length and not (_NAME.fullmatch(record.name) and len(record.name) <= length):
                 raise TopologyError(
-                    f"{place}.name",
+                    f"{field_path}.name",
                     f"{record.name!r} is not a valid name (use 1 to {length} letters, digits and "
                     "_+=,.@-)",
                 )
             if counts[record.name.lower()] > 1:
                 raise TopologyError(
-                    f"{place}.{'name' if length else 'url'}",
+                    f"{field_path}.{'name' if length else 'url'}",
                     f"{record.name!r} is declared twice. Declare it only once. Names are "
                     "case-insensitive, and replicating regions share their IAM resources.",
                 )
@@ -176,8 +176,12 @@ def _check_list(items: Sequence[str], count_max: int | None, path: str) -> None:
 def _check_tags(tags: Mapping[str, str], path: str, count_max: int = _TAGS_MAX) -> None:
     _check_list([key.lower() for key in tags], count_max, path)
     for key, value in tags.items():
-        fits = 0 < len(key) <= _TAG_KEY_MAX and len(value) <= _TAG_VALUE_MAX
-        if not fits or not _TAG.fullmatch(key + value) or key.lower().startswith("aws:"):
+        is_within_limits = 0 < len(key) <= _TAG_KEY_MAX and len(value) <= _TAG_VALUE_MAX
+        if (
+            not is_within_limits
+            or not _TAG.fullmatch(key + value)
+            or key.lower().startswith("aws:")
+        ):
             raise TopologyError(
                 f"{path}.{key}",
                 f"this is not a valid tag. The key must have 1 to {_TAG_KEY_MAX} characters and "

@@ -82,7 +82,7 @@ class Host:
     runtime: str | None = None
 
     @property
-    def address_of_region(self) -> str:
+    def internal_address(self) -> str:
         """The address at which the other nodes of its region reach the host."""
         return self.private_address or self.address
 
@@ -107,7 +107,7 @@ class Node:
     console_port: int | None = None
 
     @property
-    def port_for_regions(self) -> int:
+    def replication_port(self) -> int:
         """The port for replication between regions.
 
         The default skips the cluster ports, so it stays the same when a single server grows into a
@@ -223,7 +223,7 @@ class Region:
         return any((self.buckets, self.users, *iam))
 
     @property
-    def has_members(self) -> bool:
+    def is_cluster(self) -> bool:
         """Whether the declared nodes form a cluster."""
         return len(self.nodes) > 1
 
@@ -290,12 +290,12 @@ class Topology:
         """Whether there are regions in Kubernetes."""
         return any(region.kubernetes is not None for region in self.regions)
 
-    def names_of(self, node: Node) -> list[str]:
+    def certificate_names_of(self, node: Node) -> list[str]:
         """Return the addresses for the node's certificate, starting with the public address."""
         if not self.hosts:
             return [self.bind]
         host = self.host_of(node)
-        return list(dict.fromkeys((host.address, host.address_of_region)))
+        return list(dict.fromkeys((host.address, host.internal_address)))
 
     def host_of(self, node: Node) -> Host:
         """The host that `node` runs on."""
@@ -305,7 +305,7 @@ class Topology:
         """Return the host with this name."""
         return next(host for host in self.hosts if host.name == name)
 
-    def regions_from(self, host: str) -> list[Region]:
+    def regions_nearest_first(self, host: str) -> list[Region]:
         """Return all regions, starting with the region that has a node on the given host."""
         return sorted(
             self.regions, key=lambda region: host not in {node.host for node in region.nodes}
@@ -314,10 +314,10 @@ class Topology:
     def is_declared_elsewhere(self, declared: Bucket | User, region: Region) -> bool:
         """Whether a region that replicates with `region` declares the same bucket or user."""
         return self.replicate and any(
-            type(one) is type(declared) and one.name == declared.name
+            type(entry) is type(declared) and entry.name == declared.name
             for other in self.regions
             if other != region
-            for one in (*other.buckets, *other.users)
+            for entry in (*other.buckets, *other.users)
         )
 
     @property

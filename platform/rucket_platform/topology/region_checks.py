@@ -44,25 +44,25 @@ def check_region(region: Region, path: str, *, loopback: bool) -> None:
         )
     check_unique([node.name for node in region.nodes], f"{path}.nodes", "name")
     for position, node in enumerate(region.nodes):
-        _check_node(node, f"{path}.nodes[{position}]", has_members=region.has_members)
+        _check_node(node, f"{path}.nodes[{position}]", is_cluster=region.is_cluster)
     if region.credentials is not None:
         _check_credentials(region.credentials, f"{path}.credentials", loopback=loopback)
     check_settings(region, path)
     _check_buckets(region, path)
 
 
-def _check_node(node: Node, path: str, *, has_members: bool) -> None:
+def _check_node(node: Node, path: str, *, is_cluster: bool) -> None:
     check_name(node.name, f"{path}.name")
     check_port(node.port, f"{path}.port")
     check_port(node.metrics_port, f"{path}.metrics_port")
     if node.console_port is not None:
         check_port(node.console_port, f"{path}.console_port")
-    if node.cluster_port is not None and not has_members:
+    if node.cluster_port is not None and not is_cluster:
         raise TopologyError(
             f"{path}.cluster_port",
             "this field applies only to a region that has several nodes. Remove it.",
         )
-    if has_members and not 1 <= node.cluster_ports[0] < PORT_MAX:
+    if is_cluster and not 1 <= node.cluster_ports[0] < PORT_MAX:
         raise TopologyError(
             f"{path}.cluster_port",
             f"{node.cluster_ports[0]} is not a port from 1 to {PORT_MAX - 1}. The cluster also "
@@ -82,10 +82,10 @@ def _check_devices(node: Node, path: str) -> None:
         )
     directories: list[PurePosixPath] = []
     for position, device in enumerate(node.devices):
-        place = f"{path}[{position}].path"
+        field_path = f"{path}[{position}].path"
         if not device.path:
-            raise TopologyError(place, "the value must not be empty")
-        check_path(device.path, place)
+            raise TopologyError(field_path, "the value must not be empty")
+        check_path(device.path, field_path)
         if node.host is None and device != Device(device.path):
             raise TopologyError(
                 f"{path}[{position}]",
@@ -100,7 +100,8 @@ def _check_devices(node: Node, path: str) -> None:
         for index, other in enumerate(directories):
             if directory.is_relative_to(other) or other.is_relative_to(directory):
                 raise TopologyError(
-                    place, f"{device.path!r} overlaps {path}[{index}]. Use separate directories."
+                    field_path,
+                    f"{device.path!r} overlaps {path}[{index}]. Use separate directories.",
                 )
         directories.append(directory)
     if all(device.draining or device.weight == 0 for device in node.devices):
@@ -137,12 +138,12 @@ def _check_buckets(region: Region, path: str) -> None:
                 "bucket encryption needs an encryption key. Set "
                 "settings.storage.encryption.master_key.",
             )
-        for place, name in _references(bucket.settings, f"{path}.buckets[{position}]"):
+        for field_path, name in _references(bucket.settings, f"{path}.buckets[{position}]"):
             if name not in {user.name for user in region.users}:
-                raise TopologyError(place, f"the user {name!r} is not declared in this region")
+                raise TopologyError(field_path, f"the user {name!r} is not declared in this region")
             if any(user.name == name and user.is_iam for user in region.users):
                 raise TopologyError(
-                    place,
+                    field_path,
                     f"a bucket's settings cannot refer to {name!r}, because that user is an IAM "
                     "user or has a `policy`. Grant the access in an IAM policy instead.",
                 )

@@ -39,15 +39,15 @@ def settings_in(region: Region, path: str) -> Iterator[tuple[str, str, str, Sett
 
 def check_settings(region: Region, path: str) -> None:
     """Check the settings of a region and of its nodes."""
-    for place, section, key, value in settings_in(region, path):
+    for field_path, section, key, value in settings_in(region, path):
         if section == "server" and key in ("tls_cert", "tls_key"):
             raise TopologyError(
-                place,
+                field_path,
                 "this setting is controlled by the stack's top-level `tls` field. Configure TLS "
                 "there.",
             )
         if key.endswith("_file") or (section, key) == ("backup", "target"):
-            check_path(str(value), place)
+            check_path(str(value), field_path)
     for position, node in enumerate(region.nodes):
         _check_node_settings(region, node, f"{path}.nodes[{position}]")
         _check_audit_file(region, node, path)
@@ -76,8 +76,8 @@ def _check_node_settings(region: Region, node: Node, path: str) -> None:
                     f"{path}.settings.{section}.{key}",
                     "this setting must be the same on all nodes. Move it to the region's settings.",
                 )
-    first, *others = node.devices
-    is_plain = not others and first == Device(first.path, allow_root_disk=first.allow_root_disk)
+    first, *additional = node.devices
+    is_plain = not additional and first == Device(first.path, allow_root_disk=first.allow_root_disk)
     if not is_plain and "devices" in region.settings_of(node).get("storage", {}):
         raise TopologyError(
             f"{path}.devices",

@@ -20,7 +20,7 @@ if TYPE_CHECKING:
     from rucket_platform.topology.model import SettingValue, Topology
 
 _PATHS = (("storage", "devices"), ("storage.encryption", "key_file"))
-_SECTIONS_OF_SECRET_URLS = ("audit", "events")
+_SECRET_URL_SECTIONS = ("audit", "events")
 
 
 def check_containers(topology: Topology) -> None:
@@ -34,17 +34,17 @@ def check_containers(topology: Topology) -> None:
                 "cannot restrict them to local clients. Omit `credentials` to generate random "
                 "credentials.",
             )
-        for place, section, key, value in settings_in(region, path):
+        for field_path, section, key, value in settings_in(region, path):
             tables = value if isinstance(value, list) else []
-            names_file = any(
+            references_file = any(
                 name.endswith("_file") or name == "client_cert"
                 for table in tables
                 if isinstance(table, dict)
                 for name in table
             )
-            if (section, key) in _PATHS or names_file:
+            if (section, key) in _PATHS or references_file:
                 raise TopologyError(
-                    place,
+                    field_path,
                     "this setting refers to a file on this machine, which containers cannot "
                     "access. Run this region's nodes as processes.",
                 )
@@ -77,7 +77,7 @@ def check_kubernetes(topology: Topology) -> None:
             )
         for section, settings in region.settings.items():
             for key in sorted(settings.keys() & set(SECRET_SETTINGS)):
-                if key == "url" and section not in _SECTIONS_OF_SECRET_URLS:
+                if key == "url" and section not in _SECRET_URL_SECTIONS:
                     continue
                 raise TopologyError(
                     f"{path}.settings.{section}.{key}",

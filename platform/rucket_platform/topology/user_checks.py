@@ -19,22 +19,22 @@ def check_users(topology: Topology, region: Region, path: str) -> None:
     """Check the users of one region."""
     check_unique([user.name for user in region.users], f"{path}.users", "name")
     for position, user in enumerate(region.users):
-        place = f"{path}.users[{position}]"
+        field_path = f"{path}.users[{position}]"
         if not user.name:
-            raise TopologyError(f"{place}.name", "the value must not be empty")
+            raise TopologyError(f"{field_path}.name", "the value must not be empty")
         if user.access_keys < 0:
-            raise TopologyError(f"{place}.access_keys", "the value must be 0 or more")
+            raise TopologyError(f"{field_path}.access_keys", "the value must be 0 or more")
         if user.is_iam:
-            _check_iam_user(user, place, _sharing_users(topology, region))
+            _check_iam_user(user, field_path, _shared_users(topology, region))
             continue
         for key in ("policies", "boundary", "tags"):
             if getattr(user, key) is not None:
                 raise TopologyError(
-                    f"{place}.{key}", "this field is only for IAM users. Set `iam: true`."
+                    f"{field_path}.{key}", "this field is only for IAM users. Set `iam: true`."
                 )
 
 
-def _sharing_users(topology: Topology, region: Region) -> list[User]:
+def _shared_users(topology: Topology, region: Region) -> list[User]:
     regions = topology.regions if topology.replicate else (region,)
     return [user for one in regions for user in one.users]
 

@@ -27,7 +27,7 @@ from rucket_platform.topology.value_checks import (
 if TYPE_CHECKING:
     from rucket_platform.topology.model import Topology
 
-_CERTIFIED_NAME = re.compile(r"(\*\.)?[A-Za-z0-9:][A-Za-z0-9.:_-]*")
+_CERTIFICATE_NAME = re.compile(r"(\*\.)?[A-Za-z0-9:][A-Za-z0-9.:_-]*")
 _GEO_SETTINGS = ("regions", "bind", "secret")
 
 
@@ -80,9 +80,11 @@ def _check_replication(topology: Topology) -> None:
                 "replicating regions must have the same root credentials. Omit them to generate "
                 "random credentials.",
             )
-        for place, section, key, _ in settings_in(region, path):
+        for field_path, section, key, _ in settings_in(region, path):
             if section == "geo" and key in _GEO_SETTINGS:
-                raise TopologyError(place, "this setting is controlled by `replicate`. Remove it.")
+                raise TopologyError(
+                    field_path, "this setting is controlled by `replicate`. Remove it."
+                )
 
 
 def _check_endpoint(topology: Topology) -> None:
@@ -131,7 +133,7 @@ def _check_tls(topology: Topology) -> None:
             "this field cannot be set if you supply your own certificate. Remove this field.",
         )
     for position, name in enumerate(tls.names):
-        if not _CERTIFIED_NAME.fullmatch(name):
+        if not _CERTIFICATE_NAME.fullmatch(name):
             raise TopologyError(
                 f"tls.names[{position}]", f"{name!r} is not an IP address or a host name"
             )

@@ -13,8 +13,8 @@ from rucket.cli.admin.options import (
     Format,
     FormatOption,
     connect,
-    end_with_json,
-    moment,
+    exit_if_json,
+    format_timestamp,
     pages,
     print_table,
 )
@@ -41,7 +41,7 @@ def list_buckets(
     """List all buckets with their owners, object counts and sizes."""
     responses = pages(connect(endpoint, config), "buckets")
     buckets = [each for response in responses for each in response["buckets"]]
-    end_with_json({"buckets": buckets}, output)
+    exit_if_json({"buckets": buckets}, output)
     columns: dict[str, Column] = {
         "BUCKET": "name",
         "OWNER": lambda each: each["owner"] or f"(deleted: {each['owner_id'][:16]})",
@@ -74,10 +74,10 @@ def status(
 ) -> None:
     """Show the replication progress of each target and the objects that it has rejected."""
     response = connect(endpoint, config).request("GET", "replication", bucket)
-    end_with_json(response, output)
+    exit_if_json(response, output)
     columns: dict[str, Column] = {
         "TARGET": lambda target: target["target"] or "this server",
-        "UP TO": lambda target: moment(target["done_until_ms"]),
+        "UP TO": lambda target: format_timestamp(target["done_until_ms"]),
         "COMPARING": lambda target: "yes" if target["is_comparing"] else "no",
         "REFUSED": lambda target: len(target["failures"]),
     }
@@ -89,7 +89,7 @@ def status(
             "KEY": "key",
             "VERSION": "version_id",
             "TARGET BUCKET": "bucket",
-            "SINCE": lambda failure: moment(failure["failed_ms"]),
+            "SINCE": lambda failure: format_timestamp(failure["failed_ms"]),
             "REASON": "reason",
         }
         print_table(failures, columns)
@@ -113,7 +113,7 @@ def retry(
     response = connect(endpoint, config).request(
         "POST", "replication", bucket, "retry", body={"all": compare_all}
     )
-    end_with_json(response, output)
+    exit_if_json(response, output)
     targets = ", ".join(target or "this server" for target in response["targets"])
     typer.echo(
         f"retry requested for: {targets}"

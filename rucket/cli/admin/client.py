@@ -33,7 +33,7 @@ if TYPE_CHECKING:
 
     from rucket.ports.clock import Clock
 
-SURVEY_TIMEOUT_S: Final = 6 * 60 * 60.0
+FULL_SCAN_TIMEOUT_S: Final = 6 * 60 * 60.0
 """The timeout for requests that examine every blob of a cluster."""
 
 TIMEOUT_S: Final = 60.0
@@ -41,7 +41,7 @@ TIMEOUT_S: Final = 60.0
 server can report the actual error.
 """
 
-CONNECT_S: Final = 10.0
+CONNECT_TIMEOUT_S: Final = 10.0
 """The connect timeout per address, which is needed because a host that is down sends no reply."""
 
 CLUSTER_PREFIX: Final = "/_cluster"
@@ -54,9 +54,11 @@ class AdminClient:
 
     Args:
         clock: provides the timestamp for request signatures.
-        trust: the TLS context that verifies the server. If None, the certificate must be signed by
-            a CA in SSL_CERT_FILE or SSL_CERT_DIR, or by a public CA if neither variable is set.
-        note: a hint that is appended to errors that a wrong endpoint or key could have caused.
+        tls_context: the TLS context that verifies the server. If None, the certificate must be
+            signed by a CA in SSL_CERT_FILE or SSL_CERT_DIR, or by a public CA if neither variable
+            is set.
+        target_hint: a hint that is appended to errors that a wrong endpoint or key could have
+            caused.
     """
 
     def __init__(
@@ -64,14 +66,14 @@ class AdminClient:
         endpoint: SplitResult,
         credentials: SigningCredentials,
         clock: Clock,
-        trust: ssl.SSLContext | None,
-        note: str = "",
+        tls_context: ssl.SSLContext | None,
+        target_hint: str = "",
     ) -> None:
         self._endpoint = endpoint
         self._credentials = credentials
         self._clock = clock
-        self._trust = trust
-        self._note = note
+        self._tls_context = tls_context
+        self._target_hint = target_hint
 
     def request(
         self,
@@ -107,8 +109,8 @@ class AdminClient:
         request = SignedRequest(method, raw_path, raw_query, headers)
         try:
             return _json(self._open(request, content, self._credentials, timeout_s)[1])
-        except HTTPError as refusal:
-            raise _refused(refusal, self._note) from None
+        except HTTPError as http_error:
+            raise _to_operating_error(http_error, self._target_hint) from None
 
     @property
     def credentials(self) -> SigningCredentials:
@@ -127,9 +129,9 @@ class AdminClient:
         """
         try:
             return self._open(request, content, credentials, None)
-        except HTTPError as refusal:
-            with refusal:
-                return refusal.code, refusal.read()
+        except HTTPError as http_error:
+            with http_error:
+                return http_error.code, http_error.read()
 
     def _open(
         self,
@@ -155,7 +157,7 @@ class AdminClient:
         )
         # Ignore the environment's proxy settings for a local server.
         proxies = ProxyHandler({} if is_loopback(self._endpoint) else None)
-        opener = build_opener(proxies, _HttpHandler, _HttpsHandler(self._trust), _NoRedirects)
+        opener = build_opener(proxies, _HttpHandler, _HttpsHandler(self._tls_context), _NoRedirects)
         timeout_s = timeout_s or TIMEOUT_S
         try:
             with opener.open(request, timeout=timeout_s) as response:
@@ -179,7 +181,7 @@ class AdminClient:
             raise OperatingError(
                 f"no response from {url}: {reason}. Check that a server is running there "
                 "(`rucket serve`), or choose another server with -e"
-                + (f". {self._note}" if self._note else "")
+                + (f". {self._target_hint}" if self._target_hint else "")
             ) from error
 
 
@@ -188,7 +190,7 @@ class _Connection(HTTPConnection):
 
     @override
     def connect(self) -> None:
-        response_timeout_s, self.timeout = self.timeout, CONNECT_S
+        response_timeout_s, self.timeout = self.timeout, CONNECT_TIMEOUT_S
         super().connect()
         self.sock.settimeout(response_timeout_s)
 
@@ -204,13 +206,13 @@ class _HttpHandler(HTTPHandler):
 
 
 class _HttpsHandler(HTTPSHandler):
-    def __init__(self, trust: ssl.SSLContext | None) -> None:
+    def __init__(self, tls_context: ssl.SSLContext | None) -> None:
         super().__init__()
-        self._trust = trust
+        self._tls_context = tls_context
 
     @override
     def https_open(self, req: Request) -> HTTPResponse:
-        return self.do_open(_TlsConnection, req, context=self._trust)
+        return self.do_open(_TlsConnection, req, context=self._tls_context)
 
 
 class _NoRedirects(HTTPRedirectHandler):
@@ -229,9 +231,9 @@ def _json(data: bytes) -> Any:
         return None
 
 
-def _refused(refusal: HTTPError, note: str) -> OperatingError:
-    with refusal:
-        body = refusal.read()
+def _to_operating_error(http_error: HTTPError, target_hint: str) -> OperatingError:
+    with http_error:
+        body = http_error.read()
     if (s3_error := _S3_ERROR.search(body.decode(errors="replace"))) is not None:
         return OperatingError(f"refused: {html.unescape(s3_error[2])} ({s3_error[1]})")
     content = _json(body)
@@ -239,16 +241,16 @@ def _refused(refusal: HTTPError, note: str) -> OperatingError:
         case {"error": {"code": str(code), "message": str(message)}}:
             pass
         case _:
-            code, message = f"HTTP {refusal.code}", refusal.reason
+            code, message = f"HTTP {http_error.code}", http_error.reason
     hint = ""
-    if refusal.code == HTTPStatus.FORBIDDEN:
+    if http_error.code == HTTPStatus.FORBIDDEN:
         hint = (
             ". This command requires the root user's key, or a key whose policy allows this "
             "admin action: set RUCKET_ACCESS_KEY and RUCKET_SECRET_KEY"
         )
     # Plain HTTP sent to a TLS port is answered with 400.
-    if note and refusal.code in {HTTPStatus.BAD_REQUEST, HTTPStatus.FORBIDDEN}:
-        hint += f". {note}"
+    if target_hint and http_error.code in {HTTPStatus.BAD_REQUEST, HTTPStatus.FORBIDDEN}:
+        hint += f". {target_hint}"
     return OperatingError(f"refused: {message} ({code}){hint}")
 
 

@@ -13,7 +13,7 @@ from rucket.cli.admin.options import (
     Format,
     FormatOption,
     connect,
-    end_with_json,
+    exit_if_json,
     pages,
     print_json,
     print_table,
@@ -59,7 +59,7 @@ def list_devices(
 ) -> None:
     """List the devices of a server with their state, used space and free space."""
     response = connect(endpoint, config).request("GET", "devices")
-    end_with_json(response, output)
+    exit_if_json(response, output)
     columns: dict[str, Column] = {
         "DEVICE": "number",
         "STATE": "state",
@@ -90,9 +90,9 @@ def forget(
     client = connect(endpoint, config)
     number = _number_of(client, name)
     lost: list[dict[str, Any]] = []
-    others_have_copies = False
+    peers_have_replicas = False
     for response in pages(client, "devices", str(number), "losses"):
-        others_have_copies = response["others_have_copies"]
+        peers_have_replicas = response["others_have_copies"]
         lost += response["objects"]
         if output is Format.TEXT:
             for each in response["objects"]:
@@ -102,9 +102,9 @@ def forget(
     if output is Format.JSON:
         print_json({"device": number, "is_forgotten": yes, "lost": lost})
     else:
-        what = f"{len(lost)} objects are lost" if not others_have_copies else "nothing is lost"
-        reason = "; other nodes have replicas of the device's data" if others_have_copies else ""
-        typer.echo(f"without device {number}, {what}{reason}")
+        losses = f"{len(lost)} objects are lost" if not peers_have_replicas else "nothing is lost"
+        reason = "; other nodes have replicas of the device's data" if peers_have_replicas else ""
+        typer.echo(f"without device {number}, {losses}{reason}")
         typer.echo(
             "the device has been marked as permanently lost: remove it from "
             "storage.devices, or mount another disk in its place"

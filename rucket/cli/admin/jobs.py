@@ -14,8 +14,8 @@ from rucket.cli.admin.options import (
     Format,
     FormatOption,
     connect,
-    end_with_json,
-    moment,
+    exit_if_json,
+    format_timestamp,
     print_table,
 )
 from rucket.cli.command_group import command_group
@@ -62,7 +62,7 @@ def pause(
 
     The job finishes its current step first. Pausing repair leaves objects under-replicated.
     """
-    _switch(name, endpoint, config, output, is_paused=True)
+    _set_paused(name, endpoint, config, output, is_paused=True)
 
 
 @app.command()
@@ -73,7 +73,7 @@ def resume(
     output: FormatOption = Format.TEXT,
 ) -> None:
     """Resume a paused job on all nodes."""
-    _switch(name, endpoint, config, output, is_paused=False)
+    _set_paused(name, endpoint, config, output, is_paused=False)
 
 
 @app.command()
@@ -83,17 +83,17 @@ def start(name: NameArgument, endpoint: EndpointOption = None, config: ConfigOpt
     typer.echo(f"job {name} will start within seconds")
 
 
-def _switch(
+def _set_paused(
     name: str, endpoint: str | None, config: ConfigOption, output: Format, *, is_paused: bool
 ) -> None:
     body = {"paused": is_paused}
     response = connect(endpoint, config).request("POST", "jobs", name, body=body)
-    end_with_json(response, output)
+    exit_if_json(response, output)
     typer.echo(f"job {name} is paused" if is_paused else f"job {name} has resumed")
 
 
 def _print(response: dict[str, Any], output: Format) -> None:
-    end_with_json(response, output)
+    exit_if_json(response, output)
     rows = [
         {**each, "node": node, "title": f"{each['name']} {each['part']}".rstrip()}
         for node, jobs in response["nodes"].items()
@@ -104,9 +104,9 @@ def _print(response: dict[str, Any], output: Format) -> None:
         "JOB": "title",
         "NODE": "node",
         "STATE": "state",
-        "DONE": _done,
-        "LAST SUCCESS": lambda each: moment(each["last_success_ms"]),
-        "NEXT RUN": lambda each: moment(each["next_run_ms"]),
+        "DONE": _format_progress,
+        "LAST SUCCESS": lambda each: format_timestamp(each["last_success_ms"]),
+        "NEXT RUN": lambda each: format_timestamp(each["next_run_ms"]),
         "LAST ERROR": "last_error",
     }
     print_table(sorted(rows, key=itemgetter("title", "node")), columns)
@@ -119,7 +119,7 @@ def _print(response: dict[str, Any], output: Format) -> None:
             )
 
 
-def _done(job: dict[str, Any]) -> str:
+def _format_progress(job: dict[str, Any]) -> str:
     if job["progress"] is not None:
         return f"{job['progress']:.0%}"
     return f"{job['done_count']:,} {job['unit']}" if job["unit"] else ""

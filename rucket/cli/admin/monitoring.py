@@ -13,8 +13,8 @@ from rucket.cli.admin.options import (
     Format,
     FormatOption,
     connect,
-    end_with_json,
-    moment,
+    exit_if_json,
+    format_timestamp,
     print_fields,
     print_json,
     print_table,
@@ -34,7 +34,7 @@ def status(
 ) -> None:
     """Show the state, load and disk usage of all nodes, and the lag of other regions."""
     overview = connect(endpoint, config).request("GET", "overview")
-    end_with_json(overview, output)
+    exit_if_json(overview, output)
     lags = [f"{each['name']} {each['lag_s']:.0f} s" for each in overview["regions"]]
     print_fields(
         {
@@ -88,7 +88,7 @@ def problems(
 
 def _print_problem(problem: dict[str, Any]) -> None:
     label = problem["severity"] if problem["is_confirmed"] else "pending"
-    since = f", since {moment(problem['since_ms'])}" if problem["since_ms"] else ""
+    since = f", since {format_timestamp(problem['since_ms'])}" if problem["since_ms"] else ""
     typer.echo(f"{label.upper()}: {problem['summary']} ({problem['name']}{since})")
     typer.echo(f"  {problem['description']}")
     for number, step in enumerate(problem["runbook"]["steps"], 1):
@@ -112,9 +112,9 @@ def history(
     """Show the recorded requests, errors, latency and disk usage."""
     query = {"range": time_range, "node": node or ""}
     response = connect(endpoint, config).request("GET", "history", query=query)
-    end_with_json(response, output)
+    exit_if_json(response, output)
     rows = [
-        {"time": moment(time_s * 1000)}
+        {"time": format_timestamp(time_s * 1000)}
         | {name: each[i] for name, each in response["series"].items()}
         for i, time_s in enumerate(response["times"])
     ]

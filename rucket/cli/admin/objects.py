@@ -13,10 +13,10 @@ from rucket.cli.admin.options import (
     Format,
     FormatOption,
     connect,
-    end_with_json,
-    given,
+    exit_if_json,
     print_fields,
     print_json,
+    without_none,
 )
 from rucket.cli.command_group import command_group
 from rucket.model.errors import ConfigurationError, OperatingError
@@ -37,7 +37,7 @@ _FAILURES_SHOWN_MAX: Final = 20
 
 app = command_group("objects", "Count, delete or share the objects in a bucket.", epilog=_EPILOG)
 
-PlaceArgument: TypeAlias = Annotated[
+BucketPrefixArgument: TypeAlias = Annotated[
     str, typer.Argument(metavar="BUCKET[/PREFIX]", help="A bucket, or a prefix in a bucket.")
 ]
 VersionsOption: TypeAlias = Annotated[
@@ -47,7 +47,7 @@ VersionsOption: TypeAlias = Annotated[
 
 @app.command()
 def usage(
-    place: PlaceArgument,
+    place: BucketPrefixArgument,
     *,
     all_versions: VersionsOption = False,
     endpoint: EndpointOption = None,
@@ -56,7 +56,7 @@ def usage(
 ) -> None:
     """Show the number and size of the objects in a bucket or under a prefix."""
     totals, _ = _count(connect(endpoint, config), place, all_versions=all_versions)
-    end_with_json(totals, output)
+    exit_if_json(totals, output)
     fields = {"objects": totals["object_count"], "bytes": totals["size_bytes"]}
     if all_versions:
         fields["noncurrent versions"] = totals["noncurrent_count"]
@@ -67,7 +67,7 @@ def usage(
 
 @app.command()
 def empty(
-    place: PlaceArgument,
+    place: BucketPrefixArgument,
     *,
     all_versions: VersionsOption = False,
     yes: Annotated[bool, typer.Option("--yes", help="Do not ask for confirmation.")] = False,
@@ -83,9 +83,9 @@ def empty(
     found, token = _count(client, place, all_versions=all_versions)
     count = found["object_count"] + found["noncurrent_count"] + found["delete_marker_count"]
     size_bytes = found["size_bytes"] + found["noncurrent_size_bytes"]
-    what = "versions and delete markers" if all_versions else "objects"
-    question = f"Delete {count} {what} ({size_bytes} bytes) from {place}?"
-    if count and not yes and not typer.confirm(question, err=True):
+    noun = "versions and delete markers" if all_versions else "objects"
+    prompt = f"Delete {count} {noun} ({size_bytes} bytes) from {place}?"
+    if count and not yes and not typer.confirm(prompt, err=True):
         raise OperatingError("nothing was deleted")
     totals: Counter[str] = Counter()
     failures: list[dict[str, Any]] = []
@@ -99,12 +99,12 @@ def empty(
     if output is Format.JSON:
         print_json({**totals, "failures": failures})
     else:
-        typer.echo(f"Deleted {totals['deleted_count']} and kept {totals['kept_count']} {what}.")
+        typer.echo(f"Deleted {totals['deleted_count']} and kept {totals['kept_count']} {noun}.")
         for failure in failures:
             typer.echo(f"{failure['key']!r}: {failure['message']} ({failure['code']})", err=True)
     if totals["failed_count"]:
         raise OperatingError(
-            f"{totals['failed_count']} {what} could not be deleted. Check their locks and your "
+            f"{totals['failed_count']} {noun} could not be deleted. Check their locks and your "
             "permissions, and run the command again"
         )
 
@@ -128,34 +128,36 @@ def share(
         raise ConfigurationError(
             f"{place} does not include an object key. Specify the object as BUCKET/KEY"
         )
-    query = {"x-rucket-share": "", "expires": str(expires), **given(versionId=version_id)}
+    query = {"x-rucket-share": "", "expires": str(expires), **without_none(versionId=version_id)}
     link = connect(endpoint, config).request("POST", bucket, key, prefix="", query=query)
-    end_with_json(link, output)
+    exit_if_json(link, output)
     typer.echo(link["url"])
 
 
-def _count(client: AdminClient, place: str, *, all_versions: bool) -> tuple[Counter[str], str]:
+def _count(client: AdminClient, path: str, *, all_versions: bool) -> tuple[Counter[str], str]:
     """Returns the totals of a prefix, and the token that deletes only what was counted."""
     totals: Counter[str] = Counter()
     token = ""
-    for step in _steps(client, "x-rucket-usage", place, None, all_versions=all_versions):
+    for step in _steps(client, "x-rucket-usage", path, None, all_versions=all_versions):
         totals.update(_numbers(step))
         token = step["empty_token"]
     return totals, token
 
 
 def _steps(
-    client: AdminClient, operation: str, place: str, token: str | None, *, all_versions: bool
+    client: AdminClient, operation: str, path: str, token: str | None, *, all_versions: bool
 ) -> Iterator[dict[str, Any]]:
-    bucket, _, prefix = place.partition("/")
+    bucket, _, prefix = path.partition("/")
     if not bucket:
         raise ConfigurationError(
-            f"{place!r} does not include a bucket name. Specify BUCKET or BUCKET/PREFIX"
+            f"{path!r} does not include a bucket name. Specify BUCKET or BUCKET/PREFIX"
         )
     method = "GET" if operation == "x-rucket-usage" else "POST"
     query = {operation: "", "prefix": prefix, "all-versions": str(all_versions).lower()}
     while True:
-        step = client.request(method, bucket, prefix="", query={**query, **given(token=token)})
+        step = client.request(
+            method, bucket, prefix="", query={**query, **without_none(token=token)}
+        )
         yield step
         token = step["next_token"]
         if token is None:

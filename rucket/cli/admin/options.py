@@ -70,12 +70,12 @@ def connect(endpoint: str | None, config: Path | None) -> AdminClient:
     return open_admin_client(endpoint, config, SystemClock())
 
 
-def read_secret(wanted: bool) -> dict[str, str]:  # noqa: FBT001 -- a CLI flag
+def read_secret(is_requested: bool) -> dict[str, str]:  # noqa: FBT001 -- a CLI flag
     """Reads a secret key from standard input and returns it as a request field.
 
-    If `wanted` is false, reads nothing and returns an empty dictionary.
+    If `is_requested` is false, reads nothing and returns an empty dictionary.
     """
-    if not wanted:
+    if not is_requested:
         return {}
     secret = typer.get_text_stream("stdin").readline().rstrip("\r\n")
     if not secret:
@@ -83,7 +83,7 @@ def read_secret(wanted: bool) -> dict[str, str]:  # noqa: FBT001 -- a CLI flag
     return {"secret_access_key": secret}
 
 
-def given(**fields: str | None) -> dict[str, Any]:
+def without_none(**fields: str | None) -> dict[str, Any]:
     """Returns the fields that are not None."""
     return {name: value for name, value in fields.items() if value is not None}
 
@@ -112,7 +112,7 @@ def pages(
         seen.add(after)
 
 
-def moment(milliseconds: int | None) -> str:
+def format_timestamp(milliseconds: int | None) -> str:
     """Formats a timestamp for a table. Returns an empty string for None."""
     if milliseconds is None:
         return ""
@@ -124,7 +124,7 @@ def print_json(response: object) -> None:
     typer.echo(json.dumps(response, indent=2, ensure_ascii=False))
 
 
-def end_with_json(response: object, output: Format) -> None:
+def exit_if_json(response: object, output: Format) -> None:
     """If the output format is JSON, prints the response and exits the command."""
     if output is Format.JSON:
         print_json(response)

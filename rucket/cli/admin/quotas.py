@@ -13,12 +13,12 @@ from rucket.cli.admin.options import (
     Format,
     FormatOption,
     connect,
-    end_with_json,
+    exit_if_json,
     pages,
     print_table,
 )
 from rucket.cli.command_group import command_group
-from rucket.config.units import amount
+from rucket.config.units import parse_quantity
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -62,13 +62,15 @@ def set_quota(
     """
     limits: dict[str, int | None] = {}
     if size is not None:
-        limits["max_bytes"] = _limit("--size", amount("size_bytes", size), "a size such as 500GiB")
+        limits["max_bytes"] = _limit(
+            "--size", parse_quantity("size_bytes", size), "a size such as 500GiB"
+        )
     if objects is not None:
         limits["max_objects"] = _limit("--objects", objects, "a whole number")
     if not limits:
         raise typer.BadParameter("specify --size, --objects or both")
     response = connect(endpoint, config).request("PUT", "buckets", bucket, "quota", body=limits)
-    end_with_json(response, output)
+    exit_if_json(response, output)
     _print([response])
 
 
@@ -81,7 +83,7 @@ def show(
 ) -> None:
     """Show the limits and the usage of a bucket."""
     response = connect(endpoint, config).request("GET", "buckets", bucket, "quota")
-    end_with_json(response, output)
+    exit_if_json(response, output)
     _print([response])
 
 
@@ -95,7 +97,7 @@ def list_quotas(
     quotas = [
         each for page in pages(connect(endpoint, config), "quotas") for each in page["quotas"]
     ]
-    end_with_json({"quotas": quotas}, output)
+    exit_if_json({"quotas": quotas}, output)
     _print(quotas)
 
 

@@ -18,15 +18,15 @@ from rucket.cli.admin.options import (
     FormatOption,
     SecretOption,
     connect,
-    end_with_json,
-    given,
+    exit_if_json,
     pages,
     print_fields,
     print_table,
     read_secret,
+    without_none,
 )
 from rucket.cli.command_group import command_group
-from rucket.config.units import amount
+from rucket.config.units import parse_quantity
 from rucket.runtime.system import SystemClock
 
 app = command_group(
@@ -87,7 +87,7 @@ def create_key(
 
     Only administrators can choose the ID and the secret.
     """
-    body = given(user=user, name=name, description=description, access_key_id=access_key_id)
+    body = without_none(user=user, name=name, description=description, access_key_id=access_key_id)
     body |= _restrictions(policy, expires) | read_secret(secret_from_stdin)
     _print_key(connect(endpoint, config).request("POST", _PATH, body=body), output)
     typer.echo("Save the secret now: it can't be shown again.", err=True)
@@ -105,10 +105,10 @@ def list_keys(
     """List service keys."""
     if of_all and user:
         raise typer.BadParameter("pass either --user or --all, but not both")
-    query = given(user=user, all="true" if of_all else None)
+    query = without_none(user=user, all="true" if of_all else None)
     found = pages(connect(endpoint, config), _PATH, query=query)
     keys = [key for page in found for key in page["service_keys"]]
-    end_with_json({"service_keys": keys}, output)
+    exit_if_json({"service_keys": keys}, output)
     columns: dict[str, Column] = {
         "ACCESS KEY": "access_key_id",
         "USER": "user",
@@ -155,7 +155,7 @@ def update_key(
     """Change a service key. Only administrators can change the secret."""
     if no_policy and policy:
         raise typer.BadParameter("pass either --policy or --no-policy, but not both")
-    body = given(name=name, description=description) | _restrictions(policy, expires)
+    body = without_none(name=name, description=description) | _restrictions(policy, expires)
     body |= read_secret(secret_from_stdin) | ({"policy": None} if no_policy else {})
     if not body:
         raise typer.BadParameter("nothing to change: pass at least one option")
@@ -201,7 +201,7 @@ def _restrictions(policy: Path | None, expires: str | None) -> dict[str, Any]:
 
 def _expiration(text: str) -> datetime:
     try:
-        if isinstance(duration_s := amount("duration_s", text), int | float):
+        if isinstance(duration_s := parse_quantity("duration_s", text), int | float):
             return datetime.fromtimestamp(SystemClock().wall_ms() // 1000 + duration_s, UTC)
         time = datetime.fromisoformat(text)
         return time if time.tzinfo else time.replace(tzinfo=UTC)
@@ -213,7 +213,7 @@ def _expiration(text: str) -> datetime:
 
 
 def _print_key(key: dict[str, Any], output: Format) -> None:
-    end_with_json(key, output)
+    exit_if_json(key, output)
     print_fields(
         {
             "access key": key["access_key_id"],

@@ -12,8 +12,8 @@ from rucket.cli.admin.options import (
     Format,
     FormatOption,
     connect,
-    end_with_json,
-    given,
+    exit_if_json,
+    without_none,
 )
 from rucket.cli.command_group import command_group
 
@@ -59,9 +59,9 @@ def revoke(
     output: FormatOption = Format.TEXT,
 ) -> None:
     """End existing sessions. New sessions can still be started."""
-    selection = given(
+    selection = without_none(
         access_key_id=access_key_id, user=user, role_arn=role_arn, issuer=issuer, subject=subject
     )
     response = connect(endpoint, config).request("POST", "sessions", "revoke", body=selection)
-    end_with_json(response, output)
+    exit_if_json(response, output)
     typer.echo("The matching sessions are revoked.")

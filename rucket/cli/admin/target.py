@@ -58,8 +58,8 @@ def open_admin_client(endpoint: str | None, config: Path | None, clock: Clock) -
                 "root user's credentials and specify the server with --endpoint"
             ) from error
         url = url or _parse_endpoint(DEFAULT_ENDPOINT)
-        note = f"This machine's settings were not used: {error}"
-        return AdminClient(url, _environment_key() or _default_key(url), clock, None, note)
+        hint = f"This machine's settings were not used: {error}"
+        return AdminClient(url, _environment_key() or _default_key(url), clock, None, hint)
     if url is not None and not _is_address_of(url, settings):
         return AdminClient(url, _environment_key() or _default_key(url), clock, None)
     if settings.auth.has_default_credentials:
@@ -83,13 +83,13 @@ def _local_settings() -> Settings:
 
 def _client_for(settings: Settings, key: SigningCredentials, clock: Clock) -> AdminClient:
     certificate = settings.server.tls_cert
-    trust = None if certificate is None else _trust_certificate(certificate)
-    return AdminClient(_parse_endpoint(settings.server.endpoint), key, clock, trust)
+    tls_context = None if certificate is None else _trust_certificate(certificate)
+    return AdminClient(_parse_endpoint(settings.server.endpoint), key, clock, tls_context)
 
 
 def _is_address_of(url: SplitResult, settings: Settings) -> bool:
-    own = _parse_endpoint(settings.server.endpoint)
-    return (url.scheme, url.hostname, url.port) == (own.scheme, own.hostname, own.port)
+    local = _parse_endpoint(settings.server.endpoint)
+    return (url.scheme, url.hostname, url.port) == (local.scheme, local.hostname, local.port)
 
 
 def _parse_endpoint(text: str) -> SplitResult:

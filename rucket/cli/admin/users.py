@@ -16,13 +16,13 @@ from rucket.cli.admin.options import (
     SecretOption,
     UserArgument,
     connect,
-    end_with_json,
-    given,
+    exit_if_json,
     print_fields,
     print_json,
     print_new_access_key,
     print_table,
     read_secret,
+    without_none,
 )
 from rucket.cli.command_group import command_group
 
@@ -38,7 +38,7 @@ def list_users(
 ) -> None:
     """List all users, starting with the users in the configuration file."""
     response = connect(endpoint, config).request("GET", "users")
-    end_with_json(response, output)
+    exit_if_json(response, output)
     columns: dict[str, Column] = {
         "NAME": "name",
         "SOURCE": lambda user: user["source"] + (" (disabled)" if user.get("disabled") else ""),
@@ -83,7 +83,7 @@ def create_user(
     output: FormatOption = Format.TEXT,
 ) -> None:
     """Create a user with an access key. The secret key is shown only once."""
-    body = given(
+    body = without_none(
         name=user,
         display_name=display_name,
         email=email,
@@ -111,7 +111,7 @@ def update_user(
     output: FormatOption = Format.TEXT,
 ) -> None:
     """Change a user's display name or e-mail address."""
-    body = given(display_name=display_name, email=email)
+    body = without_none(display_name=display_name, email=email)
     if not body:
         raise typer.BadParameter("nothing to change: pass --display-name or --email")
     _print_user(connect(endpoint, config).request("PATCH", "users", user, body=body), output)
@@ -173,7 +173,7 @@ def list_access_keys(
 ) -> None:
     """List the access keys of a user."""
     response = connect(endpoint, config).request("GET", "users", user, "access-keys")
-    end_with_json(response, output)
+    exit_if_json(response, output)
     print_table(response["access_keys"], {"ACCESS KEY": "access_key_id"})
 
 
@@ -188,9 +188,9 @@ def create_access_key(
     output: FormatOption = Format.TEXT,
 ) -> None:
     """Create another access key for a user. The secret key is shown only once."""
-    body = given(access_key_id=access_key_id) | read_secret(secret_from_stdin)
+    body = without_none(access_key_id=access_key_id) | read_secret(secret_from_stdin)
     response = connect(endpoint, config).request("POST", "users", user, "access-keys", body=body)
-    end_with_json(response, output)
+    exit_if_json(response, output)
     print_new_access_key(response)
 
 

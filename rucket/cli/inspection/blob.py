@@ -17,7 +17,7 @@ from rucket.disk.os_disk import OsDisk
 from rucket.model.errors import ConfigurationError
 from rucket.model.names import ID_SIZE_BYTES, BlobId
 from rucket.store.blobs.blob_file_inspection import BlobInspection, inspect_blob
-from rucket.store.blobs.blob_ids import PackedOrigin, birth_of
+from rucket.store.blobs.blob_ids import PackedOrigin, blob_origin
 from rucket.store.blobs.mirrors.mirror_inspection import inspect_mirrored_blob
 from rucket.store.blobs.packed.segment_inspection import RecordInspection, inspect_packed_blob
 
@@ -41,11 +41,11 @@ def inspect_blob_file(
     """Show the location of a blob and which of its blocks are intact."""
     if Path(blob).is_file():
         file = inspect_blob(OsDisk(), blob)
-        fields, is_whole = _fields_of_file(file), file.is_whole
+        fields, is_intact = _fields_of_file(file), file.is_intact
     else:
-        fields, is_whole = _find(blob, data_dir)
+        fields, is_intact = _find(blob, data_dir)
     _print(fields, output)
-    raise typer.Exit(0 if is_whole else _EXIT_DAMAGED)
+    raise typer.Exit(0 if is_intact else _EXIT_DAMAGED)
 
 
 def _find(blob: str, data_dir: Path | None) -> tuple[dict[str, object], bool]:
@@ -60,22 +60,22 @@ def _find(blob: str, data_dir: Path | None) -> tuple[dict[str, object], bool]:
     number = devices.blobs.holder_of(blob_id)
     if number not in devices.by_number:
         raise ConfigurationError(f"there is no device {number} in {directory.root}")
-    if isinstance(birth_of(blob_id), PackedOrigin):
+    if isinstance(blob_origin(blob_id), PackedOrigin):
         with contextlib.suppress(FileNotFoundError):
             record = inspect_mirrored_blob(devices.by_number[number].mirrors, blob_id)
-            return _fields_of_record(record), record.is_whole
-    places = (
+            return _fields_of_record(record), record.is_intact
+    paths = (
         devices.by_number[number].files.path(blob_id),
         posixpath.join(devices.quarantine_directories[number], blob_id.hex()),
     )
-    for place in places:
-        if Path(place).is_file():
-            file = inspect_blob(OsDisk(), place)
-            return _fields_of_file(file), file.is_whole
-    if isinstance(birth_of(blob_id), PackedOrigin):
+    for path in paths:
+        if Path(path).is_file():
+            file = inspect_blob(OsDisk(), path)
+            return _fields_of_file(file), file.is_intact
+    if isinstance(blob_origin(blob_id), PackedOrigin):
         with contextlib.suppress(FileNotFoundError):
             record = inspect_packed_blob(devices.by_number[number].packed, blob_id)
-            return _fields_of_record(record), record.is_whole
+            return _fields_of_record(record), record.is_intact
     raise ConfigurationError(f"there is no blob {blob} in {directory.root}")
 
 
@@ -90,7 +90,7 @@ def _fields_of_file(found: BlobInspection) -> dict[str, object]:
             "checks_crc": f"{found.footer.checks_crc:08x}",
         }
     return fields | {
-        "is_whole": found.is_whole,
+        "is_whole": found.is_intact,
         "damage": found.damage,
         "damaged_blocks": found.damaged_blocks,
     }
@@ -109,7 +109,7 @@ def _fields_of_record(found: RecordInspection) -> dict[str, object]:
             "is_deleted": found.header.is_deleted,
         }
     return fields | {
-        "is_whole": found.is_whole,
+        "is_whole": found.is_intact,
         "damage": found.damage,
         "damaged_blocks": found.damaged_blocks,
     }

@@ -9,14 +9,14 @@ from typing import TYPE_CHECKING, Annotated, Final
 import typer
 
 from rucket.cli.admin.options import Format, print_json, print_table
-from rucket.cli.inspection.values import one_line, printable, time_of
+from rucket.cli.inspection.values import printable, time_of, to_json_line
 from rucket.cli.server_options import DataDirOption
 from rucket.config.sources import load_settings
 from rucket.disk.os_disk import OsDisk
 from rucket.model.errors import ConfigurationError, CorruptionError, UnknownFormatError
 from rucket.ports.index import Table
 from rucket.state.recount import all_rows
-from rucket.state.row_contents import read_whole_row
+from rucket.state.row_contents import read_full_row
 from rucket.state.row_scan import read_rows
 from rucket.state.rows import applied_position, bucket_prefix, find_bucket, prefix_end
 from rucket.store.checkpoints.files import write_dump
@@ -68,13 +68,13 @@ def inspect_index(
     """Show rows of the index."""
     directory = load_settings(None, {"storage": {"data_dir": data_dir}}).storage.directory
     chosen = None if table is None else _table(table)
-    with closing(SqliteIndexReader(directory.index, is_inspection=True)) as index:
+    with closing(SqliteIndexReader(directory.index, is_read_only=True)) as index:
         if dump is not None:
             _dump(index, dump)
         elif chosen is None:
             _print_summary(index, output)
         else:
-            _print_rows(index, chosen, _start(index, chosen, bucket, prefix), (limit, output))
+            _print_rows(index, chosen, _key_prefix(index, chosen, bucket, prefix), (limit, output))
 
 
 def _dump(index: SqliteIndexReader, path: Path) -> None:
@@ -95,7 +95,7 @@ def _table(name: str) -> Table:
         ) from None
 
 
-def _start(index: SqliteIndexReader, table: Table, bucket: str | None, prefix: str) -> bytes:
+def _key_prefix(index: SqliteIndexReader, table: Table, bucket: str | None, prefix: str) -> bytes:
     """Returns the key prefix of the requested rows."""
     try:
         is_hexadecimal = prefix.startswith(_HEXADECIMAL)
@@ -135,19 +135,19 @@ def _print_summary(index: SqliteIndexReader, output: Format) -> None:
 
 
 def _print_rows(
-    index: SqliteIndexReader, table: Table, prefix: bytes, wanted: tuple[int, Format]
+    index: SqliteIndexReader, table: Table, prefix: bytes, limit_and_format: tuple[int, Format]
 ) -> None:
-    left, output = wanted
+    remaining, output = limit_and_format
     position: bytes | None = prefix
-    while position is not None and left > 0:
-        count = min(left, _ROWS_PER_SNAPSHOT)
+    while position is not None and remaining > 0:
+        count = min(remaining, _ROWS_PER_SNAPSHOT)
         with index.snapshot() as snapshot:
             read = read_rows(snapshot, table, position, prefix_end(prefix), count)
             for key, value in read.rows:
                 _print_row(snapshot, table, (key, value), output)
         if read.damage is not None:
-            typer.echo(one_line({"damage": str(read.damage)}))
-        left -= len(read.rows)
+            typer.echo(to_json_line({"damage": str(read.damage)}))
+        remaining -= len(read.rows)
         position = read.position
 
 
@@ -156,16 +156,16 @@ def _print_row(
 ) -> None:
     key, value = stored
     try:
-        row = read_whole_row(snapshot, table, key, value)
+        row = read_full_row(snapshot, table, key, value)
     except (CorruptionError, UnknownFormatError) as error:
-        typer.echo(one_line({"key": key, "damage": str(error)}))
+        typer.echo(to_json_line({"key": key, "damage": str(error)}))
         return
     fields = {"key": dict(row.key), "value": row.value}
     if row.content is not None:
         fields["content"] = row.content
     if output is Format.JSON:
-        typer.echo(one_line({"raw_key": key, **fields}))
+        typer.echo(to_json_line({"raw_key": key, **fields}))
         return
-    words = " ".join(f"{name}={printable(part)}" for name, part in row.key.items())
-    content = "" if row.content is None else f"  {one_line(row.content)}"
-    typer.echo(f"{words}  {one_line(row.value)}{content}")
+    key_text = " ".join(f"{name}={printable(part)}" for name, part in row.key.items())
+    content = "" if row.content is None else f"  {to_json_line(row.content)}"
+    typer.echo(f"{key_text}  {to_json_line(row.value)}{content}")

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Annotated, Any, Final
 import typer
 
 from rucket.cli.admin.options import Format
-from rucket.cli.inspection.values import one_line, printable, time_of
+from rucket.cli.inspection.values import printable, time_of, to_json_line
 from rucket.disk.os_disk import OsDisk
 from rucket.model.errors import ConfigurationError, UnknownFormatError
 from rucket.state.commands import MalformedCommandError, decode_command
@@ -17,7 +17,7 @@ from rucket.store.wal.segment_files import segment_names
 
 if TYPE_CHECKING:
     from rucket.ports.log import LogEntry
-    from rucket.store.wal.reader import SegmentReading
+    from rucket.store.wal.reader import SegmentScan
 
 HELP: Final = """Show the segments, frames and commands in the write-ahead log.
 
@@ -44,11 +44,11 @@ def inspect_log(
     """Show segments, frames and commands of the log."""
     directory, chosen = _segments(path)
     names = segment_names(OsDisk(), str(directory))
-    shown = _RecordPrinter(first, limit, is_json=output is Format.JSON)
+    printer = _RecordPrinter(first, limit, is_json=output is Format.JSON)
     for position, name in enumerate(names):
         successor = names[position + 1] if position + 1 < len(names) else None
-        if (chosen is None or chosen == name) and not shown.is_full:
-            shown.show(read_segment(OsDisk(), str(directory), name, successor))
+        if (chosen is None or chosen == name) and not printer.is_full:
+            printer.show(read_segment(OsDisk(), str(directory), name, successor))
 
 
 def _segments(path: Path) -> tuple[Path, str | None]:
@@ -69,15 +69,15 @@ class _RecordPrinter:
 
     def __init__(self, first: int, limit: int, *, is_json: bool) -> None:
         self._first = first
-        self._left = limit
+        self._remaining = limit
         self._is_json = is_json
 
     @property
     def is_full(self) -> bool:
         """Whether the record limit has been reached."""
-        return self._left <= 0
+        return self._remaining <= 0
 
-    def show(self, reading: SegmentReading) -> None:
+    def show(self, reading: SegmentScan) -> None:
         """Prints a segment, unless it ends before the first requested record."""
         last = reading.frames[-1][1].last_sequence_number if reading.frames else 0
         if reading.frames and last < self._first and reading.damage is None:
@@ -97,7 +97,7 @@ class _RecordPrinter:
             self._print("frame", "  frame", fields)
             for entry in frame.entries:
                 if entry.sequence_number >= self._first:
-                    self._record(entry)
+                    self._print_record(entry)
                 if self.is_full:
                     return
         if reading.tail_size_bytes and reading.damage is None:
@@ -105,8 +105,8 @@ class _RecordPrinter:
         if reading.damage is not None:
             self._print("damage", "  DAMAGE", {"detail": str(reading.damage)})
 
-    def _record(self, entry: LogEntry) -> None:
-        self._left -= 1
+    def _print_record(self, entry: LogEntry) -> None:
+        self._remaining -= 1
         try:
             command = decode_command(entry.payload)
             name, fields = type(command).__name__, printable(command)
@@ -114,17 +114,17 @@ class _RecordPrinter:
             name, fields = "(not a command)", {"detail": str(error)}
         time = time_of(entry.hlc)
         if self._is_json:
-            whole = {"sequence_number": entry.sequence_number, "hlc": entry.hlc, "time": time}
-            self._print("record", "", {**whole, "command": name, "fields": fields})
+            header = {"sequence_number": entry.sequence_number, "hlc": entry.hlc, "time": time}
+            self._print("record", "", {**header, "command": name, "fields": fields})
         else:
-            typer.echo(f"    {entry.sequence_number}  {time}  {name}  {one_line(fields)}")
+            typer.echo(f"    {entry.sequence_number}  {time}  {name}  {to_json_line(fields)}")
 
     def _print(self, kind: str, title: str, fields: dict[str, Any]) -> None:
         if self._is_json:
-            typer.echo(one_line({"kind": kind, **fields}))
+            typer.echo(to_json_line({"kind": kind, **fields}))
             return
-        words = (f"{name} {value}" for name, value in fields.items() if name != "name")
-        typer.echo(f"{title}  {', '.join(words)}")
+        pairs = (f"{name} {value}" for name, value in fields.items() if name != "name")
+        typer.echo(f"{title}  {', '.join(pairs)}")
 
 
 def _fields(header: Any) -> dict[str, Any]:

@@ -59,12 +59,12 @@ def _printable_bytes(value: bytes, name: str) -> Any:
 def time_of(hlc: int) -> str:
     """Formats the physical part of an HLC timestamp as RFC 3339. Empty if it is out of range."""
     try:
-        moment = datetime.fromtimestamp(HlcTimestamp(hlc).physical_ms / _MS_PER_S, UTC)
+        timestamp = datetime.fromtimestamp(HlcTimestamp(hlc).physical_ms / _MS_PER_S, UTC)
     except (OverflowError, ValueError, OSError):
         return ""
-    return moment.isoformat(timespec="milliseconds").replace("+00:00", "Z")
+    return timestamp.isoformat(timespec="milliseconds").replace("+00:00", "Z")
 
 
-def one_line(value: object) -> str:
+def to_json_line(value: object) -> str:
     """Formats `value` as a single line of JSON."""
     return json.dumps(printable(value), ensure_ascii=False)

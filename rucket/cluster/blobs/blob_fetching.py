@@ -8,7 +8,7 @@ from __future__ import annotations
 import logging
 from typing import TYPE_CHECKING, Final
 
-from rucket.cluster.blobs.coded_blobs import Fragments
+from rucket.cluster.blobs.coded_blobs import FragmentReader
 from rucket.cluster.blobs.group_references import referenced_among
 from rucket.cluster.erasure import Profile, coder_for
 from rucket.cluster.placement import group_of
@@ -26,7 +26,7 @@ if TYPE_CHECKING:
     from rucket.ports.index import IndexReader
     from rucket.ports.replicas import BlobPeer, ReplicaStore
 
-PIECE_SIZE_BYTES: Final = 1024 * 1024
+CHUNK_SIZE_BYTES: Final = 1024 * 1024
 REQUEST_COST_BYTES: Final = 4096
 
 _TIMEOUT_S: Final = 1.0
@@ -36,37 +36,37 @@ _logger = logging.getLogger(__name__)
 
 def is_small_replica(census: Census) -> bool:
     """Returns whether the blob has a replica that is small enough to fetch in a single request."""
-    return coding_of(census.blob_id) is None and 0 < census.size_bytes <= PIECE_SIZE_BYTES
+    return coding_of(census.blob_id) is None and 0 < census.size_bytes <= CHUNK_SIZE_BYTES
 
 
 class BlobFetcher:
     """Stores missing replicas and fragments on this node. All methods block.
 
     Args:
-        own: The local blob store.
+        local: The local blob store.
         index: Used to check whether a blob is referenced. A blob that was deleted during the
             transfer is not stored.
     """
 
-    def __init__(self, own: ReplicaStore, members: Members, index: IndexReader) -> None:
-        self._own = own
+    def __init__(self, local: ReplicaStore, members: Members, index: IndexReader) -> None:
+        self._local = local
         self._members = members
         self._index = index
 
     @property
-    def has_runs(self) -> bool:
-        """Whether all nodes support the batch requests that `fetch_runs` sends."""
+    def supports_batches(self) -> bool:
+        """Whether all nodes support the batch requests that `fetch_batches` sends."""
         return self._members.cluster_version >= GROUPS_VERSION
 
-    def fetch_runs(
-        self, sources: Mapping[BlobId, Sequence[BlobPeer]], stored: Callable[[BlobId, int], None]
+    def fetch_batches(
+        self, sources: Mapping[BlobId, Sequence[BlobPeer]], on_stored: Callable[[BlobId, int], None]
     ) -> Iterator[int]:
         """Fetches replicas in batches, and stores each batch with a single call to the blob store.
 
         Args:
             sources: For each blob, the nodes to try in order. A blob is skipped if none of these
                 nodes delivers it, which is also the case for a large blob.
-            stored: Receives the ID and the size of each blob that has become durable.
+            on_stored: Receives the ID and the size of each blob that has become durable.
         """
         untried = {blob_id: iter(sources[blob_id]) for blob_id in sorted(sources)}
         while untried:
@@ -77,15 +77,15 @@ class BlobFetcher:
                 else:
                     by_source.setdefault(source, []).append(blob_id)
             for source, blob_ids in by_source.items():
-                for copies in _read_runs(source, blob_ids):
-                    named = referenced_among(self._index, copies)
-                    if named:
-                        self._own.take_copies([(each, copies[each]) for each in named])
-                    for blob_id in named:
+                for replicas in _read_batches(source, blob_ids):
+                    referenced = referenced_among(self._index, replicas)
+                    if referenced:
+                        self._local.store_replicas([(each, replicas[each]) for each in referenced])
+                    for blob_id in referenced:
                         del untried[blob_id]
-                        stored(blob_id, len(copies[blob_id]))
+                        on_stored(blob_id, len(replicas[blob_id]))
                     # An empty batch costs nothing, so the job pauses after a pass without progress.
-                    yield sum(len(data) + REQUEST_COST_BYTES for data in copies.values())
+                    yield sum(len(data) + REQUEST_COST_BYTES for data in replicas.values())
 
     def likely_sources(self, blob_id: BlobId) -> list[BlobPeer]:
         """Returns the reachable nodes that probably have a replica, in the order to try them.
@@ -95,15 +95,15 @@ class BlobFetcher:
         holder is down.
         """
         cluster_map = self._members.map
-        holders = self._members.of(cluster_map.holders(blob_id))
+        holders = self._members.peers_named(cluster_map.holders(blob_id))
         first = group_of(blob_id) % len(holders) if holders else 0  # This spreads the load.
-        following = cluster_map.ranked(blob_id)[cluster_map.policy.copy_count :][:1]
-        peers = holders[first:] + holders[:first] + self._members.of(following)
+        next_ranked = cluster_map.ranked(blob_id)[cluster_map.policy.replica_count :][:1]
+        peers = holders[first:] + holders[:first] + self._members.peers_named(next_ranked)
         return sorted(
-            (each for each in peers if not each.is_unreachable), key=lambda each: each.is_unwell
+            (each for each in peers if not each.is_unreachable), key=lambda each: each.is_unhealthy
         )
 
-    def _is_named(self, blob_id: BlobId) -> bool:
+    def _is_referenced(self, blob_id: BlobId) -> bool:
         return bool(referenced_among(self._index, [blob_id]))
 
     def fetch_small(self, censuses: Sequence[Census]) -> Generator[int, None, list[BlobId]]:
@@ -112,30 +112,30 @@ class BlobFetcher:
         Returns:
             The blobs that were stored.
         """
-        if self.has_runs:
-            done: dict[BlobId, int] = {}
+        if self.supports_batches:
+            stored_sizes: dict[BlobId, int] = {}
             by_blob = {census.blob_id: self._sources(census) for census in censuses}
-            yield from self.fetch_runs(by_blob, done.__setitem__)
-            return list(done)
+            yield from self.fetch_batches(by_blob, stored_sizes.__setitem__)
+            return list(stored_sizes)
         requested = []
         for position, census in enumerate(censuses):
             if sources := self._sources(census):
                 source = sources[position % len(sources)]
-                requested.append((census, source.read_soon(census.blob_id, 0, census.size_bytes)))
-        copies: list[tuple[BlobId, bytes]] = []
-        for census, reading in requested:
+                requested.append((census, source.start_read(census.blob_id, 0, census.size_bytes)))
+        replicas: list[tuple[BlobId, bytes]] = []
+        for census, pending_read in requested:
             data = None
             try:
                 while data is None:
-                    data = reading.wait(_TIMEOUT_S)
+                    data = pending_read.wait(_TIMEOUT_S)
             except (DeviceError, FileNotFoundError):
                 continue
-            if self._is_named(census.blob_id):
-                copies.append((census.blob_id, data))
-        if copies:
-            self._own.take_copies(copies)
-            yield sum(len(data) + REQUEST_COST_BYTES for _, data in copies)
-        return [blob_id for blob_id, _ in copies]
+            if self._is_referenced(census.blob_id):
+                replicas.append((census.blob_id, data))
+        if replicas:
+            self._local.store_replicas(replicas)
+            yield sum(len(data) + REQUEST_COST_BYTES for _, data in replicas)
+        return [blob_id for blob_id, _ in replicas]
 
     def fetch_replica(self, census: Census) -> Generator[int, None, bool]:
         """Copies a replica from the first node that delivers it. Returns whether it was stored."""
@@ -157,7 +157,7 @@ class BlobFetcher:
         assert coding is not None, "only erasure-coded blobs have fragments"
         coder = coder_for(Profile(*coding))
         sources = self._sources(census)
-        fragments = Fragments(census.blob_id, coder, None, census.size_bytes, sources)
+        fragments = FragmentReader(census.blob_id, coder, None, census.size_bytes, sources)
 
         def rebuild() -> Iterator[tuple[bytes, int]]:
             for stripe in range(fragments.stripe_count):
@@ -167,21 +167,21 @@ class BlobFetcher:
         return (yield from self._store(census, rebuild(), may_store))
 
     def _sources(self, census: Census) -> list[BlobPeer]:
-        return self._members.of(census.numbers)
+        return self._members.peers_named(census.fragment_numbers)
 
     def _store(
-        self, census: Census, pieces: Iterator[tuple[bytes, int]], may_store: Callable[[], bool]
+        self, census: Census, chunks: Iterator[tuple[bytes, int]], may_store: Callable[[], bool]
     ) -> Generator[int, None, bool]:
         """Writes a replica or fragment chunk by chunk, and returns whether it was stored.
 
         Each chunk is paired with the number of bytes that were read to produce it.
         """
         blob_id = census.blob_id
-        writer = self._own.take_copy(blob_id, census.size_bytes)
+        writer = self._local.create_replica(blob_id, census.size_bytes)
         try:
             while True:
                 try:
-                    piece, cost_bytes = next(pieces)
+                    chunk, cost_bytes = next(chunks)
                 except StopIteration:
                     break
                 except (CorruptionError, DeviceError, FileNotFoundError) as error:
@@ -189,9 +189,9 @@ class BlobFetcher:
                         "blob %s cannot be repaired at the moment: %s", blob_id.hex(), error
                     )
                     return False
-                writer.write(piece)
+                writer.write(chunk)
                 yield cost_bytes + REQUEST_COST_BYTES
-            if not (self._is_named(blob_id) and may_store()):
+            if not (self._is_referenced(blob_id) and may_store()):
                 return False
             writer.finish()
         finally:
@@ -199,22 +199,22 @@ class BlobFetcher:
         return True
 
 
-def _read_runs(
+def _read_batches(
     source: BlobPeer, blob_ids: Sequence[BlobId]
 ) -> Iterator[dict[BlobId, bytes | memoryview]]:
     """Yields the blobs in each response, and stops at the first failure."""
     start = 0
     while start < len(blob_ids):
         try:
-            run = source.read_run(blob_ids[start : start + IDS_PER_REQUEST_MAX])
+            batch = source.read_bulk(blob_ids[start : start + IDS_PER_REQUEST_MAX])
         except DeviceError as error:
             _logger.info("cannot fetch replicas from node %s at the moment: %s", source.name, error)
             return
-        start += run.handled_count
-        yield dict(run.blobs)
+        start += batch.handled_count
+        yield dict(batch.blobs)
 
 
 def _read_replica(source: BlobPeer, census: Census) -> Iterator[tuple[bytes, int]]:
-    for offset in range(0, census.size_bytes, PIECE_SIZE_BYTES):
-        size_bytes = min(PIECE_SIZE_BYTES, census.size_bytes - offset)
+    for offset in range(0, census.size_bytes, CHUNK_SIZE_BYTES):
+        size_bytes = min(CHUNK_SIZE_BYTES, census.size_bytes - offset)
         yield source.read(census.blob_id, offset, size_bytes), size_bytes

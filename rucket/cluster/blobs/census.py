@@ -37,24 +37,25 @@ class Census:
     """The replicas or fragments of a blob that each node holds.
 
     Attributes:
-        numbers: the fragment number, or `REPLICA`, of each node that holds a readable file.
+        fragment_numbers: the fragment number, or `REPLICA`, of each node that holds a readable
+            file.
         unreachable: the nodes that were asked and did not respond.
         size_bytes: the size of one fragment or replica, or 0 if no node holds any.
     """
 
     blob_id: BlobId
-    numbers: dict[str, int] = field(default_factory=dict)
+    fragment_numbers: dict[str, int] = field(default_factory=dict)
     unreachable: set[str] = field(default_factory=set)
     size_bytes: int = 0
 
     def count(self, without: Collection[str] = ()) -> int:
         """Returns the number of replicas or distinct fragments, ignoring the nodes in `without`."""
-        held = [number for name, number in self.numbers.items() if name not in without]
+        held = [number for name, number in self.fragment_numbers.items() if name not in without]
         return len(held) if coding_of(self.blob_id) is None else len(set(held))
 
     def add(self, other: Census) -> None:
         """Merges in the responses of additional nodes about the same blob."""
-        self.numbers.update(other.numbers)
+        self.fragment_numbers.update(other.fragment_numbers)
         self.unreachable.update(other.unreachable)
         self.size_bytes = self.size_bytes or other.size_bytes
 
@@ -73,7 +74,9 @@ class Census:
 
     def is_complete_on(self, names: Sequence[str]) -> bool:
         """Returns whether each of the named nodes holds a replica or a distinct fragment."""
-        return bool(names) and self.count(without=self.numbers.keys() - set(names)) == len(names)
+        return bool(names) and self.count(without=self.fragment_numbers.keys() - set(names)) == len(
+            names
+        )
 
 
 def required_count(blob_id: BlobId) -> int:
@@ -82,14 +85,14 @@ def required_count(blob_id: BlobId) -> int:
     return 1 if coding is None else coding[0]
 
 
-def full_spare(blob_id: BlobId, copy_count: int) -> int:
+def full_spare_count(blob_id: BlobId, replica_count: int) -> int:
     """Returns the number of replicas or fragments that a fully redundant blob can safely lose."""
     coding = coding_of(blob_id)
-    return copy_count - 1 if coding is None else coding[1]
+    return replica_count - 1 if coding is None else coding[1]
 
 
 def take_census(
-    own: ReplicaStore,
+    local: ReplicaStore,
     members: Members,
     blob_ids: Sequence[BlobId],
     is_requested: Callable[[str, BlobId], bool] = lambda _name, _blob_id: True,
@@ -99,24 +102,24 @@ def take_census(
     Blocks for a limited time per node.
 
     Args:
-        own: The local blob store.
+        local: The local blob store.
         is_requested: Returns whether to ask a node about a blob. By default, all nodes are asked.
     """
     found = [Census(blob_id) for blob_id in blob_ids]
     for census in found:
-        if is_requested(members.own, census.blob_id):
+        if is_requested(members.local_name, census.blob_id):
             try:
-                _record(census, members.own, _own_head(own, census.blob_id))
+                _record(census, members.local_name, _local_head(local, census.blob_id))
             except DeviceError:
-                census.unreachable.add(members.own)
-    for member in members.others:
-        requested = [each for each in found if is_requested(member.name, each.blob_id)]
+                census.unreachable.add(members.local_name)
+    for peer in members.peers:
+        requested = [each for each in found if is_requested(peer.name, each.blob_id)]
         for start in range(0, len(requested), BLOBS_PER_CENSUS):
-            _send_request(member, requested[start : start + BLOBS_PER_CENSUS])
+            _send_request(peer, requested[start : start + BLOBS_PER_CENSUS])
     return found
 
 
-def stored_number(own: ReplicaStore, blob_id: BlobId) -> int | None:
+def stored_fragment_number(local: ReplicaStore, blob_id: BlobId) -> int | None:
     """Returns the number of the fragment that this node holds, or `REPLICA` for a replica.
 
     Returns None if this node has no readable file for the blob.
@@ -124,41 +127,41 @@ def stored_number(own: ReplicaStore, blob_id: BlobId) -> int | None:
     Raises:
         DeviceError: the process is out of file descriptors or memory, so the result is unknown.
     """
-    return _number_of(blob_id, _own_head(own, blob_id))
+    return _fragment_number_of(blob_id, _local_head(local, blob_id))
 
 
-def _own_head(own: ReplicaStore, blob_id: BlobId) -> BlobHead | None:
-    return own.head_of(blob_id, 0 if coding_of(blob_id) is None else HEADER_SIZE_BYTES)
+def _local_head(local: ReplicaStore, blob_id: BlobId) -> BlobHead | None:
+    return local.head_of(blob_id, 0 if coding_of(blob_id) is None else HEADER_SIZE_BYTES)
 
 
-def _send_request(member: BlobPeer, asked: Sequence[Census]) -> None:
-    coded = [each for each in asked if coding_of(each.blob_id) is not None]
-    replicated = [each for each in asked if coding_of(each.blob_id) is None]
+def _send_request(peer: BlobPeer, censuses: Sequence[Census]) -> None:
+    coded = [each for each in censuses if coding_of(each.blob_id) is not None]
+    replicated = [each for each in censuses if coding_of(each.blob_id) is None]
     try:
-        heads = member.heads([each.blob_id for each in coded]) if coded else []
-        sizes = member.sizes([each.blob_id for each in replicated]) if replicated else []
+        heads = peer.heads([each.blob_id for each in coded]) if coded else []
+        sizes = peer.sizes([each.blob_id for each in replicated]) if replicated else []
     except DeviceError:
-        for census in asked:
-            census.unreachable.add(member.name)
+        for census in censuses:
+            census.unreachable.add(peer.name)
         return
     heads += [None if size_bytes is None else BlobHead(size_bytes, b"") for size_bytes in sizes]
     for census, head in zip(coded + replicated, heads, strict=True):
-        _record(census, member.name, head)
+        _record(census, peer.name, head)
 
 
 def _record(census: Census, name: str, head: BlobHead | None) -> None:
-    number = _number_of(census.blob_id, head)
+    number = _fragment_number_of(census.blob_id, head)
     if head is not None and number is not None:
-        census.numbers[name] = number
+        census.fragment_numbers[name] = number
         census.size_bytes = head.size_bytes
 
 
-def _number_of(blob_id: BlobId, head: BlobHead | None) -> int | None:
+def _fragment_number_of(blob_id: BlobId, head: BlobHead | None) -> int | None:
     if head is None:
         return None
     coding = coding_of(blob_id)
     if coding is None:
         return REPLICA
     with suppress(CorruptionError):
-        return coder_for(Profile(*coding)).look_at(head.data).number
+        return coder_for(Profile(*coding)).parse_header(head.data).number
     return None

@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 from typing_extensions import override
 
 from rucket import removal
-from rucket.cluster.blobs.replica_readers import UNREADABLE
+from rucket.cluster.blobs.replica_readers import FAILOVER_ERRORS
 from rucket.cluster.blobs.write_quorum import WriteQuorum
 from rucket.cluster.erasure import HEADER_SIZE_BYTES, STRIPE_SIZE_BYTES, Coder
 from rucket.model.errors import (
@@ -37,7 +37,7 @@ if TYPE_CHECKING:
     from rucket.ports.replicas import BlobPeer, PendingRead, ReplicaStore, ReplicaUpload
     from rucket.ports.threads import Threads
 
-SLOW_S: Final = 0.25
+HEDGE_AFTER_S: Final = 0.25
 """If a node takes longer than this to return a piece, an additional node is asked."""
 
 
@@ -46,20 +46,20 @@ class FragmentWriters(BlobWriter):
 
     Args:
         size_bytes: The exact size of the blob.
-        own: The local blob store.
+        local: The local blob store.
     """
 
     def __init__(
-        self, blob_id: BlobId, size_bytes: int, coder: Coder, own: ReplicaStore, threads: Threads
+        self, blob_id: BlobId, size_bytes: int, coder: Coder, local: ReplicaStore, threads: Threads
     ) -> None:
         self._id = blob_id
         self._size_bytes = size_bytes
         self._coder = coder
-        self._own = own
+        self._local = local
         self._threads = threads
         self._buffer = bytearray()
-        self._own_number = -1
-        self._own_writer: BlobWriter | None = None
+        self._local_number = -1
+        self._local_writer: BlobWriter | None = None
         self._uploads: dict[int, ReplicaUpload] = {}
         self._needed_count = 0
         self._quorum: WriteQuorum
@@ -73,20 +73,22 @@ class FragmentWriters(BlobWriter):
         """
         size_bytes = self._coder.fragment_size_bytes(self._size_bytes)
         self._needed_count = needed_count
-        if members.own in holders:
-            self._own_number = holders.index(members.own)
-            self._own_writer = self._own.take_copy(self._id, size_bytes)
-        others = {number: members.of([name]) for number, name in enumerate(holders)}
-        there = {number: found[0] for number, found in others.items() if found}
-        names = [name for number, name in enumerate(holders) if number in there]
-        if self._own_writer is not None:
-            names.append(members.own)
+        if members.local_name in holders:
+            self._local_number = holders.index(members.local_name)
+            self._local_writer = self._local.create_replica(self._id, size_bytes)
+        peers_by_number = {
+            number: members.peers_named([name]) for number, name in enumerate(holders)
+        }
+        known_peers = {number: found[0] for number, found in peers_by_number.items() if found}
+        names = [name for number, name in enumerate(holders) if number in known_peers]
+        if self._local_writer is not None:
+            names.append(members.local_name)
         quorum = self._quorum = WriteQuorum(self._threads, [self._id], members, names, needed_count)
         self._uploads = {
-            number: member.send(
-                self._id, size_bytes, quorum.callback_for(member), quorum.may_skip(member)
+            number: peer.send(
+                self._id, size_bytes, quorum.callback_for(peer), quorum.may_skip(peer)
             )
-            for number, member in there.items()
+            for number, peer in known_peers.items()
         }
         return self
 
@@ -111,9 +113,9 @@ class FragmentWriters(BlobWriter):
         pieces = self._coder.encode(stripe)
         for number, upload in self._uploads.items():
             upload.write(pieces[number])
-        if self._own_writer is not None:
-            self._own_writer.write(pieces[self._own_number])
-        if self._quorum.is_hopeless:
+        if self._local_writer is not None:
+            self._local_writer.write(pieces[self._local_number])
+        if self._quorum.is_impossible:
             raise WriteQuorumError(self._needed_count, self._coder.profile.fragment_count)
 
     @override
@@ -123,11 +125,11 @@ class FragmentWriters(BlobWriter):
             self._buffer.clear()
         for upload in self._uploads.values():
             upload.finish()
-        if self._own_writer is not None:
-            self._own_writer.finish()
+        if self._local_writer is not None:
+            self._local_writer.finish()
         if not self._quorum.wait():
-            self._quorum.give_up()
-            removal.remove_unpublished(self._own, [self._id])
+            self._quorum.abort()
+            removal.remove_unpublished(self._local, [self._id])
             raise WriteQuorumError(self._needed_count, self._coder.profile.fragment_count)
         self._is_finished = True
         return self._id
@@ -138,38 +140,38 @@ class FragmentWriters(BlobWriter):
             return
         for upload in self._uploads.values():
             upload.abort()
-        self._quorum.give_up()
-        if self._own_writer is not None:
-            self._own_writer.abort()
+        self._quorum.abort()
+        if self._local_writer is not None:
+            self._local_writer.abort()
 
 
 class _PieceRequest(NamedTuple):
     """A pending request to a node for a piece."""
 
-    member: BlobPeer
-    reading: PendingRead
+    peer: BlobPeer
+    pending_read: PendingRead
 
 
-class Fragments:
+class FragmentReader:
     """Reads the fragments of a blob from any node. All methods block.
 
     Args:
-        own: The local fragment, or None if this node has no fragment.
-        others: The nodes that may hold further fragments, with the most likely node first.
+        local: The local fragment, or None if this node has no fragment.
+        peers: The nodes that may hold further fragments, with the most likely node first.
     """
 
     def __init__(
         self,
         blob_id: BlobId,
         coder: Coder,
-        own: BlobReader | None,
+        local: BlobReader | None,
         fragment_size_bytes: int,
-        others: Iterable[BlobPeer],
+        peers: Iterable[BlobPeer],
     ) -> None:
         self._blob_id = blob_id
         self._coder = coder
-        self._own = own
-        self._others = list(others)
+        self._local = local
+        self._peers = list(peers)
         self._last_offset, self._last_size_bytes = coder.last_piece(fragment_size_bytes)
         self.piece_size_bytes = coder.piece_size_bytes(STRIPE_SIZE_BYTES)
         self.stripe_count = self._last_offset // self.piece_size_bytes + 1
@@ -185,62 +187,62 @@ class Fragments:
         is_last = offset == self._last_offset
         size_bytes = self._last_size_bytes if is_last else self.piece_size_bytes
         found: dict[int, bytes] = {}
-        if self._own is not None:
+        if self._local is not None:
             try:
-                self._take(self._own.read(offset, size_bytes), found)
-            except UNREADABLE:
-                self._own = None
+                self._add_piece(self._local.read(offset, size_bytes), found)
+            except FAILOVER_ERRORS:
+                self._local = None
         needed_count = self._coder.profile.data_count
-        left, requested, slow_count = list(self._others), list[_PieceRequest](), 0
+        untried, requested, slow_count = list(self._peers), list[_PieceRequest](), 0
         unresponsive: list[str] = []
         while len(found) < needed_count:
-            while left and len(requested) < needed_count - len(found) + slow_count:
-                member = left.pop(0)
+            while untried and len(requested) < needed_count - len(found) + slow_count:
+                peer = untried.pop(0)
                 requested.append(
-                    _PieceRequest(member, member.read_soon(self._blob_id, offset, size_bytes))
+                    _PieceRequest(peer, peer.start_read(self._blob_id, offset, size_bytes))
                 )
             if not requested:
-                raise self._too_few(len(found), unresponsive)
-            one = requested.pop(0)
+                raise self._too_few_fragments_error(len(found), unresponsive)
+            request = requested.pop(0)
             try:
-                piece = one.reading.wait(SLOW_S)
+                piece = request.pending_read.wait(HEDGE_AFTER_S)
                 if piece is None:
                     slow_count += 1
-                    requested.append(one)
-                    self._query_last(one.member)
+                    requested.append(request)
+                    self._deprioritize(request.peer)
                 else:
-                    self._take(piece, found)
-            except UNREADABLE as error:
+                    self._add_piece(piece, found)
+            except FAILOVER_ERRORS as error:
                 if isinstance(error, DeviceError):
-                    unresponsive.append(one.member.name)
-                self._query_last(one.member)
+                    unresponsive.append(request.peer.name)
+                self._deprioritize(request.peer)
         return list(found.values())
 
-    def _take(self, piece: bytes, found: dict[int, bytes]) -> None:
-        found[self._coder.look_at(piece).number] = piece
+    def _add_piece(self, piece: bytes, found: dict[int, bytes]) -> None:
+        found[self._coder.parse_header(piece).number] = piece
 
-    def _query_last(self, member: BlobPeer) -> None:
-        self._others.remove(member)
-        self._others.append(member)
+    def _deprioritize(self, peer: BlobPeer) -> None:
+        self._peers.remove(peer)
+        self._peers.append(peer)
 
-    def _too_few(self, found_count: int, silent: Sequence[str]) -> Exception:
+    def _too_few_fragments_error(self, found_count: int, unresponsive: Sequence[str]) -> Exception:
         needed = f"{found_count} of {self._coder.profile.data_count} required fragments"
-        if silent:
+        if unresponsive:
             return DeviceUnavailableError(
                 f"only {needed} of blob {self._blob_id.hex()} are available. More fragments may "
-                f"be on nodes that cannot be reached: {', '.join(silent)}"
+                f"be on nodes that cannot be reached: {', '.join(unresponsive)}"
             )
         return CorruptionError(f"blob {self._blob_id.hex()}", f"only {needed} are readable")
 
     def close(self) -> None:
         """Closes the local fragment."""
-        if self._own is not None:
-            self._own.close()
+        if self._local is not None:
+            self._local.close()
 
 
 def find_fragments(
-    blob_id: BlobId, coder: Coder, own: Blobs, others: Sequence[BlobPeer]
-) -> tuple[Fragments, int]:
+    blob_id: BlobId, coder: Coder, local: Blobs, peers: Sequence[BlobPeer]
+) -> tuple[FragmentReader, int]:
     """Returns the fragments and the size of a blob. Blocks.
 
     Raises:
@@ -248,7 +250,7 @@ def find_fragments(
         FileNotFoundError, CorruptionError: No node has a fragment.
     """
     try:
-        reader = own.open(blob_id)
+        reader = local.open(blob_id)
         try:
             offset, _ = coder.last_piece(reader.size_bytes)
             header = reader.read(offset, HEADER_SIZE_BYTES)
@@ -256,42 +258,44 @@ def find_fragments(
         except BaseException:
             reader.close()
             raise
-    except UNREADABLE as error:
-        return _find_elsewhere(blob_id, coder, others, error)
-    return Fragments(blob_id, coder, reader, reader.size_bytes, others), size_bytes
+    except FAILOVER_ERRORS as error:
+        return _find_on_peers(blob_id, coder, peers, error)
+    return FragmentReader(blob_id, coder, reader, reader.size_bytes, peers), size_bytes
 
 
-def _find_elsewhere(
-    blob_id: BlobId, coder: Coder, others: Sequence[BlobPeer], trouble: Exception
-) -> tuple[Fragments, int]:
+def _find_on_peers(
+    blob_id: BlobId, coder: Coder, peers: Sequence[BlobPeer], local_error: Exception
+) -> tuple[FragmentReader, int]:
     unresponsive: list[str] = []
-    for member in others:
+    for peer in peers:
         try:
-            head = member.read_first(blob_id, 0, HEADER_SIZE_BYTES)
+            head = peer.read_first(blob_id, 0, HEADER_SIZE_BYTES)
             if head is None:
                 continue
             fragment_size_bytes, header = head
             offset, _ = coder.last_piece(fragment_size_bytes)
             if offset or len(header) != HEADER_SIZE_BYTES:
-                header = member.read(blob_id, offset, HEADER_SIZE_BYTES)
+                header = peer.read(blob_id, offset, HEADER_SIZE_BYTES)
             size_bytes = coder.blob_size_bytes(fragment_size_bytes, header)
         except (CorruptionError, FileNotFoundError):
             continue
         except DeviceError:
-            unresponsive.append(member.name)
+            unresponsive.append(peer.name)
             continue
-        return Fragments(blob_id, coder, None, fragment_size_bytes, others), size_bytes
+        return FragmentReader(blob_id, coder, None, fragment_size_bytes, peers), size_bytes
     if unresponsive:
         raise DeviceUnavailableError(
             f"no fragment of blob {blob_id.hex()} was found. Fragments may be on nodes that "
             f"cannot be reached: {', '.join(unresponsive)}"
-        ) from trouble
-    raise trouble
+        ) from local_error
+    raise local_error
 
 
-def open_coded(blob_id: BlobId, coder: Coder, own: Blobs, others: Sequence[BlobPeer]) -> BlobReader:
+def open_coded(
+    blob_id: BlobId, coder: Coder, local: Blobs, peers: Sequence[BlobPeer]
+) -> BlobReader:
     """Opens an erasure-coded blob. Blocks, and raises the same errors as `find_fragments`."""
-    return _CodedReader(coder, *find_fragments(blob_id, coder, own, others))
+    return _CodedReader(coder, *find_fragments(blob_id, coder, local, peers))
 
 
 class _CodedReader:
@@ -299,7 +303,7 @@ class _CodedReader:
 
     __slots__ = ("_coder", "_fragments", "_stripe", "_stripe_number", "size_bytes")
 
-    def __init__(self, coder: Coder, fragments: Fragments, size_bytes: int) -> None:
+    def __init__(self, coder: Coder, fragments: FragmentReader, size_bytes: int) -> None:
         self._coder = coder
         self._fragments = fragments
         self.size_bytes = size_bytes

@@ -32,7 +32,7 @@ from rucket.cluster.blobs.group_references import (
     fragment_count_of,
     group_holders,
 )
-from rucket.cluster.members import FOLLOWED_MAPS_MAX
+from rucket.cluster.members import QUEUED_MAPS_MAX
 from rucket.cluster.placement import GROUP_COUNT, group_of
 from rucket.store.blobs.blob_ids import BlobKind, coding_of
 
@@ -60,8 +60,8 @@ _FRAGMENTS: Final = "fragments"
 class _Listing:
     """A paginated listing of this node's stored blobs, for lookups in ascending ID order."""
 
-    def __init__(self, own: ReplicaStore) -> None:
-        self._own = own
+    def __init__(self, local: ReplicaStore) -> None:
+        self._local = local
         self._last: BlobId | None = None
         self._is_at_end = False
         self.page: set[BlobId] = set()
@@ -72,7 +72,7 @@ class _Listing:
 
     def advance(self) -> None:
         """Lists the next page. Blocks."""
-        listed = self._own.list_ids(self._last, _IDS_PER_LIST)
+        listed = self._local.list_ids(self._last, _IDS_PER_LIST)
         self.page = {blob_id for blob_id, _ in listed}
         self._last, self._is_at_end = (listed[-1][0], False) if listed else (None, True)
 
@@ -83,7 +83,7 @@ class _Sweep:
 
     Attributes:
         is_routine: Whether the count of missing blobs is valid before this scan finishes.
-        forget_selection: Makes the scan select its groups again.
+        reset_selection: Makes the scan select its groups again.
         listing: Filters out the stored replicas. Only a full scan has a listing, because most blobs
             in the other scans must be opened anyway.
         pending: The references that have been read but not yet inspected.
@@ -91,12 +91,12 @@ class _Sweep:
 
     scan: GroupScan
     is_routine: bool
-    forget_selection: Callable[[], None]
+    reset_selection: Callable[[], None]
     listing: _Listing | None
     pending: deque[BlobId] = field(default_factory=deque)
 
 
-class Comparison:
+class BlobComparison:
     """Compares the blobs that the index references with the blobs that this node stores.
 
     The methods block and are not thread-safe.
@@ -107,11 +107,11 @@ class Comparison:
             index or the log. Any thread may read this attribute.
     """
 
-    def __init__(self, own: ReplicaStore, members: Members, index: IndexReader) -> None:
-        self._own = own
+    def __init__(self, local: ReplicaStore, members: Members, index: IndexReader) -> None:
+        self._local = local
         self._members = members
         self._index = index
-        self._maps = members.follow_maps()
+        self._maps = members.subscribe_to_maps()
         self._sweeps: dict[Hashable, _Sweep] = {}
         self._irregular: set[tuple[int, int]] = set()
         self.map = members.map
@@ -127,12 +127,12 @@ class Comparison:
         """Whether all missing blobs have been found, because only routine scans remain."""
         return all(each.is_routine for each in self._sweeps.values())
 
-    def note_reference(self, blob_id: BlobId) -> None:
+    def record_reference(self, blob_id: BlobId) -> None:
         """Records the fragment count of a blob that was added to the log after the last scan."""
         if blob_id[0] == BlobKind.CODED:
             self.fragment_counts |= {fragment_count_of(blob_id)}
 
-    def note_irregular(self, blob_id: BlobId) -> None:
+    def record_irregular(self, blob_id: BlobId) -> None:
         """Records that this node's fragment of a blob could become a duplicate."""
         self._irregular.add((group_of(blob_id), fragment_count_of(blob_id)))
 
@@ -140,17 +140,19 @@ class Comparison:
         """Schedules a scan for each placement change, and returns whether there was any change."""
         if not self._maps:
             return False
-        may_have_dropped = len(self._maps) >= FOLLOWED_MAPS_MAX
+        may_have_dropped = len(self._maps) >= QUEUED_MAPS_MAX
         # An unfinished full scan covers the remaining references, unless it is a routine scan,
         # which is too slow.
         full = self._sweeps.get(_FULL)
         is_covered = full is not None and not (full.is_routine or full.scan.is_complete)
         stop = full.scan.position if full is not None and is_covered else None
         while self._maps:
-            before, self.map = self.map, self._maps.popleft()
-            self._add(before, partial(self._has_changed, before), is_routine=False, stop=stop)
+            previous_map, self.map = self.map, self._maps.popleft()
+            self._add(
+                previous_map, partial(self._has_changed, previous_map), is_routine=False, stop=stop
+            )
         for sweep in self._sweeps.values():
-            sweep.forget_selection()
+            sweep.reset_selection()
         if may_have_dropped or len(self._sweeps) > SWEEPS_MAX:
             self.compare_all(is_routine=False)
         else:
@@ -210,7 +212,7 @@ class Comparison:
         scan = GroupScan(
             self._index, cached, lambda: None if needs_counts else self.fragment_counts, stop
         )
-        listing = _Listing(self._own) if name == _FULL else None
+        listing = _Listing(self._local) if name == _FULL else None
         self._sweeps.pop(name, None)
         self._sweeps[name] = _Sweep(scan, is_routine, cached.cache_clear, listing)
 
@@ -219,7 +221,7 @@ class Comparison:
 
         These groups must be scanned first, because the list of missing blobs has a size limit.
         """
-        down = {member.name for member in self._members.others if member.is_unreachable}
+        down = {peer.name for peer in self._members.peers if peer.is_unreachable}
         if len(down) <= 1:
             return
         full_map = self._members.full_map
@@ -231,23 +233,23 @@ class Comparison:
         self._add(_URGENT, is_urgent, is_routine=True)
 
     def _is_holder(self, group: int, fragment_count: int) -> bool:
-        return self._members.own in group_holders(self.map, group, fragment_count)
+        return self._members.local_name in group_holders(self.map, group, fragment_count)
 
     def _is_irregular(self, group: int, fragment_count: int) -> bool:
         return (group, fragment_count) in self._irregular and self._is_holder(group, fragment_count)
 
-    def _has_changed(self, before: ClusterMap, group: int, fragment_count: int) -> bool:
+    def _has_changed(self, previous_map: ClusterMap, group: int, fragment_count: int) -> bool:
         """Returns whether this node holds the group and must inspect it again after a change.
 
-        `before` is the placement that applied before the change.
+        `previous_map` is the placement that applied before the change.
         """
-        own, holders = self._members.own, group_holders(self.map, group, fragment_count)
-        if own not in holders:
+        local, holders = self._members.local_name, group_holders(self.map, group, fragment_count)
+        if local not in holders:
             return False
-        earlier = group_holders(before, group, fragment_count)
-        if own not in earlier:
+        previous_holders = group_holders(previous_map, group, fragment_count)
+        if local not in previous_holders:
             return True
-        if fragment_count == REPLICATED or holders == earlier:
+        if fragment_count == REPLICATED or holders == previous_holders:
             return False
-        has_moved = holders.index(own) != earlier.index(own)
+        has_moved = holders.index(local) != previous_holders.index(local)
         return has_moved or "" in holders or (group, fragment_count) in self._irregular

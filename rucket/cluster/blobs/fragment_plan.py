@@ -27,8 +27,8 @@ def fragment_keepers(holders: Sequence[str], census: Census) -> dict[int, str]:
     strict, so two nodes never both discard the same fragment.
     """
     keepers: dict[int, str] = {}
-    for name in sorted(census.numbers.keys() & set(holders)):
-        number = census.numbers[name]
+    for name in sorted(census.fragment_numbers.keys() & set(holders)):
+        number = census.fragment_numbers[name]
         if number not in keepers or holders[number] == name:
             keepers[number] = name
     return keepers
@@ -42,7 +42,7 @@ def fragments_to_build(holders: Sequence[str], census: Census) -> dict[str, int]
     """
     keepers = fragment_keepers(holders, census)
     builders = [name for name in holders if name and name not in keepers.values()]
-    held = set(census.numbers.values())
+    held = set(census.fragment_numbers.values())
     # Numbers that no node has come first, because only they add redundancy.
     free = sorted(
         (number for number in range(len(holders)) if number not in keepers),

@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Final
 
 from typing_extensions import override
 
-from rucket.cluster.blobs.census import stored_number, take_census
+from rucket.cluster.blobs.census import stored_fragment_number, take_census
 from rucket.cluster.blobs.group_references import (
     fragment_count_of,
     group_holders,
@@ -51,7 +51,7 @@ _Key = tuple[int, int]
 
 
 def census_of_holders(
-    own: ReplicaStore,
+    local: ReplicaStore,
     members: Members,
     cluster_map: ClusterMap,
     blob_ids: Sequence[BlobId],
@@ -76,25 +76,33 @@ def census_of_holders(
     }
     confirmed: dict[_Key, dict[str, int]] = {key: {} for key in by_key}
     digests = [
-        GroupDigest(*key, some[0], some[-1], len(some), digest_of(some))
-        for key, some in by_key.items()
-        if len(some) >= DIGEST_BLOBS_MIN and members.cluster_version >= GROUPS_VERSION
+        GroupDigest(
+            *key,
+            group_blob_ids[0],
+            group_blob_ids[-1],
+            len(group_blob_ids),
+            digest_of(group_blob_ids),
+        )
+        for key, group_blob_ids in by_key.items()
+        if len(group_blob_ids) >= DIGEST_BLOBS_MIN and members.cluster_version >= GROUPS_VERSION
     ]
-    for member in members.others:
-        requested = [each for each in digests if member.name in unconfirmed[each[:2]]]
+    for peer in members.peers:
+        requested = [each for each in digests if peer.name in unconfirmed[each[:2]]]
         with suppress(DeviceError):  # The census below records the node as unreachable.
-            numbers = member.confirm_groups(requested) if requested else []
+            numbers = peer.confirm_groups(requested) if requested else []
             for digest, number in zip(requested, numbers, strict=True):
                 if number is not None:
-                    confirmed[digest[:2]][member.name] = number
-                    unconfirmed[digest[:2]].remove(member.name)
-    found = take_census(own, members, blob_ids, lambda name, each: name in unconfirmed[keys[each]])
+                    confirmed[digest[:2]][peer.name] = number
+                    unconfirmed[digest[:2]].remove(peer.name)
+    found = take_census(
+        local, members, blob_ids, lambda name, each: name in unconfirmed[keys[each]]
+    )
     for census in found:
-        census.numbers.update(confirmed[keys[census.blob_id]])
+        census.fragment_numbers.update(confirmed[keys[census.blob_id]])
     return found
 
 
-class GroupCheck(LocalGroups):
+class GroupDigestVerifier(LocalGroups):
     """Implements the `LocalGroups` port.
 
     Args:
@@ -102,9 +110,9 @@ class GroupCheck(LocalGroups):
     """
 
     def __init__(
-        self, own: ReplicaStore, open_index: Callable[[], AbstractContextManager[IndexReader]]
+        self, local: ReplicaStore, open_index: Callable[[], AbstractContextManager[IndexReader]]
     ) -> None:
-        self._own = own
+        self._local = local
         self._open_index = open_index
 
     @override
@@ -113,8 +121,8 @@ class GroupCheck(LocalGroups):
             return [_blobs_of(snapshot, each) for each in digests]
 
     @override
-    def numbers_of(self, blob_ids: Sequence[BlobId]) -> list[int | None]:
-        return [stored_number(self._own, each) for each in blob_ids]
+    def fragment_numbers_of(self, blob_ids: Sequence[BlobId]) -> list[int | None]:
+        return [stored_fragment_number(self._local, each) for each in blob_ids]
 
 
 def _blobs_of(snapshot: Snapshot, digest: GroupDigest) -> list[BlobId]:

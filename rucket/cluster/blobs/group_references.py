@@ -27,7 +27,7 @@ if TYPE_CHECKING:
 REPLICATED: Final = 0
 """The fragment count of a blob that is not erasure-coded."""
 
-FIRST_ROWS: Final = 64
+INITIAL_ROW_COUNT: Final = 64
 """A scan reads this many rows without skipping, which is the cheapest way to read a small table."""
 
 LOOKAHEAD_SLICES: Final = 512
@@ -153,7 +153,7 @@ class GroupScan:
     ) -> tuple[list[bytes], bytes | None]:
         """Runs at most one query. Returns the keys, and the next position or None at the end."""
         if not position or self._empty_count >= LOOKAHEAD_SLICES:
-            limit = 1 if position else FIRST_ROWS
+            limit = 1 if position else INITIAL_ROW_COUNT
             keys = [key for key, _ in snapshot.scan(Table.BLOB_REFERENCES, position, None, limit)]
             self._empty_count = 0
             return keys, keys[-1] + b"\0" if len(keys) == limit else None
@@ -162,12 +162,19 @@ class GroupScan:
         end_max = min(first + LOOKAHEAD_SLICES, prefix_end)
         counts = self._fragment_counts() if position[0] == BlobKind.CODED else (REPLICATED,)
 
-        def is_read(number: int) -> bool:
+        def should_read(number: int) -> bool:
             group = number % GROUP_COUNT
             return counts is None or any(self._is_wanted(group, each) for each in counts)
 
-        is_wanted = is_read(first)
-        end = next((at for at in range(first + 1, end_max) if is_read(at) != is_wanted), end_max)
+        is_wanted = should_read(first)
+        end = next(
+            (
+                candidate
+                for candidate in range(first + 1, end_max)
+                if should_read(candidate) != is_wanted
+            ),
+            end_max,
+        )
         stop = _start_of(end)
         rows = snapshot.scan(Table.BLOB_REFERENCES, position, stop, limit) if is_wanted else []
         keys = [key for key, _ in rows]

@@ -38,21 +38,21 @@ class LostBlobs:
     """Tracks the unrecoverable blobs that this node should hold. Blocks, and is not thread-safe.
 
     Args:
-        own: The local blob store.
-        is_named: Returns whether a row references a blob.
+        local: The local blob store.
+        is_referenced: Returns whether a row references a blob.
     """
 
     def __init__(
         self,
-        own: ReplicaStore,
+        local: ReplicaStore,
         members: Members,
-        is_named: Callable[[BlobId], bool],
+        is_referenced: Callable[[BlobId], bool],
         observer: RepairMetrics,
         clock: Clock,
     ) -> None:
-        self._own = own
+        self._local = local
         self._members = members
-        self._is_named = is_named
+        self._is_referenced = is_referenced
         self._observer = observer
         self._clock = clock
         self._known: dict[BlobId, None] = {}
@@ -71,19 +71,19 @@ class LostBlobs:
         self._unreported[census.blob_id] = census.count()
         self._observer.are_unrecoverable(len(self._known))
 
-    def review(self, index: IndexReader, recovered: Callable[[BlobId], None]) -> Iterator[int]:
-        """Logs newly lost objects, and calls `recovered` for each blob that is readable again."""
+    def review(self, index: IndexReader, on_recovered: Callable[[BlobId], None]) -> Iterator[int]:
+        """Logs newly lost objects, and calls `on_recovered` for blobs that are readable again."""
         if not self._known or self._clock.monotonic_s() - self._reviewed_s < REVIEW_INTERVAL_S:
             return
         yield from self._log_objects(index)
-        self._known = dict.fromkeys(filter(self._is_named, self._known))
+        self._known = dict.fromkeys(filter(self._is_referenced, self._known))
         blob_ids = list(self._known)
         for start in range(0, len(blob_ids), BLOBS_PER_CENSUS):
-            some = blob_ids[start : start + BLOBS_PER_CENSUS]
-            for census in take_census(self._own, self._members, some):
+            batch = blob_ids[start : start + BLOBS_PER_CENSUS]
+            for census in take_census(self._local, self._members, batch):
                 if census.spare_count >= 0:
                     del self._known[census.blob_id]
-                    recovered(census.blob_id)
+                    on_recovered(census.blob_id)
             yield _STEP_COST_BYTES
         self._observer.are_unrecoverable(len(self._known))
         self._reviewed_s = self._clock.monotonic_s()
@@ -102,12 +102,12 @@ class LostBlobs:
         self._unreported.clear()
 
 
-def _log_loss(what: str, blob_id: BlobId, present_count: int) -> None:
+def _log_loss(object_description: str, blob_id: BlobId, present_count: int) -> None:
     _logger.error(
         "%s is LOST: its blob %s requires %d distinct fragments or replicas, but the cluster has "
         "only %d. Remount any missing device, or restore the object from a backup. `rucket "
         "cluster lost-objects` lists all such objects",
-        what,
+        object_description,
         blob_id.hex(),
         required_count(blob_id),
         present_count,

@@ -30,11 +30,11 @@ RECOUNT_S: Final = 30.0
 count if that is longer.
 """
 
-_REST_PER_WORK: Final = 10
+_PAUSE_TO_WORK_RATIO: Final = 10
 _BLOB_COST_BYTES: Final = 256
 
 
-class MissingReplicas:
+class MissingReplicaCounter:
     """A background job that counts the missing replicas in small steps.
 
     Implements the `Compaction` protocol of `rucket.jobs.compaction`.
@@ -43,36 +43,34 @@ class MissingReplicas:
 
     Args:
         index: An index reader for exclusive use by this job.
-        is_rewritten: Returns whether an erasure-coded blob will be re-encoded for the remaining
-            nodes. The re-encoding job counts such blobs.
+        will_be_reencoded: Returns whether an erasure-coded blob will be re-encoded for the
+            remaining nodes. The re-encoding job counts such blobs.
     """
 
     def __init__(
         self,
         members: Members,
         index: IndexReader,
-        is_rewritten: Callable[[bytes], bool],
+        will_be_reencoded: Callable[[bytes], bool],
         observer: RepairMetrics,
         clock: Clock,
     ) -> None:
         self._members = members
         self._index = index
-        self._is_rewritten = is_rewritten
+        self._will_be_reencoded = will_be_reencoded
         self._observer = observer
         self._clock = clock
-        self._seen: object = None
+        self._last_state: object = None
         self._next_s = float("-inf")
         self._running: Iterator[int] | None = None
 
     def step(self) -> int:
         """Continues the count. Returns the step's cost in bytes, or 0 if no work remains."""
         members = self._members
-        unreachable = members.out.union(
-            member.name for member in members.others if member.is_unreachable
-        )
-        seen = unreachable, members.map, members.full_map
-        if seen != self._seen:
-            self._seen, self._running, self._next_s = seen, None, float("-inf")
+        unreachable = members.out.union(peer.name for peer in members.peers if peer.is_unreachable)
+        state = unreachable, members.map, members.full_map
+        if state != self._last_state:
+            self._last_state, self._running, self._next_s = state, None, float("-inf")
             if not unreachable:
                 self._observer.are_absent({}, 0)
         if self._running is None:
@@ -85,45 +83,47 @@ class MissingReplicas:
             self._running = None
             return 0
         except BaseException:
-            self._seen = self._running = None
+            self._last_state = self._running = None
             raise
 
-    def _count(self, away: frozenset[str]) -> Iterator[int]:
+    def _count(self, down_nodes: frozenset[str]) -> Iterator[int]:
         started_s = self._clock.monotonic_s()
-        missing: Counter[str] = Counter(dict.fromkeys(away, 0))
-        charged = 0
+        missing: Counter[str] = Counter(dict.fromkeys(down_nodes, 0))
+        degraded_count = 0
         members = self._members
 
         @cache
         def is_affected(group: int, fragment_count: int) -> bool:
             holders = group_holders(members.map, group, fragment_count)
-            return "" in holders or not away.isdisjoint(holders)
+            return "" in holders or not down_nodes.isdisjoint(holders)
 
         scan = GroupScan(self._index, is_affected)
         while not scan.is_complete:
             page = scan.next_page()
-            alike: dict[object, list[BlobId]] = {}
+            by_layout: dict[object, list[BlobId]] = {}
             for blob_id in page:
-                alike.setdefault((group_of(blob_id), coding_of(blob_id)), []).append(blob_id)
-            for blob_ids in alike.values():
-                absent, is_charged = self._absent_holders(blob_ids[0], away)
+                by_layout.setdefault((group_of(blob_id), coding_of(blob_id)), []).append(blob_id)
+            for blob_ids in by_layout.values():
+                absent, is_reported_locally = self._absent_holders(blob_ids[0], down_nodes)
                 missing.update(dict.fromkeys(absent, len(blob_ids)))
-                charged += len(blob_ids) * is_charged
+                degraded_count += len(blob_ids) * is_reported_locally
             yield (len(page) + 1) * _BLOB_COST_BYTES
-        self._observer.are_absent(missing, charged)
+        self._observer.are_absent(missing, degraded_count)
         now_s = self._clock.monotonic_s()
-        self._next_s = now_s + max(RECOUNT_S, _REST_PER_WORK * (now_s - started_s))
+        self._next_s = now_s + max(RECOUNT_S, _PAUSE_TO_WORK_RATIO * (now_s - started_s))
 
-    def _absent_holders(self, blob_id: BlobId, away: frozenset[str]) -> tuple[list[str], bool]:
+    def _absent_holders(
+        self, blob_id: BlobId, down_nodes: frozenset[str]
+    ) -> tuple[list[str], bool]:
         """Returns a blob's holders that are down, and whether this node reports the blob.
 
         A degraded blob is reported by its first reachable holder.
         """
         members = self._members
         holders = holders_of(members.map, blob_id)
-        absent = [name for name in holders if name in away]
-        if "" in holders and not self._is_rewritten(blob_id):
+        absent = [name for name in holders if name in down_nodes]
+        if "" in holders and not self._will_be_reencoded(blob_id):
             full_holders = holders_of(members.full_map, blob_id)
-            absent += [name for name in full_holders if name in away and name not in holders]
-        there = next((name for name in holders if name and name not in away), "")
-        return absent, bool(absent) and there == members.own
+            absent += [name for name in full_holders if name in down_nodes and name not in holders]
+        first_reachable = next((name for name in holders if name and name not in down_nodes), "")
+        return absent, bool(absent) and first_reachable == members.local_name

@@ -8,11 +8,11 @@ from typing import TYPE_CHECKING
 import msgspec
 from typing_extensions import override
 
-from rucket.cluster.blobs.census import REPLICA, full_spare, required_count, take_census
+from rucket.cluster.blobs.census import REPLICA, full_spare_count, required_count, take_census
 from rucket.cluster.blobs.fragment_plan import fragment_keepers, fragments_to_build
 from rucket.cluster.blobs.group_census import census_of_holders
 from rucket.cluster.erasure import Profile
-from rucket.cluster.members import counted_nodes, holders_of
+from rucket.cluster.members import holders_of, placement_nodes
 from rucket.cluster.placement import GROUP_COUNT
 from rucket.model.errors import DeviceError
 from rucket.model.health import Health
@@ -44,49 +44,51 @@ class ClusterRepairBacklog(RepairBacklog):
     """Implements the `RepairBacklog` port.
 
     Args:
-        own: Returns the report of this node. Blocks.
-        absent: Returns the number of missing blobs for each node that is down. Blocks.
+        local_report: Returns the report of this node. Blocks.
+        missing_by_node: Returns the number of missing blobs for each node that is down. Blocks.
         store: The local blob store.
     """
 
     def __init__(
         self,
         members: Members,
-        own: Callable[[], NodeReport],
-        absent: Callable[[], Mapping[str, int]],
+        local_report: Callable[[], NodeReport],
+        missing_by_node: Callable[[], Mapping[str, int]],
         store: ReplicaStore,
     ) -> None:
         self._members = members
-        self._own = own
-        self._absent = absent
+        self._local_report = local_report
+        self._missing_by_node = missing_by_node
         self._store = store
 
     @override
-    def work(self) -> dict[str, Backlog]:
-        found = {self._members.own: self._backlog(self._own())}
-        for member in self._members.others:
+    def backlogs(self) -> dict[str, Backlog]:
+        found = {self._members.local_name: self._backlog(self._local_report())}
+        for peer in self._members.peers:
             try:
-                found[member.name] = self._backlog_of(member)
+                found[peer.name] = self._backlog_of(peer)
             except DeviceError:
                 continue
-        absent = self._absent()
+        missing_by_node = self._missing_by_node()
         # Placement assigns no blobs to a node that is marked out, so the count that the node
         # reports omits its fragments.
         for name in self._members.out & found.keys():
-            own = found[name]
-            missing_count = own.work.missing_blobs + absent.get(name, 0)
-            work = msgspec.structs.replace(own.work, missing_blobs=missing_count)
-            found[name] = Backlog(work, is_counting=own.is_counting or name not in absent)
-        return {name: Backlog(NodeWork(count)) for name, count in absent.items()} | found
+            backlog = found[name]
+            missing_count = backlog.work.missing_blobs + missing_by_node.get(name, 0)
+            work = msgspec.structs.replace(backlog.work, missing_blobs=missing_count)
+            found[name] = Backlog(
+                work, is_counting=backlog.is_counting or name not in missing_by_node
+            )
+        return {name: Backlog(NodeWork(count)) for name, count in missing_by_node.items()} | found
 
     def _backlog(self, report: NodeReport) -> Backlog:
         return Backlog(report.work, report.counted_placement != self._members.map.fingerprint)
 
-    def _backlog_of(self, member: BlobPeer) -> Backlog:
-        report = member.report()
+    def _backlog_of(self, peer: BlobPeer) -> Backlog:
+        report = peer.report()
         if report is not None:
             return self._backlog(report)
-        work = member.work()
+        work = peer.repair_backlog()
         return Backlog(work, is_counting=work.unseen_records > 0)
 
     @override
@@ -113,40 +115,40 @@ class ClusterRepairBacklog(RepairBacklog):
     ) -> list[BlobRedundancy]:
         members = self._members
         # A node that was added a moment ago has no client yet.
-        unasked = set(nodes) - {members.own, *(member.name for member in members.others)}
-        copy_count = min(members.map.policy.copy_count, len(members.map.nodes))
+        unqueried = set(nodes) - {members.local_name, *(peer.name for peer in members.peers)}
+        replica_count = min(members.map.policy.replica_count, len(members.map.nodes))
         return [
             BlobRedundancy(
                 census.blob_id,
                 required_count=required,
-                target_count=required + full_spare(census.blob_id, copy_count),
+                target_count=required + full_spare_count(census.blob_id, replica_count),
                 present_count=census.count(),
                 remaining_count=census.count(without=excluded),
-                is_affected=not unreachable.union(census.numbers).isdisjoint(excluded),
+                is_affected=not unreachable.union(census.fragment_numbers).isdisjoint(excluded),
                 unreachable=tuple(sorted(unreachable)),
             )
             for census in censuses
             for required in [required_count(census.blob_id)]
-            for unreachable in [census.unreachable | unasked]
+            for unreachable in [census.unreachable | unqueried]
         ]
 
     @override
     def health(self) -> dict[str, str]:
-        found = {self._members.own: Health.HEALTHY}
-        for member in self._members.others:
-            healthy = Health.WARNING if member.is_unwell else Health.HEALTHY
-            found[member.name] = Health.FAILED if member.is_unreachable else healthy
+        found = {self._members.local_name: Health.HEALTHY}
+        for peer in self._members.peers:
+            healthy = Health.WARNING if peer.is_unhealthy else Health.HEALTHY
+            found[peer.name] = Health.FAILED if peer.is_unreachable else healthy
         return {name: health.value for name, health in found.items()}
 
     @override
-    def writable(self) -> set[str]:
-        found = {self._members.own} if self._own().has_storage else set()
-        for member in self._members.others:
+    def writable_nodes(self) -> set[str]:
+        found = {self._members.local_name} if self._local_report().has_storage else set()
+        for peer in self._members.peers:
             with suppress(DeviceError):
                 # An earlier release has no report, and leaves lost devices out of its capacity.
-                report = member.report()
-                if report.has_storage if report else member.room().size_bytes:
-                    found.add(member.name)
+                report = peer.report()
+                if report.has_storage if report else peer.disk_usage().size_bytes:
+                    found.add(peer.name)
         return found
 
     @override
@@ -160,19 +162,19 @@ class ClusterRepairBacklog(RepairBacklog):
         A similar fraction of the fragments would move.
         """
         before = self._members.map
-        after = before.with_nodes(counted_nodes(nodes))
+        after = before.with_nodes(placement_nodes(nodes))
         groups = range(0, GROUP_COUNT, GROUP_COUNT // _SAMPLED_GROUPS)
         moved = sum(
             len(set(after.holders_in(each)) - set(before.holders_in(each))) for each in groups
         )
-        return moved / (len(groups) * before.policy.copy_count)
+        return moved / (len(groups) * before.policy.replica_count)
 
 
 def locate_blobs(
-    members: Members, own: ReplicaStore, blob_ids: Sequence[BlobId]
+    members: Members, local: ReplicaStore, blob_ids: Sequence[BlobId]
 ) -> list[LocatedBlob]:
     """Asks all nodes which of the blobs they hold. Blocks for a bounded time per node."""
-    return [_locate(members, census) for census in take_census(own, members, blob_ids)]
+    return [_locate(members, census) for census in take_census(local, members, blob_ids)]
 
 
 def _locate(members: Members, census: Census) -> LocatedBlob:
@@ -184,16 +186,19 @@ def _locate(members: Members, census: Census) -> LocatedBlob:
     present = {holder.node for holder in holders if holder.state is HolderState.PRESENT}
     holders += [
         Holder(name, HolderState.SURPLUS, None if number == REPLICA else number)
-        for name, number in census.numbers.items()
+        for name, number in census.fragment_numbers.items()
         if name not in present
     ]
-    kept_as = "copies" if coding is None else str(Profile(*coding))
-    return LocatedBlob(blob_id.hex(), kept_as, tuple(holders))
+    layout = "copies" if coding is None else str(Profile(*coding))
+    return LocatedBlob(blob_id.hex(), layout, tuple(holders))
 
 
 def _replica_holders(names: Sequence[str], census: Census) -> list[Holder]:
     return [
-        Holder(name, HolderState.PRESENT if name in census.numbers else _absence(name, census))
+        Holder(
+            name,
+            HolderState.PRESENT if name in census.fragment_numbers else _absent_state(name, census),
+        )
         for name in names
     ]
 
@@ -202,15 +207,17 @@ def _fragment_holders(names: Sequence[str], census: Census) -> list[Holder]:
     """Returns, for each fragment number, the node that holds or will build that fragment."""
     keepers = fragment_keepers(names, census)
     if "" in names:  # Until the blob is re-encoded, it needs the fragments on leaving nodes too.
-        keepers = {number: name for name, number in census.numbers.items()} | keepers
+        keepers = {number: name for name, number in census.fragment_numbers.items()} | keepers
     builders = {number: name for name, number in fragments_to_build(names, census).items()}
     return [
         Holder(keepers[number], HolderState.PRESENT, number)
         if number in keepers
-        else Holder(builders.get(number, ""), _absence(builders.get(number, ""), census), number)
+        else Holder(
+            builders.get(number, ""), _absent_state(builders.get(number, ""), census), number
+        )
         for number in range(len(names))
     ]
 
 
-def _absence(name: str, census: Census) -> HolderState:
+def _absent_state(name: str, census: Census) -> HolderState:
     return HolderState.UNREACHABLE if name in census.unreachable else HolderState.MISSING

@@ -16,14 +16,14 @@ if TYPE_CHECKING:
     from rucket.ports.disk import Buffer
     from rucket.ports.replicas import BlobHead, BlobPeer
 
-UNREADABLE: Final = (CorruptionError, DeviceError, FileNotFoundError)
+FAILOVER_ERRORS: Final = (CorruptionError, DeviceError, FileNotFoundError)
 """The errors after which a read fails over to another replica."""
 
 
-def open_copy(
-    others: list[BlobPeer],
+def open_remote_replica(
+    peers: list[BlobPeer],
     blob_id: BlobId,
-    trouble: Exception,
+    previous_error: Exception,
     offset: int = 0,
     size_bytes: int = 0,
 ) -> BlobReader:
@@ -32,43 +32,43 @@ def open_copy(
     Each node that was tried is removed from the list.
 
     Args:
-        others: The nodes that may be queried.
-        trouble: The error that made the previous replica unreadable.
+        peers: The nodes that may be queried.
+        previous_error: The error that made the previous replica unreadable.
         offset: The start of the range that will be read first, which is fetched immediately.
         size_bytes: The size of that range.
 
     Raises:
         DeviceUnavailableError: No reachable node has a replica, and a node is unreachable.
-        FileNotFoundError, CorruptionError, DeviceError: `trouble` is raised again if all nodes
-            responded.
+        FileNotFoundError, CorruptionError, DeviceError: `previous_error` is raised again if all
+            nodes responded.
     """
     unresponsive: list[str] = []
-    while others:
-        member = others.pop(0)
+    while peers:
+        peer = peers.pop(0)
         try:
-            head = member.read_first(blob_id, offset, min(size_bytes, READ_SIZE_BYTES_MAX))
+            head = peer.read_first(blob_id, offset, min(size_bytes, READ_SIZE_BYTES_MAX))
         except DeviceError:
-            unresponsive.append(member.name)
+            unresponsive.append(peer.name)
             continue
         if head is not None:
-            return _RemoteReader(member, blob_id, head, offset)
+            return _RemoteReader(peer, blob_id, head, offset)
     if unresponsive:
         raise DeviceUnavailableError(
-            f"blob {blob_id.hex()} is unreadable on this node ({trouble}). A replica may be on "
-            f"nodes that cannot be reached: {', '.join(unresponsive)}"
-        ) from trouble
-    raise trouble
+            f"blob {blob_id.hex()} is unreadable on this node ({previous_error}). A replica may "
+            f"be on nodes that cannot be reached: {', '.join(unresponsive)}"
+        ) from previous_error
+    raise previous_error
 
 
 class ReplicatedReader:
     """A `BlobReader` that fails over to another replica when a read fails."""
 
-    __slots__ = ("_blob_id", "_others", "_reader", "size_bytes")
+    __slots__ = ("_blob_id", "_peers", "_reader", "size_bytes")
 
-    def __init__(self, blob_id: BlobId, reader: BlobReader, others: list[BlobPeer]) -> None:
+    def __init__(self, blob_id: BlobId, reader: BlobReader, peers: list[BlobPeer]) -> None:
         self._blob_id = blob_id
         self._reader = reader
-        self._others = others
+        self._peers = peers
         self.size_bytes = reader.size_bytes
 
     def read(self, offset: int, size_bytes: int) -> bytes:
@@ -76,10 +76,10 @@ class ReplicatedReader:
         while True:
             try:
                 return self._reader.read(offset, size_bytes)
-            except UNREADABLE as error:
-                copy = open_copy(self._others, self._blob_id, error, offset, size_bytes)
+            except FAILOVER_ERRORS as error:
+                replica = open_remote_replica(self._peers, self._blob_id, error, offset, size_bytes)
             self._reader.close()
-            self._reader = copy
+            self._reader = replica
 
     def read_cached(self, offset: int, size_bytes: int) -> Buffer | None:
         """See `BlobReader.read_cached`."""
@@ -96,13 +96,20 @@ class ReplicatedReader:
 class _RemoteReader:
     """A `BlobReader` for a replica on another node. Sequential reads trigger read-ahead."""
 
-    __slots__ = ("_ahead", "_ahead_offset", "_blob_id", "_member", "_next_offset", "size_bytes")
+    __slots__ = (
+        "_blob_id",
+        "_next_offset",
+        "_peer",
+        "_read_ahead",
+        "_read_ahead_offset",
+        "size_bytes",
+    )
 
-    def __init__(self, member: BlobPeer, blob_id: BlobId, head: BlobHead, offset: int) -> None:
-        self._member = member
+    def __init__(self, peer: BlobPeer, blob_id: BlobId, head: BlobHead, offset: int) -> None:
+        self._peer = peer
         self._blob_id = blob_id
-        self.size_bytes, self._ahead = head
-        self._ahead_offset = offset
+        self.size_bytes, self._read_ahead = head
+        self._read_ahead_offset = offset
         self._next_offset = -1
 
     def read(self, offset: int, size_bytes: int) -> bytes:
@@ -112,43 +119,43 @@ class _RemoteReader:
                 f"{offset + size_bytes} bytes are needed, but only {self.size_bytes} are present"
             )
             raise CorruptionError(f"blob {self._blob_id.hex()}", detail)
-        if offset == self._ahead_offset and size_bytes == len(self._ahead):
+        if offset == self._read_ahead_offset and size_bytes == len(self._read_ahead):
             self._next_offset = offset + size_bytes
-            return self._ahead
-        pieces = []
+            return self._read_ahead
+        chunks = []
         end = offset + size_bytes
         while offset < end:
-            piece = self._at_hand(offset, end) or self._fetch(offset, end)
-            pieces.append(piece)
-            offset += len(piece)
+            chunk = self._buffered(offset, end) or self._fetch(offset, end)
+            chunks.append(chunk)
+            offset += len(chunk)
         self._next_offset = end
-        return bytes(pieces[0]) if len(pieces) == 1 else b"".join(pieces)
+        return bytes(chunks[0]) if len(chunks) == 1 else b"".join(chunks)
 
-    def _at_hand(self, offset: int, end: int) -> memoryview:
-        start = offset - self._ahead_offset
+    def _buffered(self, offset: int, end: int) -> memoryview:
+        start = offset - self._read_ahead_offset
         if start < 0:
             return memoryview(b"")
-        return memoryview(self._ahead)[start : end - self._ahead_offset]
+        return memoryview(self._read_ahead)[start : end - self._read_ahead_offset]
 
     def _fetch(self, offset: int, end: int) -> memoryview:
         size_bytes = min(end - offset, READ_SIZE_BYTES_MAX)
         if offset == self._next_offset:
             size_bytes = min(self.size_bytes - offset, READ_SIZE_BYTES_MAX)
-        self._ahead = self._member.read(self._blob_id, offset, size_bytes)
-        self._ahead_offset = offset
-        return self._at_hand(offset, end)
+        self._read_ahead = self._peer.read(self._blob_id, offset, size_bytes)
+        self._read_ahead_offset = offset
+        return self._buffered(offset, end)
 
     def read_cached(self, offset: int, size_bytes: int) -> Buffer | None:
         """See `BlobReader.read_cached`."""
-        piece = self._at_hand(offset, offset + size_bytes)
-        if len(piece) < size_bytes:
+        chunk = self._buffered(offset, offset + size_bytes)
+        if len(chunk) < size_bytes:
             return None
         self._next_offset = offset + size_bytes
-        return piece
+        return chunk
 
     def close(self) -> None:
         """See `BlobReader.close`."""
-        self._ahead = b""
+        self._read_ahead = b""
 
 
 class LocalBlobs:
@@ -159,35 +166,35 @@ class LocalBlobs:
     new node lacks almost all blobs, which is not a sign of corruption.
 
     Args:
-        is_whole: Whether the caller needs complete blobs, which excludes fragments.
+        needs_complete_blobs: Whether the caller needs complete blobs, which excludes fragments.
         is_holder: Whether placement assigns a blob to this node. Other blobs are not searched for.
-        absent: Receives each blob that was searched for and not found.
+        on_missing: Receives each blob that was searched for and not found.
     """
 
     def __init__(
         self,
-        own: BlobSource,
+        local: BlobSource,
         *,
-        is_whole: bool,
+        needs_complete_blobs: bool,
         is_holder: Callable[[BlobId], bool] = lambda _: True,
-        absent: Callable[[BlobId], None] | None = None,
+        on_missing: Callable[[BlobId], None] | None = None,
     ) -> None:
-        self._absent = absent
+        self._on_missing = on_missing
         self._is_holder = is_holder
-        self._own = own
-        self._is_whole = is_whole
+        self._local = local
+        self._needs_complete_blobs = needs_complete_blobs
 
     def open(self, blob_id: BlobId) -> BlobReader:
         """See `BlobSource.open`."""
-        if self._is_whole and coding_of(blob_id) is not None:
+        if self._needs_complete_blobs and coding_of(blob_id) is not None:
             raise DeviceUnavailableError(f"blob {blob_id.hex()} is erasure-coded")
         if not self._is_holder(blob_id):
             raise DeviceUnavailableError(f"blob {blob_id.hex()} is assigned to other nodes")
         try:
-            return self._own.open(blob_id)
+            return self._local.open(blob_id)
         except FileNotFoundError as error:
-            if self._absent is not None:
-                self._absent(blob_id)
+            if self._on_missing is not None:
+                self._on_missing(blob_id)
             raise DeviceUnavailableError(
                 f"blob {blob_id.hex()} is not stored on this node"
             ) from error

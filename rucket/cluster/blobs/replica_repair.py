@@ -31,16 +31,16 @@ from collections import deque
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final
 
-from rucket.cluster.blobs.blob_fetching import PIECE_SIZE_BYTES, BlobFetcher, is_small_replica
+from rucket.cluster.blobs.blob_fetching import CHUNK_SIZE_BYTES, BlobFetcher, is_small_replica
 from rucket.cluster.blobs.census import (
     BLOBS_PER_CENSUS,
     REPLICA,
-    full_spare,
+    full_spare_count,
     required_count,
-    stored_number,
+    stored_fragment_number,
     take_census,
 )
-from rucket.cluster.blobs.comparison import Comparison
+from rucket.cluster.blobs.comparison import BlobComparison
 from rucket.cluster.blobs.fragment_plan import fragments_to_build
 from rucket.cluster.blobs.group_census import census_of_holders
 from rucket.cluster.blobs.group_references import referenced_among
@@ -79,7 +79,7 @@ if TYPE_CHECKING:
     from rucket.store.wal.tail import LogTail
 
 CURSOR_NAME: Final = "copies"
-TOGETHER_MAX: Final = 16
+PARALLEL_FETCHES_MAX: Final = 16
 """The maximum number of small blobs that are fetched in parallel, before cluster version 5."""
 
 COMPARISON_INTERVAL_S: Final = 24 * 60 * 60.0
@@ -98,7 +98,7 @@ the blob may have been deleted by a command that this node has not applied yet.
 """
 
 MISSING_MAX: Final = 10_000
-NOTED_MAX: Final = 100_000
+PENDING_MAX: Final = 100_000
 """The limits on the missing and pending blobs that are tracked, which take a few MB of memory."""
 
 _SAVE_INTERVAL_S: Final = 1.0
@@ -113,12 +113,12 @@ class RepairPorts:
     """The dependencies of replica repair.
 
     Attributes:
-        own: The local blob store.
+        local: The local blob store.
         index: An index reader for exclusive use by repair.
         is_current: See `SurplusRemoval`.
     """
 
-    own: ReplicaStore
+    local: ReplicaStore
     members: Members
     index: IndexReader
     log: LogTail
@@ -159,11 +159,11 @@ class ReplicaRepairer:
     def __init__(self, ports: RepairPorts) -> None:
         self._ports = ports
         self._position: int | None = None
-        self._noted: deque[_WantedBlob] = deque()
+        self._pending: deque[_WantedBlob] = deque()
         self._missing: dict[BlobId, _WantedBlob] = {}
-        self._taken_away: deque[BlobId] = deque()
+        self._removed: deque[BlobId] = deque()
         self._suspected: deque[_WantedBlob] = deque()
-        self._comparison = Comparison(ports.own, ports.members, ports.index)
+        self._comparison = BlobComparison(ports.local, ports.members, ports.index)
         self._needs_comparison = True
         self._compared_s = self._verified_s = float("-inf")
         self._saved_position = -1
@@ -172,24 +172,24 @@ class ReplicaRepairer:
         self._lost_devices: frozenset[int] = frozenset()
         self._unverified: list[BlobId] = []
         self._is_inconclusive = False
-        self._away: set[str] = set()
-        self._fetcher = BlobFetcher(ports.own, ports.members, ports.index)
-        self._removal = SurplusRemoval(ports.own, ports.members, ports.clock, ports.is_current)
+        self._unreachable: set[str] = set()
+        self._fetcher = BlobFetcher(ports.local, ports.members, ports.index)
+        self._removal = SurplusRemoval(ports.local, ports.members, ports.clock, ports.is_current)
         self._lost = LostBlobs(
-            ports.own, ports.members, self._is_named, ports.observer, ports.clock
+            ports.local, ports.members, self._is_referenced, ports.observer, ports.clock
         )
-        self._passes = PassRunner(self._pass)
+        self._passes = PassRunner(self._run_pass)
 
-    def replace(self, blob_id: BlobId) -> None:
+    def queue_repair(self, blob_id: BlobId) -> None:
         """Queues the repair of a blob whose file was removed. Thread-safe and non-blocking."""
-        self._taken_away.append(blob_id)
+        self._removed.append(blob_id)
 
-    def suspect(self, blob_id: BlobId) -> None:
+    def queue_check(self, blob_id: BlobId) -> None:
         """Queues a check of a blob that was not found on this node. Thread-safe and non-blocking.
 
         The blob may still be in flight. If the queue is full, a later comparison finds the blob.
         """
-        if len(self._suspected) < NOTED_MAX:
+        if len(self._suspected) < PENDING_MAX:
             due_s = self._ports.clock.monotonic_s() + IN_FLIGHT_GRACE_MS / 1000
             self._suspected.append(_WantedBlob(blob_id, due_s=due_s))
 
@@ -214,31 +214,31 @@ class ReplicaRepairer:
         """
         return self._passes.step()
 
-    def _pass(self) -> Iterator[int]:
+    def _run_pass(self) -> Iterator[int]:
         """Detects newly missing blobs and fetches the blobs that are available."""
         is_current = self._ports.is_current()
         self._follow_changes(is_current=is_current)
         is_at_end = self._read_log()
-        while self._taken_away:
-            blob_id = self._taken_away.popleft()
+        while self._removed:
+            blob_id = self._removed.popleft()
             self._missing.setdefault(blob_id, _WantedBlob(blob_id))
-        yield from self._take_due(self._noted)
-        yield from self._take_due(self._suspected)
+        yield from self._inspect_due(self._pending)
+        yield from self._inspect_due(self._suspected)
         self._has_read_log = is_current and is_at_end
         yield from self._compare()
         self._verify_fragments()
-        self._notify()
+        self._report_missing()
         if self._missing:
             yield from self._fetch_missing()
-            self._notify()
+            self._report_missing()
         self._save_cursor()
-        yield from self._lost.review(self._ports.index, self.replace)
+        yield from self._lost.review(self._ports.index, self.queue_repair)
 
     def _follow_changes(self, *, is_current: bool) -> None:
         """Starts a comparison if the placement or the devices have changed."""
         members = self._ports.members
         self._removal.is_settled()
-        lost_devices = self._ports.own.lost_devices()
+        lost_devices = self._ports.local.lost_devices()
         has_changed = self._comparison.follow_placement()
         if self._lost_devices != lost_devices:
             self._lost_devices = lost_devices
@@ -246,14 +246,14 @@ class ReplicaRepairer:
         if has_changed:
             # The fragments are verified once more later, when all nodes know the change.
             self._is_inconclusive, self._verified_s = True, self._ports.clock.monotonic_s()
-            self._notify()
+            self._report_missing()
         # A node that was out of contact may have built the same fragment number as this node.
-        unreachable = {member.name for member in members.others if member.is_unreachable}
-        if self._away - unreachable or not is_current:
+        unreachable = {peer.name for peer in members.peers if peer.is_unreachable}
+        if self._unreachable - unreachable or not is_current:
             self._is_inconclusive = True
-        self._away = unreachable
+        self._unreachable = unreachable
 
-    def _notify(self) -> None:
+    def _report_missing(self) -> None:
         size_bytes = sum(each.size_bytes for each in self._missing.values())
         is_counted = self._has_compared_all and self._has_read_log
         is_counted = is_counted and not self._has_dropped and len(self._missing) < MISSING_MAX
@@ -279,9 +279,9 @@ class ReplicaRepairer:
                 due_s = (
                     self._ports.clock.monotonic_s() + (IN_FLIGHT_GRACE_MS - max(0, age_ms)) / 1000
                 )
-                for wanted in _named_by(entry, due_s):
-                    self._comparison.note_reference(wanted.blob_id)
-                    self._noted.append(wanted)
+                for wanted in _referenced_by(entry, due_s):
+                    self._comparison.record_reference(wanted.blob_id)
+                    self._pending.append(wanted)
                 self._position = entry.sequence_number
         except LogPositionLostError as error:
             _logger.warning("%s. Replica repair will run a full scan of all blobs instead", error)
@@ -294,7 +294,7 @@ class ReplicaRepairer:
     def _next_entries(self, position: int, applied: int) -> Sequence[LogEntry]:
         if applied < position:  # The log was truncated to before the cursor.
             raise LogPositionLostError(position, applied + 1)
-        if applied == position or len(self._noted) >= NOTED_MAX:
+        if applied == position or len(self._pending) >= PENDING_MAX:
             return ()
         return self._ports.log.read(position, applied, _READ_SIZE_BYTES)
 
@@ -313,23 +313,23 @@ class ReplicaRepairer:
         if now_s - self._saved_s < _SAVE_INTERVAL_S:
             return
         numbers = [each.sequence_number for each in self._missing.values() if each.sequence_number]
-        numbers += [each.sequence_number for each in itertools.islice(self._noted, 1)]
+        numbers += [each.sequence_number for each in itertools.islice(self._pending, 1)]
         position = min([self._position, *(number - 1 for number in numbers)])
         if position != self._saved_position:
             self._ports.cursors.save(CURSOR_NAME, position)
             self._saved_position, self._saved_s = position, now_s
 
-    def _take_due(self, queue: deque[_WantedBlob]) -> Iterator[int]:
+    def _inspect_due(self, queue: deque[_WantedBlob]) -> Iterator[int]:
         """Checks whether each queued blob has arrived, once its grace period has expired."""
         now_s = self._ports.clock.monotonic_s()
         while queue and queue[0].due_s <= now_s:
             if len(self._missing) >= MISSING_MAX:
                 return
             wanted = queue[0]
-            # An entry from the log holds back the cursor, so an entry from `suspect` must not
+            # An entry from the log holds back the cursor, so an entry from `queue_check` must not
             # replace it.
             is_known = not wanted.sequence_number and wanted.blob_id in self._missing
-            if not is_known and self._ports.members.is_kept_here(wanted.blob_id):
+            if not is_known and self._ports.members.should_hold_blob(wanted.blob_id):
                 self._inspect(wanted)
             queue.popleft()
             yield _CHECK_COST_BYTES
@@ -341,11 +341,11 @@ class ReplicaRepairer:
         holders.
         """
         blob_id = wanted.blob_id
-        number = stored_number(self._ports.own, blob_id)
+        number = stored_fragment_number(self._ports.local, blob_id)
         if number is None:
             self._missing[blob_id] = wanted
         elif number != REPLICA and self._needs_census(blob_id, number):
-            self._comparison.note_irregular(blob_id)
+            self._comparison.record_irregular(blob_id)
             self._unverified.append(blob_id)
             if len(self._unverified) >= BLOBS_PER_CENSUS:
                 self._verify_fragments()
@@ -359,7 +359,7 @@ class ReplicaRepairer:
         """
         holders = holders_of(self._ports.members.map, blob_id)
         is_too_few = sum(map(bool, holders)) < required_count(blob_id)
-        return holders[number] != self._ports.members.own or is_too_few
+        return holders[number] != self._ports.members.local_name or is_too_few
 
     def _verify_fragments(self) -> None:
         """Checks the queued fragments against the other holders.
@@ -367,8 +367,8 @@ class ReplicaRepairer:
         A fragment is recorded as missing if it is a duplicate or if its blob is lost.
         """
         members, blob_ids, self._unverified = self._ports.members, self._unverified, []
-        for census in census_of_holders(self._ports.own, members, members.map, blob_ids):
-            if census.unreachable - self._away:
+        for census in census_of_holders(self._ports.local, members, members.map, blob_ids):
+            if census.unreachable - self._unreachable:
                 self._is_inconclusive = True
             if self._number_to_build(census) is not None or census.is_lost:
                 self._missing.setdefault(census.blob_id, _WantedBlob(census.blob_id))
@@ -376,9 +376,9 @@ class ReplicaRepairer:
     def _number_to_build(self, census: Census) -> int | None:
         members = self._ports.members
         holders = holders_of(members.map, census.blob_id)
-        return fragments_to_build(holders, census).get(members.own)
+        return fragments_to_build(holders, census).get(members.local_name)
 
-    def _is_named(self, blob_id: BlobId) -> bool:
+    def _is_referenced(self, blob_id: BlobId) -> bool:
         return bool(referenced_among(self._ports.index, [blob_id]))
 
     # --- Blobs referenced by the index
@@ -422,13 +422,13 @@ class ReplicaRepairer:
         all_missing = list(self._missing)
         for start in range(0, len(all_missing), IDS_PER_REQUEST_MAX):
             page = all_missing[start : start + IDS_PER_REQUEST_MAX]
-            yield from self._fetch_runs(page)
+            yield from self._fetch_batches(page)
             rest = [blob_id for blob_id in page if blob_id in self._missing]
             for first in range(0, len(rest), BLOBS_PER_CENSUS):
                 yield from self._fetch_after_census(rest[first : first + BLOBS_PER_CENSUS])
                 if self._comparison.map is not self._ports.members.map:
                     break
-            self._notify()
+            self._report_missing()
             if self._comparison.map is not self._ports.members.map:
                 return  # The next pass plans for the new placement.
         if MISSING_MAX <= missing_count == len(self._missing):
@@ -438,14 +438,17 @@ class ReplicaRepairer:
                 self._compared_s, self._ports.clock.monotonic_s() - COMPARISON_INTERVAL_S + RETRY_S
             )
 
-    def _fetch_runs(self, blob_ids: Sequence[BlobId]) -> Iterator[int]:
+    def _fetch_batches(self, blob_ids: Sequence[BlobId]) -> Iterator[int]:
         """Fetches small replicas in batches, without first asking which nodes have them.
 
         Does nothing while rebalancing is paused or several nodes are down, because the blobs must
         then be selected and ordered by their remaining redundancy.
         """
         members = self._ports.members
-        if not (self._fetcher.has_runs and members.is_moving) or len(self._away) > 1:
+        if (
+            not (self._fetcher.supports_batches and members.is_rebalancing_enabled)
+            or len(self._unreachable) > 1
+        ):
             return
         by_group: dict[int, list[BlobPeer]] = {}
         sources: dict[BlobId, list[BlobPeer]] = {}
@@ -453,32 +456,34 @@ class ReplicaRepairer:
         for blob_id in referenced_among(self._ports.index, replicas):
             group = group_of(blob_id)
             if group not in by_group:
-                is_kept = members.keeps_group(group)
-                by_group[group] = self._fetcher.likely_sources(blob_id) if is_kept else []
-            if self._missing[blob_id].size_bytes <= PIECE_SIZE_BYTES:
+                is_local = members.should_hold_group(group)
+                by_group[group] = self._fetcher.likely_sources(blob_id) if is_local else []
+            if self._missing[blob_id].size_bytes <= CHUNK_SIZE_BYTES:
                 sources[blob_id] = by_group[group]
-        yield from self._fetcher.fetch_runs(sources, self._note_stored)
+        yield from self._fetcher.fetch_batches(sources, self._record_stored)
 
     def _fetch_after_census(self, blob_ids: Sequence[BlobId]) -> Iterator[int]:
         censuses = self._take_census(blob_ids)
         for census in censuses:
             wanted = self._missing[census.blob_id]
             wanted.size_bytes = census.size_bytes or wanted.size_bytes
-        self._notify()
+        self._report_missing()
         censuses.sort(key=lambda each: (each.spare_count, not is_small_replica(each)))
-        together_max = BLOBS_PER_CENSUS if self._fetcher.has_runs else TOGETHER_MAX
-        together: list[Census] = []
-        for census in filter(self._is_to_be_fetched, censuses):
+        batch_size_max = (
+            BLOBS_PER_CENSUS if self._fetcher.supports_batches else PARALLEL_FETCHES_MAX
+        )
+        batch: list[Census] = []
+        for census in filter(self._should_fetch, censuses):
             is_small = is_small_replica(census)
-            is_alike = bool(together) and together[0].spare_count == census.spare_count
-            if together and not (is_small and is_alike and len(together) < together_max):
-                yield from self._fetch_together(together)
-                together = []
+            has_same_redundancy = bool(batch) and batch[0].spare_count == census.spare_count
+            if batch and not (is_small and has_same_redundancy and len(batch) < batch_size_max):
+                yield from self._fetch_small(batch)
+                batch = []
             if is_small:
-                together.append(census)
+                batch.append(census)
             else:
                 yield from self._fetch(census)
-        yield from self._fetch_together(together)
+        yield from self._fetch_small(batch)
 
     def _take_census(self, blob_ids: Sequence[BlobId]) -> list[Census]:
         """Finds out which nodes have each blob.
@@ -486,62 +491,71 @@ class ReplicaRepairer:
         The most likely nodes are asked first. The remaining nodes are asked only about the blobs
         for which those responses are not sufficient.
         """
-        own, members = self._ports.own, self._ports.members
+        local, members = self._ports.local, self._ports.members
         likely = {blob_id: self._likely_nodes(blob_id) for blob_id in blob_ids}
-        censuses = take_census(own, members, blob_ids, lambda name, each: name in likely[each])
-        unclear = [census for census in censuses if not self._is_sufficient(census)]
-        others = take_census(
-            own,
+        censuses = take_census(local, members, blob_ids, lambda name, each: name in likely[each])
+        inconclusive = [census for census in censuses if not self._is_sufficient(census)]
+        extra_censuses = take_census(
+            local,
             members,
-            [each.blob_id for each in unclear],
-            lambda name, it: name not in likely[it],
+            [each.blob_id for each in inconclusive],
+            lambda name, blob: name not in likely[blob],
         )
-        for census, rest in zip(unclear, others, strict=True):
+        for census, rest in zip(inconclusive, extra_censuses, strict=True):
             census.add(rest)
         return censuses
 
     def _likely_nodes(self, blob_id: BlobId) -> set[str]:
         members = self._ports.members
         if coding_of(blob_id) is not None:
-            return {members.own, *holders_of(members.map, blob_id)}
-        return {members.own, *members.map.ranked(blob_id)[: members.map.policy.copy_count + 1]}
+            return {members.local_name, *holders_of(members.map, blob_id)}
+        return {
+            members.local_name,
+            *members.map.ranked(blob_id)[: members.map.policy.replica_count + 1],
+        }
 
     def _is_sufficient(self, census: Census) -> bool:
         """Returns whether a blob's repair can be planned without asking the remaining nodes."""
         members, blob_id = self._ports.members, census.blob_id
         if census.spare_count < 0 or self._missing[blob_id].has_failed:
             return False
-        if census.spare_count >= full_spare(blob_id, members.map.policy.copy_count):
+        if census.spare_count >= full_spare_count(blob_id, members.map.policy.replica_count):
             return True
-        if not members.is_moving:
+        if not members.is_rebalancing_enabled:
             return False
         # If each other holder has a distinct fragment, only one number is left to build.
-        others = [name for name in holders_of(members.map, blob_id) if name != members.own]
-        return coding_of(blob_id) is None or census.is_complete_on(others)
+        other_holders = [
+            name for name in holders_of(members.map, blob_id) if name != members.local_name
+        ]
+        return coding_of(blob_id) is None or census.is_complete_on(other_holders)
 
-    def _is_to_be_fetched(self, census: Census) -> bool:
+    def _should_fetch(self, census: Census) -> bool:
         """Returns whether a blob can be repaired now.
 
         A blob that is lost or needs no repair is removed from the list of missing blobs.
         """
         members, blob_id = self._ports.members, census.blob_id
-        is_wanted = self._is_named(blob_id) and members.is_kept_here(blob_id)
+        is_wanted = self._is_referenced(blob_id) and members.should_hold_blob(blob_id)
         if is_wanted and census.spare_count < 0:
-            self._note_unreadable(census)
+            self._record_unreadable(census)
             return False
-        if not is_wanted or self._is_in_place(census):
+        if not is_wanted or self._is_stored_locally(census):
             del self._missing[blob_id]
             return False
         self._missing[blob_id].missing_since_s = None
-        is_degraded = census.spare_count < full_spare(blob_id, members.map.policy.copy_count)
-        return members.own not in census.unreachable and (members.is_moving or is_degraded)
+        is_degraded = census.spare_count < full_spare_count(
+            blob_id, members.map.policy.replica_count
+        )
+        return members.local_name not in census.unreachable and (
+            members.is_rebalancing_enabled or is_degraded
+        )
 
-    def _is_in_place(self, census: Census) -> bool:
+    def _is_stored_locally(self, census: Census) -> bool:
         if coding_of(census.blob_id) is None:
-            return self._ports.members.own in census.numbers
+            return self._ports.members.local_name in census.fragment_numbers
         return self._number_to_build(census) is None
 
-    def _note_unreadable(self, census: Census) -> None:
+    def _record_unreadable(self, census: Census) -> None:
         wanted, now_s = self._missing[census.blob_id], self._ports.clock.monotonic_s()
         if not (census.is_lost and self._ports.is_current()):
             wanted.missing_since_s = None
@@ -551,11 +565,11 @@ class ReplicaRepairer:
             self._lost.add(census)
             del self._missing[census.blob_id]
 
-    def _fetch_together(self, censuses: Sequence[Census]) -> Iterator[int]:
+    def _fetch_small(self, censuses: Sequence[Census]) -> Iterator[int]:
         stored = set((yield from self._fetcher.fetch_small(censuses)))
         for census in censuses:
             if census.blob_id in stored:
-                self._note_stored(census.blob_id, census.size_bytes)
+                self._record_stored(census.blob_id, census.size_bytes)
             else:
                 yield from self._fetch(census)
 
@@ -563,7 +577,7 @@ class ReplicaRepairer:
         is_replica = coding_of(census.blob_id) is None
         fetch = self._fetcher.fetch_replica if is_replica else self._build_fragment
         if (yield from fetch(census)):
-            self._note_stored(census.blob_id, census.size_bytes)
+            self._record_stored(census.blob_id, census.size_bytes)
         else:
             self._missing[census.blob_id].has_failed = True
 
@@ -574,7 +588,7 @@ class ReplicaRepairer:
         """
         members, blob_id = self._ports.members, census.blob_id
         cluster_map, number = members.map, self._number_to_build(census)
-        has_duplicate = members.own in census.numbers
+        has_duplicate = members.local_name in census.fragment_numbers
         if number is None or (has_duplicate and not self._removal.is_settled()):
             return False
 
@@ -586,16 +600,16 @@ class ReplicaRepairer:
         is_stored = yield from self._fetcher.build_fragment(census, number, may_store)
         if is_stored and self._needs_census(blob_id, number):
             # A holder with another view of the cluster may be building the same number.
-            self._comparison.note_irregular(blob_id)
+            self._comparison.record_irregular(blob_id)
             self._is_inconclusive = True
         return is_stored
 
-    def _note_stored(self, blob_id: BlobId, size_bytes: int) -> None:
+    def _record_stored(self, blob_id: BlobId, size_bytes: int) -> None:
         self._ports.observer.fetched(size_bytes)
         del self._missing[blob_id]
 
 
-def _named_by(entry: LogEntry, due_s: float) -> Iterator[_WantedBlob]:
+def _referenced_by(entry: LogEntry, due_s: float) -> Iterator[_WantedBlob]:
     """Yields the blobs that a command references for the first time."""
     command = decode_command(entry.payload)
     extents: Sequence[Extent] = ()

@@ -23,12 +23,21 @@ from typing_extensions import override
 
 from rucket import removal
 from rucket.cluster.blobs.coded_blobs import FragmentWriters, open_coded
-from rucket.cluster.blobs.replica_readers import UNREADABLE, ReplicatedReader, open_copy
+from rucket.cluster.blobs.replica_readers import (
+    FAILOVER_ERRORS,
+    ReplicatedReader,
+    open_remote_replica,
+)
 from rucket.cluster.blobs.write_quorum import WriteQuorum
 from rucket.cluster.erasure import Profile, coder_for
 from rucket.cluster.members import holders_of
 from rucket.model.errors import DeviceError, StorageFullError, WriteQuorumError
-from rucket.model.replica_messages import BATCH_COST_BYTES, BATCH_SIZE_BYTES_MAX, CRC, encode_batch
+from rucket.model.replica_messages import (
+    BATCH_OVERHEAD_BYTES,
+    BATCH_SIZE_BYTES_MAX,
+    CRC,
+    encode_batch,
+)
 from rucket.ports.blobs import Blobs, BlobWriter
 from rucket.store.blobs.blob_ids import coding_of, new_coded_blob_id
 
@@ -44,11 +53,11 @@ if TYPE_CHECKING:
     from rucket.ports.threads import Threads
 
 
-FRAGMENTS: Final = Profile(8, 4)
+DEFAULT_PROFILE: Final = Profile(8, 4)
 
 
 @enum.unique
-class Level(enum.StrEnum):
+class DurabilityLevel(enum.StrEnum):
     """The number of replicas that must be durable before a write is acknowledged.
 
     The remaining replicas are written in the background without delay.
@@ -77,35 +86,35 @@ class Redundancy:
         fragments_from_bytes: The minimum size of an erasure-coded blob.
     """
 
-    level: Level = Level.REPLICATED
-    levels: Mapping[str, Level] = field(default_factory=dict)
-    fragments: Profile | None = FRAGMENTS
+    level: DurabilityLevel = DurabilityLevel.REPLICATED
+    levels: Mapping[str, DurabilityLevel] = field(default_factory=dict)
+    fragments: Profile | None = DEFAULT_PROFILE
     fragments_from_bytes: int = 1024 * 1024
 
-    def level_of(self, storage_class: str) -> Level:
+    def level_of(self, storage_class: str) -> DurabilityLevel:
         """Returns the durability level of a storage class."""
         return self.levels.get(storage_class, self.level)
 
 
-DEFAULT: Final = Redundancy()
+DEFAULT_REDUNDANCY: Final = Redundancy()
 
 
 class ReplicatedBlobs(Blobs):
     """The cluster-wide blob store, as used by one process of a node.
 
     Args:
-        own: The local blob store.
+        local: The local blob store.
     """
 
     def __init__(
         self,
-        own: ReplicaStore,
+        local: ReplicaStore,
         members: Members,
         threads: Threads,
         random: Random,
-        redundancy: Redundancy = DEFAULT,
+        redundancy: Redundancy = DEFAULT_REDUNDANCY,
     ) -> None:
-        self._own = own
+        self._local = local
         self._members = members
         self._threads = threads
         self._random = random
@@ -113,19 +122,19 @@ class ReplicatedBlobs(Blobs):
 
     @override
     def device_of(self, blob_id: BlobId) -> int:
-        return self._own.device_of(blob_id)
+        return self._local.device_of(blob_id)
 
     @override
-    def device_for(self, storage_class: str, crowded: Collection[int] = ()) -> int:
-        return self._own.device_for(storage_class, crowded)
+    def device_for(self, storage_class: str, busy_devices: Collection[int] = ()) -> int:
+        return self._local.device_for(storage_class, busy_devices)
 
     @override
     def is_placed_for(self, blob_id: BlobId, storage_class: str) -> bool:
-        return self._own.is_placed_for(blob_id, storage_class)
+        return self._local.is_placed_for(blob_id, storage_class)
 
     @override
     def list_ids(self, after: BlobId | None, limit: int) -> list[tuple[BlobId, int]]:
-        return self._own.list_ids(after, limit)
+        return self._local.list_ids(after, limit)
 
     # --- Writing
 
@@ -139,12 +148,12 @@ class ReplicatedBlobs(Blobs):
             writer = self._create_coded(storage_class, size_bytes_expected, device, level)
             if writer is not None:
                 return writer
-        self._refuse_if_too_few(level)
-        own = self._own.create(storage_class, size_bytes_expected, device)
-        return _ReplicatedWriter(self, own, size_bytes_expected, level)
+        self._require_reachable_quorum(level)
+        local = self._local.create(storage_class, size_bytes_expected, device)
+        return _ReplicatedWriter(self, local, size_bytes_expected, level)
 
     def _create_coded(
-        self, storage_class: str, size_bytes: int, device: int | None, level: Level
+        self, storage_class: str, size_bytes: int, device: int | None, level: DurabilityLevel
     ) -> BlobWriter | None:
         """Creates a writer for an erasure-coded blob.
 
@@ -156,15 +165,19 @@ class ReplicatedBlobs(Blobs):
         if profile is None:
             return None
         if device is None:
-            device = self._own.device_for(storage_class)
+            device = self._local.device_for(storage_class)
         blob_id = new_coded_blob_id(device, *profile, self._random)
         holders = members.map.fragment_holders(blob_id, profile.fragment_count)
-        unreachable = {member.name for member in members.others if member.is_unreachable}
-        there_count = sum(name != "" and name not in unreachable for name in holders)
-        needed_count = profile.fragment_count if level is Level.DURABLE else profile.data_count + 1
-        if there_count < needed_count:
+        unreachable = {peer.name for peer in members.peers if peer.is_unreachable}
+        reachable_count = sum(name != "" and name not in unreachable for name in holders)
+        needed_count = (
+            profile.fragment_count if level is DurabilityLevel.DURABLE else profile.data_count + 1
+        )
+        if reachable_count < needed_count:
             return None
-        writers = FragmentWriters(blob_id, size_bytes, coder_for(profile), self._own, self._threads)
+        writers = FragmentWriters(
+            blob_id, size_bytes, coder_for(profile), self._local, self._threads
+        )
         try:
             return writers.start(members, holders, needed_count)
         except (DeviceError, StorageFullError):
@@ -175,28 +188,28 @@ class ReplicatedBlobs(Blobs):
         self, storage_class: str, bodies: Sequence[Buffer], device: int | None = None
     ) -> list[BlobId]:
         level = self._redundancy.level_of(storage_class)
-        self._refuse_if_too_few(level)
-        size_bytes = sum(BATCH_COST_BYTES + len(body) for body in bodies) + CRC.size
+        self._require_reachable_quorum(level)
+        size_bytes = sum(BATCH_OVERHEAD_BYTES + len(body) for body in bodies) + CRC.size
         if size_bytes > BATCH_SIZE_BYTES_MAX:
             return self._store_in_parts(storage_class, bodies, device)
         quorums: list[WriteQuorum] = []
 
-        def named(blob_ids: list[BlobId]) -> None:
+        def on_ids_assigned(blob_ids: list[BlobId]) -> None:
             for quorum in quorums:
-                quorum.give_up()  # The device failed, so the blobs go to another device.
-            quorums[:] = self._send_together(blob_ids, bodies, level)
+                quorum.abort()  # The device failed, so the blobs go to another device.
+            quorums[:] = self._send_batches(blob_ids, bodies, level)
 
         try:
-            blob_ids = self._own.store_all(storage_class, bodies, device, named)
+            blob_ids = self._local.store_all(storage_class, bodies, device, on_ids_assigned)
         except BaseException:
             for quorum in quorums:
-                quorum.give_up()
+                quorum.abort()
             raise
-        self.await_enough(quorums, blob_ids, level)
+        self.wait_for_quorum(quorums, blob_ids, level)
         return blob_ids
 
-    def _send_together(
-        self, blob_ids: Sequence[BlobId], bodies: Sequence[Buffer], level: Level
+    def _send_batches(
+        self, blob_ids: Sequence[BlobId], bodies: Sequence[Buffer], level: DurabilityLevel
     ) -> list[WriteQuorum]:
         """Sends small blobs in one batch per set of holders.
 
@@ -204,13 +217,13 @@ class ReplicatedBlobs(Blobs):
         """
         groups: dict[tuple[BlobPeer, ...], list[tuple[BlobId, Buffer]]] = {}
         for blob_id, body in zip(blob_ids, bodies, strict=True):
-            groups.setdefault(tuple(self.keepers_of(blob_id)), []).append((blob_id, body))
+            groups.setdefault(tuple(self.write_targets(blob_id)), []).append((blob_id, body))
         quorums = []
-        for keepers, blobs in groups.items():
-            quorum = self.quorum_for([blob_id for blob_id, _ in blobs], keepers, level)
+        for targets, blobs in groups.items():
+            quorum = self.quorum_for([blob_id for blob_id, _ in blobs], targets, level)
             batch = encode_batch(blobs)
-            for member in keepers:
-                member.send_batch(batch, quorum.callback_for(member), quorum.may_skip(member))
+            for peer in targets:
+                peer.send_batch(batch, quorum.callback_for(peer), quorum.may_skip(peer))
             quorums.append(quorum)
         return quorums
 
@@ -230,52 +243,54 @@ class ReplicatedBlobs(Blobs):
             writer.abort()
             raise
 
-    def keepers_of(self, blob_id: BlobId) -> list[BlobPeer]:
+    def write_targets(self, blob_id: BlobId) -> list[BlobPeer]:
         """Returns the other nodes that receive a replica of a new blob.
 
         These are the holders according to the placement. While a holder is unhealthy, the next node
         in the ranking substitutes for that holder.
         """
-        ranked = self._members.of(self._members.map.ranked(blob_id))
-        there = [member for member in ranked if not member.is_unreachable]
-        healthy = [member for member in there if not member.is_unwell]
-        unwell = [member for member in there if member not in healthy]
+        ranked = self._members.peers_named(self._members.map.ranked(blob_id))
+        reachable = [peer for peer in ranked if not peer.is_unreachable]
+        healthy = [peer for peer in reachable if not peer.is_unhealthy]
+        unhealthy = [peer for peer in reachable if peer not in healthy]
         # The local replica of a leaving node is lost with that node.
-        own_count = int(self._members.is_staying(self._members.own))
-        return (healthy + unwell)[: self._members.map.policy.copy_count - own_count]
+        local_count = int(self._members.is_staying(self._members.local_name))
+        return (healthy + unhealthy)[: self._members.map.policy.replica_count - local_count]
 
-    def _needed_count(self, level: Level) -> int:
+    def _needed_count(self, level: DurabilityLevel) -> int:
         """Returns how many other nodes must store a replica."""
-        copy_count = self._copy_count
-        return {Level.LOCAL: 0, Level.REPLICATED: copy_count // 2, Level.DURABLE: copy_count - 1}[
-            level
-        ]
+        replica_count = self._replica_count
+        return {
+            DurabilityLevel.LOCAL: 0,
+            DurabilityLevel.REPLICATED: replica_count // 2,
+            DurabilityLevel.DURABLE: replica_count - 1,
+        }[level]
 
     @property
-    def _copy_count(self) -> int:
+    def _replica_count(self) -> int:
         """The number of nodes that should hold a blob, including this node."""
-        return min(self._members.map.policy.copy_count, len(self._members.others) + 1)
+        return min(self._members.map.policy.replica_count, len(self._members.peers) + 1)
 
-    def _refuse_if_too_few(self, level: Level) -> None:
+    def _require_reachable_quorum(self, level: DurabilityLevel) -> None:
         """Fails before any data is written if too few nodes are reachable."""
-        there = [member for member in self._members.others if not member.is_unreachable]
-        if len(there) < self._needed_count(level):
-            raise self.quorum_missed(level)
+        reachable = [peer for peer in self._members.peers if not peer.is_unreachable]
+        if len(reachable) < self._needed_count(level):
+            raise self.quorum_error(level)
 
-    def quorum_missed(self, level: Level) -> WriteQuorumError:
+    def quorum_error(self, level: DurabilityLevel) -> WriteQuorumError:
         """Returns the error to raise when too few nodes have stored a write."""
-        return WriteQuorumError(self._needed_count(level) + 1, self._copy_count)
+        return WriteQuorumError(self._needed_count(level) + 1, self._replica_count)
 
     def quorum_for(
-        self, blob_ids: Sequence[BlobId], keepers: Sequence[BlobPeer], level: Level
+        self, blob_ids: Sequence[BlobId], targets: Sequence[BlobPeer], level: DurabilityLevel
     ) -> WriteQuorum:
         """Creates the write quorum for new blobs that are about to be sent to the given nodes."""
         members = self._members
-        names = [members.own, *(member.name for member in keepers)]
+        names = [members.local_name, *(peer.name for peer in targets)]
         return WriteQuorum(self._threads, blob_ids, members, names, self._needed_count(level) + 1)
 
-    def await_enough(
-        self, quorums: Sequence[WriteQuorum], blob_ids: Sequence[BlobId], level: Level
+    def wait_for_quorum(
+        self, quorums: Sequence[WriteQuorum], blob_ids: Sequence[BlobId], level: DurabilityLevel
     ) -> None:
         """Waits until enough other nodes have stored blobs that are already durable locally.
 
@@ -285,15 +300,15 @@ class ReplicatedBlobs(Blobs):
         if all(quorum.wait() for quorum in quorums):
             return
         for quorum in quorums:
-            quorum.give_up()
-        removal.remove_unpublished(self._own, blob_ids)
-        raise self.quorum_missed(level)
+            quorum.abort()
+        removal.remove_unpublished(self._local, blob_ids)
+        raise self.quorum_error(level)
 
     @override
     def delete(self, blob_id: BlobId) -> None:
-        for member in self._likely_holders(blob_id):
-            member.delete_soon([blob_id])
-        self._own.delete(blob_id)
+        for peer in self._likely_holders(blob_id):
+            peer.queue_delete([blob_id])
+        self._local.delete(blob_id)
 
     def _likely_holders(self, blob_id: BlobId) -> list[BlobPeer]:
         """Returns the other nodes that are likely to have a blob.
@@ -308,12 +323,12 @@ class ReplicatedBlobs(Blobs):
         members = self._members
         names = {*holders_of(members.map, blob_id), *holders_of(members.full_map, blob_id)}
         if coding_of(blob_id) is None:
-            names.update(member.name for member in self.keepers_of(blob_id))
-        return members.of(sorted(names))
+            names.update(peer.name for peer in self.write_targets(blob_id))
+        return members.peers_named(sorted(names))
 
     @override
     def delete_local(self, blob_id: BlobId) -> None:
-        self._own.delete(blob_id)
+        self._local.delete(blob_id)
 
     # --- Reading
 
@@ -323,21 +338,21 @@ class ReplicatedBlobs(Blobs):
 
     @override
     def open_at(self, blob_id: BlobId, offset: int, size_bytes: int) -> BlobReader:
-        others = self._members.peers_for(blob_id)
+        peers = self._members.peers_for(blob_id)
         coding = coding_of(blob_id)
         if coding is not None:
-            return open_coded(blob_id, coder_for(Profile(*coding)), self._own, others)
+            return open_coded(blob_id, coder_for(Profile(*coding)), self._local, peers)
         try:
-            reader = self._own.open(blob_id)
-        except UNREADABLE as error:
-            reader = open_copy(others, blob_id, error, offset, size_bytes)
-        return ReplicatedReader(blob_id, reader, others)
+            reader = self._local.open(blob_id)
+        except FAILOVER_ERRORS as error:
+            reader = open_remote_replica(peers, blob_id, error, offset, size_bytes)
+        return ReplicatedReader(blob_id, reader, peers)
 
     @override
     def open_cached(self, blob_id: BlobId) -> BlobReader | None:
         if coding_of(blob_id) is not None:
             return None
-        reader = self._own.open_cached(blob_id)
+        reader = self._local.open_cached(blob_id)
         if reader is None:
             return None
         return ReplicatedReader(blob_id, reader, self._members.peers_for(blob_id))
@@ -347,10 +362,14 @@ class _ReplicatedWriter(BlobWriter):
     """Writes a blob locally and sends its replicas to other nodes."""
 
     def __init__(
-        self, blobs: ReplicatedBlobs, own: BlobWriter, size_bytes: int | None, level: Level
+        self,
+        blobs: ReplicatedBlobs,
+        local: BlobWriter,
+        size_bytes: int | None,
+        level: DurabilityLevel,
     ) -> None:
         self._blobs = blobs
-        self._own = own
+        self._local = local
         self._size_bytes = size_bytes
         self._level = level
         self._quorum: WriteQuorum | None = None
@@ -360,50 +379,50 @@ class _ReplicatedWriter(BlobWriter):
     @property
     @override
     def blob_id(self) -> BlobId | None:
-        return self._own.blob_id
+        return self._local.blob_id
 
     @override
     def reserve(self) -> BlobId:
-        return self._own.reserve()
+        return self._local.reserve()
 
     @override
     def write(self, data: Buffer) -> None:
-        if self._own.blob_id is None:
-            self._own.reserve()
+        if self._local.blob_id is None:
+            self._local.reserve()
         self._send(bytes(data))  # Copy, because the caller may reuse the buffer.
-        self._own.write(data)
-        if self._quorum is not None and self._quorum.is_hopeless:
-            raise self._blobs.quorum_missed(self._level)
+        self._local.write(data)
+        if self._quorum is not None and self._quorum.is_impossible:
+            raise self._blobs.quorum_error(self._level)
 
-    def _begin(self, blob_id: BlobId) -> WriteQuorum:
+    def _start_uploads(self, blob_id: BlobId) -> WriteQuorum:
         if self._quorum is None:
-            keepers = self._blobs.keepers_of(blob_id)
-            quorum = self._quorum = self._blobs.quorum_for([blob_id], keepers, self._level)
+            targets = self._blobs.write_targets(blob_id)
+            quorum = self._quorum = self._blobs.quorum_for([blob_id], targets, self._level)
             self._uploads = [
-                member.send(
-                    blob_id, self._size_bytes, quorum.callback_for(member), quorum.may_skip(member)
+                peer.send(
+                    blob_id, self._size_bytes, quorum.callback_for(peer), quorum.may_skip(peer)
                 )
-                for member in keepers
+                for peer in targets
             ]
         return self._quorum
 
-    def _send(self, piece: bytes) -> None:
-        assert self._own.blob_id is not None, "a blob ID must be reserved first"
-        self._begin(self._own.blob_id)
-        if piece:
+    def _send(self, chunk: bytes) -> None:
+        assert self._local.blob_id is not None, "a blob ID must be reserved first"
+        self._start_uploads(self._local.blob_id)
+        if chunk:
             for upload in self._uploads:
-                upload.write(piece)
+                upload.write(chunk)
 
     @override
     def finish(self) -> BlobId:
         for upload in self._uploads:
             upload.finish()
-        blob_id = self._own.finish()
+        blob_id = self._local.finish()
         if self._quorum is None:  # The blob is empty.
-            self._begin(blob_id)
+            self._start_uploads(blob_id)
             for upload in self._uploads:
                 upload.finish()
-        self._blobs.await_enough([self._begin(blob_id)], [blob_id], self._level)
+        self._blobs.wait_for_quorum([self._start_uploads(blob_id)], [blob_id], self._level)
         self._is_finished = True
         return blob_id
 
@@ -414,5 +433,5 @@ class _ReplicatedWriter(BlobWriter):
         for upload in self._uploads:
             upload.abort()
         if self._quorum is not None:
-            self._quorum.give_up()
-        self._own.abort()
+            self._quorum.abort()
+        self._local.abort()

@@ -45,7 +45,7 @@ class _Evidence:
 
     census: Census
     cluster_map: ClusterMap
-    begun_s: float
+    started_s: float
 
 
 class SurplusRemoval:
@@ -54,7 +54,7 @@ class SurplusRemoval:
     The methods block and are not thread-safe.
 
     Args:
-        own: the local blob store.
+        local: the local blob store.
         is_current: whether this node has recently confirmed that it knows the cluster's placement.
         inspect: receives a blob that was deleted just as the placement changed. Repair runs
             concurrently, and may have found the blob in place under the new placement.
@@ -62,13 +62,13 @@ class SurplusRemoval:
 
     def __init__(
         self,
-        own: ReplicaStore,
+        local: ReplicaStore,
         members: Members,
         clock: Clock,
         is_current: Callable[[], bool],
         inspect: Callable[[BlobId], None] = lambda _: None,
     ) -> None:
-        self._own = own
+        self._local = local
         self._members = members
         self._clock = clock
         self._is_current = is_current
@@ -94,14 +94,14 @@ class SurplusRemoval:
         the blob is fully redundant without this node. A blob with more fragments than there are
         nodes never passes this check.
         """
-        left = []
-        for evidence in self._gather(blob_ids):
+        retained = []
+        for evidence in self._query_holders(blob_ids):
             census = evidence.census
             holders = holders_of(evidence.cluster_map, census.blob_id)
-            is_surplus = self._members.own not in holders and census.is_complete_on(holders)
+            is_surplus = self._members.local_name not in holders and census.is_complete_on(holders)
             if not (is_surplus and self._delete(evidence)):
-                left.append(census.blob_id)
-        return left
+                retained.append(census.blob_id)
+        return retained
 
     def remove_duplicate(self, blob_id: BlobId) -> bool:
         """Deletes this node's fragment if another holder keeps the same fragment.
@@ -109,25 +109,25 @@ class SurplusRemoval:
         This is safe because the number of distinct fragments stays the same, and because the other
         holder never deletes its fragment as a duplicate (`fragment_keepers`).
         """
-        (evidence,) = self._gather([blob_id])
-        census, own = evidence.census, self._members.own
+        (evidence,) = self._query_holders([blob_id])
+        census, local_name = evidence.census, self._members.local_name
         holders = holders_of(evidence.cluster_map, blob_id)
-        if own not in holders or own not in census.numbers:
+        if local_name not in holders or local_name not in census.fragment_numbers:
             return False
-        return fragment_keepers(holders, census)[census.numbers[own]] != own and self._delete(
-            evidence
-        )
+        return fragment_keepers(holders, census)[
+            census.fragment_numbers[local_name]
+        ] != local_name and self._delete(evidence)
 
-    def _gather(self, blob_ids: Sequence[BlobId]) -> list[_Evidence]:
+    def _query_holders(self, blob_ids: Sequence[BlobId]) -> list[_Evidence]:
         cluster_map, started_s = self._members.map, self._clock.monotonic_s()
-        censuses = census_of_holders(self._own, self._members, cluster_map, blob_ids)
+        censuses = census_of_holders(self._local, self._members, cluster_map, blob_ids)
         return [_Evidence(census, cluster_map, started_s) for census in censuses]
 
     def _delete(self, evidence: _Evidence) -> bool:
-        is_fresh = self._clock.monotonic_s() - evidence.begun_s <= CENSUS_AGE_S_MAX
+        is_fresh = self._clock.monotonic_s() - evidence.started_s <= CENSUS_AGE_S_MAX
         if not (self.is_settled() and evidence.cluster_map is self._map and is_fresh):
             return False
-        self._own.delete(evidence.census.blob_id)
+        self._local.delete(evidence.census.blob_id)
         if self._members.map is not evidence.cluster_map:
             self._inspect(evidence.census.blob_id)
         return True

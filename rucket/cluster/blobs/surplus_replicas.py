@@ -22,7 +22,7 @@ from rucket.cluster.blobs.group_references import (
     referenced_among,
 )
 from rucket.cluster.blobs.surplus_removal import SurplusRemoval
-from rucket.cluster.members import FOLLOWED_MAPS_MAX
+from rucket.cluster.members import QUEUED_MAPS_MAX
 from rucket.cluster.placement import GROUP_COUNT, group_of
 from rucket.store.blobs.passes import BYTES_PER_STEP
 
@@ -41,7 +41,7 @@ INTERVAL_S: Final = 60 * 60.0
 """The time between scans of all groups."""
 
 RETRY_S: Final = 30.0
-FEW_BLOBS: Final = GROUP_COUNT
+FULL_LISTING_THRESHOLD: Final = GROUP_COUNT
 """If a node stores fewer blobs than this, listing them all is cheaper than finding the placement
 groups that have moved.
 """
@@ -55,14 +55,14 @@ class SurplusReplicaPorts:
     """The ports of `SurplusReplicaRemover`.
 
     Attributes:
-        own: The local blob store.
+        local: The local blob store.
         index: An index reader for exclusive use by this job.
         fragment_counts: Returns the fragment counts of recently written blobs.
         inspect: Asks repair to inspect a blob. See `SurplusRemoval`.
         is_current: See `SurplusRemoval`.
     """
 
-    own: ReplicaStore
+    local: ReplicaStore
     members: Members
     index: IndexReader
     observer: RepairMetrics
@@ -82,39 +82,39 @@ class SurplusReplicaRemover:
     def __init__(self, ports: SurplusReplicaPorts) -> None:
         self._ports = ports
         self._removal = SurplusRemoval(
-            ports.own, ports.members, ports.clock, ports.is_current, ports.inspect
+            ports.local, ports.members, ports.clock, ports.is_current, ports.inspect
         )
-        self._maps = ports.members.follow_maps()
+        self._maps = ports.members.subscribe_to_maps()
         self._map = ports.members.map
         self._earlier_maps: list[ClusterMap] = []
         self._fragment_counts = {REPLICATED}
         self._due: set[int] = set()
-        self._left_counts: dict[int, int] = {}
+        self._remaining_counts: dict[int, int] = {}
         self._stored_counts: dict[int, int] = {}
         self._next_full_s = float("-inf")
         self._retry_s = float("-inf")
         self._running: Iterator[int] | None = None
-        self._emptied_map: ClusterMap | None = None
+        self._drained_map: ClusterMap | None = None
 
     @property
-    def has_nothing_left(self) -> bool:
+    def is_drained(self) -> bool:
         """Whether this node is excluded from placement and no longer stores any referenced blob.
 
         A leaving node may then leave the cluster. Thread-safe.
         """
-        return self._emptied_map is self._ports.members.map
+        return self._drained_map is self._ports.members.map
 
     def step(self) -> int:
         """Continues the scan. Returns the step's cost in bytes, or 0 if no work remains."""
         self._follow_placement()
         if not self._removal.is_settled():
-            self._running = self._emptied_map = None
-            if not self._is_member():
+            self._running = self._drained_map = None
+            if not self._is_in_placement():
                 self._next_full_s = float("-inf")
             return 0
         now_s = self._ports.clock.monotonic_s()
         if self._running is None:
-            if not self._ports.members.is_moving:
+            if not self._ports.members.is_rebalancing_enabled:
                 return 0
             self._plan(now_s)
             if not (self._due or self._earlier_maps):
@@ -133,15 +133,15 @@ class SurplusReplicaRemover:
         """Schedules an immediate scan of all placement groups."""
         self._next_full_s = float("-inf")
 
-    def _is_member(self) -> bool:
-        return any(node.name == self._ports.members.own for node in self._map.nodes)
+    def _is_in_placement(self) -> bool:
+        return any(node.name == self._ports.members.local_name for node in self._map.nodes)
 
     def _follow_placement(self) -> None:
-        may_have_dropped = len(self._maps) >= FOLLOWED_MAPS_MAX
+        may_have_dropped = len(self._maps) >= QUEUED_MAPS_MAX
         while self._maps:
             self._earlier_maps.append(self._map)
             self._map, self._running = self._maps.popleft(), None
-        if may_have_dropped or len(self._earlier_maps) >= FOLLOWED_MAPS_MAX:
+        if may_have_dropped or len(self._earlier_maps) >= QUEUED_MAPS_MAX:
             self._earlier_maps.clear()
             self._next_full_s = float("-inf")
 
@@ -150,23 +150,23 @@ class SurplusReplicaRemover:
 
         A node that is excluded from placement always scans all groups.
         """
-        if self._left_counts and (now_s >= self._retry_s or self._earlier_maps):
-            self._due.update(self._left_counts)
+        if self._remaining_counts and (now_s >= self._retry_s or self._earlier_maps):
+            self._due.update(self._remaining_counts)
         is_started = bool(self._due or self._earlier_maps)
-        if now_s >= self._next_full_s or (is_started and not self._is_member()):
+        if now_s >= self._next_full_s or (is_started and not self._is_in_placement()):
             self._due, self._next_full_s = set(range(GROUP_COUNT)), now_s + INTERVAL_S
             self._earlier_maps.clear()
 
-    def _add_lost_groups(self) -> Iterator[int]:
+    def _schedule_moved_groups(self) -> Iterator[int]:
         """Schedules a scan of the placement groups that have moved to other nodes."""
-        own, counts = self._ports.members.own, {*self._fragment_counts}
+        local_name, counts = self._ports.members.local_name, {*self._fragment_counts}
         counts.update(self._ports.fragment_counts())
         for group in range(GROUP_COUNT):
             if any(
-                own in group_holders(before, group, count)
+                local_name in group_holders(earlier_map, group, count)
                 for count in counts
-                if own not in group_holders(self._map, group, count)
-                for before in self._earlier_maps
+                if local_name not in group_holders(self._map, group, count)
+                for earlier_map in self._earlier_maps
             ):
                 self._due.add(group)
             yield _CHECK_COST_BYTES
@@ -177,14 +177,14 @@ class SurplusReplicaRemover:
 
         A group stays scheduled until its surplus files have been processed.
         """
-        if self._earlier_maps and sum(self._stored_counts.values()) < FEW_BLOBS:
+        if self._earlier_maps and sum(self._stored_counts.values()) < FULL_LISTING_THRESHOLD:
             self._due, self._earlier_maps = set(range(GROUP_COUNT)), []
         elif self._earlier_maps:
-            yield from self._add_lost_groups()
+            yield from self._schedule_moved_groups()
         is_full = len(self._due) == GROUP_COUNT
         groups: list[int] = []
         surplus: list[BlobId] = []
-        for group, blob_ids in self._ports.own.list_groups(sorted(self._due)):
+        for group, blob_ids in self._ports.local.list_groups(sorted(self._due)):
             groups.append(group)
             self._stored_counts[group] = len(blob_ids)
             if blob_ids:
@@ -194,27 +194,31 @@ class SurplusReplicaRemover:
                 yield from self._remove(groups, surplus)
                 groups, surplus = [], []
         yield from self._remove(groups, surplus)
-        self._ports.observer.is_surplus(sum(self._left_counts.values()))
-        is_empty = is_full and not (self._is_member() or self._left_counts)
-        self._emptied_map = self._map if is_empty else None
+        self._ports.observer.is_surplus(sum(self._remaining_counts.values()))
+        is_empty = is_full and not (self._is_in_placement() or self._remaining_counts)
+        self._drained_map = self._map if is_empty else None
         self._retry_s = self._ports.clock.monotonic_s() + RETRY_S
 
     def _surplus_among(self, group: int, blob_ids: Sequence[BlobId]) -> list[BlobId]:
         counts = [fragment_count_of(each) for each in blob_ids]
         self._fragment_counts.update(counts)
-        own = self._ports.members.own
-        kept = {each for each in set(counts) if own in group_holders(self._map, group, each)}
-        return [each for each, count in zip(blob_ids, counts, strict=True) if count not in kept]
+        local_name = self._ports.members.local_name
+        local_counts = {
+            each for each in set(counts) if local_name in group_holders(self._map, group, each)
+        }
+        return [
+            each for each, count in zip(blob_ids, counts, strict=True) if count not in local_counts
+        ]
 
     def _remove(self, groups: Sequence[int], surplus: Sequence[BlobId]) -> Iterator[int]:
         """Removes the surplus files that can safely be removed, and counts the rest by group."""
-        left: list[BlobId] = []
+        remaining: list[BlobId] = []
         for start in range(0, len(surplus), BLOBS_PER_CENSUS):
-            some = surplus[start : start + BLOBS_PER_CENSUS]
-            left += self._removal.remove_surplus(referenced_among(self._ports.index, some))
-            yield _CHECK_COST_BYTES * len(some)
+            batch = surplus[start : start + BLOBS_PER_CENSUS]
+            remaining += self._removal.remove_surplus(referenced_among(self._ports.index, batch))
+            yield _CHECK_COST_BYTES * len(batch)
         for group in groups:
-            self._left_counts.pop(group, None)
+            self._remaining_counts.pop(group, None)
             self._due.discard(group)
-        for group in map(group_of, left):
-            self._left_counts[group] = self._left_counts.get(group, 0) + 1
+        for group in map(group_of, remaining):
+            self._remaining_counts[group] = self._remaining_counts.get(group, 0) + 1

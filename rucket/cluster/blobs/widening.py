@@ -33,7 +33,7 @@ class WideningPolicy:
 
     Args:
         delay_s: how long all nodes must have been reachable, with an unchanged placement.
-        own_usage: returns the used and total space of this node. Blocks.
+        local_usage: returns the used and total space of this node. Blocks.
     """
 
     def __init__(
@@ -42,13 +42,13 @@ class WideningPolicy:
         redundancy: Redundancy,
         clock: Clock,
         delay_s: float,
-        own_usage: Callable[[], DiskUsage],
+        local_usage: Callable[[], DiskUsage],
     ) -> None:
         self._members = members
         self._redundancy = redundancy
         self._clock = clock
         self._delay_s = delay_s
-        self._local_usage = own_usage
+        self._local_usage = local_usage
         self._map = members.map
         self._wanted = self._wanted_profile()
         self._stable_since_s = clock.monotonic_s()
@@ -59,10 +59,10 @@ class WideningPolicy:
         if self._map is not members.map:
             self._map, self._stable_since_s = members.map, now_s
             self._wanted = self._wanted_profile()
-        if members.map != members.full_map or any(each.is_unreachable for each in members.others):
+        if members.map != members.full_map or any(each.is_unreachable for each in members.peers):
             self._stable_since_s = now_s
             return None
-        is_due = members.is_moving and now_s - self._stable_since_s >= self._delay_s
+        is_due = members.is_rebalancing_enabled and now_s - self._stable_since_s >= self._delay_s
         return self._stable_since_s if is_due and self._wanted is not None else None
 
     def _wanted_profile(self) -> Profile | None:
@@ -75,15 +75,15 @@ class WideningPolicy:
         if wanted is None or extent.size_bytes < self._redundancy.fragments_from_bytes:
             return False
         coding = coding_of(extent.blob_id)
-        present = (
-            Profile(1, self._map.policy.copy_count - 1) if coding is None else Profile(*coding)
+        current = (
+            Profile(1, self._map.policy.replica_count - 1) if coding is None else Profile(*coding)
         )
-        return wanted > present and wanted.parity_count >= present.parity_count
+        return wanted > current and wanted.parity_count >= current.parity_count
 
     def has_capacity(self) -> bool:
         """See `Widening.has_capacity`."""
         try:
-            usages = [self._local_usage(), *(member.room() for member in self._members.others)]
+            usages = [self._local_usage(), *(peer.disk_usage() for peer in self._members.peers)]
         except DeviceError:
             return False
         return all(usage.used_bytes <= _FILL_MAX * usage.size_bytes for usage in usages)

@@ -44,15 +44,15 @@ class WriteQuorum:
         self._blob_ids = blob_ids
         self._members = members
         self._needed_count = needed_count
-        self._possible = frozenset(names)
-        self._confirmed = self._possible & {members.own}
+        self._candidates = frozenset(names)
+        self._confirmed = self._candidates & {members.local_name}
         self._holders: list[BlobPeer] = []
-        self._is_given_up = self._is_awaited = False
+        self._is_aborted = self._is_awaited = False
 
     @property
-    def is_hopeless(self) -> bool:
+    def is_impossible(self) -> bool:
         """Whether so many nodes have failed that no quorum is possible."""
-        return self._members.count_staying(self._possible) < self._needed_count
+        return self._members.count_staying(self._candidates) < self._needed_count
 
     @property
     def _is_reached(self) -> bool:
@@ -60,29 +60,29 @@ class WriteQuorum:
 
     @property
     def _is_decided(self) -> bool:
-        return self._confirmed == self._possible or self._is_reached or self.is_hopeless
+        return self._confirmed == self._candidates or self._is_reached or self.is_impossible
 
-    def callback_for(self, member: BlobPeer) -> Callable[[bool], None]:
+    def callback_for(self, peer: BlobPeer) -> Callable[[bool], None]:
         """Returns a callback to be called once with the result of the upload to the given node."""
 
-        def ended(has_them: bool) -> None:  # noqa: FBT001 - a port calls it
+        def on_done(is_stored: bool) -> None:  # noqa: FBT001 - a port calls it
             with self._lock:
-                if has_them:
-                    self._holders.append(member)
-                    self._confirmed |= {member.name}
+                if is_stored:
+                    self._holders.append(peer)
+                    self._confirmed |= {peer.name}
                 else:
-                    self._possible -= {member.name}
-                is_unwanted = has_them and self._is_given_up
-                decides = self._is_awaited and self._is_decided
-                self._is_awaited = self._is_awaited and not decides
-            if decides:
+                    self._candidates -= {peer.name}
+                is_unwanted = is_stored and self._is_aborted
+                should_wake = self._is_awaited and self._is_decided
+                self._is_awaited = self._is_awaited and not should_wake
+            if should_wake:
                 self._decided.set()
             if is_unwanted:
-                removal.recall_unpublished(member, self._blob_ids)
+                removal.recall_unpublished(peer, self._blob_ids)
 
-        return ended
+        return on_done
 
-    def may_skip(self, member: BlobPeer) -> Callable[[], bool]:
+    def may_skip(self, peer: BlobPeer) -> Callable[[], bool]:
         """Returns a callback that decides whether the write continues without a congested node.
 
         The node is skipped only if at least two other nodes are much faster and can form the
@@ -91,11 +91,15 @@ class WriteQuorum:
         """
 
         def may_skip() -> bool:
-            limit_s = member.backlog_s / _STRAGGLER_FACTOR
+            limit_s = peer.backlog_s / _STRAGGLER_FACTOR
             with self._lock:
-                others = self._possible - {member.name}
-                slow = {each.name for each in self._members.of(others) if each.backlog_s > limit_s}
-                fast = others - (slow - self._confirmed)
+                other_nodes = self._candidates - {peer.name}
+                slow = {
+                    each.name
+                    for each in self._members.peers_named(other_nodes)
+                    if each.backlog_s > limit_s
+                }
+                fast = other_nodes - (slow - self._confirmed)
                 return self._members.count_staying(fast) >= max(self._needed_count, 2)
 
         return may_skip
@@ -109,10 +113,10 @@ class WriteQuorum:
         self._decided.wait()
         return self._is_reached
 
-    def give_up(self) -> None:
+    def abort(self) -> None:
         """Deletes the blobs from every peer that has stored them or finishes storing them later."""
         with self._lock:
-            self._is_given_up = True
+            self._is_aborted = True
             holders = list(self._holders)
-        for member in holders:
-            removal.recall_unpublished(member, self._blob_ids)
+        for peer in holders:
+            removal.recall_unpublished(peer, self._blob_ids)

@@ -25,7 +25,7 @@ from pysyncobj.node import Node
 from pysyncobj.version import VERSION
 from typing_extensions import override
 
-from rucket.cluster.consensus.entries import CHANGE
+from rucket.cluster.consensus.entries import MEMBERSHIP_CHANGE
 from rucket.model.errors import OperatingError
 
 if TYPE_CHECKING:
@@ -33,7 +33,7 @@ if TYPE_CHECKING:
 
     from pysyncobj.transport import Transport
 
-    from rucket.cluster.consensus.journal import Entry, Journal
+    from rucket.cluster.consensus.journal import Entry, RaftLog
 
 # Importing pysyncobj replaces this function with a Windows version on every platform.
 socket.inet_ntop = _socket.inet_ntop
@@ -46,7 +46,7 @@ _ENTRIES_PER_MESSAGE_MAX: Final = 64
 _NEVER: Final = 1 << 60
 
 
-class BrokenPromiseError(OperatingError):
+class RaftInvariantError(OperatingError):
     """pysyncobj was about to violate a Raft invariant.
 
     The node stops instead, and restarts from the state on disk.
@@ -80,7 +80,7 @@ class Peer(Node):  # type: ignore[misc]  # it has no types
         return self.hash
 
 
-class _Commands:
+class _PickleStub:
     """Replaces pickle in pysyncobj, which only needs to decode membership changes."""
 
     @staticmethod
@@ -119,7 +119,7 @@ def check_engine() -> None:
         )
 
 
-def prepare(monotonic_s: Callable[[], float], random: Callable[[], float]) -> None:
+def patch_engine(monotonic_s: Callable[[], float], random: Callable[[], float]) -> None:
     """Patches pysyncobj, for the whole process, to use the given clock and random source.
 
     Raises:
@@ -127,22 +127,22 @@ def prepare(monotonic_s: Callable[[], float], random: Callable[[], float]) -> No
     """
     engine: Any = pysyncobj.syncobj
     check_engine()
-    engine.createJournal = lambda journal: journal  # `journalFile` holds the Raft log object.
+    engine.createJournal = lambda raft_log: raft_log  # `journalFile` holds the Raft log object.
     engine.createPoller = lambda _: _Poller()
-    engine.pickle = _Commands
+    engine.pickle = _PickleStub
     engine.PIPE_NOTIFIER_ENABLED = False  # Each SyncObj would leak a pipe.
     engine.monotonicTime = monotonic_s
     engine.random = _Random(random)
     logging.getLogger("pysyncobj.serializer").disabled = True  # Dumps are absent on purpose.
 
 
-def make_engine(
+def create_engine(
     name: str,
-    journal: Journal,
+    raft_log: RaftLog,
     applied: int,
     timing: Timing,
     transport: Transport,
-    on_role: Callable[[int, int], None],
+    on_role_change: Callable[[int, int], None],
 ) -> Any:
     """Creates the pysyncobj instance for a node.
 
@@ -150,7 +150,7 @@ def make_engine(
     """
     conf = SyncObjConf(
         autoTick=False,
-        journalFile=_JournalView(journal),
+        journalFile=_JournalView(raft_log),
         appendEntriesUseBatch=False,  # Send immediately. An entry is already a batch.
         appendEntriesPeriod=timing.heartbeat_s,
         appendEntriesBatchSizeBytes=2 * COMMAND_SIZE_BYTES_MAX,  # Never split an entry.
@@ -162,10 +162,10 @@ def make_engine(
         logCompactionMinEntries=_NEVER,
         logCompactionMinTime=_NEVER,
         dynamicMembershipChange=False,  # As in etcd, a change takes effect when applied.
-        onStateChanged=on_role,
+        onStateChanged=on_role_change,
     )
-    others = [Peer(other) for other in sorted(journal.members_at(applied)) if other != name]
-    engine = SyncObj(Peer(name), others, conf, nodeClass=Peer, transport=transport)
+    peers = [Peer(other) for other in sorted(raft_log.members_at(applied)) if other != name]
+    engine = SyncObj(Peer(name), peers, conf, nodeClass=Peer, transport=transport)
     engine._SyncObj__raftLastApplied = applied  # noqa: SLF001 -- it always begins with 1
     assert engine.raftLastApplied == applied, "pysyncobj has renamed a private attribute"
     return engine
@@ -182,7 +182,7 @@ def leader_of(engine: Any) -> str | None:
     return None if leader is None else str(leader.id)
 
 
-def confirmed_indexes(engine: Any) -> dict[str, int]:
+def match_indexes(engine: Any) -> dict[str, int]:
     """Returns the leader's match index for each other node."""
     status, prefix = engine.getStatus(), "match_idx_server_"
     return {key.removeprefix(prefix): status[key] for key in status if key.startswith(prefix)}
@@ -193,9 +193,9 @@ def propose(engine: Any, command: bytes) -> None:
     engine._applyCommand(command[1:], None, command[0])  # noqa: SLF001
 
 
-def is_change(command: bytes) -> bool:
+def is_membership_change(command: bytes) -> bool:
     """Returns whether an entry is a membership change."""
-    return command[:1] == CHANGE
+    return command[:1] == MEMBERSHIP_CHANGE
 
 
 class _JournalView(EngineJournal):  # type: ignore[misc]  # it has no types
@@ -205,68 +205,70 @@ class _JournalView(EngineJournal):  # type: ignore[misc]  # it has no types
     older term.
     """
 
-    def __init__(self, journal: Journal) -> None:
-        self._journal = journal
+    def __init__(self, raft_log: RaftLog) -> None:
+        self._raft_log = raft_log
 
-    def _must(self, holds: bool, what: str) -> None:  # noqa: FBT001
-        if not holds:
-            raise BrokenPromiseError(f"a Raft invariant would be violated: {what}")
+    def _require(self, condition: bool, invariant: str) -> None:  # noqa: FBT001
+        if not condition:
+            raise RaftInvariantError(f"a Raft invariant would be violated: {invariant}")
 
     @override
     def add(self, command: bytes, idx: int, term: int) -> None:
-        self._must(
-            term >= self._journal.last_term,
+        self._require(
+            term >= self._raft_log.last_term,
             "an entry must not be appended to the Raft log after an entry from a newer term",
         )
-        self._journal.append(command, idx, term)
+        self._raft_log.append(command, idx, term)
 
     @override
     def deleteEntriesFrom(self, entryFrom: int) -> None:
-        index = self._journal.first_index + entryFrom
-        self._must(
-            index > self._journal.commit_index,
+        index = self._raft_log.first_index + entryFrom
+        self._require(
+            index > self._raft_log.commit_index,
             "a committed entry must not be removed from the Raft log",
         )
-        self._journal.truncate(index)
+        self._raft_log.truncate(index)
 
     @override
     def __getitem__(self, item: int | slice) -> Entry | list[Entry]:
         if isinstance(item, slice) and item.stop is None:
             # Without a limit, every message would copy all entries that the follower lacks.
-            return self._journal.entries[item.start : item.start + _ENTRIES_PER_MESSAGE_MAX]
-        return self._journal.entries[item]
+            return self._raft_log.entries[item.start : item.start + _ENTRIES_PER_MESSAGE_MAX]
+        return self._raft_log.entries[item]
 
     @override
     def __len__(self) -> int:
-        return len(self._journal.entries)
+        return len(self._raft_log.entries)
 
     @override
     def setRaftCommitIndex(self, raftCommitIndex: int) -> None:
-        is_ahead = self._journal.commit_index <= raftCommitIndex <= self._journal.last_index
-        self._must(is_ahead, "the commit index must not decrease or point past the end of the log")
-        self._journal.commit(raftCommitIndex)
+        is_in_range = self._raft_log.commit_index <= raftCommitIndex <= self._raft_log.last_index
+        self._require(
+            is_in_range, "the commit index must not decrease or point past the end of the log"
+        )
+        self._raft_log.commit(raftCommitIndex)
 
     @override
     def getRaftCommitIndex(self) -> int:
-        return self._journal.commit_index
+        return self._raft_log.commit_index
 
     @override
     def setCurrentTerm(self, term: int, votedForNodeId: str | None) -> None:
-        journal, voted_for = self._journal, votedForNodeId or ""
-        is_free = term > journal.term or journal.voted_for in ("", voted_for)
-        self._must(
-            term >= journal.term and is_free,
+        raft_log, voted_for = self._raft_log, votedForNodeId or ""
+        may_vote = term > raft_log.term or raft_log.voted_for in ("", voted_for)
+        self._require(
+            term >= raft_log.term and may_vote,
             "a node must not vote twice in the same term or return to an older term",
         )
-        journal.vote(term, voted_for)
+        raft_log.vote(term, voted_for)
 
     @override
     def getCurrentTerm(self) -> int:
-        return self._journal.term
+        return self._raft_log.term
 
     @override
     def getVotedForNodeId(self) -> str | None:
-        return self._journal.voted_for or None
+        return self._raft_log.voted_for or None
 
     @override
     def _destroy(self) -> None:

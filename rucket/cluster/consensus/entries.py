@@ -18,24 +18,24 @@ if TYPE_CHECKING:
     from collections.abc import Sequence
 
 NO_OP: Final = b"\x01"
-CHANGE: Final = b"\x02"
+MEMBERSHIP_CHANGE: Final = b"\x02"
 BATCH: Final = b"\x10"
 
-_BATCH_START = struct.Struct("<cQI")
+_BATCH_HEADER = struct.Struct("<cQI")
 _SIZE = struct.Struct("<I")
 
 
 def encode_batch(hlc: int, payloads: Sequence[bytes]) -> bytes:
     """Encodes a batch of commands with the HLC timestamp at which the leader accepted them."""
-    pieces = [_BATCH_START.pack(BATCH, hlc, len(payloads))]
+    parts = [_BATCH_HEADER.pack(BATCH, hlc, len(payloads))]
     for payload in payloads:
-        pieces += (_SIZE.pack(len(payload)), payload)
-    return b"".join(pieces)
+        parts += (_SIZE.pack(len(payload)), payload)
+    return b"".join(parts)
 
 
 def command_count(command: bytes) -> int:
     """Returns how many commands an entry adds to the WAL."""
-    return _BATCH_START.unpack_from(command)[2] if command[:1] == BATCH else 0
+    return _BATCH_HEADER.unpack_from(command)[2] if command[:1] == BATCH else 0
 
 
 def decode_batch(command: bytes) -> tuple[int, list[bytes]]:
@@ -46,9 +46,9 @@ def decode_batch(command: bytes) -> tuple[int, list[bytes]]:
     """
     if command[:1] != BATCH:
         return 0, []
-    _, hlc, count = _BATCH_START.unpack_from(command)
+    _, hlc, count = _BATCH_HEADER.unpack_from(command)
     payloads: list[bytes] = []
-    offset = _BATCH_START.size
+    offset = _BATCH_HEADER.size
     for _ in range(count):
         if offset + _SIZE.size > len(command):
             break
@@ -60,12 +60,12 @@ def decode_batch(command: bytes) -> tuple[int, list[bytes]]:
     return hlc, payloads
 
 
-def encode_change(what: str, member: str) -> bytes:
-    """Encodes a membership change. `what` is "add" or "rem"."""
-    return CHANGE + f"{what} {member}".encode()
+def encode_change(operation: str, member: str) -> bytes:
+    """Encodes a membership change. `operation` is "add" or "rem"."""
+    return MEMBERSHIP_CHANGE + f"{operation} {member}".encode()
 
 
 def members_after(members: frozenset[str], command: bytes) -> frozenset[str]:
     """Returns the voters after a membership change."""
-    what, member = command[1:].decode().split(" ")
-    return members | {member} if what == "add" else members - {member}
+    operation, member = command[1:].decode().split(" ")
+    return members | {member} if operation == "add" else members - {member}

@@ -40,7 +40,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
     from rucket.cluster.consensus.engine import Timing
-    from rucket.cluster.consensus.journal import Journal
+    from rucket.cluster.consensus.journal import RaftLog
 
 UNACKNOWLEDGED_BYTES_MAX: Final = 32 * 1024 * 1024
 """Replication to a node is paused when more than this many bytes are unacknowledged."""
@@ -52,12 +52,12 @@ class GuardedRaftNode(Protocol):
     """The interface of the local node that the guard needs."""
 
     name: str
-    journal: Journal
+    raft_log: RaftLog
     timing: Timing
     engine: Any
     clock_s: Callable[[], float]
     random: Callable[[], float]
-    is_reluctant: bool
+    avoids_leadership: bool
 
     @property
     def applied(self) -> int:
@@ -65,29 +65,29 @@ class GuardedRaftNode(Protocol):
         ...
 
     @property
-    def may_lead(self) -> bool:
+    def is_voter(self) -> bool:
         """Whether the node is a voter."""
         ...
 
 
 @dataclass(slots=True)
-class _Held:
+class _PausedPeer:
     """The state of a peer to which replication is paused.
 
     pysyncobj considers the peer disconnected and sends it nothing.
 
     Attributes:
-        greeting: The message that the node receives in place of each heartbeat.
+        probe: The message that the node receives in place of each heartbeat.
     """
 
     since_s: float
-    greeted_s: float
-    greeting: Message
+    probed_s: float
+    probe: Message
     is_behind: bool
 
 
 @dataclass(slots=True)
-class _Sent:
+class _Unacknowledged:
     """The messages that a peer has not yet acknowledged, each with its last index and size."""
 
     messages: deque[tuple[int, int]] = field(default_factory=deque)
@@ -95,13 +95,13 @@ class _Sent:
 
 
 @dataclass(slots=True)
-class _Read:
+class _PendingRead:
     """A read that waits for a majority to confirm this node's leadership."""
 
     round_number: int
     term: int
     index: int
-    voices: set[str]
+    confirmed_by: set[str]
     done: Callable[[int | None], None]
 
 
@@ -109,22 +109,22 @@ class Guard(Transport):  # type: ignore[misc]  # it has no types
     """The transport for pysyncobj.
 
     Attributes:
-        early: Messages that may be sent before the step's changes are durable.
-        late: Messages that must wait until the step's changes are durable.
+        pre_sync_messages: Messages that may be sent before the step's changes are durable.
+        post_sync_messages: Messages that must wait until the step's changes are durable.
         leases: The read leases of nodes that read without contacting the leader.
     """
 
     def __init__(self, member: GuardedRaftNode) -> None:
         super().__init__(None, None, None)
-        self.early: list[tuple[str, Message]] = []
-        self.late: list[tuple[str, Message]] = []
-        self._member, self._journal = member, member.journal
+        self.pre_sync_messages: list[tuple[str, Message]] = []
+        self.post_sync_messages: list[tuple[str, Message]] = []
+        self._member, self._raft_log = member, member.raft_log
         self._reachable: set[str] = set()
-        self._is_open = False  # Whether pysyncobj sees any peer as connected.
+        self._is_engine_connected = False  # Whether pysyncobj sees any peer as connected.
         self._contact_s = -1e9
         self._deadline_s = 0.0
         self._pre_votes: set[str] | None = None
-        self._voters: tuple[int, set[str]] = (0, set())
+        self._votes: tuple[int, set[str]] = (0, set())
         self._is_transfer = False
         self._transfer_term = 0
         self.leases = Leases(member.clock_s)
@@ -133,18 +133,18 @@ class Guard(Transport):  # type: ignore[misc]  # it has no types
         self.last_leader = ""
         self._attempts: dict[str, int] = {}  # The replication attempt number for each peer.
         self._attempt = 0
-        self._held: dict[str, _Held] = {}
-        self._sent: dict[str, _Sent] = {}
+        self._paused: dict[str, _PausedPeer] = {}
+        self._unacknowledged: dict[str, _Unacknowledged] = {}
         self._responded_s: dict[str, float] = {}  # The time of each node's last response.
         self._round_number = 0
-        self._reads: list[_Read] = []
-        self.postpone()
+        self._reads: list[_PendingRead] = []
+        self.reset_election_timer()
 
     @property
     def _is_leader(self) -> bool:
         return self._member.engine is not None and is_leader(self._member.engine)
 
-    def _others(self) -> list[str]:
+    def _peers(self) -> list[str]:
         return sorted(node.id for node in self._member.engine.otherNodes)
 
     def _is_member(self, name: str) -> bool:
@@ -160,28 +160,28 @@ class Guard(Transport):  # type: ignore[misc]  # it has no types
         name = node.id
         match message["type"]:
             case "append_entries" if "serialized" in message:
-                self._hold(name, Confirm(0), is_behind=True)
-                self.early.append((name, Behind()))
+                self._pause(name, Confirm(0), is_behind=True)
+                self.pre_sync_messages.append((name, Behind()))
             case "append_entries" if message["prevLogIdx"] is not None:
                 # The leader may sync in parallel (thesis §10.2.1). Its own copy of the entry counts
                 # toward the majority only in the next tick.
                 request = self._append_message(name, message)
-                self.early.append((name, request))
+                self.pre_sync_messages.append((name, request))
                 self._watch_unacknowledged(name, request)
             case "next_node_idx":
-                self.late.append((name, self._response_message(message)))
+                self.post_sync_messages.append((name, self._response_message(message)))
             case "request_vote":
-                self.postpone()  # pysyncobj resets its timer too.
+                self.reset_election_timer()  # pysyncobj resets its timer too.
                 index, term = message["last_log_index"], message["last_log_term"]
                 if self._is_transfer:
                     self._transfer_term = message["term"]
                 vote = RequestVote(message["term"], index, term, self._is_transfer)
-                self.late.append((name, vote))
+                self.post_sync_messages.append((name, vote))
             case "response_vote":
-                self.postpone()
-                self.late.append((name, Vote(message["term"])))
+                self.reset_election_timer()
+                self.post_sync_messages.append((name, Vote(message["term"])))
             case "timeout_now":
-                self.late.append((name, TimeoutNow(message["term"])))
+                self.post_sync_messages.append((name, TimeoutNow(message["term"])))
             case _:
                 pass  # Rucket forwards commands itself.
         return True
@@ -194,7 +194,7 @@ class Guard(Transport):  # type: ignore[misc]  # it has no types
             message["prevLogTerm"],
             self._attempts.get(name, 0),
             tuple(message["entries"]),
-            previous_fingerprint=self._journal.fingerprint_at(message["prevLogIdx"]),
+            previous_fingerprint=self._raft_log.fingerprint_at(message["prevLogIdx"]),
         )
 
     def _response_message(self, message: dict[str, Any]) -> Appended:
@@ -204,7 +204,7 @@ class Guard(Transport):  # type: ignore[misc]  # it has no types
         rejection and forward again for each message in flight, and would never converge under load.
         """
         matches = message["success"]
-        last = self._acknowledged if matches else self._journal.commit_index
+        last = self._acknowledged if matches else self._raft_log.commit_index
         return Appended(last + 1, matches, message["reset"], self._attempt)
 
     def _watch_unacknowledged(self, name: str, request: AppendEntries) -> None:
@@ -216,34 +216,34 @@ class Guard(Transport):  # type: ignore[misc]  # it has no types
         if not request.entries:
             return
         _, index, term = request.entries[-1]
-        sent = self._sent.setdefault(name, _Sent())
+        unacknowledged = self._unacknowledged.setdefault(name, _Unacknowledged())
         size_bytes = sum(len(command) for command, _, _ in request.entries)
-        sent.messages.append((index, size_bytes))
-        sent.size_bytes += size_bytes
-        if sent.size_bytes > UNACKNOWLEDGED_BYTES_MAX:
-            question = replace(
+        unacknowledged.messages.append((index, size_bytes))
+        unacknowledged.size_bytes += size_bytes
+        if unacknowledged.size_bytes > UNACKNOWLEDGED_BYTES_MAX:
+            probe = replace(
                 request,
                 previous_index=index,
                 previous_term=term,
                 entries=(),
-                previous_fingerprint=self._journal.fingerprint_at(index),
+                previous_fingerprint=self._raft_log.fingerprint_at(index),
             )
-            self._hold(name, question, is_behind=False)
+            self._pause(name, probe, is_behind=False)
 
     def _acknowledge(self, name: str, message: Appended) -> None:
-        sent = self._sent.get(name)
-        if sent is None:
+        unacknowledged = self._unacknowledged.get(name)
+        if unacknowledged is None:
             return
         if message.is_reset:
-            del self._sent[name]
+            del self._unacknowledged[name]
         else:
-            while sent.messages and sent.messages[0][0] < message.next_index:
-                sent.size_bytes -= sent.messages.popleft()[1]
-        held = self._held.get(name)
-        if held is None or held.is_behind:
+            while unacknowledged.messages and unacknowledged.messages[0][0] < message.next_index:
+                unacknowledged.size_bytes -= unacknowledged.messages.popleft()[1]
+        paused = self._paused.get(name)
+        if paused is None or paused.is_behind:
             return
-        if message.is_reset or sent.size_bytes <= UNACKNOWLEDGED_BYTES_MAX // 2:
-            self._release(name)
+        if message.is_reset or unacknowledged.size_bytes <= UNACKNOWLEDGED_BYTES_MAX // 2:
+            self._resume(name)
 
     # --- Incoming messages
     def receive(self, name: str, term: int, message: Message) -> None:
@@ -264,7 +264,7 @@ class Guard(Transport):  # type: ignore[misc]  # it has no types
             case PreVote():
                 self._on_pre_vote(name, message)
             case HigherTerm():
-                self._adopt(term)
+                self._adopt_term(term)
             case Confirm():
                 self._on_confirm(name, message, term)
             case Confirmed():
@@ -274,14 +274,14 @@ class Guard(Transport):  # type: ignore[misc]  # it has no types
 
     def record_leader_contact(self, name: str, term: int) -> None:
         """Records contact with the leader of a term."""
-        self._adopt(term)
+        self._adopt_term(term)
         self.last_leader = name
         self._contact_s = self._member.clock_s()
-        self.postpone()
+        self.reset_election_timer()
 
-    def _adopt(self, term: int) -> None:
+    def _adopt_term(self, term: int) -> None:
         """Makes pysyncobj adopt a higher term through a vote request that it cannot grant."""
-        if term > self._journal.term:
+        if term > self._raft_log.term:
             request = {"type": "request_vote", "term": term, "last_log_index": 0}
             self._onMessageReceived(Peer(""), request | {"last_log_term": -1})
 
@@ -291,20 +291,20 @@ class Guard(Transport):  # type: ignore[misc]  # it has no types
         Only a conflict truncates the log, and only entries that are known to match are committed.
         pysyncobj alone would always truncate, and would commit up to the end of the log.
         """
-        if message.term < self._journal.term:
-            self.late.append((name, HigherTerm()))
+        if message.term < self._raft_log.term:
+            self.post_sync_messages.append((name, HigherTerm()))
             return
         if self._contradicts_committed(message):
             return  # The sender is deposed, or has diverged, which the handshake detects.
         self._contact_s = self._member.clock_s()
-        self.postpone()
+        self.reset_election_timer()
         self._attempt, self.last_leader = message.attempt, name
-        commit_index, response_count = self._journal.commit_index, len(self.late)
-        self._onMessageReceived(Peer(name), self._merged(message))
-        if not message.entries and self._journal.commit_index > commit_index:
+        commit_index, response_count = self._raft_log.commit_index, len(self.post_sync_messages)
+        self._onMessageReceived(Peer(name), self._merge_with_local_log(message))
+        if not message.entries and self._raft_log.commit_index > commit_index:
             self._drop_repeated_response(response_count)
-        if len(self.late) > response_count:
-            self._last_response = message.term, self.late[-1]
+        if len(self.post_sync_messages) > response_count:
+            self._last_response = message.term, self.post_sync_messages[-1]
 
     def _drop_repeated_response(self, position: int) -> None:
         """Drops the response to a commit notification if it is identical to the previous response.
@@ -313,28 +313,28 @@ class Guard(Transport):  # type: ignore[misc]  # it has no types
         response was lost, the leader receives a response to its next heartbeat.
         """
         term, response = self._last_response
-        if term == self._journal.term and self.late[position:] == [response]:
-            del self.late[position:]
+        if term == self._raft_log.term and self.post_sync_messages[position:] == [response]:
+            del self.post_sync_messages[position:]
 
     def _contradicts_committed(self, message: AppendEntries) -> bool:
         """Return whether the sender's log differs from an entry that is committed here."""
-        journal, previous = self._journal, message.previous_index
-        if not journal.is_bootstrapped or previous > journal.commit_index:
+        raft_log, previous = self._raft_log, message.previous_index
+        if not raft_log.is_bootstrapped or previous > raft_log.commit_index:
             return False
-        if previous < journal.first_index:
-            if message.previous_term > journal.entries[0].term:
+        if previous < raft_log.first_index:
+            if message.previous_term > raft_log.entries[0].term:
                 return True
         elif not self._has_previous(message):
             return True
         return any(
-            journal.first_index < entry[1] <= journal.commit_index and not self._has_entry(entry)
+            raft_log.first_index < entry[1] <= raft_log.commit_index and not self._has_entry(entry)
             for entry in message.entries
         )
 
     def _has_previous(self, message: AppendEntries) -> bool:
-        journal, previous = self._journal, message.previous_index
-        is_same_term = journal.term_at(previous) == message.previous_term
-        return is_same_term and not journal.contradicts(previous, message.previous_fingerprint)
+        raft_log, previous = self._raft_log, message.previous_index
+        is_same_term = raft_log.term_at(previous) == message.previous_term
+        return is_same_term and not raft_log.contradicts(previous, message.previous_fingerprint)
 
     def _has_entry(self, entry: tuple[bytes, int, int]) -> bool:
         """Returns whether the local log has an entry with the same index, term and content.
@@ -342,31 +342,31 @@ class Guard(Transport):  # type: ignore[misc]  # it has no types
         The content is compared because a term can have two leaders if a voter was restored from a
         snapshot.
         """
-        return self._journal.slice(entry[1], entry[1]) == [entry]
+        return self._raft_log.slice(entry[1], entry[1]) == [entry]
 
-    def _merged(self, message: AppendEntries) -> dict[str, Any]:
-        journal, entries = self._journal, message.entries
+    def _merge_with_local_log(self, message: AppendEntries) -> dict[str, Any]:
+        raft_log, entries = self._raft_log, message.entries
         previous, previous_term = message.previous_index, message.previous_term
         last, commit_index = previous + len(entries), message.commit_index
-        is_there = True
+        previous_matches = True
         if (
-            journal.is_bootstrapped and previous < journal.first_index
+            raft_log.is_bootstrapped and previous < raft_log.first_index
         ):  # Applied entries always match.
-            entries = entries[journal.first_index - previous :]
-            previous = min(last, journal.first_index)
-            if previous < journal.first_index:
-                previous = last = journal.first_index
+            entries = entries[raft_log.first_index - previous :]
+            previous = min(last, raft_log.first_index)
+            if previous < raft_log.first_index:
+                previous = last = raft_log.first_index
         elif not self._has_previous(message):
-            is_there, previous_term = False, -1  # Make pysyncobj reject the message.
-        if is_there:
-            known = 0
-            while known < len(entries) and self._has_entry(entries[known]):
-                known += 1
-            previous, entries = previous + known, entries[known:]
+            previous_matches, previous_term = False, -1  # Make pysyncobj reject the message.
+        if previous_matches:
+            known_count = 0
+            while known_count < len(entries) and self._has_entry(entries[known_count]):
+                known_count += 1
+            previous, entries = previous + known_count, entries[known_count:]
             self._acknowledged = last
             if not entries:
-                previous = journal.last_index
-            previous_term, commit_index = journal.term_at(previous) or 0, min(commit_index, last)
+                previous = raft_log.last_index
+            previous_term, commit_index = raft_log.term_at(previous) or 0, min(commit_index, last)
         return {
             "type": "append_entries",
             "term": message.term,
@@ -382,37 +382,39 @@ class Guard(Transport):  # type: ignore[misc]  # it has no types
         A response is ignored if it belongs to another term, points beyond the end of the log, or
         comes from a node that is not a voter.
         """
-        if term > self._journal.term:
-            self._adopt(term)
+        if term > self._raft_log.term:
+            self._adopt_term(term)
         elif (
-            term == self._journal.term
+            term == self._raft_log.term
             and self._is_member(name)
-            and message.next_index <= self._journal.last_index + 1
+            and message.next_index <= self._raft_log.last_index + 1
             and self._is_new_response(name, message)
         ):
             self._acknowledge(name, message)
             self._report_next_index(name, message)
-            if name in self._held and self._held[name].is_behind and message.matches:
-                self._release(name)
+            if name in self._paused and self._paused[name].is_behind and message.matches:
+                self._resume(name)
 
-    def caught_up(self) -> None:
+    def report_caught_up(self) -> None:
         """Tells the leader that this node has caught up."""
-        next_index = self._journal.commit_index + 1
+        next_index = self._raft_log.commit_index + 1
         response = Appended(next_index, matches=True, is_reset=True, attempt=self._attempt)
-        self.late.append((self.last_leader, response))
+        self.post_sync_messages.append((self.last_leader, response))
 
-    def answering(self) -> set[str]:
+    def responsive_peers(self) -> set[str]:
         """Returns the nodes that responded to this leader within the minimum election timeout."""
         since_s = self._member.clock_s() - self._member.timing.election_s
         return {name for name, responded_s in self._responded_s.items() if responded_s >= since_s}
 
     def _report_next_index(self, name: str, message: Appended) -> None:
         self._responded_s[name] = self._member.clock_s()
-        self.leases.follows(name)
-        counts = message.matches and self.leases.counts(name, message.next_index - 1)
-        self._count(name, message.next_index, is_reset=message.is_reset, counts=counts)
+        self.leases.record_contact(name)
+        counts = message.matches and self.leases.record_ack(name, message.next_index - 1)
+        self._report_to_engine(name, message.next_index, is_reset=message.is_reset, counts=counts)
 
-    def _count(self, name: str, next_index: int, *, is_reset: bool, counts: bool) -> None:
+    def _report_to_engine(
+        self, name: str, next_index: int, *, is_reset: bool, counts: bool
+    ) -> None:
         """Reports to pysyncobj that a node is alive.
 
         If `counts` is true, the node's match index is reported as well.
@@ -420,11 +422,11 @@ class Guard(Transport):  # type: ignore[misc]  # it has no types
         message = {"type": "next_node_idx", "next_node_idx": next_index}
         self._onMessageReceived(Peer(name), message | {"success": counts, "reset": is_reset})
 
-    def count_confirmed(self) -> None:
+    def release_delayed_acks(self) -> None:
         """Passes delayed acknowledgements to pysyncobj once no read lease blocks them."""
-        for name, index in self.leases.countable():
+        for name, index in self.leases.take_unblocked_acks():
             if self._is_member(name):
-                self._count(name, index + 1, is_reset=False, counts=True)
+                self._report_to_engine(name, index + 1, is_reset=False, counts=True)
 
     def _is_new_response(self, name: str, message: Appended) -> bool:
         """Returns whether a response must be processed, which is false for a repeated rejection.
@@ -446,8 +448,8 @@ class Guard(Transport):  # type: ignore[misc]  # it has no types
         """
         if not (self._may_elect() or message.is_transfer):
             return
-        if (message.last_term, message.last_index) < self._journal.vote_floor:
-            self._adopt(message.term)
+        if (message.last_term, message.last_index) < self._raft_log.min_candidate_position:
+            self._adopt_term(message.term)
         else:
             self._onMessageReceived(
                 Peer(name),
@@ -461,86 +463,86 @@ class Guard(Transport):  # type: ignore[misc]  # it has no types
 
     def has_leader_contact(self) -> bool:
         """Returns whether this node is the leader or is in contact with the leader."""
-        silence_s = self._member.clock_s() - self._contact_s
-        return self._is_leader or silence_s < self._member.timing.election_s
+        elapsed_s = self._member.clock_s() - self._contact_s
+        return self._is_leader or elapsed_s < self._member.timing.election_s
 
     def has_recent_leader_contact(self) -> bool:
         """Returns whether this node is the leader or has had recent contact with the leader.
 
         The contact must have occurred within the last two heartbeat intervals.
         """
-        silence_s = self._member.clock_s() - self._contact_s
-        return self._is_leader or silence_s < 2 * self._member.timing.heartbeat_s
+        elapsed_s = self._member.clock_s() - self._contact_s
+        return self._is_leader or elapsed_s < 2 * self._member.timing.heartbeat_s
 
     def _may_elect(self) -> bool:
         return not self.has_leader_contact() and self.leases.may_elect
 
     def _on_vote(self, name: str, message: Vote) -> None:
         """Counts one vote per voter and term (§5.2). pysyncobj alone would count duplicates."""
-        if self._voters[0] != message.term:
-            self._voters = (message.term, set())
-        if name not in self._voters[1] and self._is_member(name):
-            self._voters[1].add(name)
+        if self._votes[0] != message.term:
+            self._votes = (message.term, set())
+        if name not in self._votes[1] and self._is_member(name):
+            self._votes[1].add(name)
             self._onMessageReceived(Peer(name), {"type": "response_vote", "term": message.term})
-        if message.term == self._journal.term:
-            for voter in self._voters[1]:
-                self.leases.follows(voter)
+        if message.term == self._raft_log.term:
+            for voter in self._votes[1]:
+                self.leases.record_contact(voter)
 
     def _on_timeout_now(self, name: str, message: TimeoutNow) -> None:
         """Starts an election for a leadership transfer (thesis §3.10)."""
         is_leader = name == leader_of(self._member.engine)
-        if message.term == self._journal.term and is_leader and self._has_confirmed_entries:
+        if message.term == self._raft_log.term and is_leader and self._has_acknowledged_entries:
             self._is_transfer = True
             self._onMessageReceived(Peer(name), {"type": "timeout_now", "term": message.term})
-            self._open()
+            self._connect_engine()
 
     # --- Elections. pysyncobj campaigns only while it considers some peer connected.
-    def _open(self) -> None:
-        self._is_open = True
+    def _connect_engine(self) -> None:
+        self._is_engine_connected = True
         for name in sorted(self._reachable):
             self._onNodeConnected(Peer(name))
 
-    def _close(self) -> None:
-        self._is_open = False
-        self._held.clear()
-        self._sent.clear()
+    def _disconnect_engine(self) -> None:
+        self._is_engine_connected = False
+        self._paused.clear()
+        self._unacknowledged.clear()
         for name in sorted(self._reachable):
             self._onNodeDisconnected(Peer(name))
 
-    def role_changed(self, *, leads: bool) -> None:
+    def role_changed(self, *, is_leading: bool) -> None:
         """Called when pysyncobj gains or loses leadership."""
-        if leads:
-            journal = self._journal
-            is_transfer = self._transfer_term == journal.term
+        if is_leading:
+            raft_log = self._raft_log
+            is_transfer = self._transfer_term == raft_log.term
             # The previous leader may have added a voter that is not yet applied here.
-            voters = journal.members_at(journal.last_index).union(self._others())
-            others = voters - {self._member.name}
-            self.leases.begin_term(journal.commit_index, others, is_transfer=is_transfer)
-            self._open()
+            voters = raft_log.members_at(raft_log.last_index).union(self._peers())
+            peers = voters - {self._member.name}
+            self.leases.begin_term(raft_log.commit_index, peers, is_transfer=is_transfer)
+            self._connect_engine()
         else:
-            self._close()
+            self._disconnect_engine()
 
     def connected(self, name: str) -> None:
         """Records that a node has become reachable."""
         self._reachable.add(name)
-        if self._is_open:
+        if self._is_engine_connected:
             self._onNodeConnected(Peer(name))
 
     def disconnected(self, name: str) -> None:
         """Records that a node is unreachable. Messages in flight may be lost."""
         self._reachable.discard(name)
-        self._held.pop(name, None)
-        self._sent.pop(name, None)
+        self._paused.pop(name, None)
+        self._unacknowledged.pop(name, None)
         self._responded_s.pop(name, None)
         self._onNodeDisconnected(Peer(name))
 
-    def postpone(self) -> None:
+    def reset_election_timer(self) -> None:
         """Resets the election timer."""
-        reluctance = 2 if self._member.is_reluctant else 1
-        wait_timeout_s = self._member.timing.election_s * (reluctance + self._member.random())
+        timeout_factor = 2 if self._member.avoids_leadership else 1
+        wait_timeout_s = self._member.timing.election_s * (timeout_factor + self._member.random())
         self._deadline_s = self._member.clock_s() + wait_timeout_s
 
-    def campaign_in_time(self) -> None:
+    def start_pre_vote_if_due(self) -> None:
         """Starts a pre-vote when the election timer expires (thesis §9.6).
 
         A new term begins only if a majority would grant its vote.
@@ -548,79 +550,83 @@ class Guard(Transport):  # type: ignore[misc]  # it has no types
         member = self._member
         if self._is_leader or member.clock_s() < self._deadline_s:
             return
-        if not (member.may_lead and self._has_confirmed_entries and self.leases.may_elect):
+        if not (member.is_voter and self._has_acknowledged_entries and self.leases.may_elect):
             return
-        self.postpone()
+        self.reset_election_timer()
         self._pre_votes = {member.name}
-        journal = self._journal
-        request = RequestPreVote(journal.term + 1, journal.last_term, journal.last_index)
-        self.late += [(other, request) for other in self._others()]
-        self._campaign_if_wanted()
+        raft_log = self._raft_log
+        request = RequestPreVote(raft_log.term + 1, raft_log.last_term, raft_log.last_index)
+        self.post_sync_messages += [(peer, request) for peer in self._peers()]
+        self._campaign_if_pre_vote_won()
 
     @property
-    def _has_confirmed_entries(self) -> bool:
+    def _has_acknowledged_entries(self) -> bool:
         """Whether this node's log is as up to date as every entry that it has ever acknowledged.
 
         A node that has dropped acknowledged entries must not vote for itself (Raft §5.4.1).
         """
-        return self._journal.last_position >= self._journal.vote_floor
+        return self._raft_log.last_position >= self._raft_log.min_candidate_position
 
     def _on_request_pre_vote(self, name: str, message: RequestPreVote, term: int) -> None:
         if not self._may_elect():
             return
-        self._adopt(term)
-        journal = self._journal
-        if message.term <= journal.term:
-            self.late.append((name, HigherTerm()))
-        elif (message.last_term, message.last_index) >= journal.vote_floor:
-            self.late.append((name, PreVote(message.term)))
+        self._adopt_term(term)
+        raft_log = self._raft_log
+        if message.term <= raft_log.term:
+            self.post_sync_messages.append((name, HigherTerm()))
+        elif (message.last_term, message.last_index) >= raft_log.min_candidate_position:
+            self.post_sync_messages.append((name, PreVote(message.term)))
 
     def _on_pre_vote(self, name: str, message: PreVote) -> None:
-        is_wanted = self._pre_votes is not None and message.term == self._journal.term + 1
-        if is_wanted and self._is_member(name):
+        is_expected = self._pre_votes is not None and message.term == self._raft_log.term + 1
+        if is_expected and self._is_member(name):
             assert self._pre_votes is not None, "a pre-vote must be in progress"
             self._pre_votes.add(name)
-            self._campaign_if_wanted()
+            self._campaign_if_pre_vote_won()
 
-    def _campaign_if_wanted(self) -> None:
+    def _campaign_if_pre_vote_won(self) -> None:
         if self._pre_votes is not None and self._is_majority(len(self._pre_votes)):
             self._pre_votes = None
             if self._may_elect():  # The leader may have been in contact since the pre-vote began.
-                self._open()
+                self._connect_engine()
 
-    def ticked(self) -> None:
+    def after_tick(self) -> None:
         """Called after each tick. Ensures that a pre-vote leads to only one campaign."""
-        if self._is_open and not self._is_leader:
-            self._close()
+        if self._is_engine_connected and not self._is_leader:
+            self._disconnect_engine()
             self._is_transfer = False
 
     # --- Paused nodes
-    def _hold(self, name: str, handshake: Message, *, is_behind: bool) -> None:
+    def _pause(self, name: str, probe: Message, *, is_behind: bool) -> None:
         """Pauses replication to a node by reporting the node to pysyncobj as disconnected.
 
         Otherwise, a node that needs compacted entries would be sent unusable messages in a busy
         loop, and an overloaded node would be sent ever more data.
         """
         now_s = self._member.clock_s()
-        self._held[name] = _Held(now_s, now_s, handshake, is_behind)
+        self._paused[name] = _PausedPeer(now_s, now_s, probe, is_behind)
         self._onNodeDisconnected(Peer(name))
 
-    def _release(self, name: str) -> None:
-        if self._held.pop(name, None) is not None and self._is_open and name in self._reachable:
+    def _resume(self, name: str) -> None:
+        if (
+            self._paused.pop(name, None) is not None
+            and self._is_engine_connected
+            and name in self._reachable
+        ):
             self._onNodeConnected(Peer(name))
 
-    def send_held_heartbeats(self) -> None:
+    def probe_paused_peers(self) -> None:
         """Sends heartbeats to paused peers, and periodically retries the lagging ones."""
         now_s, timing = self._member.clock_s(), self._member.timing
-        for name, held in list(self._held.items()):
-            if not self._is_leader or (held.is_behind and now_s - held.since_s > _RETRY_S):
-                self._release(name)
-            elif now_s - held.greeted_s > timing.heartbeat_s:
-                held.greeted_s = now_s
-                self.early.append((name, held.greeting))
+        for name, paused in list(self._paused.items()):
+            if not self._is_leader or (paused.is_behind and now_s - paused.since_s > _RETRY_S):
+                self._resume(name)
+            elif now_s - paused.probed_s > timing.heartbeat_s:
+                paused.probed_s = now_s
+                self.pre_sync_messages.append((name, paused.probe))
 
     # --- Reads (thesis §6.4)
-    def read(self, done: Callable[[int | None], None], asked_by: str = "", term: int = 0) -> None:
+    def read(self, done: Callable[[int | None], None], requester: str = "", term: int = 0) -> None:
         """Calls `done` with a read index once a majority has confirmed this node's leadership.
 
         The read index covers every write that was acknowledged before this call. `done` receives
@@ -632,61 +638,67 @@ class Guard(Transport):  # type: ignore[misc]  # it has no types
 
         Args:
             done: Called exactly once.
-            asked_by: The requesting node, or an empty string for this node.
+            requester: The requesting node, or an empty string for this node.
             term: The requesting node's term at the time of the request.
         """
-        if not self._knows_committed:
+        if not self._has_committed_in_term:
             done(None)
             return
         self._round_number += 1
-        voices = {self._member.name}
-        if self._is_voice(asked_by, term):
-            voices.add(asked_by)
-        commit_index = self._journal.commit_index
-        if self._is_majority(len(voices)):
+        confirmed_by = {self._member.name}
+        if self._counts_toward_quorum(requester, term):
+            confirmed_by.add(requester)
+        commit_index = self._raft_log.commit_index
+        if self._is_majority(len(confirmed_by)):
             done(commit_index)
             return
-        read = _Read(self._round_number, self._journal.term, commit_index, voices, done)
+        read = _PendingRead(
+            self._round_number, self._raft_log.term, commit_index, confirmed_by, done
+        )
         self._reads.append(read)
-        self.early += [(other, Confirm(self._round_number)) for other in self._others()]
+        self.pre_sync_messages += [(peer, Confirm(self._round_number)) for peer in self._peers()]
 
-    def responds_immediately(self, asked_by: str, term: int) -> bool:
+    def responds_immediately(self, requester: str, term: int) -> bool:
         """Returns whether `read` can serve the requesting node without contacting other nodes."""
-        return self._knows_committed and self._is_voice(asked_by, term) and self._is_majority(2)
+        return (
+            self._has_committed_in_term
+            and self._counts_toward_quorum(requester, term)
+            and self._is_majority(2)
+        )
 
     @property
-    def _knows_committed(self) -> bool:
+    def _has_committed_in_term(self) -> bool:
         """Whether this node is the leader and has committed an entry in its term.
 
         Until then, a leader does not know the commit index.
         """
-        journal = self._journal
-        return self._is_leader and journal.term_at(journal.commit_index) == journal.term
+        raft_log = self._raft_log
+        return self._is_leader and raft_log.term_at(raft_log.commit_index) == raft_log.term
 
-    def _is_voice(self, name: str, term: int) -> bool:
-        return term == self._journal.term and self._is_member(name)
+    def _counts_toward_quorum(self, name: str, term: int) -> bool:
+        return term == self._raft_log.term and self._is_member(name)
 
     def _on_confirm(self, name: str, message: Confirm, term: int) -> None:
-        if term == self._journal.term:
+        if term == self._raft_log.term:
             self.record_leader_contact(name, term)
-            self.late.append((name, Confirmed(message.round_number)))
+            self.post_sync_messages.append((name, Confirmed(message.round_number)))
 
     def _on_confirmed(self, name: str, message: Confirmed, term: int) -> None:
-        if term != self._journal.term or not self._is_member(name):
+        if term != self._raft_log.term or not self._is_member(name):
             return
         # An empty response tells pysyncobj that the node is alive.
         self._report_next_index(name, Appended(1, matches=False, is_reset=False, attempt=0))
         for read in self._reads:
             if read.round_number <= message.round_number and read.term == term:
-                read.voices.add(name)
+                read.confirmed_by.add(name)
 
     def complete_reads(self) -> None:
         """Completes the reads that have reached a majority or lost their leader."""
-        waiting: list[_Read] = []
+        waiting: list[_PendingRead] = []
         for read in self._reads:
-            if read.term != self._journal.term or not self._is_leader:
+            if read.term != self._raft_log.term or not self._is_leader:
                 read.done(None)
-            elif self._is_majority(len(read.voices)):
+            elif self._is_majority(len(read.confirmed_by)):
                 read.done(read.index)
             else:
                 waiting.append(read)

@@ -6,7 +6,7 @@ state"). A change of the commit index alone does not trigger a sync, because a r
 the index again.
 
 A periodic *summary record* captures the state of all earlier records, so that they can be
-discarded. `forget_before` selects the summary record that becomes the new start of the log.
+discarded. `compact_before` selects the summary record that becomes the new start of the log.
 """
 
 from __future__ import annotations
@@ -16,7 +16,13 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 import msgspec
 
-from rucket.cluster.consensus.entries import BATCH, CHANGE, NO_OP, command_count, members_after
+from rucket.cluster.consensus.entries import (
+    BATCH,
+    MEMBERSHIP_CHANGE,
+    NO_OP,
+    command_count,
+    members_after,
+)
 from rucket.model.errors import CorruptionError, UnknownFormatError
 
 if TYPE_CHECKING:
@@ -24,7 +30,7 @@ if TYPE_CHECKING:
 
     from rucket.ports.log import LogEntry
 
-MARK_INTERVAL_BYTES: Final = 8 * 1024 * 1024
+SUMMARY_INTERVAL_BYTES: Final = 8 * 1024 * 1024
 _KIND_MAX: Final = 10
 _FINGERPRINT_BYTES: Final = 64
 """The number of bytes at the start of a batch that are checksummed to identify it. They include the
@@ -63,7 +69,7 @@ class _Added(msgspec.Struct, frozen=True, array_like=True, tag=1):
     command: bytes
 
 
-class _CutOff(msgspec.Struct, frozen=True, array_like=True, tag=2):
+class _Truncated(msgspec.Struct, frozen=True, array_like=True, tag=2):
     """Records that the entries from `index` onward were truncated."""
 
     index: int
@@ -84,7 +90,7 @@ class _Restarted(msgspec.Struct, frozen=True, array_like=True, tag=5):
     anchor: SnapshotMetadata
 
 
-class _Marked(msgspec.Struct, frozen=True, array_like=True, tag=6):
+class _Summary(msgspec.Struct, frozen=True, array_like=True, tag=6):
     incarnation: str
     anchor: SnapshotMetadata
     term: int
@@ -93,45 +99,45 @@ class _Marked(msgspec.Struct, frozen=True, array_like=True, tag=6):
     dropped: tuple[int, int] = (0, 0)
 
 
-class _Forgotten(msgspec.Struct, frozen=True, array_like=True, tag=7):
+class _Compacted(msgspec.Struct, frozen=True, array_like=True, tag=7):
     """Records a compaction. The log now starts at the summary record with the given number."""
 
     record_number: int
 
 
-class _Begun(msgspec.Struct, frozen=True, array_like=True, tag=8):
+class _Initialized(msgspec.Struct, frozen=True, array_like=True, tag=8):
     incarnation: str
 
 
-class _Overtaken(msgspec.Struct, frozen=True, array_like=True, tag=9):
-    """See `Journal.is_overtaken`."""
+class _BehindWal(msgspec.Struct, frozen=True, array_like=True, tag=9):
+    """See `RaftLog.is_behind_wal`."""
 
     is_so: bool
 
 
-class _Outdated(msgspec.Struct, frozen=True, array_like=True, tag=10):
-    """See `Journal.known_record_number`."""
+class _RolledBack(msgspec.Struct, frozen=True, array_like=True, tag=10):
+    """See `RaftLog.known_record_number`."""
 
     known_record_number: int
 
 
 _Record = (
     _Added
-    | _CutOff
+    | _Truncated
     | _Voted
     | _Committed
     | _Restarted
-    | _Marked
-    | _Forgotten
-    | _Begun
-    | _Overtaken
-    | _Outdated
+    | _Summary
+    | _Compacted
+    | _Initialized
+    | _BehindWal
+    | _RolledBack
 )
 _encode = msgspec.msgpack.Encoder().encode
 _decoder: msgspec.msgpack.Decoder[_Record] = msgspec.msgpack.Decoder(_Record)
 
 
-class Journal:
+class RaftLog:
     """The in-memory Raft state, and the records that are not yet durable.
 
     Attributes:
@@ -141,7 +147,7 @@ class Journal:
         term: The newest term that this node knows.
         voted_for: The candidate that received this node's vote in `term`, or an empty string.
         commit_index: The highest index that is known to be committed.
-        is_overtaken: Whether the WAL has fetched commands that this Raft log lacks. A command in
+        is_behind_wal: Whether the WAL has fetched commands that this Raft log lacks. A command in
             the WAL then proves nothing about the entry with the same sequence number, which may be
             a different, uncommitted entry.
         known_record_number: The number of a record that other nodes have seen but that this log
@@ -152,19 +158,19 @@ class Journal:
     def __init__(self) -> None:
         self.incarnation = ""
         self.term, self.voted_for, self.commit_index = 0, "", 0
-        self.is_overtaken = False
+        self.is_behind_wal = False
         self._dropped = (0, 0)  # The term and index of the newest dropped entry.
         self.known_record_number = 0
         self.entries: list[Entry] = []
         self._sequence_numbers: list[int] = []
         self._members: list[tuple[int, frozenset[str]]] = []
-        self._sizes_bytes = 0
+        self._size_bytes = 0
         self._records: list[_Record] = []
         self._needs_sync = False
         self._is_commit_unwritten = False
-        self._marks: list[tuple[int, int]] = []
-        self._unmarked_bytes = 0
-        self._begin(SnapshotMetadata(0, 0, 0, ()))
+        self._summaries: list[tuple[int, int]] = []
+        self._bytes_since_summary = 0
+        self._reset(SnapshotMetadata(0, 0, 0, ()))
 
     # --- Queries
     @property
@@ -193,7 +199,7 @@ class Journal:
         return self.last_term, self.last_index
 
     @property
-    def vote_floor(self) -> tuple[int, int]:
+    def min_candidate_position(self) -> tuple[int, int]:
         """The position that a candidate's log must reach to receive this node's vote.
 
         This is the position of the newest entry that this node has ever acknowledged. A majority
@@ -204,7 +210,7 @@ class Journal:
     @property
     def size_bytes(self) -> int:
         """The approximate total size of the entries."""
-        return self._sizes_bytes
+        return self._size_bytes
 
     def term_at(self, index: int) -> int | None:
         """Returns the term of an entry, or None if the entry is not in the log."""
@@ -242,7 +248,7 @@ class Journal:
         """Returns the sequence number of the last command in or before the given entry."""
         return self._sequence_numbers[index - self.first_index]
 
-    def index_showing(self, sequence_number: int) -> int | None:
+    def index_containing(self, sequence_number: int) -> int | None:
         """Returns the index of the entry that contains a command, or None if no entry does."""
         if not self._sequence_numbers[0] <= sequence_number <= self._sequence_numbers[-1]:
             return None
@@ -255,20 +261,22 @@ class Journal:
                 high = middle
         return self.first_index + low
 
-    def index_leaving(self, size_bytes: int) -> int:
+    def compaction_index(self, size_bytes: int) -> int:
         """Returns the index up to which the log must be compacted to retain about `size_bytes`."""
-        left = 0
+        retained_bytes = 0
         for entry in reversed(self.entries):
-            left += len(entry.command)
-            if left > size_bytes:
+            retained_bytes += len(entry.command)
+            if retained_bytes > size_bytes:
                 return entry.index
         return self.first_index
 
     def members_at(self, index: int) -> frozenset[str]:
         """Returns the set of voters that is in effect once the given entry is applied."""
-        return next(members for at, members in reversed(self._members) if at <= index)
+        return next(
+            members for change_index, members in reversed(self._members) if change_index <= index
+        )
 
-    def anchor_at(self, index: int) -> SnapshotMetadata:
+    def snapshot_metadata_at(self, index: int) -> SnapshotMetadata:
         """Returns the snapshot metadata for a retained entry."""
         term = self.term_at(index)
         assert term is not None
@@ -276,23 +284,23 @@ class Journal:
         return SnapshotMetadata(index, term, self.sequence_number_at(index), members)
 
     # --- Changes
-    def begin(self, incarnation: str) -> None:
+    def initialize(self, incarnation: str) -> None:
         """Sets the incarnation, which distinguishes a new Raft log from earlier ones."""
-        self._change(_Begun(incarnation))
+        self._apply_and_queue(_Initialized(incarnation))
 
     def append(self, command: bytes, index: int, term: int) -> None:
         """Appends an entry."""
         assert index == self.last_index + 1, (index, self.last_index)
-        self._change(_Added(index, term, command))
+        self._apply_and_queue(_Added(index, term, command))
 
     def truncate(self, index: int) -> None:
         """Removes the entries from `index` onward."""
-        self._change(_CutOff(index))
+        self._apply_and_queue(_Truncated(index))
 
     def vote(self, term: int, voted_for: str) -> None:
         """Records the current term and this node's vote in that term."""
         if (term, voted_for) != (self.term, self.voted_for):
-            self._change(_Voted(term, voted_for))
+            self._apply_and_queue(_Voted(term, voted_for))
 
     def commit(self, index: int) -> None:
         """Sets the commit index, which is persisted with the next change."""
@@ -300,74 +308,74 @@ class Journal:
             self.commit_index = index
             self._is_commit_unwritten = True
 
-    def restart_behind(self, anchor: SnapshotMetadata) -> None:
+    def reset_to(self, snapshot_metadata: SnapshotMetadata) -> None:
         """Drops all entries and restarts the log after a position that is already applied.
 
-        The minimum position that a candidate needs for this node's vote (`vote_floor`) is
-        preserved.
+        The minimum position that a candidate needs for this node's vote (`min_candidate_position`)
+        is preserved.
         """
-        self._change(_Restarted(anchor))
+        self._apply_and_queue(_Restarted(snapshot_metadata))
 
-    def overtake(self, *, is_so: bool) -> None:
+    def set_behind_wal(self, *, is_behind: bool) -> None:
         """Records whether the WAL may contain commands that the Raft log lacks."""
-        if is_so != self.is_overtaken:
-            self._change(_Overtaken(is_so))
+        if is_behind != self.is_behind_wal:
+            self._apply_and_queue(_BehindWal(is_behind))
 
-    def outdate(self, known_record_number: int) -> None:
+    def mark_rolled_back(self, known_record_number: int) -> None:
         """Records that this Raft log has been rolled back to an earlier state."""
-        self._change(_Outdated(known_record_number))
+        self._apply_and_queue(_RolledBack(known_record_number))
 
-    def _change(self, record: _Record) -> None:
-        self._take(record)
+    def _apply_and_queue(self, record: _Record) -> None:
+        self._apply(record)
         self._records.append(record)
         self._needs_sync = True
 
-    def _take(self, record: _Record) -> None:
+    def _apply(self, record: _Record) -> None:
         match record:
             case _Added(index, term, command):
                 self.entries.append(Entry(command, index, term))
                 count = command_count(command)
                 self._sequence_numbers.append(self._sequence_numbers[-1] + count)
-                self._sizes_bytes += len(command)
-                if command[:1] == CHANGE:
+                self._size_bytes += len(command)
+                if command[:1] == MEMBERSHIP_CHANGE:
                     self._members.append((index, members_after(self._members[-1][1], command)))
-            case _CutOff(index):
+            case _Truncated(index):
                 start = index - self.first_index
-                self._sizes_bytes -= sum(len(entry.command) for entry in self.entries[start:])
+                self._size_bytes -= sum(len(entry.command) for entry in self.entries[start:])
                 del self.entries[start:], self._sequence_numbers[start:]
-                self._marks = [mark for mark in self._marks if mark[0] < index]
+                self._summaries = [summary for summary in self._summaries if summary[0] < index]
                 self._members = [change for change in self._members if change[0] < index]
             case _Voted(term, voted_for):
                 self.term, self.voted_for = term, voted_for
             case _Committed(index):
                 self.commit_index = index
-            case _Restarted(anchor):
-                self._dropped = self.vote_floor
-                self._begin(anchor)
-                self._marks = []
-                self.commit_index = anchor.index
-                self.is_overtaken = False
-            case _Marked(incarnation, anchor, term, voted_for, commit_index, dropped):
+            case _Restarted(metadata):
+                self._dropped = self.min_candidate_position
+                self._reset(metadata)
+                self._summaries = []
+                self.commit_index = metadata.index
+                self.is_behind_wal = False
+            case _Summary(incarnation, metadata, term, voted_for, commit_index, dropped):
                 if not self.incarnation:
                     self._dropped = dropped
                     self.incarnation = incarnation
-                    self._begin(anchor)
+                    self._reset(metadata)
                     self.term, self.voted_for = term, voted_for
                     self.commit_index = commit_index
-            case _Begun(incarnation):
+            case _Initialized(incarnation):
                 self.incarnation = incarnation
-            case _Overtaken(is_so):
-                self.is_overtaken = is_so
-            case _Outdated(known_record_number):
+            case _BehindWal(is_behind):
+                self.is_behind_wal = is_behind
+            case _RolledBack(known_record_number):
                 self.known_record_number = known_record_number
-            case _Forgotten():
+            case _Compacted():
                 pass
 
-    def _begin(self, anchor: SnapshotMetadata) -> None:
-        self.entries = [Entry(NO_OP, anchor.index, anchor.term)]
-        self._sequence_numbers = [anchor.sequence_number]
-        self._members = [(anchor.index, frozenset(anchor.members))]
-        self._sizes_bytes = 0
+    def _reset(self, snapshot_metadata: SnapshotMetadata) -> None:
+        self.entries = [Entry(NO_OP, snapshot_metadata.index, snapshot_metadata.term)]
+        self._sequence_numbers = [snapshot_metadata.sequence_number]
+        self._members = [(snapshot_metadata.index, frozenset(snapshot_metadata.members))]
+        self._size_bytes = 0
 
     # --- Persistence
     def take_unwritten(self) -> list[bytes]:
@@ -380,32 +388,32 @@ class Journal:
         if self._is_commit_unwritten:
             self._records.append(_Committed(self.commit_index))
             self._is_commit_unwritten = False
-        if self._unmarked_bytes >= MARK_INTERVAL_BYTES:
-            anchor = self.anchor_at(self.last_index)
+        if self._bytes_since_summary >= SUMMARY_INTERVAL_BYTES:
+            snapshot_metadata = self.snapshot_metadata_at(self.last_index)
             self._records.append(
-                _Marked(
+                _Summary(
                     self.incarnation,
-                    anchor,
+                    snapshot_metadata,
                     self.term,
                     self.voted_for,
                     self.commit_index,
                     self._dropped,
                 )
             )
-            self._unmarked_bytes = 0
+            self._bytes_since_summary = 0
         payloads = [_encode(record) for record in self._records]
-        self._unmarked_bytes += sum(map(len, payloads))
+        self._bytes_since_summary += sum(map(len, payloads))
         self._records, self._needs_sync = [], False
         return payloads
 
-    def written(self, records: Sequence[LogEntry]) -> None:
+    def record_written(self, records: Sequence[LogEntry]) -> None:
         """Stores the record numbers that the storage assigned during a write."""
         for record in records:
             decoded = _decode(record)
-            if isinstance(decoded, _Marked | _Restarted):
-                self._marks.append((decoded.anchor.index, record.sequence_number))
+            if isinstance(decoded, _Summary | _Restarted):
+                self._summaries.append((decoded.anchor.index, record.sequence_number))
 
-    def forget_before(self, index: int) -> int | None:
+    def compact_before(self, index: int) -> int | None:
         """Compacts the log up to the last summary record at or before `index`.
 
         The compacted entries must be committed, applied and durable elsewhere.
@@ -414,19 +422,21 @@ class Journal:
             The record number before which the storage may discard all records, once the unwritten
                 records are durable. None if there is nothing to compact.
         """
-        passed = [mark for mark in self._marks if self.first_index < mark[0] <= index]
-        if not passed:
+        eligible = [
+            summary for summary in self._summaries if self.first_index < summary[0] <= index
+        ]
+        if not eligible:
             return None
-        begin, record_number = passed[-1]
-        anchor = self.anchor_at(begin)
-        start = begin - self.first_index
-        self._sizes_bytes -= sum(len(entry.command) for entry in self.entries[1 : start + 1])
-        self.entries[: start + 1] = [Entry(NO_OP, anchor.index, anchor.term)]
+        new_first_index, record_number = eligible[-1]
+        metadata = self.snapshot_metadata_at(new_first_index)
+        start = new_first_index - self.first_index
+        self._size_bytes -= sum(len(entry.command) for entry in self.entries[1 : start + 1])
+        self.entries[: start + 1] = [Entry(NO_OP, metadata.index, metadata.term)]
         del self._sequence_numbers[:start]
-        later = [change for change in self._members if change[0] > begin]
-        self._members = [(begin, frozenset(anchor.members)), *later]
-        self._marks = [mark for mark in self._marks if mark[1] >= record_number]
-        self._records.append(_Forgotten(record_number))
+        later = [change for change in self._members if change[0] > new_first_index]
+        self._members = [(new_first_index, frozenset(metadata.members)), *later]
+        self._summaries = [summary for summary in self._summaries if summary[1] >= record_number]
+        self._records.append(_Compacted(record_number))
         self._needs_sync = True
         return record_number
 
@@ -437,26 +447,26 @@ class Journal:
             CorruptionError: A record is corrupt or missing.
             UnknownFormatError: A newer release wrote a record.
         """
-        known = [(record.sequence_number, _decode(record)) for record in records]
-        first = max((r.record_number for _, r in known if isinstance(r, _Forgotten)), default=1)
-        if known and known[0][0] > first:
+        decoded = [(record.sequence_number, _decode(record)) for record in records]
+        first = max((r.record_number for _, r in decoded if isinstance(r, _Compacted)), default=1)
+        if decoded and decoded[0][0] > first:
             raise CorruptionError(
                 "the Raft log",
-                f"record {first} is still required, but the log starts at record {known[0][0]}",
+                f"record {first} is still required, but the log starts at record {decoded[0][0]}",
             )
-        for number, record in known:
+        for number, record in decoded:
             if number < first:
                 continue
-            self._take(record)
-            if isinstance(record, _Marked | _Restarted):
-                self._marks.append((record.anchor.index, number))
+            self._apply(record)
+            if isinstance(record, _Summary | _Restarted):
+                self._summaries.append((record.anchor.index, number))
 
 
 def _decode(record: LogEntry) -> _Record:
-    what = f"record {record.sequence_number} of the Raft log"
+    description = f"record {record.sequence_number} of the Raft log"
     try:
         return _decoder.decode(record.payload)
     except msgspec.ValidationError as error:
-        raise UnknownFormatError(what, record.payload[1], _KIND_MAX, "kind") from error
+        raise UnknownFormatError(description, record.payload[1], _KIND_MAX, "kind") from error
     except msgspec.DecodeError as error:
-        raise CorruptionError(what, str(error)) from error
+        raise CorruptionError(description, str(error)) from error

@@ -39,16 +39,16 @@ class Leases:
     def __init__(self, clock_s: Callable[[], float]) -> None:
         self._clock_s = clock_s
         self._promised_until_s = 0.0
-        self._lasting_until_s: dict[str, float] = {}
-        self._confirmed: dict[str, int] = {}
-        self._uncounted: dict[str, deque[int]] = {}
+        self._expires_s: dict[str, float] = {}
+        self._match_indexes: dict[str, int] = {}
+        self._delayed_acks: dict[str, deque[int]] = {}
         self._commit_index = 0
         self._suppressed_until_s = 0.0
-        self._unheard: set[str] = set()
-        self.promise()
+        self._unconfirmed_voters: set[str] = set()
+        self.promise_no_vote()
 
     # --- Voter side
-    def promise(self) -> None:
+    def promise_no_vote(self) -> None:
         """Promises not to vote for `PROMISE_S`."""
         self._promised_until_s = self._clock_s() + PROMISE_S
 
@@ -58,65 +58,65 @@ class Leases:
         return self._clock_s() >= self._promised_until_s
 
     # --- Leader side
-    def begin_term(self, commit_index: int, others: Collection[str], *, is_transfer: bool) -> None:
+    def begin_term(self, commit_index: int, peers: Collection[str], *, is_transfer: bool) -> None:
         """Resets the state when this node becomes the leader.
 
         Args:
             commit_index: The commit index that this node knows.
-            others: The other voters.
+            peers: The other voters.
             is_transfer: Whether this node was elected through a leadership transfer.
         """
-        self._lasting_until_s.clear()
-        self._confirmed.clear()
-        self._uncounted.clear()
+        self._expires_s.clear()
+        self._match_indexes.clear()
+        self._delayed_acks.clear()
         self._commit_index = commit_index
         self._suppressed_until_s = self._clock_s() + PROMISE_S if is_transfer else 0.0
-        self._unheard = set(others) if is_transfer else set()
+        self._unconfirmed_voters = set(peers) if is_transfer else set()
 
-    def follows(self, name: str) -> None:
+    def record_contact(self, name: str) -> None:
         """Records that another voter has sent a message in this leader's term."""
-        self._unheard.discard(name)
+        self._unconfirmed_voters.discard(name)
 
     def grant(self, name: str, last_index: int) -> bool:
         """Grants a lease if the node has acknowledged all entries. Returns True if granted."""
-        if self._confirmed.get(name) != last_index:
+        if self._match_indexes.get(name) != last_index:
             return False
-        self.promise()
-        self._lasting_until_s[name] = self._promised_until_s
+        self.promise_no_vote()
+        self._expires_s[name] = self._promised_until_s
         return True
 
-    def counts(self, name: str, index: int) -> bool:
+    def record_ack(self, name: str, index: int) -> bool:
         """Records that a node has acknowledged the entries up to `index`.
 
-        Returns whether the acknowledgement may count toward a commit now. If not, `countable`
-        returns the acknowledgement later.
+        Returns whether the acknowledgement may count toward a commit now. If not,
+        `take_unblocked_acks` returns the acknowledgement later.
         """
-        self._confirmed[name] = max(index, self._confirmed.get(name, 0))
-        if index <= self._index_max():
+        self._match_indexes[name] = max(index, self._match_indexes.get(name, 0))
+        if index <= self._commit_index_max():
             return True
-        self._uncounted.setdefault(name, deque()).append(index)
+        self._delayed_acks.setdefault(name, deque()).append(index)
         return False
 
-    def countable(self) -> list[tuple[str, int]]:
+    def take_unblocked_acks(self) -> list[tuple[str, int]]:
         """Returns the delayed acknowledgements that may now count toward a commit."""
-        if not self._uncounted:
+        if not self._delayed_acks:
             return []
-        index_max = self._index_max()
+        index_max = self._commit_index_max()
         found = []
-        for name, indexes in list(self._uncounted.items()):
-            counted = 0
+        for name, indexes in list(self._delayed_acks.items()):
+            unblocked_index = 0
             while indexes and indexes[0] <= index_max:
-                counted = indexes.popleft()
-            if counted:
-                found.append((name, counted))
+                unblocked_index = indexes.popleft()
+            if unblocked_index:
+                found.append((name, unblocked_index))
             if not indexes:
-                del self._uncounted[name]
+                del self._delayed_acks[name]
         return found
 
-    def _index_max(self) -> float:
+    def _commit_index_max(self) -> float:
         """Returns the highest index that may be committed now."""
         now_s = self._clock_s()
-        if self._unheard and now_s < self._suppressed_until_s:
+        if self._unconfirmed_voters and now_s < self._suppressed_until_s:
             return self._commit_index
-        lasting = [name for name, until_s in self._lasting_until_s.items() if until_s > now_s]
-        return min((self._confirmed[name] for name in lasting), default=float("inf"))
+        lease_holders = [name for name, until_s in self._expires_s.items() if until_s > now_s]
+        return min((self._match_indexes[name] for name in lease_holders), default=float("inf"))

@@ -18,11 +18,11 @@ from rucket.cluster.consensus.engine import (
     LEADER,
     Peer,
     Timing,
-    confirmed_indexes,
-    is_change,
+    create_engine,
     is_leader,
+    is_membership_change,
     leader_of,
-    make_engine,
+    match_indexes,
     propose,
 )
 from rucket.cluster.consensus.entries import encode_change
@@ -32,7 +32,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable
     from collections.abc import Set as AbstractSet
 
-    from rucket.cluster.consensus.journal import Entry, Journal, SnapshotMetadata
+    from rucket.cluster.consensus.journal import Entry, RaftLog, SnapshotMetadata
     from rucket.cluster.consensus.messages import Message
 
 
@@ -41,46 +41,46 @@ class RaftNode:
 
     Args:
         name: The name of the voter, which must be unique to this Raft log.
-        journal: The persistent state, restored from disk.
+        raft_log: The persistent state, restored from disk.
         applied: The index of the last applied entry.
         clock_s, random: A monotonic clock, and a source of random numbers from 0 to 1.
 
     Attributes:
-        is_reluctant: Whether this node should become leader only if no other node can.
+        avoids_leadership: Whether this node should become leader only if no other node can.
     """
 
     def __init__(
         self,
         name: str,
-        journal: Journal,
+        raft_log: RaftLog,
         applied: int,
         clock_s: Callable[[], float],
         random: Callable[[], float],
         timing: Timing,
     ) -> None:
-        self.name, self.journal, self.timing = name, journal, timing
+        self.name, self.raft_log, self.timing = name, raft_log, timing
         self.clock_s, self.random = clock_s, random
         self.applied = applied
         self.engine: Any = None
-        self.is_reluctant = False
+        self.avoids_leadership = False
         self._guard = Guard(self)
-        journal.commit(max(applied, journal.commit_index))
-        self._build()
+        raft_log.commit(max(applied, raft_log.commit_index))
+        self._create_engine()
 
-    def _build(self) -> None:
+    def _create_engine(self) -> None:
         """Creates a new pysyncobj instance that starts at the applied index."""
         # A snapshot may be from a newer term. pysyncobj would adopt that term without storing it,
         # and the leader would then ignore this node's messages until the next election.
-        if self.journal.last_term > self.journal.term:
-            self.journal.vote(self.journal.last_term, "")
-        self.engine = make_engine(
-            self.name, self.journal, self.applied, self.timing, self._guard, self._role_changed
+        if self.raft_log.last_term > self.raft_log.term:
+            self.raft_log.vote(self.raft_log.last_term, "")
+        self.engine = create_engine(
+            self.name, self.raft_log, self.applied, self.timing, self._guard, self._role_changed
         )
-        self._guard.role_changed(leads=False)
+        self._guard.role_changed(is_leading=False)
 
     def _role_changed(self, old: int, new: int) -> None:
         if LEADER in (old, new):
-            self._guard.role_changed(leads=new == LEADER)
+            self._guard.role_changed(is_leading=new == LEADER)
 
     @property
     def is_leader(self) -> bool:
@@ -103,39 +103,39 @@ class RaftNode:
         return self._guard.has_leader_contact()
 
     @property
-    def is_settled(self) -> bool:
+    def has_applied_current_term(self) -> bool:
         """Whether this node has applied an entry from the current term.
 
         Every entry of an earlier term is then either applied or permanently lost.
         """
-        return self.journal.term > 0 and self.journal.term_at(self.applied) == self.journal.term
+        return self.raft_log.term > 0 and self.raft_log.term_at(self.applied) == self.raft_log.term
 
     @property
-    def may_lead(self) -> bool:
+    def is_voter(self) -> bool:
         """Whether this node is bootstrapped and is a voter as of the applied index."""
-        is_member = self.name in self.journal.members_at(self.applied)
-        return self.journal.is_bootstrapped and is_member
+        is_member = self.name in self.raft_log.members_at(self.applied)
+        return self.raft_log.is_bootstrapped and is_member
 
     @property
     def members(self) -> frozenset[str]:
         """The voters as of the applied index."""
-        return self.journal.members_at(self.applied)
+        return self.raft_log.members_at(self.applied)
 
     @property
     def awaits_majority(self) -> bool:
         """Whether this leader is still waiting for a majority to acknowledge its last entry."""
-        last = self.journal.last_index
-        if last <= self.journal.commit_index:
+        last = self.raft_log.last_index
+        if last <= self.raft_log.commit_index:
             return False
-        matched = [last, *confirmed_indexes(self.engine).values()]
+        matched = [last, *match_indexes(self.engine).values()]
         return 2 * sum(index >= last for index in matched) <= len(matched)
 
     def behind_entries(self) -> dict[str, int]:
         """Returns the number of unacknowledged entries per node. Empty on a follower."""
         if not self.is_leader:
             return {}
-        confirmed = confirmed_indexes(self.engine)
-        last = self.journal.last_index
+        confirmed = match_indexes(self.engine)
+        last = self.raft_log.last_index
         return {name.partition("/")[0]: last - index for name, index in confirmed.items()}
 
     # --- Steps
@@ -157,14 +157,14 @@ class RaftNode:
         If a command is given, the leader appends it to the log during the tick.
         """
         guard = self._guard
-        guard.campaign_in_time()
-        guard.send_held_heartbeats()
-        guard.count_confirmed()
+        guard.start_pre_vote_if_due()
+        guard.probe_paused_peers()
+        guard.release_delayed_acks()
         if command is not None:
             propose(self.engine, command)
         self.engine.doTick()
-        guard.ticked()
-        messages, guard.early = guard.early, []
+        guard.after_tick()
+        messages, guard.pre_sync_messages = guard.pre_sync_messages, []
         return messages
 
     def finish(self) -> tuple[list[tuple[str, Message]], list[Entry]]:
@@ -173,8 +173,8 @@ class RaftNode:
         Call this method once the Raft log's changes are durable. Apply the entries before calling
         `complete_reads`.
         """
-        messages, self._guard.late = self._guard.late, []
-        entries = self.journal.slice(self.applied + 1, self.engine.raftLastApplied)
+        messages, self._guard.post_sync_messages = self._guard.post_sync_messages, []
+        entries = self.raft_log.slice(self.applied + 1, self.engine.raftLastApplied)
         return messages, entries
 
     def step_down_if_removed(self) -> None:
@@ -184,64 +184,64 @@ class RaftNode:
         removed leader in every majority.
         """
         if self.is_leader and self.name not in self.members:
-            self.transfer()
-            self._build()
+            self.transfer_leadership()
+            self._create_engine()
 
     def complete_reads(self) -> None:
         """Completes the reads that were waiting for a majority."""
         self._guard.complete_reads()
 
-    def read(self, done: Callable[[int | None], None], asked_by: str = "", term: int = 0) -> None:
+    def read(self, done: Callable[[int | None], None], requester: str = "", term: int = 0) -> None:
         """See `Guard.read`."""
-        self._guard.read(done, asked_by, term)
+        self._guard.read(done, requester, term)
 
     @property
-    def may_have_lease(self) -> bool:
+    def may_request_lease(self) -> bool:
         """Whether this node may request a read lease, which requires contact with the leader."""
-        return self.may_lead and self._guard.has_recent_leader_contact()
+        return self.is_voter and self._guard.has_recent_leader_contact()
 
     def promise_no_vote(self) -> None:
-        """See `Leases.promise`."""
-        self._guard.leases.promise()
+        """See `Leases.promise_no_vote`."""
+        self._guard.leases.promise_no_vote()
 
     def grant_lease(self, name: str) -> bool:
         """Tries to grant a read lease to another node, and returns whether that succeeded."""
-        return self.is_leader and self._guard.leases.grant(name, self.journal.last_index)
+        return self.is_leader and self._guard.leases.grant(name, self.raft_log.last_index)
 
-    def responds_immediately(self, asked_by: str, term: int) -> bool:
+    def responds_immediately(self, requester: str, term: int) -> bool:
         """Returns whether a read can be served without contacting other nodes.
 
         This method changes no state, so it may be called between `begin` and `finish`.
         """
-        return self._guard.responds_immediately(asked_by, term)
+        return self._guard.responds_immediately(requester, term)
 
     def record_leader_contact(self, name: str, term: int) -> None:
         """Records contact with the leader of a term."""
         self._guard.record_leader_contact(name, term)
 
-    def install(self, anchor: SnapshotMetadata) -> None:
+    def install_snapshot(self, snapshot_metadata: SnapshotMetadata) -> None:
         """Resumes Raft from a position that this node has reached through catch-up.
 
         Matching entries after that position are retained, because other nodes may rely on them
         (§7).
         """
-        if anchor.index > self.applied:
-            if self.journal.term_at(anchor.index) == anchor.term:
-                self.journal.commit(max(anchor.index, self.journal.commit_index))
+        if snapshot_metadata.index > self.applied:
+            if self.raft_log.term_at(snapshot_metadata.index) == snapshot_metadata.term:
+                self.raft_log.commit(max(snapshot_metadata.index, self.raft_log.commit_index))
             else:
-                self.journal.restart_behind(anchor)
-            self.applied = anchor.index
-            self._build()
-        self._guard.caught_up()
+                self.raft_log.reset_to(snapshot_metadata)
+            self.applied = snapshot_metadata.index
+            self._create_engine()
+        self._guard.report_caught_up()
 
     # --- Membership
-    def confirmed_indexes(self) -> dict[str, int]:
+    def responsive_match_indexes(self) -> dict[str, int]:
         """Returns the match index of each node that has recently responded to this leader."""
-        answering = self._guard.answering()
-        confirmed = confirmed_indexes(self.engine)
-        return {name: index for name, index in confirmed.items() if name in answering}
+        responsive = self._guard.responsive_peers()
+        confirmed = match_indexes(self.engine)
+        return {name: index for name, index in confirmed.items() if name in responsive}
 
-    def change(self, what: str, name: str) -> bool:
+    def propose_change(self, operation: str, name: str) -> bool:
         """Proposes adding ("add") or removing ("rem") another voter.
 
         Returns whether the change was proposed.
@@ -250,19 +250,19 @@ class RaftNode:
         """
         if not self.is_leader or name == self.name or not self._can_change():
             return False
-        propose(self.engine, encode_change(what, name))
+        propose(self.engine, encode_change(operation, name))
         return True
 
     def _can_change(self) -> bool:
-        return self.is_settled and not self.has_pending_change
+        return self.has_applied_current_term and not self.has_pending_change
 
     @property
     def has_pending_change(self) -> bool:
         """Whether the Raft log contains a membership change that is not applied yet."""
-        unapplied = self.journal.slice(self.applied + 1, self.journal.last_index)
-        return any(is_change(entry.command) for entry in unapplied)
+        unapplied = self.raft_log.slice(self.applied + 1, self.raft_log.last_index)
+        return any(is_membership_change(entry.command) for entry in unapplied)
 
-    def transfer(self, names: AbstractSet[str] | None = None) -> None:
+    def transfer_leadership(self, names: AbstractSet[str] | None = None) -> None:
         """Transfers leadership to the most up-to-date voter, chosen from `names` if given.
 
         Does nothing on a follower.
@@ -272,9 +272,9 @@ class RaftNode:
         if names is None:
             self.engine.transferLeadership()
             return
-        confirmed = self.confirmed_indexes()
-        furthest = max(
+        confirmed = self.responsive_match_indexes()
+        successor = max(
             names & confirmed.keys(), key=lambda name: (confirmed[name], name), default=""
         )
-        if furthest:
-            self.engine.transferLeadership(Peer(furthest))
+        if successor:
+            self.engine.transferLeadership(Peer(successor))

@@ -31,7 +31,7 @@ class AppendEntries(_Message, frozen=True, tag=1):
     Attributes:
         attempt: Incremented each time the leader restarts from an earlier index.
         record_number: See `Handshake`.
-        previous_fingerprint: `Journal.fingerprint_at` of the previous entry, or 0 if unknown.
+        previous_fingerprint: `RaftLog.fingerprint_at` of the previous entry, or 0 if unknown.
     """
 
     term: int
@@ -318,7 +318,7 @@ Message = (
     | LearnerProgress
 )
 
-Pledge = AppendEntries | Appended | RequestVote | Vote
+DurableStateMessage = AppendEntries | Appended | RequestVote | Vote
 """A message that depends on the sender's durable Raft state. The sender must never lose that state
 afterwards.
 """

@@ -33,11 +33,11 @@ def choose_bootstrap_node(handshakes: Sequence[Handshake], node_count: int) -> t
             while nodes are still missing.
     """
     lost = [each.name for each in handshakes if each.had_data]
-    # A node that has lost its data reports 1 instead of 0. See `ReplicatedLog.greeting`.
+    # A node that has lost its data reports 1 instead of 0. See `ReplicatedLog.build_handshake`.
     with_data = [each.name for each in handshakes if each.sequence_number > each.had_data]
     if lost and (len(with_data) != 1 or with_data[0] in lost):
         return "", (
-            f"cannot form a cluster: {_listed(lost)} belonged to a cluster and lost its "
+            f"cannot form a cluster: {_format_nodes(lost)} belonged to a cluster and lost its "
             "Raft log. Start the other nodes of that cluster with their data. If none of them "
             "has any data, see “When a majority is lost for good” in disaster-recovery.md"
         )
@@ -45,12 +45,12 @@ def choose_bootstrap_node(handshakes: Sequence[Handshake], node_count: int) -> t
         return "", ""
     if len(with_data) > 1:
         return "", (
-            f"cannot form a cluster: nodes {_listed(with_data)} have data, but only one node may "
-            "start with data. Give the other nodes a new data_dir, and keep the old directories "
-            "until you have copied their objects through S3"
+            f"cannot form a cluster: nodes {_format_nodes(with_data)} have data, but only one "
+            "node may start with data. Give the other nodes a new data_dir, and keep the old "
+            "directories until you have copied their objects through S3"
         )
     return min(with_data or [each.name for each in handshakes]), ""
 
 
-def _listed(names: Iterable[str]) -> str:
+def _format_nodes(names: Iterable[str]) -> str:
     return " and ".join(map(node_of, sorted(names)))

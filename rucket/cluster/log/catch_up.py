@@ -27,21 +27,21 @@ from rucket.cluster.log.snapshot_install import (
     SnapshotFetchedError,
     SnapshotPaths,
     newest_checkpoint,
-    read_checkpoint_piece,
+    read_checkpoint_chunk,
 )
 from rucket.model.errors import CorruptionError, LogPositionLostError, OperatingError
 from rucket.ports.log import LogEntry
 from rucket.store.wal.tail import LogTail
 
 if TYPE_CHECKING:
-    from rucket.cluster.consensus.journal import Journal, SnapshotMetadata
+    from rucket.cluster.consensus.journal import RaftLog, SnapshotMetadata
     from rucket.cluster.log.committed_commands import CommittedCommands
     from rucket.ports.clock import Clock
     from rucket.ports.disk import Disk
     from rucket.ports.tasks import Tasks
 
 _RESPONSE_S_MAX: Final = 10.0
-PIECE_SIZE_BYTES: Final = 2 * 1024 * 1024
+CHUNK_SIZE_BYTES: Final = 2 * 1024 * 1024
 
 BACKFILL_ADVICE: Final = (
     "give this node a new data_dir, which is then backfilled from the other nodes. Keep the old "
@@ -52,22 +52,22 @@ BACKFILL_ADVICE: Final = (
 _logger = logging.getLogger(__name__)
 
 
-class CatchUpUser(Protocol):
+class CatchUpHost(Protocol):
     """The interface of the local node that catch-up needs."""
 
     def send(self, name: str, message: Message) -> None:
         """Sends a message to another node."""
         ...
 
-    async def overtake_journal(self) -> None:
+    async def mark_raft_log_behind(self) -> None:
         """Records that the WAL is about to receive commands that the Raft log lacks."""
         ...
 
-    async def take_over(self, entries: list[LogEntry]) -> None:
+    async def apply_fetched(self, entries: list[LogEntry]) -> None:
         """Writes, syncs and applies fetched commands."""
         ...
 
-    def applied(self) -> tuple[Journal, int]:
+    def applied_state(self) -> tuple[RaftLog, int]:
         """Returns the Raft log and the index of the last applied entry."""
         ...
 
@@ -75,7 +75,7 @@ class CatchUpUser(Protocol):
 class CatchUpPosition(NamedTuple):
     """The position that catch-up has reached, and the peer that supplied the commands."""
 
-    anchor: SnapshotMetadata
+    snapshot_metadata: SnapshotMetadata
     name: str
 
 
@@ -83,29 +83,29 @@ class CatchUp:
     """Sends this node's catch-up requests and serves the requests of other nodes.
 
     Args:
-        disk, places: The location of the WAL and the checkpoints.
+        disk, paths: The location of the WAL and the checkpoints.
 
     Attributes:
-        trouble: The reason why peers cannot supply commands, or an empty string.
+        problem: The reason why peers cannot supply commands, or an empty string.
     """
 
     def __init__(
         self,
-        user: CatchUpUser,
+        host: CatchUpHost,
         commands: CommittedCommands,
         disk: Disk,
-        places: SnapshotPaths,
+        paths: SnapshotPaths,
         tasks: Tasks,
         clock: Clock,
     ) -> None:
-        self._user, self._commands = user, commands
-        self._disk, self._places = disk, places
+        self._host, self._commands = host, commands
+        self._disk, self._paths = disk, paths
         self._tasks, self._clock = tasks, clock
         self._requested_s = 0.0  # The send time of the unanswered request, or 0.
         self._fetched: tuple[str, Fetched] | None = None
-        self._piece: tuple[str, CheckpointPiece] | None = None
-        self._seed: IncomingSnapshot | None = None
-        self.trouble = ""
+        self._chunk: tuple[str, CheckpointPiece] | None = None
+        self._snapshot: IncomingSnapshot | None = None
+        self.problem = ""
 
     # --- Requesting side
     def request(self, name: str) -> None:
@@ -115,22 +115,22 @@ class CatchUp:
             self._requested_s = now_s
             self._request_more(name)
 
-    def complain(self, trouble: str) -> None:
+    def report_problem(self, problem: str) -> None:
         """Logs why this node cannot catch up, unless the same reason was just logged."""
-        if trouble != self.trouble:
-            _logger.error("this node cannot catch up: %s", trouble)
-        self.trouble = trouble
+        if problem != self.problem:
+            _logger.error("this node cannot catch up: %s", problem)
+        self.problem = problem
 
     def connection_lost(self) -> None:
         """Abandons the request in flight, because the response may never arrive."""
         self._requested_s = 0.0
 
-    def answered(self, name: str, message: Fetched | CheckpointPiece) -> None:
+    def on_response(self, name: str, message: Fetched | CheckpointPiece) -> None:
         """Stores a response for the next step."""
         if isinstance(message, Fetched):
             self._fetched = name, message
         else:
-            self._piece = name, message
+            self._chunk = name, message
 
     async def step(self) -> CatchUpPosition | None:
         """Processes the received responses and sends the next request.
@@ -142,33 +142,33 @@ class CatchUp:
         reached = None
         if self._fetched is not None:
             fetched, self._fetched = self._fetched, None
-            reached = await self._take_fetched(*fetched)
-        if self._piece is not None:
-            piece, self._piece = self._piece, None
-            await self._take_piece(*piece)
+            reached = await self._handle_fetched(*fetched)
+        if self._chunk is not None:
+            chunk, self._chunk = self._chunk, None
+            await self._handle_chunk(*chunk)
         return reached
 
     def _request_more(self, name: str) -> None:
-        self._user.send(name, Fetch(self._commands.last, self._commands.last_hlc))
+        self._host.send(name, Fetch(self._commands.last, self._commands.last_hlc))
 
-    async def _take_fetched(self, name: str, fetched: Fetched) -> CatchUpPosition | None:
+    async def _handle_fetched(self, name: str, fetched: Fetched) -> CatchUpPosition | None:
         if fetched.checkpoint:
             self._request_snapshot(name, fetched.checkpoint)
             return None
         if fetched.trouble:
-            self.complain(fetched.trouble)
+            self.report_problem(fetched.trouble)
             return None
         first = self._commands.last + 1
         if fetched.after != first - 1:
             self._requested_s = 0.0
             return None  # A stale response.
-        self.trouble = ""
+        self.problem = ""
         entries = [
             LogEntry(first + position, hlc, payload)
             for position, (hlc, payload) in enumerate(fetched.commands)
         ]
         if entries:
-            await self._user.take_over(entries)
+            await self._host.apply_fetched(entries)
         self._requested_s = self._clock.monotonic_s()
         if fetched.anchor is None:
             if entries:
@@ -185,111 +185,123 @@ class CatchUp:
         return CatchUpPosition(fetched.anchor, name)
 
     def _request_snapshot(self, name: str, position: int) -> None:
-        if self._seed is None or self._seed.position != position:
-            if self._seed is not None:
-                self._seed.close()
-            self._seed = IncomingSnapshot(self._disk, self._places, position)
+        if self._snapshot is None or self._snapshot.position != position:
+            if self._snapshot is not None:
+                self._snapshot.close()
+            self._snapshot = IncomingSnapshot(self._disk, self._paths, position)
             _logger.warning(
                 "this node is too far behind to catch up from another node's log, so it is "
                 "fetching a full checkpoint"
             )
-        self._user.send(name, FetchCheckpoint(self._seed.position, self._seed.offset))
+        self._host.send(name, FetchCheckpoint(self._snapshot.position, self._snapshot.offset))
 
-    async def _take_piece(self, name: str, piece: CheckpointPiece) -> None:
-        seed = self._seed
-        if seed is None or (piece.position, piece.offset) != (seed.position, seed.offset):
+    async def _handle_chunk(self, name: str, chunk: CheckpointPiece) -> None:
+        snapshot = self._snapshot
+        if snapshot is None or (chunk.position, chunk.offset) != (
+            snapshot.position,
+            snapshot.offset,
+        ):
             return  # A stale response.
         self._requested_s = self._clock.monotonic_s()
-        if not piece.data:
-            seed.close()
-            self._seed, self._requested_s = None, 0.0  # A newer checkpoint has replaced this one.
+        if not chunk.data:
+            snapshot.close()
+            self._snapshot, self._requested_s = (
+                None,
+                0.0,
+            )  # A newer checkpoint has replaced this one.
             return
         tasks = self._tasks
-        if await retry_while_disk_full(tasks, lambda: tasks.run_blocking(seed.take, piece)):
-            await self._user.overtake_journal()
+        if await retry_while_disk_full(
+            tasks, lambda: tasks.run_blocking(snapshot.write_chunk, chunk)
+        ):
+            await self._host.mark_raft_log_behind()
             raise SnapshotFetchedError(
                 "this node has downloaded a checkpoint from the cluster (log position "
-                f"{piece.position}), and is restarting to install it"
+                f"{chunk.position}), and is restarting to install it"
             )
-        self._user.send(name, FetchCheckpoint(seed.position, seed.offset))
+        self._host.send(name, FetchCheckpoint(snapshot.position, snapshot.offset))
 
     # --- Serving side
-    async def answer(self, name: str, question: Fetch) -> None:
+    async def serve_fetch(self, name: str, request: Fetch) -> None:
         """Sends commands to another node, or refers the node to a checkpoint."""
         last = self._commands.last
-        tail = LogTail(self._disk, self._places.log)
+        tail = LogTail(self._disk, self._paths.log)
         try:
-            entries = await self._tasks.run_blocking(_read_piece, tail, question, last)
+            entries = await self._tasks.run_blocking(_read_chunk, tail, request, last)
         except LogPositionLostError:
             position = await self._tasks.run_blocking(
-                newest_checkpoint, self._disk, self._places.checkpoints
+                newest_checkpoint, self._disk, self._paths.checkpoints
             )
-            self._user.send(name, Fetched(question.after, (), checkpoint=position))
+            self._host.send(name, Fetched(request.after, (), checkpoint=position))
         except OperatingError as error:
-            self._user.send(name, Fetched(question.after, (), trouble=str(error)))
+            self._host.send(name, Fetched(request.after, (), trouble=str(error)))
         else:
-            self._user.send(name, _fetched(question, entries, *self._user.applied()))
+            self._host.send(name, _fetched(request, entries, *self._host.applied_state()))
         finally:
             await self._tasks.run_blocking(tail.close)
 
-    async def respond_with_piece(self, name: str, question: FetchCheckpoint) -> None:
+    async def serve_checkpoint_chunk(self, name: str, request: FetchCheckpoint) -> None:
         """Sends a chunk of a checkpoint to another node."""
         try:
-            piece = await self._tasks.run_blocking(
-                read_checkpoint_piece, self._disk, self._places.checkpoints, question
+            chunk = await self._tasks.run_blocking(
+                read_checkpoint_chunk, self._disk, self._paths.checkpoints, request
             )
         except OperatingError as error:
             _logger.error("cannot read the checkpoint that another node requested: %s", error)  # noqa: TRY400
         else:
-            self._user.send(name, piece)
+            self._host.send(name, chunk)
 
 
-def _read_piece(tail: LogTail, question: Fetch, last: int) -> list[LogEntry]:
+def _read_chunk(tail: LogTail, request: Fetch, last: int) -> list[LogEntry]:
     """Reads the next batch of commands after the requester's position, up to `last`. Blocks.
 
     Raises:
         LogPositionLostError: The WAL does not reach back that far.
         CorruptionError: The histories differ. The message is meant for the requester's log.
     """
-    if question.after > last:
+    if request.after > last:
         raise CorruptionError(
             "the data of this node",
-            f"this node has {question.after} commands, but its cluster has only {last}. Either "
+            f"this node has {request.after} commands, but its cluster has only {last}. Either "
             "the data belongs to another cluster, or this cluster has lost commands. Determine "
             f"the cause before you change anything. Then {BACKFILL_ADVICE}",
         )
-    if question.after:
-        (known,) = tail.read(question.after - 1, question.after, 1)
-        if known.hlc != question.hlc:
+    if request.after:
+        (last_common,) = tail.read(request.after - 1, request.after, 1)
+        if last_common.hlc != request.hlc:
             raise CorruptionError(
                 "the data of this node",
-                f"command {question.after} differs from the cluster's command with the same "
+                f"command {request.after} differs from the cluster's command with the same "
                 f"number. To recover, {BACKFILL_ADVICE}",
             )
-    if question.after == last:
+    if request.after == last:
         return []
-    return tail.read(question.after, last, PIECE_SIZE_BYTES)
+    return tail.read(request.after, last, CHUNK_SIZE_BYTES)
 
 
-def _fetched(question: Fetch, entries: list[LogEntry], journal: Journal, applied: int) -> Fetched:
+def _fetched(request: Fetch, entries: list[LogEntry], raft_log: RaftLog, applied: int) -> Fetched:
     """Builds the response to a fetch request.
 
     If the requester can continue from the Raft log, the response ends at the end of a Raft entry.
     """
-    last = entries[-1].sequence_number if entries else question.after
-    index = journal.index_showing(last)
-    anchor = None
-    if index is not None and journal.is_bootstrapped:
-        while index > applied or journal.sequence_number_at(index) > last:
+    last = entries[-1].sequence_number if entries else request.after
+    index = raft_log.index_containing(last)
+    snapshot_metadata = None
+    if index is not None and raft_log.is_bootstrapped:
+        while index > applied or raft_log.sequence_number_at(index) > last:
             index -= 1
-            if index < journal.first_index:
+            if index < raft_log.first_index:
                 break
-        if index >= journal.first_index and journal.sequence_number_at(index) >= question.after:
-            while index < applied and journal.sequence_number_at(index + 1) == (
-                journal.sequence_number_at(index)
+        if index >= raft_log.first_index and raft_log.sequence_number_at(index) >= request.after:
+            while index < applied and raft_log.sequence_number_at(index + 1) == (
+                raft_log.sequence_number_at(index)
             ):
                 index += 1  # A new leader's first entry has no commands.
-            anchor = journal.anchor_at(index)
-            entries = [each for each in entries if each.sequence_number <= anchor.sequence_number]
+            snapshot_metadata = raft_log.snapshot_metadata_at(index)
+            entries = [
+                each
+                for each in entries
+                if each.sequence_number <= snapshot_metadata.sequence_number
+            ]
     commands = tuple((entry.hlc, entry.payload) for entry in entries)
-    return Fetched(question.after, commands, anchor)
+    return Fetched(request.after, commands, snapshot_metadata)

@@ -35,7 +35,7 @@ _logger = logging.getLogger(__name__)
 
 
 class _Sample(NamedTuple):
-    taken_s: float
+    sampled_s: float
     uncertainty_ms: float
     base_ms: float  # The peer's wall time when this node's monotonic clock was 0.
 
@@ -58,23 +58,23 @@ class ClockComparison:
     def __init__(self) -> None:
         self._samples: dict[str, deque[_Sample]] = {}
 
-    def answered(self, node: str, wall_ms: int, requested_s: float, now_s: float) -> None:
+    def record_sample(self, node: str, wall_ms: int, requested_s: float, now_s: float) -> None:
         """Records a peer's wall time. `requested_s` and `now_s` are local monotonic times."""
-        taken_s = (requested_s + now_s) / 2
+        sampled_s = (requested_s + now_s) / 2
         samples = self._samples.setdefault(node, deque(maxlen=_SAMPLE_COUNT))
         uncertainty_ms = (now_s - requested_s) * 500
-        samples.append(_Sample(taken_s, uncertainty_ms, wall_ms - taken_s * 1000))
+        samples.append(_Sample(sampled_s, uncertainty_ms, wall_ms - sampled_s * 1000))
 
     def forget(self, node: str) -> None:
         """Discards the samples of a node that has become unreachable."""
         self._samples.pop(node, None)
 
-    def is_known(self, nodes: Collection[str]) -> bool:
+    def has_samples(self, nodes: Collection[str]) -> bool:
         """Returns whether there is a sample for any of the nodes."""
         return any(node in self._samples for node in nodes)
 
     def deviations(
-        self, own: str, voters: Collection[str], wall_ms: int, now_s: float
+        self, local_name: str, voters: Collection[str], wall_ms: int, now_s: float
     ) -> dict[str, Deviation]:
         """Returns the offset of each known clock from the majority of the voters.
 
@@ -85,33 +85,33 @@ class ClockComparison:
             wall_ms: This node's wall time.
             now_s: This node's monotonic time.
         """
-        known = {own: _Sample(now_s, 0.0, wall_ms - now_s * 1000)}
-        known |= {node: _best(samples, now_s) for node, samples in self._samples.items()}
-        judges = [known[node].base_ms for node in sorted(voters) if node in known]
+        known = {local_name: _Sample(now_s, 0.0, wall_ms - now_s * 1000)}
+        known |= {node: _most_accurate(samples, now_s) for node, samples in self._samples.items()}
+        voter_bases_ms = [known[node].base_ms for node in sorted(voters) if node in known]
         agreeing = max(
             (
-                [each for each in judges if abs(each - middle) <= DEVIATION_MS_MAX]
-                for middle in judges
+                [each for each in voter_bases_ms if abs(each - middle) <= DEVIATION_MS_MAX]
+                for middle in voter_bases_ms
             ),
             key=len,
             default=[],
         )
         if len(agreeing) * 2 <= len(voters):
             return {}
-        right_ms = median(agreeing)
+        reference_ms = median(agreeing)
         return {
             node: Deviation(
-                sample.base_ms - right_ms,
-                abs(sample.base_ms - right_ms) > DEVIATION_MS_MAX + sample.uncertainty_ms,
+                sample.base_ms - reference_ms,
+                abs(sample.base_ms - reference_ms) > DEVIATION_MS_MAX + sample.uncertainty_ms,
             )
             for node, sample in known.items()
         }
 
 
-def _best(samples: Collection[_Sample], now_s: float) -> _Sample:
+def _most_accurate(samples: Collection[_Sample], now_s: float) -> _Sample:
     return min(
         samples,
-        key=lambda each: each.uncertainty_ms + (now_s - each.taken_s) * _AGEING_MS_PER_S,
+        key=lambda each: each.uncertainty_ms + (now_s - each.sampled_s) * _AGEING_MS_PER_S,
     )
 
 
@@ -119,49 +119,53 @@ class ClusterClock:
     """The time source for timestamps: the local clock, corrected if known to be wrong.
 
     Attributes:
-        deviations: The offsets of all known clocks, as of the last call to `judge`.
+        deviations: The offsets of all known clocks, as of the last call to `evaluate`.
     """
 
     def __init__(self, node: str, clock: Clock) -> None:
         self._node, self._clock = node, clock
-        self._others = ClockComparison()
+        self._comparison = ClockComparison()
         self._voters: frozenset[str] = frozenset()
-        self._base_ms = self._own_base_ms()
-        self._told: Deviation | None = None
+        self._base_ms = self._local_base_ms()
+        self._last_deviation: Deviation | None = None
         self._is_evaluated = True
         self.deviations: dict[str, Deviation] = {}
 
-    def _own_base_ms(self) -> float:
+    def _local_base_ms(self) -> float:
         return self._clock.wall_ms() - self._clock.monotonic_s() * 1000
 
-    def answered(self, node: str, wall_ms: int, requested_s: float) -> None:
+    def record_sample(self, node: str, wall_ms: int, requested_s: float) -> None:
         """Records the wall time that a peer reported for a request sent at `requested_s`."""
-        self._others.answered(node, wall_ms, requested_s, self._clock.monotonic_s())
+        self._comparison.record_sample(node, wall_ms, requested_s, self._clock.monotonic_s())
 
     def forget(self, node: str) -> None:
         """Discards the samples of a node that has become unreachable."""
-        self._others.forget(node)
+        self._comparison.forget(node)
 
     @property
     def is_wrong(self) -> bool:
         """Whether this node's clock is too far from those of a majority of the voters."""
-        own = self.deviations.get(self._node)
-        return own is not None and own.is_wrong
+        local = self.deviations.get(self._node)
+        return local is not None and local.is_wrong
 
-    def judge(self, voters: Collection[str]) -> None:
+    def evaluate(self, voters: Collection[str]) -> None:
         """Compares all clocks again and logs any change."""
-        self._voters, self._base_ms = frozenset(voters), self._own_base_ms()
-        self.deviations = self._others.deviations(
+        self._voters, self._base_ms = frozenset(voters), self._local_base_ms()
+        self.deviations = self._comparison.deviations(
             self._node, self._voters, self._clock.wall_ms(), self._clock.monotonic_s()
         )
-        own = self.deviations.get(self._node)
-        if own is not None and own.is_wrong != (self._told is not None and self._told.is_wrong):
-            self._notify(own)
-        self._told = own or self._told
-        is_judged = bool(self.deviations) or not self._others.is_known(self._voters - {self._node})
-        if is_judged != self._is_evaluated:
-            self._is_evaluated = is_judged
-            if not is_judged:
+        local = self.deviations.get(self._node)
+        if local is not None and local.is_wrong != (
+            self._last_deviation is not None and self._last_deviation.is_wrong
+        ):
+            self._log_change(local)
+        self._last_deviation = local or self._last_deviation
+        is_evaluated = bool(self.deviations) or not self._comparison.has_samples(
+            self._voters - {self._node}
+        )
+        if is_evaluated != self._is_evaluated:
+            self._is_evaluated = is_evaluated
+            if not is_evaluated:
                 _logger.warning(
                     "the clocks of the voters differ by more than %.1f s, so the correct time "
                     "cannot be determined. New objects may get wrong timestamps. Check NTP on "
@@ -169,8 +173,8 @@ class ClusterClock:
                     DEVIATION_MS_MAX / 1000,
                 )
 
-    def _notify(self, own: Deviation) -> None:
-        if not own.is_wrong:
+    def _log_change(self, local: Deviation) -> None:
+        if not local.is_wrong:
             _logger.warning("the clock of node %s is correct again", self._node)
             return
         _logger.error(
@@ -178,14 +182,14 @@ class ClusterClock:
             "be the leader until its clock is corrected. Check NTP with `chronyc tracking` or "
             "`timedatectl`",
             self._node,
-            abs(own.milliseconds) / 1000,
-            "ahead of" if own.milliseconds > 0 else "behind",
+            abs(local.milliseconds) / 1000,
+            "ahead of" if local.milliseconds > 0 else "behind",
         )
 
     def wall_ms(self) -> int:
         """Returns the wall time, corrected to the majority's time if the local clock is wrong."""
-        if abs(self._own_base_ms() - self._base_ms) > DEVIATION_MS_MAX / 2:
-            self.judge(self._voters)  # The local clock has been adjusted.
+        if abs(self._local_base_ms() - self._base_ms) > DEVIATION_MS_MAX / 2:
+            self.evaluate(self._voters)  # The local clock has been adjusted.
         if not self.is_wrong:
             return self._clock.wall_ms()
         return self._clock.wall_ms() - round(self.deviations[self._node].milliseconds)

@@ -16,7 +16,7 @@ from rucket.model.errors import CorruptionError
 from rucket.ports.log import LogEntry
 
 if TYPE_CHECKING:
-    from rucket.cluster.consensus.journal import Entry, Journal
+    from rucket.cluster.consensus.journal import Entry, RaftLog
     from rucket.store.wal.wal import Wal
 
 
@@ -63,34 +63,34 @@ class CommittedCommands:
             for entries in self.log.replay(self.last - 1):
                 self.tip = tip_of(entries[-1])
 
-    def of_entry(self, journal: Journal, entry: Entry) -> list[LogEntry]:
+    def new_commands_in(self, raft_log: RaftLog, entry: Entry) -> list[LogEntry]:
         """Returns the commands of a Raft entry that are not yet in the WAL.
 
         Raises:
             CorruptionError: The WAL lacks earlier commands.
         """
-        given_hlc, payloads = decode_batch(entry.command)
-        known = self.last - journal.sequence_number_at(entry.index - 1)
-        if known < 0:
-            detail = f"{-known} commands before Raft log entry {entry.index} are missing"
+        batch_hlc, payloads = decode_batch(entry.command)
+        stored_count = self.last - raft_log.sequence_number_at(entry.index - 1)
+        if stored_count < 0:
+            detail = f"{-stored_count} commands before Raft log entry {entry.index} are missing"
             raise CorruptionError("the log", detail)
-        first, first_hlc = self.last + 1, max(given_hlc, self.last_hlc + 1)
+        first, first_hlc = self.last + 1, max(batch_hlc, self.last_hlc + 1)
         return [
             LogEntry(first + position, first_hlc + position, payload)
-            for position, payload in enumerate(payloads[known:])
+            for position, payload in enumerate(payloads[stored_count:])
         ]
 
-    def catch_up(self, journal: Journal, last_index: int) -> None:
+    def catch_up(self, raft_log: RaftLog, last_index: int) -> None:
         """Copies any missing commands from the Raft log to the WAL, for example after a power loss.
 
         Entries after `last_index` are not copied.
 
         Blocks, and must be called during startup.
         """
-        start = journal.index_showing(self.last)
+        start = raft_log.index_containing(self.last)
         if start is None:
             return  # The WAL is ahead of the Raft log.
-        for entry in journal.slice(start + 1, last_index):
-            if entries := self.of_entry(journal, entry):
-                self.log.take_over_at_once(entries)
+        for entry in raft_log.slice(start + 1, last_index):
+            if entries := self.new_commands_in(raft_log, entry):
+                self.log.append_entries_blocking(entries)
                 self.tip = tip_of(entries[-1])

@@ -26,23 +26,23 @@ if TYPE_CHECKING:
 
     from rucket.ports.disk import Disk
 
-REGION_MEMORY_FORMAT_VERSION: Final = 1
+CONSENSUS_STATE_FORMAT_VERSION: Final = 1
 
 
-def _interpret(fields: Any) -> dict[str, int]:
+def _parse(fields: Any) -> dict[str, int]:
     if not isinstance(fields, dict):
         raise TypeError('the "journals" field must be a JSON object')
     return {str(name): int(number) for name, number in fields.items()}
 
 
-_FORMAT: Final = DocumentFormat(REGION_MEMORY_FORMAT_VERSION, "journals", dict, _interpret)
+_FORMAT: Final = DocumentFormat(CONSENSUS_STATE_FORMAT_VERSION, "journals", dict, _parse)
 
 
 class RestartRequiredError(OperatingError):
     """The process must restart, and will then continue from the state that it has saved."""
 
 
-class EarlierStateError(RestartRequiredError):
+class RolledBackStateError(RestartRequiredError):
     """This node was started with an earlier state of its data directory."""
 
 
@@ -53,8 +53,8 @@ class ConsensusState:
         had_data: Whether this node has ever held cluster data.
     """
 
-    def __init__(self, disk: Disk, journal: str) -> None:
-        self._disk, self._path = disk, _path_beside(journal)
+    def __init__(self, disk: Disk, raft_log_directory: str) -> None:
+        self._disk, self._path = disk, _state_path(raft_log_directory)
         self._records: dict[str, int] = {}
         self.had_data = self.is_unsaved = False
 
@@ -69,7 +69,7 @@ class ConsensusState:
             self.is_unsaved = True
         return is_new
 
-    def of(self, voters: Collection[str]) -> tuple[tuple[str, int], ...]:
+    def record_numbers(self, voters: Collection[str]) -> tuple[tuple[str, int], ...]:
         """Returns the highest record number seen from each voter.
 
         The numbers of nodes that are not voters are discarded.
@@ -114,29 +114,29 @@ class ConsensusState:
         self.had_data = True
 
 
-def _path_beside(journal: str) -> str:
-    return f"{journal}.json"
+def _state_path(raft_log_directory: str) -> str:
+    return f"{raft_log_directory}.json"
 
 
-def forget_cluster(disk: Disk, journal: str) -> None:
+def forget_cluster(disk: Disk, raft_log_directory: str) -> None:
     """Durably removes the file, so that a node that leaves its cluster looks like a new node.
 
     Raises:
         DeviceError: The file cannot be removed.
     """
-    path = _path_beside(journal)
+    path = _state_path(raft_log_directory)
     with suppress(FileNotFoundError):
         disk.remove(path)
     disk.sync_directory(posixpath.dirname(path))
 
 
-def note_lost_data(disk: Disk, journal: str) -> None:
+def record_lost_data(disk: Disk, raft_log_directory: str) -> None:
     """Durably records that this node has held cluster data, before that data is moved aside.
 
     Raises:
         StorageFullError, DeviceError: The file cannot be written.
     """
-    memory = ConsensusState(disk, journal)
-    memory.load()
-    if not memory.had_data:
-        memory.save()
+    state = ConsensusState(disk, raft_log_directory)
+    state.load()
+    if not state.had_data:
+        state.save()

@@ -33,7 +33,7 @@ from rucket.store.wal.tail import LogTail
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from rucket.cluster.consensus.journal import Journal
+    from rucket.cluster.consensus.journal import RaftLog
     from rucket.cluster.consensus.member import RaftNode
     from rucket.cluster.consensus.messages import Handshake
     from rucket.cluster.log.committed_commands import CommittedCommands
@@ -41,7 +41,7 @@ if TYPE_CHECKING:
     from rucket.ports.log import LogEntry
     from rucket.ports.tasks import Tasks
 
-_MANUAL: Final = "See “A node with a different history” in disaster-recovery.md"
+_SEE_MANUAL: Final = "See “A node with a different history” in disaster-recovery.md"
 
 _logger = logging.getLogger(__name__)
 
@@ -56,7 +56,7 @@ class DivergencePorts:
 
     Attributes:
         log_directory: The directory of the write-ahead log.
-        journal: Returns the current Raft log.
+        raft_log: Returns the current Raft log.
         recent: Returns the command with a given sequence number, if the command is still cached.
         notify: Sends a new handshake to the named node.
     """
@@ -65,7 +65,7 @@ class DivergencePorts:
     disk: Disk
     log_directory: str
     tasks: Tasks
-    journal: Callable[[], Journal]
+    raft_log: Callable[[], RaftLog]
     recent: Callable[[int], LogEntry | None]
     notify: Callable[[str], None]
 
@@ -106,22 +106,22 @@ def tips_conflict(first: Tip, second: Tip) -> bool:
     return first.hlc != second.hlc or (has_checksums and first.checksum != second.checksum)
 
 
-def journal_conflicts(journal: Journal, other: History) -> bool:
+def raft_log_conflicts(raft_log: RaftLog, other: History) -> bool:
     """Return whether another node's last committed entry conflicts with the local Raft log."""
-    committed = journal.commit_index
-    if not (other.index and committed >= journal.first_index > 0):
+    committed = raft_log.commit_index
+    if not (other.index and committed >= raft_log.first_index > 0):
         return False
-    nearest = min(max(other.index, journal.first_index), committed)
-    term, count = journal.term_at(nearest) or 0, journal.sequence_number_at(nearest)
+    nearest = min(max(other.index, raft_log.first_index), committed)
+    term, count = raft_log.term_at(nearest) or 0, raft_log.sequence_number_at(nearest)
     if other.index < nearest:
         return other.term > term or other.command_count > count
     if other.index > nearest:
         return other.term < term or other.command_count < count
-    is_same_place = (other.term, other.command_count) == (term, count)
-    return not is_same_place or journal.contradicts(nearest, other.fingerprint)
+    is_same_position = (other.term, other.command_count) == (term, count)
+    return not is_same_position or raft_log.contradicts(nearest, other.fingerprint)
 
 
-class Divergence:
+class DivergenceDetector:
     """Compares this node's history with the histories of its peers.
 
     Args:
@@ -140,21 +140,23 @@ class Divergence:
         self.excluded: set[str] = set()
 
     # --- handshakes
-    def describe(self, *, leads: bool) -> History:
+    def describe(self, *, is_leader: bool) -> History:
         """Return this node's committed position and comparison results for a handshake."""
-        journal, peers = self._ports.journal(), self._peers.values()
-        term = journal.term_at(journal.commit_index) if journal.is_bootstrapped else None
-        index = 0 if term is None else journal.commit_index
+        raft_log, peers = self._ports.raft_log(), self._peers.values()
+        term = raft_log.term_at(raft_log.commit_index) if raft_log.is_bootstrapped else None
+        index = 0 if term is None else raft_log.commit_index
         return History(
             self._session,
             self._ports.commands.tip,
             index,
             term or 0,
-            journal.sequence_number_at(index) if index else 0,
-            journal.fingerprint_at(index),
+            raft_log.sequence_number_at(index) if index else 0,
+            raft_log.fingerprint_at(index),
             checked=tuple(peer.history.session for peer in peers if peer.is_checked),
             conflicts=tuple(peer.history.session for peer in peers if peer.differs),
-            rejected=tuple(peer.history.session for peer in peers if peer.is_rejected and leads),
+            rejected=tuple(
+                peer.history.session for peer in peers if peer.is_rejected and is_leader
+            ),
         )
 
     def observe(self, handshake: Handshake, claimed_record: int) -> None:
@@ -178,9 +180,9 @@ class Divergence:
         peer.history, peer.is_voter = history, handshake.name in handshake.members
         peer.rejects_this_node = self._session in history.rejected
         peer.claimed_record = max(peer.claimed_record, claimed_record)
-        journal = self._ports.journal()
+        raft_log = self._ports.raft_log()
         # Before a cluster exists, `choose_bootstrap_node` handles nodes with different data.
-        if handshake.members or journal.members_at(journal.last_index):
+        if handshake.members or raft_log.members_at(raft_log.last_index):
             self._compare(peer)
         self._update_exclusion(peer)
 
@@ -218,33 +220,33 @@ class Divergence:
 
     # --- comparing
     def _compare(self, peer: _Peer) -> None:
-        journal, own, other = self._ports.journal(), self._ports.commands.tip, peer.history
+        raft_log, local_tip, other = self._ports.raft_log(), self._ports.commands.tip, peer.history
         if peer.differs:
             return
         number = other.tip.sequence_number
-        if tips_conflict(own, other.tip) or journal_conflicts(journal, other):
-            self._conclude(peer, differs=True)
+        if tips_conflict(local_tip, other.tip) or raft_log_conflicts(raft_log, other):
+            self._record_result(peer, differs=True)
         elif peer.is_matched:
             return
-        elif number in (0, own.sequence_number) or self._matches_journal(other):
-            self._conclude(peer, differs=False)
-        elif number > own.sequence_number:
+        elif number in (0, local_tip.sequence_number) or self._matches_raft_log(other):
+            self._record_result(peer, differs=False)
+        elif number > local_tip.sequence_number:
             self._set_checked(peer)
         elif (entry := self._ports.recent(number)) is not None:
-            self._conclude(peer, differs=tips_conflict(tip_of(entry), other.tip))
-        elif peer.is_voter or journal.is_bootstrapped:  # Two learners skip this disk read.
+            self._record_result(peer, differs=tips_conflict(tip_of(entry), other.tip))
+        elif peer.is_voter or raft_log.is_bootstrapped:  # Two learners skip this disk read.
             peer.is_checked = False
             self._lookups[node_of(peer.name)] = peer
             if not self._is_looking_up:
                 self._is_looking_up = True
                 self._ports.tasks.spawn_essential(self._look_up(), "compare-histories")
 
-    def _matches_journal(self, other: History) -> bool:
-        journal = self._ports.journal()
+    def _matches_raft_log(self, other: History) -> bool:
+        raft_log = self._ports.raft_log()
         return (
-            other.index <= journal.commit_index
+            other.index <= raft_log.commit_index
             and other.tip.sequence_number <= other.command_count
-            and journal.fingerprint_at(other.index) == other.fingerprint != 0
+            and raft_log.fingerprint_at(other.index) == other.fingerprint != 0
         )
 
     async def _look_up(self) -> None:
@@ -256,9 +258,11 @@ class Divergence:
             is_behind = other.sequence_number <= self._ports.commands.tip.sequence_number
             if peer.is_matched or not (is_current and is_behind):
                 continue
-            own = await self._ports.tasks.run_blocking(self._read_tip, other.sequence_number)
+            local_tip = await self._ports.tasks.run_blocking(self._read_tip, other.sequence_number)
             if self._peers.get(node_of(peer.name)) is peer and not peer.differs:
-                self._conclude(peer, differs=own is not None and tips_conflict(own, other))
+                self._record_result(
+                    peer, differs=local_tip is not None and tips_conflict(local_tip, other)
+                )
         self._is_looking_up = False
 
     def _read_tip(self, number: int) -> Tip | None:
@@ -274,7 +278,7 @@ class Divergence:
             peer.is_checked = True
             self._ports.notify(node_of(peer.name))
 
-    def _conclude(self, peer: _Peer, *, differs: bool) -> None:
+    def _record_result(self, peer: _Peer, *, differs: bool) -> None:
         if differs:
             peer.differs, peer.is_checked, peer.is_matched = True, False, False
             self._update_exclusion(peer)
@@ -296,13 +300,13 @@ class Divergence:
                 node_of(peer.name),
                 peer.history.tip.sequence_number,
                 self._ports.commands.tip.sequence_number,
-                _MANUAL,
+                _SEE_MANUAL,
             )
 
     def _is_ahead(self, peer: _Peer) -> bool:
         """Return whether a peer has applied more commands than this node has received."""
-        journal = self._ports.journal()
-        received = journal.sequence_number_at(journal.last_index)
+        raft_log = self._ports.raft_log()
+        received = raft_log.sequence_number_at(raft_log.last_index)
         return peer.history.tip.sequence_number > max(received, self._ports.commands.last)
 
     # --- the leader
@@ -326,12 +330,12 @@ class Divergence:
                 continue
             if not (peer.is_rejected or peer.is_confirming) and self._is_suspect(peer):
                 peer.is_confirming = True
-                leader.read(partial(self._confirmed, peer, peer.history))
+                leader.read(partial(self._on_leadership_confirmed, peer, peer.history))
 
     def _is_suspect(self, peer: _Peer) -> bool:
         return peer.name in self._conflicting or self._is_ahead(peer)
 
-    def _confirmed(self, peer: _Peer, history: History, index: int | None) -> None:
+    def _on_leadership_confirmed(self, peer: _Peer, history: History, index: int | None) -> None:
         peer.is_confirming = False
         if index is None or self._peers.get(node_of(peer.name)) is not peer:
             return
@@ -339,18 +343,18 @@ class Divergence:
         is_unchanged = history.tip == peer.history.tip
         if peer.name in self._conflicting or (is_unchanged and self._is_ahead(peer)):
             peer.is_rejected = True
-            self._conclude(peer, differs=True)
+            self._record_result(peer, differs=True)
 
     # --- a node without a leader
     @property
-    def trouble(self) -> str:
+    def problem(self) -> str:
         """The conflicts that may explain why this node has no leader, or an empty string."""
         if not self._conflicting:
             return ""
         nodes = ", ".join(sorted(map(node_of, self._conflicting)))
         return (
             f"this node has a different history from these nodes: {nodes}. Start all other "
-            f"nodes, so that a majority can decide which history continues. {_MANUAL}"
+            f"nodes, so that a majority can decide which history continues. {_SEE_MANUAL}"
         )
 
     def stop_if_rejected(self) -> None:
@@ -372,5 +376,5 @@ class Divergence:
                     "include acknowledged writes that the cluster has lost. Do not delete the "
                     "data_dir. To read those writes, run `rucket cluster recover` on a copy of "
                     "the data_dir. To rejoin the cluster, start this node with an empty "
-                    f"data_dir. {_MANUAL}"
+                    f"data_dir. {_SEE_MANUAL}"
                 )

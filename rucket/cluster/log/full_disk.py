@@ -21,12 +21,12 @@ _logger = logging.getLogger(__name__)
 
 async def retry_while_disk_full(tasks: Tasks, write: Callable[[], Awaitable[T]]) -> T:
     """Runs `write`, and retries for as long as the disk is full."""
-    is_notified = False
+    has_logged = False
     while True:
         try:
             return await write()
         except StorageFullError as error:
-            if not is_notified:
+            if not has_logged:
                 _logger.error("waiting for free space on this node's disk: %s", error)  # noqa: TRY400
-            is_notified = True
+            has_logged = True
             await tasks.sleep(_RETRY_S)

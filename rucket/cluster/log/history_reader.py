@@ -26,14 +26,14 @@ if TYPE_CHECKING:
     from rucket.ports.log import LogEntry
     from rucket.store.log_cursors import ClosableIndex
 
-_PIECE_SIZE_BYTES: Final = 1024 * 1024
+_CHUNK_SIZE_BYTES: Final = 1024 * 1024
 
 
 class ClusterLogReader(LogReader):
     """Reads log records from whichever node still has them."""
 
-    def __init__(self, own: LogReader, members: Members) -> None:
-        self._own = own
+    def __init__(self, local: LogReader, members: Members) -> None:
+        self._local = local
         self._members = members
 
     @override
@@ -45,30 +45,30 @@ class ClusterLogReader(LogReader):
             DeviceUnavailableError: A node that may have the record is unreachable but not yet out.
         """
         try:
-            return self._own.read(after, last, size_bytes_max)
+            return self._local.read(after, last, size_bytes_max)
         except LogPositionLostError as error:
-            lost = error
-        counted = {node.name for node in self._members.map.nodes}
-        awaited: list[str] = []
-        for member in self._members.others:
+            local_error = error
+        active_nodes = {node.name for node in self._members.map.nodes}
+        unreachable: list[str] = []
+        for peer in self._members.peers:
             try:
-                entries = member.log(after)
+                entries = peer.read_log(after)
             except DeviceUnavailableError:
-                awaited += [member.name] if member.name in counted else []
+                unreachable += [peer.name] if peer.name in active_nodes else []
             except DeviceError:
                 continue  # The node lacks the records too, or runs an earlier release.
             else:
                 return [entry for entry in entries if entry.sequence_number <= last]
-        if awaited:
+        if unreachable:
             raise DeviceUnavailableError(
                 f"record {after + 1} of the log is not on this node. The record may be on nodes "
-                f"that cannot be reached: {', '.join(awaited)}"
+                f"that cannot be reached: {', '.join(unreachable)}"
             )
-        raise lost
+        raise local_error
 
     @override
     def close(self) -> None:
-        self._own.close()
+        self._local.close()
 
 
 def read_for_peers(
@@ -85,7 +85,7 @@ def read_for_peers(
     if after >= applied:
         raise LogPositionLostError(after, applied + 1)
     with closing(LogTail(disk, directory)) as tail:
-        entries = tail.read(after, applied, _PIECE_SIZE_BYTES)
+        entries = tail.read(after, applied, _CHUNK_SIZE_BYTES)
     size_bytes, count = 0, 0
     for entry in entries:
         size_bytes += len(entry.payload)

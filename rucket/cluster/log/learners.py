@@ -21,8 +21,8 @@ if TYPE_CHECKING:
 LEARNER_HEARTBEAT_S: Final = 0.15
 """The interval at which an idle leader sends heartbeats to the learners."""
 
-KEPT_COUNT_MAX: Final = 4096
-KEPT_SIZE_BYTES_MAX: Final = 2 * 1024 * 1024
+CACHE_COUNT_MAX: Final = 4096
+CACHE_SIZE_BYTES_MAX: Final = 2 * 1024 * 1024
 
 
 class Learners:
@@ -35,62 +35,65 @@ class Learners:
     def __init__(self) -> None:
         self.positions: dict[str, int] = {}
         self._sent: dict[str, int] = {}  # The last command sent to each learner.
-        self._kept: deque[LogEntry] = deque()
+        self._cache: deque[LogEntry] = deque()
         self._size_bytes = 0
-        self._told: tuple[float, int] = (0.0, 0)
+        self._last_heartbeat: tuple[float, int] = (0.0, 0)
 
-    def committed(self, entries: Sequence[LogEntry]) -> None:
+    def cache_committed(self, entries: Sequence[LogEntry]) -> None:
         """Caches newly applied commands. Followers do so too, because they may become leader."""
-        self._kept += entries
+        self._cache += entries
         self._size_bytes += sum(len(entry.payload) for entry in entries)
-        while len(self._kept) > KEPT_COUNT_MAX or self._size_bytes > KEPT_SIZE_BYTES_MAX:
-            self._size_bytes -= len(self._kept.popleft().payload)
+        while len(self._cache) > CACHE_COUNT_MAX or self._size_bytes > CACHE_SIZE_BYTES_MAX:
+            self._size_bytes -= len(self._cache.popleft().payload)
 
     def recent(self, sequence_number: int) -> LogEntry | None:
         """Return a command if it is still cached."""
-        position = sequence_number - self._kept[0].sequence_number if self._kept else -1
-        return self._kept[position] if 0 <= position < len(self._kept) else None
+        position = sequence_number - self._cache[0].sequence_number if self._cache else -1
+        return self._cache[position] if 0 <= position < len(self._cache) else None
 
-    def follows(self, name: str, position: int) -> None:
+    def record_progress(self, name: str, position: int) -> None:
         """Records the last command that a learner reports."""
         self.positions[name] = position
         self._sent.setdefault(name, position)
 
-    def fetches(self, name: str) -> None:
+    def pause_streaming(self, name: str) -> None:
         """Stops sending commands to a learner that is catching up and could not use them."""
         self._sent.pop(name, None)
 
-    def lost(self, name: str) -> None:
+    def on_disconnected(self, name: str) -> None:
         """Discards the position of a learner that has disconnected."""
         self.positions.pop(name, None)
         self._sent.pop(name, None)
 
-    def news(
-        self, names: Iterable[str], anchor: SnapshotMetadata, hlc: int, now_s: float
+    def due_heartbeats(
+        self, names: Iterable[str], snapshot_metadata: SnapshotMetadata, hlc: int, now_s: float
     ) -> Mapping[str, LearnerHeartbeat]:
         """Returns the message for each learner.
 
-        All entries up to `anchor` are applied, and `hlc` is the timestamp of the last command.
+        All entries up to `snapshot_metadata` are applied, and `hlc` is the timestamp of the last
+        command.
         """
-        reported_s, reported_index = self._told
-        if anchor.index == reported_index and now_s - reported_s < LEARNER_HEARTBEAT_S:
+        reported_s, reported_index = self._last_heartbeat
+        if snapshot_metadata.index == reported_index and now_s - reported_s < LEARNER_HEARTBEAT_S:
             return {}
-        self._told = now_s, anchor.index
-        return {name: self._updates_for(name, anchor, hlc) for name in names}
+        self._last_heartbeat = now_s, snapshot_metadata.index
+        return {name: self._heartbeat_for(name, snapshot_metadata, hlc) for name in names}
 
-    def _updates_for(self, name: str, anchor: SnapshotMetadata, hlc: int) -> LearnerHeartbeat:
+    def _heartbeat_for(
+        self, name: str, snapshot_metadata: SnapshotMetadata, hlc: int
+    ) -> LearnerHeartbeat:
         sent = self._sent.get(name)
-        if sent is None or not self._kept:
-            return LearnerHeartbeat(anchor, hlc)
-        first, last = self._kept[0].sequence_number, self._kept[-1].sequence_number
-        if last != anchor.sequence_number:
-            return LearnerHeartbeat(anchor, hlc)
+        if sent is None or not self._cache:
+            return LearnerHeartbeat(snapshot_metadata, hlc)
+        first, last = self._cache[0].sequence_number, self._cache[-1].sequence_number
+        if last != snapshot_metadata.sequence_number:
+            return LearnerHeartbeat(snapshot_metadata, hlc)
         if not first <= min(sent, self.positions[name]) <= last:
-            return LearnerHeartbeat(anchor, hlc)
+            return LearnerHeartbeat(snapshot_metadata, hlc)
         self._sent[name] = last
-        new = [self._kept[position] for position in range(sent - last, 0)]
+        new = [self._cache[position] for position in range(sent - last, 0)]
         commands = tuple((entry.hlc, entry.payload) for entry in new)
-        return LearnerHeartbeat(anchor, self._kept[sent - first].hlc, commands)
+        return LearnerHeartbeat(snapshot_metadata, self._cache[sent - first].hlc, commands)
 
 
 class LearnerWork(NamedTuple):
@@ -98,82 +101,85 @@ class LearnerWork(NamedTuple):
 
     Attributes:
         leader: The leader that sent the latest message.
-        anchor: The entry that the learner reaches by applying `commands`.
-        lacks_some: Whether further commands must be fetched from `teller`.
+        snapshot_metadata: The entry that the learner reaches by applying `commands`.
+        has_gap: Whether further commands must be fetched from `fetch_from`.
     """
 
     leader: str
     commands: list[LogEntry]
-    anchor: SnapshotMetadata | None
-    lacks_some: bool
-    teller: str
+    snapshot_metadata: SnapshotMetadata | None
+    has_gap: bool
+    fetch_from: str
 
 
 class Learner:
     """The state of this node while it follows the leader as a learner.
 
     Attributes:
-        anchor: The position reached. None if the node is a voter or has not followed a leader yet.
-        is_compared: Whether the local WAL is known to match the cluster's history.
+        snapshot_metadata: The position reached. None if the node is a voter or has not followed a
+            leader yet.
+        is_history_verified: Whether the local WAL is known to match the cluster's history.
     """
 
     def __init__(self) -> None:
-        self.anchor: SnapshotMetadata | None = None
-        self.is_compared = False
-        self._told: list[tuple[str, LearnerHeartbeat]] = []
+        self.snapshot_metadata: SnapshotMetadata | None = None
+        self.is_history_verified = False
+        self._heartbeats: list[tuple[str, LearnerHeartbeat]] = []
 
-    def observe(self, name: str, leads: LearnerHeartbeat) -> None:
+    def observe(self, name: str, heartbeat: LearnerHeartbeat) -> None:
         """Stores a message from the leader for the next step."""
-        self._told.append((name, leads))
+        self._heartbeats.append((name, heartbeat))
 
-    def follow(self, anchor: SnapshotMetadata) -> None:
-        """Records that the node is a learner and has all commands up to `anchor`."""
-        self.anchor, self.is_compared = anchor, True
+    def follow(self, snapshot_metadata: SnapshotMetadata) -> None:
+        """Records that the node is a learner and has all commands up to `snapshot_metadata`."""
+        self.snapshot_metadata, self.is_history_verified = snapshot_metadata, True
 
     def stop(self) -> None:
         """Stops following, because the node is becoming a voter."""
-        self.anchor, self._told = None, []
+        self.snapshot_metadata, self._heartbeats = None, []
 
-    def take(self, last: int, last_hlc: int) -> LearnerWork | None:
+    def take_work(self, last: int, last_hlc: int) -> LearnerWork | None:
         """Processes the leader's pending messages, and returns the commands to apply.
 
         Returns None if there are no messages.
 
         `last` and `last_hlc` are the sequence number and timestamp of this node's last command.
         """
-        reported, self._told = self._told, []
-        if not reported:
+        heartbeats, self._heartbeats = self._heartbeats, []
+        if not heartbeats:
             return None
         new: list[LogEntry] = []
-        followed = None
-        for name, leads in reported:
-            commands = missing_commands(leads, last, last_hlc)
+        reached = None
+        for name, heartbeat in heartbeats:
+            commands = missing_commands(heartbeat, last, last_hlc)
             if commands is None:
-                return LearnerWork(reported[-1][0], new, followed, lacks_some=True, teller=name)
+                return LearnerWork(heartbeats[-1][0], new, reached, has_gap=True, fetch_from=name)
             if commands:
                 new += commands
                 last, last_hlc = commands[-1].sequence_number, commands[-1].hlc
-            if leads.anchor.sequence_number == last:
-                followed = leads.anchor
-        return LearnerWork(reported[-1][0], new, followed, lacks_some=False, teller="")
+            if heartbeat.anchor.sequence_number == last:
+                reached = heartbeat.anchor
+        return LearnerWork(heartbeats[-1][0], new, reached, has_gap=False, fetch_from="")
 
 
-def missing_commands(leads: LearnerHeartbeat, last: int, last_hlc: int) -> list[LogEntry] | None:
+def missing_commands(
+    heartbeat: LearnerHeartbeat, last: int, last_hlc: int
+) -> list[LogEntry] | None:
     """Returns the commands in a leader's message that this node lacks.
 
     Returns:
         None if the node also lacks earlier commands, or has a different history.
     """
-    missing = leads.anchor.sequence_number - last
-    known = len(leads.commands) - missing
-    if missing < 0:
+    missing_count = heartbeat.anchor.sequence_number - last
+    known_count = len(heartbeat.commands) - missing_count
+    if missing_count < 0:
         return []
-    hlc = leads.commands[known - 1][0] if known > 0 else leads.previous_hlc
-    if missing == 0 and not hlc:
+    hlc = heartbeat.commands[known_count - 1][0] if known_count > 0 else heartbeat.previous_hlc
+    if missing_count == 0 and not hlc:
         return []  # A leader of an earlier release sends no timestamp.
-    if known < 0 or hlc != last_hlc:
+    if known_count < 0 or hlc != last_hlc:
         return None
     return [
         LogEntry(last + position, hlc, payload)
-        for position, (hlc, payload) in enumerate(leads.commands[known:], start=1)
+        for position, (hlc, payload) in enumerate(heartbeat.commands[known_count:], start=1)
     ]

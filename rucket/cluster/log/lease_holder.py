@@ -14,7 +14,7 @@ if TYPE_CHECKING:
     from rucket.cluster.consensus.member import RaftNode
     from rucket.ports.clock import Clock
 
-QUIET_S: Final = 0.25
+IDLE_S_MIN: Final = 0.25
 """How long the log must be idle before a node requests a read lease. A lease forces the next write
 to wait for this node, so a busy cluster avoids leases.
 """
@@ -29,26 +29,26 @@ class LeaseHolder:
 
     def __init__(self, clock: Clock, lease: ReadLease | None = None) -> None:
         self._clock, self._lease = clock, lease or ReadLease()
-        self._lease.end()  # Any existing lease belonged to a previous process.
-        self._requested_s = self._given_s = 0.0
-        self._requested_term = self._given_term = 0
-        self._quiet_since_s = clock.monotonic_s()
+        self._lease.revoke()  # Any existing lease belonged to a previous process.
+        self._requested_s = self._granted_s = 0.0
+        self._requested_term = self._granted_term = 0
+        self._idle_since_s = clock.monotonic_s()
 
     @property
     def is_valid(self) -> bool:
         """Whether the index currently reflects all acknowledged writes."""
         return self._lease.is_valid(self._clock.monotonic_s())
 
-    def is_wanted(self, member: RaftNode) -> bool:
+    def prepare_request(self, member: RaftNode) -> bool:
         """Returns whether the next read index request should ask for a lease.
 
         If so, this method also makes the promise not to vote that a lease requires.
         """
         now_s = self._clock.monotonic_s()
-        if now_s - self._quiet_since_s < QUIET_S or not member.may_have_lease:
+        if now_s - self._idle_since_s < IDLE_S_MIN or not member.may_request_lease:
             return False
         member.promise_no_vote()
-        self._requested_s, self._requested_term = now_s, member.journal.term
+        self._requested_s, self._requested_term = now_s, member.raft_log.term
         return True
 
     def begin(self, member: RaftNode) -> None:
@@ -57,10 +57,10 @@ class LeaseHolder:
         The lease counts from the time of the request, because only the leader knows the time of the
         grant.
         """
-        self._given_s, self._given_term = self._requested_s, self._requested_term
-        self.adjust(member)
+        self._granted_s, self._granted_term = self._requested_s, self._requested_term
+        self.update(member)
 
-    def adjust(self, member: RaftNode) -> None:
+    def update(self, member: RaftNode) -> None:
         """Updates the lease to match the Raft state.
 
         The lease is suspended while there are unapplied entries, and ends if the term or this
@@ -68,11 +68,11 @@ class LeaseHolder:
 
         Call this method before acknowledging new entries, and again after applying them.
         """
-        journal = member.journal
-        is_current = journal.last_index == member.applied
+        raft_log = member.raft_log
+        is_current = raft_log.last_index == member.applied
         if not is_current:
-            self._quiet_since_s = self._clock.monotonic_s()
-        if is_current and self._given_term == journal.term and member.may_lead:
-            self._lease.last_until(self._given_s + LEASE_S)
+            self._idle_since_s = self._clock.monotonic_s()
+        if is_current and self._granted_term == raft_log.term and member.is_voter:
+            self._lease.extend_until(self._granted_s + LEASE_S)
         else:
-            self._lease.end()
+            self._lease.revoke()

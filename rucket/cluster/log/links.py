@@ -31,7 +31,7 @@ if TYPE_CHECKING:
 
 _RECONNECT_S: Final = 0.2
 _HANDSHAKE_S_MAX: Final = 5.0
-_SILENCE_S_MAX: Final = 5.0
+_IDLE_S_MAX: Final = 5.0
 _UNLOGGED_FAILURES_MAX: Final = 5
 """The number of failed connection attempts before a warning is logged. A peer that is restarting
 exceeds this limit, so restarts are logged.
@@ -45,10 +45,10 @@ def node_of(name: str) -> str:
     return name.partition("/")[0]
 
 
-class LinkUser(Protocol):
+class LinkHandler(Protocol):
     """The callbacks that receive messages and connection events from the links."""
 
-    def greeting(self) -> tuple[int, Handshake]:
+    def build_handshake(self) -> tuple[int, Handshake]:
         """Returns this node's term and current handshake."""
         ...
 
@@ -86,22 +86,22 @@ class _Link:
         self.is_wanted = True
         self.connection: Connection | None = None
         self.name = ""  # The peer's consensus name. Empty while the link is down.
-        self.greeted_s: deque[float] = deque()  # The send times of unanswered handshakes.
+        self.handshakes_sent_s: deque[float] = deque()  # The send times of unanswered handshakes.
         self._failure_count = 0
-        self._told = ""
+        self._logged_error = ""
 
-    def failed(self, error: ConnectionLostError) -> None:
+    def record_failure(self, error: ConnectionLostError) -> None:
         """Records a failed connection attempt, and logs each distinct reason once."""
         self._failure_count += 1
-        if self._failure_count > _UNLOGGED_FAILURES_MAX and str(error) != self._told:
-            self._told = str(error)
+        if self._failure_count > _UNLOGGED_FAILURES_MAX and str(error) != self._logged_error:
+            self._logged_error = str(error)
             _logger.warning("cannot open a metadata connection to another node: %s", error)
 
-    def made(self, node: str) -> None:
+    def record_success(self, node: str) -> None:
         """Records a successful connection."""
-        if self._told:
+        if self._logged_error:
             _logger.warning("the metadata connection to node %s is restored", node)
-        self._failure_count, self._told = 0, ""
+        self._failure_count, self._logged_error = 0, ""
 
 
 class Links:
@@ -113,22 +113,22 @@ class Links:
         nodes: Collection[str],
         tasks: Tasks,
         clock: Clock,
-        user: LinkUser,
+        handler: LinkHandler,
     ) -> None:
         self._transport = transport
         self._links = {node: _Link() for node in sorted(nodes)}
         self._tasks = tasks
         self._clock = clock
-        self._user = user
+        self._handler = handler
         self._listener: Listener | None = None
 
     async def start(self) -> None:
         """Starts listening, and keeps connecting to all other nodes."""
         self._listener = await self._transport.listen(self._serve)
         for node in self._links:
-            self._tasks.spawn_essential(self._keep(node), f"link-{node}")
+            self._tasks.spawn_essential(self._maintain_link(node), f"link-{node}")
 
-    def keep_to(self, nodes: Collection[str]) -> None:
+    def set_peers(self, nodes: Collection[str]) -> None:
         """Maintains links to exactly these nodes from now on."""
         for node, link in self._links.items():
             link.is_wanted = node in nodes
@@ -137,7 +137,7 @@ class Links:
         for node in sorted(set(nodes) - self._links.keys()):
             self._links[node] = _Link()
             if self._listener is not None:  # Otherwise `start` spawns the task.
-                self._tasks.spawn_essential(self._keep(node), f"link-{node}")
+                self._tasks.spawn_essential(self._maintain_link(node), f"link-{node}")
 
     def close(self) -> None:
         """Stops listening."""
@@ -153,7 +153,7 @@ class Links:
         if link is not None and link.name == name and link.connection is not None:
             link.connection.send(encode_envelope((term, message)))
 
-    def handshake(self, nodes: Collection[str] | None = None) -> None:
+    def send_handshakes(self, nodes: Collection[str] | None = None) -> None:
         """Sends a new handshake to the given nodes, or to all nodes, if they are connected.
 
         Each node responds with its own handshake.
@@ -161,13 +161,13 @@ class Links:
         for node in self._links if nodes is None else nodes:
             link = self._links.get(node)
             if link is not None and link.connection is not None:
-                self._handshake(link, link.connection)
+                self._send_handshake(link, link.connection)
 
-    def _handshake(self, link: _Link, connection: Connection) -> None:
-        link.greeted_s.append(self._clock.monotonic_s())
-        connection.send(encode_envelope(self._user.greeting()))
+    def _send_handshake(self, link: _Link, connection: Connection) -> None:
+        link.handshakes_sent_s.append(self._clock.monotonic_s())
+        connection.send(encode_envelope(self._handler.build_handshake()))
 
-    async def _keep(self, node: str) -> NoReturn:
+    async def _maintain_link(self, node: str) -> NoReturn:
         while True:
             if not self._links[node].is_wanted:
                 await self._tasks.sleep(_RECONNECT_S)
@@ -175,22 +175,22 @@ class Links:
             try:
                 connection = await self._transport.connect(node)
             except ConnectionLostError as error:
-                self._links[node].failed(error)
+                self._links[node].record_failure(error)
             else:
-                self._links[node].made(node)
+                self._links[node].record_success(node)
                 try:
-                    await self._use(self._links[node], node, connection)
+                    await self._run_connection(self._links[node], node, connection)
                 except (ConnectionLostError, TimeoutError) as error:
                     _logger.debug("lost the metadata connection to node %s: %s", node, error)
                 finally:
                     connection.close()
             await self._tasks.sleep(_RECONNECT_S)
 
-    async def _use(self, link: _Link, node: str, connection: Connection) -> NoReturn:
+    async def _run_connection(self, link: _Link, node: str, connection: Connection) -> NoReturn:
         """Runs an outgoing connection, over which the peer sends only handshakes."""
         link.connection = connection
-        link.greeted_s.clear()
-        self._handshake(link, connection)
+        link.handshakes_sent_s.clear()
+        self._send_handshake(link, connection)
         try:
             messages = await self._tasks.within(_HANDSHAKE_S_MAX, connection.receive())
             while True:
@@ -200,13 +200,13 @@ class Links:
                             f"the peer that was expected to be node {node} reported a different "
                             "node name. Check the node addresses"
                         )
-                    self._meet(link, message)
+                    self._handle_handshake(link, message)
                 messages = await self._receive_from(link, connection)
         finally:
             link.connection = None
             if link.name:
                 name, link.name = link.name, ""
-                self._user.link_down(name)
+                self._handler.link_down(name)
 
     async def _receive_from(self, link: _Link, connection: Connection) -> list[bytes]:
         """Returns the next messages.
@@ -215,20 +215,20 @@ class Links:
         therefore sent a handshake and must respond.
         """
         try:
-            return await self._tasks.within(_SILENCE_S_MAX, connection.receive())
+            return await self._tasks.within(_IDLE_S_MAX, connection.receive())
         except TimeoutError:
-            self._handshake(link, connection)
+            self._send_handshake(link, connection)
             return await self._tasks.within(_HANDSHAKE_S_MAX, connection.receive())
 
-    def _meet(self, link: _Link, handshake: Handshake) -> None:
-        self._user.handshake_received(
-            handshake, link.greeted_s.popleft() if link.greeted_s else None
+    def _handle_handshake(self, link: _Link, handshake: Handshake) -> None:
+        self._handler.handshake_received(
+            handshake, link.handshakes_sent_s.popleft() if link.handshakes_sent_s else None
         )
         if link.name != handshake.name:
             if link.name:
-                self._user.link_down(link.name)
+                self._handler.link_down(link.name)
             link.name = handshake.name
-            self._user.link_up(handshake.name)
+            self._handler.link_up(handshake.name)
 
     async def _serve(self, connection: Connection, node: str) -> None:
         """Serves an incoming connection, which must begin with a handshake."""
@@ -243,10 +243,10 @@ class Links:
                             "node name. Check the node addresses"
                         )
                     name = message.name
-                    self._user.handshake_received(message)
-                    connection.send(encode_envelope(self._user.greeting()))
+                    self._handler.handshake_received(message)
+                    connection.send(encode_envelope(self._handler.build_handshake()))
                 elif name:
-                    self._user.received(name, term, message)
+                    self._handler.received(name, term, message)
                 else:
                     raise ConnectionLostError(f"node {node} sent no handshake")
             messages = await connection.receive()

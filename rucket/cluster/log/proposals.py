@@ -22,7 +22,7 @@ if TYPE_CHECKING:
 
     from rucket.ports.log import LogEntry
 
-WAITING_S_MAX: Final = 20.0
+PROPOSAL_TIMEOUT_S: Final = 20.0
 """How long a proposal may wait to be committed. The value is shorter than the gateway's timeout
 (`rucket.service.gateway.ServiceSettings.commit_timeout_s`).
 """
@@ -67,28 +67,28 @@ class Proposals:
         self._unsent.append(payload)
         self._size_bytes = size_bytes
 
-    def applied(self, entries: Sequence[LogEntry]) -> None:
+    def remove_applied(self, entries: Sequence[LogEntry]) -> None:
         """Removes the pending proposals that are among the applied commands."""
         if not self._numbers:
             return
         for entry in entries:
-            self._forget(entry.payload)
+            self._remove(entry.payload)
 
-    def _forget(self, payload: bytes) -> None:
+    def _remove(self, payload: bytes) -> None:
         if self._numbers.pop(payload, None) is not None:
             del self._submitted_s[payload]
             self._size_bytes -= len(payload)
 
-    def give_up(self, now_s: float) -> list[bytes]:
+    def expire(self, now_s: float) -> list[bytes]:
         """Removes and returns the expired proposals, which a leader may still commit."""
-        late: list[bytes] = []
+        expired: list[bytes] = []
         for payload, submitted_s in self._submitted_s.items():
-            if now_s - submitted_s < WAITING_S_MAX:
+            if now_s - submitted_s < PROPOSAL_TIMEOUT_S:
                 break
-            late.append(payload)
-        for payload in late:
-            self._forget(payload)
-        return late
+            expired.append(payload)
+        for payload in expired:
+            self._remove(payload)
+        return expired
 
     def for_leader(self, term: int, leader: str) -> list[Forward]:
         """Returns the proposals to send to the leader now.
@@ -135,19 +135,19 @@ class AcceptedProposals:
     def __len__(self) -> int:
         return len(self._payloads)
 
-    def take(self, term: int, name: str, message: Forward) -> None:
+    def accept(self, term: int, name: str, message: Forward) -> None:
         """Accepts a node's proposals, except those already accepted in the current term."""
-        self._begin(term)
+        self._enter_term(term)
         key = (name, message.session)
-        known = self._last_numbers.get(key, 0)
-        new = max(0, known + 1 - message.first_number)
-        self._payloads += message.payloads[new:]
+        last_accepted = self._last_numbers.get(key, 0)
+        first_new = max(0, last_accepted + 1 - message.first_number)
+        self._payloads += message.payloads[first_new:]
         last = message.first_number + len(message.payloads) - 1
-        self._last_numbers[key] = max(known, last)
+        self._last_numbers[key] = max(last_accepted, last)
 
     def next_batch(self, term: int, count_max: int, size_bytes_max: int) -> list[bytes]:
         """Returns the next batch to append, and drops proposals accepted in another term."""
-        self._begin(term)
+        self._enter_term(term)
         size_bytes = count = 0
         for count, payload in enumerate(self._payloads):
             size_bytes += len(payload)
@@ -158,7 +158,7 @@ class AcceptedProposals:
         batch, self._payloads = self._payloads[:count], self._payloads[count:]
         return batch
 
-    def _begin(self, term: int) -> None:
+    def _enter_term(self, term: int) -> None:
         if term != self._term:
             self._term = term
             self._last_numbers.clear()

@@ -30,9 +30,9 @@ class ReadBarriers:
 
     def __init__(self, tasks: Tasks, session: bytes) -> None:
         self._tasks = tasks
-        self._coming: list[Promise[None]] = []
-        self._asked: list[tuple[int, list[Promise[None]]]] = []
-        self._answered: list[tuple[int, list[Promise[None]]]] = []
+        self._unrequested: list[Promise[None]] = []
+        self._in_flight: list[tuple[int, list[Promise[None]]]] = []
+        self._awaiting_apply: list[tuple[int, list[Promise[None]]]] = []
         self._requested_s = 0.0
         self._applied = 0
         self.number = (int.from_bytes(session, "big") >> 32 - _SESSION_BITS) << _COUNT_BITS
@@ -40,22 +40,22 @@ class ReadBarriers:
     def wait(self) -> Promise[None]:
         """Returns a promise that resolves once all previously acknowledged writes are applied."""
         promise: Promise[None] = self._tasks.promise()
-        self._coming.append(promise)
+        self._unrequested.append(promise)
         return promise
 
-    def has_request(self, now_s: float) -> bool:
+    def start_request_if_due(self, now_s: float) -> bool:
         """Returns whether a request must be sent now. If so, `number` identifies the request."""
-        is_late = now_s - self._requested_s > RESPONSE_S_MAX
-        if not is_late if self._asked else not self._coming:
+        has_timed_out = now_s - self._requested_s > RESPONSE_S_MAX
+        if not has_timed_out if self._in_flight else not self._unrequested:
             return False
         self.number += 1
-        if self._coming:
-            self._asked.append((self.number, self._coming))
-            self._coming = []
+        if self._unrequested:
+            self._in_flight.append((self.number, self._unrequested))
+            self._unrequested = []
         self._requested_s = now_s
         return True
 
-    def answered(self, number: int, index: int) -> None:
+    def on_response(self, number: int, index: int) -> None:
         """Handles the leader's response to a read index request.
 
         An index of 0 means that the leader could not provide a read index.
@@ -66,28 +66,31 @@ class ReadBarriers:
         if number >> _COUNT_BITS != self.number >> _COUNT_BITS:
             return
         if index:
-            done = [promises for requested, promises in self._asked if requested <= number]
-            self._asked = [group for group in self._asked if group[0] > number]
-            self._answered += [(index, promises) for promises in done]
-            self.applied(self._applied)
+            done = [promises for requested, promises in self._in_flight if requested <= number]
+            self._in_flight = [group for group in self._in_flight if group[0] > number]
+            self._awaiting_apply += [(index, promises) for promises in done]
+            self.on_applied(self._applied)
         elif number == self.number:
             self._requested_s = 0.0  # Retry at once with the current leader.
 
-    def applied(self, index: int) -> None:
+    def on_applied(self, index: int) -> None:
         """Wakes the readers whose read index is now applied."""
         self._applied = index
         waiting = []
-        for wanted, promises in self._answered:
-            if wanted > index:
-                waiting.append((wanted, promises))
+        for read_index, promises in self._awaiting_apply:
+            if read_index > index:
+                waiting.append((read_index, promises))
                 continue
             for promise in promises:
                 promise.set_result(None)
-        self._answered = waiting
+        self._awaiting_apply = waiting
 
     def fail(self, error: OperatingError) -> None:
         """Fails all waiting readers, because no leader is available."""
-        groups = [self._coming, *(promises for _, promises in self._asked + self._answered)]
+        groups = [
+            self._unrequested,
+            *(promises for _, promises in self._in_flight + self._awaiting_apply),
+        ]
         for promise in (promise for group in groups for promise in group):
             promise.set_exception(error)
-        self._coming, self._asked, self._answered = [], [], []
+        self._unrequested, self._in_flight, self._awaiting_apply = [], [], []

@@ -32,12 +32,13 @@ from typing_extensions import override
 
 from rucket.cluster.consensus.engine import Timing
 from rucket.cluster.consensus.entries import encode_batch
-from rucket.cluster.consensus.journal import Journal, SnapshotMetadata
+from rucket.cluster.consensus.journal import RaftLog, SnapshotMetadata
 from rucket.cluster.consensus.member import RaftNode
 from rucket.cluster.consensus.messages import (
     AppendEntries,
     Behind,
     CheckpointPiece,
+    DurableStateMessage,
     Fetch,
     FetchCheckpoint,
     Fetched,
@@ -46,24 +47,23 @@ from rucket.cluster.consensus.messages import (
     LearnerHeartbeat,
     LearnerProgress,
     Message,
-    Pledge,
     Position,
     ReadIndexRequest,
 )
 from rucket.cluster.log.bootstrap import choose_bootstrap_node
-from rucket.cluster.log.catch_up import BACKFILL_ADVICE, CatchUp, CatchUpUser
+from rucket.cluster.log.catch_up import BACKFILL_ADVICE, CatchUp, CatchUpHost
 from rucket.cluster.log.clock_comparison import REQUEST_INTERVAL_S, ClusterClock
 from rucket.cluster.log.committed_commands import CommittedCommands, tip_of
-from rucket.cluster.log.divergence import Divergence, DivergencePorts
+from rucket.cluster.log.divergence import DivergenceDetector, DivergencePorts
 from rucket.cluster.log.full_disk import retry_while_disk_full
 from rucket.cluster.log.learners import Learner, Learners
 from rucket.cluster.log.lease_holder import LeaseHolder
-from rucket.cluster.log.links import Links, LinkUser, node_of
-from rucket.cluster.log.proposals import WAITING_S_MAX, AcceptedProposals, Proposals
+from rucket.cluster.log.links import LinkHandler, Links, node_of
+from rucket.cluster.log.proposals import PROPOSAL_TIMEOUT_S, AcceptedProposals, Proposals
 from rucket.cluster.log.raft_log_storage import RaftLogStorage
 from rucket.cluster.log.read_barriers import ReadBarriers
 from rucket.cluster.log.voter_changes import VoterReconciler
-from rucket.cluster.log.voters import majority_lost, wanted_count
+from rucket.cluster.log.voters import majority_lost_error, target_voter_count
 from rucket.model.errors import (
     CommitUnknownError,
     MajorityLostError,
@@ -96,12 +96,12 @@ _BATCH_SIZE_BYTES_MAX: Final = 4 * 1024 * 1024
 _BATCH_COUNT_MAX: Final = 4096
 _PIPELINED_COUNT_MIN: Final = 64
 _HANDSHAKE_INTERVAL_S: Final = 0.5
-_PASS_ON_S: Final = 1.0
+_BROADCAST_INTERVAL_S: Final = 1.0
 """The minimum interval between the leader's broadcasts of each voter's Raft log record number."""
 
 _QUERY_ANY_PEER_S: Final = 1.0
 
-_SILENCE_PER_ELECTION: Final = 4
+_LEADERLESS_TIMEOUT_FACTOR: Final = 4
 """How long the cluster may be without a leader before requests fail, as a multiple of the minimum
 election timeout.
 """
@@ -140,21 +140,21 @@ class ReplicatedLogPorts:
 
     Attributes:
         commands: The WAL, which syncs only on request.
-        make_journal: Creates the storage of the Raft log, which syncs every write.
+        create_raft_log_storage: Creates the storage of the Raft log, which syncs every write.
     """
 
     disk: Disk
-    places: SnapshotPaths
+    paths: SnapshotPaths
     commands: Wal
-    journal_directory: str
-    make_journal: Callable[[], Wal]
+    raft_log_directory: str
+    create_raft_log_storage: Callable[[], Wal]
     transport: MemberTransport
     tasks: Tasks
     clock: Clock
     random: Random
 
 
-class ReplicatedLog(Log, LinkUser, CatchUpUser):
+class ReplicatedLog(Log, LinkHandler, CatchUpHost):
     """The replicated log on one node. Call `open` first, in a thread that may block.
 
     Args:
@@ -174,21 +174,25 @@ class ReplicatedLog(Log, LinkUser, CatchUpUser):
         self._commands, self._ports = CommittedCommands(ports.commands), ports
         self._tasks, self._clock = ports.tasks, ports.clock
         self._timing = timing or Timing()
-        self._stored = RaftLogStorage(
-            ports.disk, ports.journal_directory, ports.make_journal, ports.tasks, ports.random
+        self._storage = RaftLogStorage(
+            ports.disk,
+            ports.raft_log_directory,
+            ports.create_raft_log_storage,
+            ports.tasks,
+            ports.random,
         )
-        self._memory = self._stored.memory
-        self._is_memory_news = False
+        self._consensus_state = self._storage.consensus_state
+        self._has_new_record_numbers = False
         # A record that the local Raft log lacks, and the peer that has seen the record.
         self._known_record: tuple[int, str] = (0, "")
         self._member: RaftNode | None = None
         self._name = node
-        others = sorted(self._nodes.keys() - {node})
-        self._links = Links(ports.transport, others, ports.tasks, ports.clock, self)
+        peers = sorted(self._nodes.keys() - {node})
+        self._links = Links(ports.transport, peers, ports.tasks, ports.clock, self)
         session = ports.random.token_bytes(8)
-        self._own = Proposals(session)
-        self._taken = AcceptedProposals()
-        self._time = ClusterClock(node, ports.clock)
+        self._proposals = Proposals(session)
+        self._accepted = AcceptedProposals()
+        self._cluster_clock = ClusterClock(node, ports.clock)
         self._compared_s = 0.0
         self._barriers = ReadBarriers(ports.tasks, ports.random.token_bytes(4))
         self._lease = LeaseHolder(ports.clock, lease)
@@ -199,28 +203,28 @@ class ReplicatedLog(Log, LinkUser, CatchUpUser):
         self._wakeup: Promise[None] | None = None
         self._apply: ApplyEntries | None = None
         self._refuse: RefusePayloads | None = None
-        self._led_s = ports.clock.monotonic_s()
-        self._has_met_leader = False
-        self._catching_up = CatchUp(
-            self, self._commands, ports.disk, ports.places, ports.tasks, ports.clock
+        self._leader_contact_s = ports.clock.monotonic_s()
+        self._has_seen_leader = False
+        self._catch_up = CatchUp(
+            self, self._commands, ports.disk, ports.paths, ports.tasks, ports.clock
         )
         self._problem = ""
         self._learner = Learner()
         self._learners = Learners()
-        self._electorate = VoterReconciler(self._commands, ports.clock, self._timing)
+        self._voter_reconciler = VoterReconciler(self._commands, ports.clock, self._timing)
         # The time of the last fetch, and the fetch count.
-        self._asked: tuple[float, int] = (0.0, 0)
+        self._last_peer_query: tuple[float, int] = (0.0, 0)
         self._announced: tuple[int, frozenset[str]] = (0, frozenset())  # See `_next_batch`.
-        self._divergence = Divergence(
+        self._divergence = DivergenceDetector(
             session,
             DivergencePorts(
                 self._commands,
                 ports.disk,
-                ports.places.log,
+                ports.paths.log,
                 ports.tasks,
-                lambda: self._journal,
+                lambda: self._raft_log,
                 self._learners.recent,
-                lambda node: self._links.handshake([node]),
+                lambda node: self._links.send_handshakes([node]),
             ),
         )
 
@@ -230,12 +234,12 @@ class ReplicatedLog(Log, LinkUser, CatchUpUser):
         if known == self._nodes:
             return
         self._nodes = known
-        self._links.keep_to(known.keys() - {self._node})
+        self._links.set_peers(known.keys() - {self._node})
         self._wake()
 
     @property
-    def _journal(self) -> Journal:
-        return self._stored.journal
+    def _raft_log(self) -> RaftLog:
+        return self._storage.raft_log
 
     # --- Opening
     def open(self, applied: int, applied_hlc: int) -> None:
@@ -251,20 +255,20 @@ class ReplicatedLog(Log, LinkUser, CatchUpUser):
             UnknownFormatError: A newer release wrote one of the logs.
         """
         self._commands.open(applied, applied_hlc)
-        self._stored.open(self._commands.last)
-        journal, last = self._journal, self._commands.last
-        self._name = f"{self._node}/{journal.incarnation}"
-        if not journal.members_at(journal.first_index):
+        self._storage.open(self._commands.last)
+        raft_log, last = self._raft_log, self._commands.last
+        self._name = f"{self._node}/{raft_log.incarnation}"
+        if not raft_log.members_at(raft_log.first_index):
             return  # This node has never belonged to a cluster.
-        committed = journal.commit_index
-        if journal.is_bootstrapped and (applied > last or not journal.is_overtaken):
-            committed = max(committed, journal.index_showing(max(last, applied)) or 0)
-        self._commands.catch_up(journal, committed)
+        committed = raft_log.commit_index
+        if raft_log.is_bootstrapped and (applied > last or not raft_log.is_behind_wal):
+            committed = max(committed, raft_log.index_containing(max(last, applied)) or 0)
+        self._commands.catch_up(raft_log, committed)
         self._join(committed)
 
     def _join(self, applied: int) -> None:
         clock_s, random = self._clock.monotonic_s, self._random
-        self._member = RaftNode(self._name, self._journal, applied, clock_s, random, self._timing)
+        self._member = RaftNode(self._name, self._raft_log, applied, clock_s, random, self._timing)
         for name in sorted(self._reachable):
             self._member.connected(name)
 
@@ -282,18 +286,18 @@ class ReplicatedLog(Log, LinkUser, CatchUpUser):
         """
         if self._is_leaderless():
             raise self._majority_lost()
-        self._own.submit(payload, self._clock.monotonic_s())
+        self._proposals.submit(payload, self._clock.monotonic_s())
         self._wake()
 
     @override
     async def run(self, apply: ApplyEntries, refuse: RefusePayloads) -> NoReturn:
         """Applies submitted commands. A command that times out fails with `CommitUnknownError`."""
         self._apply, self._refuse = apply, refuse
-        self._led_s = self._clock.monotonic_s()
-        await self._stored.write()  # Persist the consensus name before peers learn it.
+        self._leader_contact_s = self._clock.monotonic_s()
+        await self._storage.write()  # Persist the consensus name before peers learn it.
         await self._links.start()
         self._tasks.spawn_essential(self._tick(), "consensus-clock")
-        self._tasks.spawn_essential(self._stored.remember(), "region-memory")
+        self._tasks.spawn_essential(self._storage.save_periodically(), "region-memory")
         while True:
             if self._wakeup is None:
                 self._wakeup = self._tasks.promise()
@@ -343,7 +347,7 @@ class ReplicatedLog(Log, LinkUser, CatchUpUser):
     def close(self) -> None:
         """Stops listening and closes the files."""
         self._links.close()
-        self._stored.close()
+        self._storage.close()
         self._commands.log.close()
 
     # --- Status
@@ -353,52 +357,58 @@ class ReplicatedLog(Log, LinkUser, CatchUpUser):
         member = self._member
         if member is None:
             return State.FOUNDING
-        if self._learner.anchor is not None:
+        if self._learner.snapshot_metadata is not None:
             return State.LEARNER
-        if not member.may_lead:
+        if not member.is_voter:
             return State.JOINING
         return State.LEADER if member.is_leader else State.FOLLOWER
 
     @property
     def is_ready(self) -> bool:
         """Whether this node can serve clients, because it has joined and has a leader."""
-        return self.state in SERVING and self._has_met_leader and not self._is_leaderless()
+        return self.state in SERVING and self._has_seen_leader and not self._is_leaderless()
 
     def view(self) -> ClusterView:
         """Returns this node's view of the cluster."""
         member = self._member
         leader = "" if self._is_leaderless() else node_of(self._leader or "")
-        behind = {} if member is None else member.behind_entries()
-        if member is not None and self.leads:
+        lag = {} if member is None else member.behind_entries()
+        if member is not None and self.is_leader:
             last = self._commands.last
-            behind |= {
+            lag |= {
                 node_of(name): last - position
                 for name, position in self._learners.positions.items()
                 if name not in member.members
             }
-        followed = self._learner.anchor
-        voters = followed.members if followed else () if member is None else member.members
+        learner_position = self._learner.snapshot_metadata
+        voters = (
+            learner_position.members
+            if learner_position
+            else ()
+            if member is None
+            else member.members
+        )
         roles = {
             node_of(name): "follower" if name in voters else "learner"
             for name in (*self._reachable, self._name)
         }
         if leader:
             roles[leader] = "leader"
-        deviations = self._time.deviations
+        deviations = self._cluster_clock.deviations
         views = [
             MemberView(
                 node,
                 roles.get(node, UNREACHABLE),
-                behind.get(node),
+                lag.get(node),
                 node in self.members,
                 round(deviations[node].milliseconds) if node in deviations else None,
             )
             for node in sorted(self._nodes)
         ]
-        problem = self._problem or self._catching_up.trouble
+        problem = self._problem or self._catch_up.problem
         if not leader:
-            problem = self._divergence.trouble or problem
-        term = self._journal.term
+            problem = self._divergence.problem or problem
+        term = self._raft_log.term
         return ClusterView(self._node, leader, term, self.is_ready, tuple(views), problem)
 
     @property
@@ -409,8 +419,8 @@ class ReplicatedLog(Log, LinkUser, CatchUpUser):
     @property
     def _voters(self) -> frozenset[str]:
         """The consensus names of the voters."""
-        if self._learner.anchor is not None:
-            return frozenset(self._learner.anchor.members)
+        if self._learner.snapshot_metadata is not None:
+            return frozenset(self._learner.snapshot_metadata.members)
         return frozenset() if self._member is None else self._member.members
 
     @property
@@ -422,56 +432,56 @@ class ReplicatedLog(Log, LinkUser, CatchUpUser):
         votes = self.state in (State.FOLLOWER, State.LEADER)
         return member.leader if votes or member.is_leader else member.last_leader
 
-    def hand_over(self) -> None:
+    def transfer_leadership(self) -> None:
         """Transfers leadership, if this node is the leader, in preparation for a shutdown."""
         if self._member is not None:
-            self._events.append(self._member.transfer)
+            self._events.append(self._member.transfer_leadership)
             self._wake()
 
     @property
-    def leads(self) -> bool:
+    def is_leader(self) -> bool:
         """Whether this node believes itself to be the leader."""
         return self._member is not None and self._member.is_leader
 
     def _is_leaderless(self) -> bool:
-        silence_s = self._clock.monotonic_s() - self._led_s
-        return silence_s > self._timing.election_s * _SILENCE_PER_ELECTION
+        leaderless_s = self._clock.monotonic_s() - self._leader_contact_s
+        return leaderless_s > self._timing.election_s * _LEADERLESS_TIMEOUT_FACTOR
 
     def _majority_lost(self) -> MajorityLostError:
-        return majority_lost(
+        return majority_lost_error(
             self._name,
             self._reachable,
             self._voters,
             self._nodes.keys(),
-            self._divergence.trouble or self._problem or self._catching_up.trouble,
+            self._divergence.problem or self._problem or self._catch_up.problem,
             is_bootstrapped=self._member is not None,
         )
 
     # --- Links
     @override
-    def greeting(self) -> tuple[int, Handshake]:
-        journal = self._journal
-        members = tuple(sorted(journal.members_at(journal.last_index)))
-        has_lost = self._memory.had_data and not members
-        greeting = Handshake(
+    def build_handshake(self) -> tuple[int, Handshake]:
+        raft_log = self._raft_log
+        members = tuple(sorted(raft_log.members_at(raft_log.last_index)))
+        has_lost_data = self._consensus_state.had_data and not members
+        handshake = Handshake(
             self._name,
             members,
             # Only a nonzero value keeps an earlier release from bootstrapping a cluster.
-            max(self._commands.last, int(has_lost)),
-            self._stored.record_number,
-            self._memory.of(members),
-            has_lost,
+            max(self._commands.last, int(has_lost_data)),
+            self._storage.record_number,
+            self._consensus_state.record_numbers(members),
+            has_lost_data,
             self._clock.wall_ms(),
             keeps_leases=True,
-            history=self._divergence.describe(leads=self.leads),
+            history=self._divergence.describe(is_leader=self.is_leader),
         )
-        return journal.term, greeting
+        return raft_log.term, handshake
 
     @override
     def handshake_received(self, handshake: Handshake, requested_s: float | None = None) -> None:
-        self._refuse_too_much()
+        self._reject_if_overloaded()
         known = dict(handshake.journals).get(self._name, 0)
-        claimed = known if known > self._stored.record_number else 0
+        claimed = known if known > self._storage.record_number else 0
         self._divergence.observe(handshake, claimed)
         claimed = claimed or self._divergence.claimed_record(handshake.name)
         is_trusted = self._divergence.is_trusted(handshake.name, self._leader)
@@ -482,35 +492,35 @@ class ReplicatedLog(Log, LinkUser, CatchUpUser):
         node = node_of(handshake.name)
         self._handshakes[node] = handshake
         if requested_s is not None and handshake.wall_ms:
-            self._time.answered(node, handshake.wall_ms, requested_s)
-        journals = handshake.journals if is_trusted else ()
-        for name, record_number in ((handshake.name, handshake.record_number), *journals):
+            self._cluster_clock.record_sample(node, handshake.wall_ms, requested_s)
+        record_numbers = handshake.journals if is_trusted else ()
+        for name, record_number in ((handshake.name, handshake.record_number), *record_numbers):
             self._record_position(name, record_number)
         self._wake()
 
     def _record_position(self, name: str, record_number: int) -> None:
         """Stores a voter's latest Raft log record number, as reported by another node."""
-        if name != self._name and self._stored.record_position(name, record_number):
-            self._is_memory_news = True
+        if name != self._name and self._storage.record_position(name, record_number):
+            self._has_new_record_numbers = True
 
     @override
     def link_up(self, name: str) -> None:
-        self._happens(lambda: self._connected(name))
+        self._enqueue(lambda: self._connected(name))
 
     @override
     def link_down(self, name: str) -> None:
         self._divergence.link_lost(name)
-        self._happens(lambda: self._disconnected(name))
+        self._enqueue(lambda: self._disconnected(name))
 
     @override
     def received(self, name: str, term: int, message: Message) -> None:
-        self._refuse_too_much()
-        if self._is_of_reads_alone(name, term, message):
+        self._reject_if_overloaded()
+        if self._is_read_only(name, term, message):
             self._receive(name, term, message)
         else:
-            self._happens(lambda: self._receive(name, term, message))
+            self._enqueue(lambda: self._receive(name, term, message))
 
-    def _is_of_reads_alone(self, name: str, term: int, message: Message) -> bool:
+    def _is_read_only(self, name: str, term: int, message: Message) -> bool:
         """Returns whether a message changes no durable state.
 
         Such a message can be handled while the current step is waiting for the disk.
@@ -523,14 +533,14 @@ class ReplicatedLog(Log, LinkUser, CatchUpUser):
             case _:
                 return False
 
-    def _refuse_too_much(self) -> None:
+    def _reject_if_overloaded(self) -> None:
         """Drops the connection if messages pile up, as happens when the disk is full or slow."""
         if len(self._events) > PENDING_EVENTS_MAX:
             raise ConnectionLostError(
                 "this node has too many unprocessed messages from other nodes"
             )
 
-    def _happens(self, event: Callable[[], None]) -> None:
+    def _enqueue(self, event: Callable[[], None]) -> None:
         """Queues an event for the next step. Events are handled in order of arrival."""
         self._events.append(event)
         self._wake()
@@ -539,18 +549,18 @@ class ReplicatedLog(Log, LinkUser, CatchUpUser):
         if name in self._divergence.excluded:
             return
         self._reachable.add(name)
-        self._electorate.found(name)
-        self._own.connection_lost(name)  # The previous connection may have lost messages.
+        self._voter_reconciler.on_connected(name)
+        self._proposals.connection_lost(name)  # The previous connection may have lost messages.
         if self._member is not None:
             self._member.connected(name)
 
     def _disconnected(self, name: str) -> None:
         self._reachable.discard(name)
-        self._learners.lost(name)
-        self._time.forget(node_of(name))
-        self._electorate.lost(name)
-        self._catching_up.connection_lost()
-        self._barriers.answered(self._barriers.number, 0)
+        self._learners.on_disconnected(name)
+        self._cluster_clock.forget(node_of(name))
+        self._voter_reconciler.on_disconnected(name)
+        self._catch_up.connection_lost()
+        self._barriers.on_response(self._barriers.number, 0)
         if self._member is not None:
             self._member.disconnected(name)
 
@@ -558,43 +568,43 @@ class ReplicatedLog(Log, LinkUser, CatchUpUser):
         member = self._member
         if member is None or name in self._divergence.excluded:
             return
-        if isinstance(message, Pledge):
+        if isinstance(message, DurableStateMessage):
             self._record_position(name, message.record_number)
         match message:
             case Forward():
-                if member.is_leader and term == self._journal.term:
-                    self._taken.take(term, name, message)
+                if member.is_leader and term == self._raft_log.term:
+                    self._accepted.accept(term, name, message)
             case ReadIndexRequest(number, wants_lease):
                 member.read(
-                    lambda index: self._send_position(
+                    lambda index: self._send_read_index(
                         member, name, number, index, wants_lease=wants_lease
                     ),
                     name,
                     term,
                 )
             case Position(number, index, has_lease):
-                self._receive_position(member, number, index, has_lease=has_lease)
+                self._receive_read_index(member, number, index, has_lease=has_lease)
                 if index:
                     self._request_read_index()
             case Fetch():
-                self._learners.fetches(name)
-                self._tasks.spawn(self._catching_up.answer(name, message), "answer-fetch")
+                self._learners.pause_streaming(name)
+                self._tasks.spawn(self._catch_up.serve_fetch(name, message), "answer-fetch")
             case FetchCheckpoint():
-                answering = self._catching_up.respond_with_piece(name, message)
-                self._tasks.spawn(answering, "answer-fetch")
+                serving = self._catch_up.serve_checkpoint_chunk(name, message)
+                self._tasks.spawn(serving, "answer-fetch")
             case Fetched() | CheckpointPiece():
-                self._catching_up.answered(name, message)
+                self._catch_up.on_response(name, message)
             case Behind():
                 member.record_leader_contact(name, term)
                 self._learner.stop()  # This node is now a voter.
                 self._fetch(name)
             case LearnerHeartbeat():
-                if term >= self._journal.term:
+                if term >= self._raft_log.term:
                     self._receive_as_learner(member, name, term, message)
             case LearnerProgress(sequence_number) if name in self._reachable:
                 # A message that is handled after the link went down must not revive the node.
-                self._learners.follows(name, sequence_number)
-            case AppendEntries() if term >= self._journal.term and self._journal.is_bootstrapped:
+                self._learners.record_progress(name, sequence_number)
+            case AppendEntries() if term >= self._raft_log.term and self._raft_log.is_bootstrapped:
                 self._learner.stop()  # This node is a voter.
                 member.receive(name, term, message)
             case _:
@@ -604,9 +614,9 @@ class ReplicatedLog(Log, LinkUser, CatchUpUser):
     def send(self, name: str, message: Message) -> None:
         if name in self._divergence.excluded:
             return
-        if isinstance(message, Pledge):
-            message = replace(message, record_number=self._stored.record_number)
-        self._links.send(name, self._journal.term, message)
+        if isinstance(message, DurableStateMessage):
+            message = replace(message, record_number=self._storage.record_number)
+        self._links.send(name, self._raft_log.term, message)
 
     # --- Steps
     async def _tick(self) -> NoReturn:
@@ -620,69 +630,72 @@ class ReplicatedLog(Log, LinkUser, CatchUpUser):
         self._wakeup.set_result(None)
 
     async def _step(self) -> None:
-        await self._act_on_histories()
+        await self._handle_divergence()
         events, self._events = self._events, []
         for event in events:
             event()
-        self._give_up_late()
+        self._expire_proposals()
         member = self._member
         if member is None:
-            await self._found_in_time()
+            await self._join_or_bootstrap()
             return
-        if (reached := await self._catching_up.step()) is not None:
-            await self._go_on_from(member, reached)
+        if (reached := await self._catch_up.step()) is not None:
+            await self._resume_from(member, reached)
         await self._apply_streamed()
         member = self._member
         assert member is not None, "this node must have joined the cluster"
         self._send_to_leader(member)
         command = self._next_batch(member)
         messages = member.begin(command)
-        self._lease.adjust(member)  # This must precede any acknowledgement.
+        self._lease.update(member)  # This must precede any acknowledgement.
         for name, message in messages:
             self.send(name, message)
-        await self._stored.write()
+        await self._storage.write()
         messages, entries = member.finish()
         for name, message in messages:
             self.send(name, message)
         for entry in entries:
-            await self._take_committed(self._commands.of_entry(self._journal, entry))
+            await self._apply_committed(self._commands.new_commands_in(self._raft_log, entry))
             member.applied = entry.index
         member.step_down_if_removed()
-        if self._journal.is_overtaken:
-            is_behind = self._journal.sequence_number_at(member.applied) < self._commands.last
-            self._journal.overtake(is_so=is_behind)
-        self._lease.adjust(member)
+        if self._raft_log.is_behind_wal:
+            is_behind = self._raft_log.sequence_number_at(member.applied) < self._commands.last
+            self._raft_log.set_behind_wal(is_behind=is_behind)
+        self._lease.update(member)
         member.complete_reads()
-        followed = 0 if self._learner.anchor is None else self._learner.anchor.index
-        self._barriers.applied(max(member.applied, followed))
+        learner_position = (
+            0 if self._learner.snapshot_metadata is None else self._learner.snapshot_metadata.index
+        )
+        self._barriers.on_applied(max(member.applied, learner_position))
         if member.has_leader:
-            self._led_s, self._has_met_leader = self._clock.monotonic_s(), True
+            self._leader_contact_s, self._has_seen_leader = self._clock.monotonic_s(), True
         elif self._is_leaderless():
             self._barriers.fail(self._majority_lost())
             self._query_any_peer(member)
         if member.is_leader:
-            self._learner.anchor = None
-            self._pass_on_memory()
+            self._learner.snapshot_metadata = None
+            self._broadcast_record_numbers()
             if self._is_batch_due(member):
                 self._wake()
         self._review_leadership(member)
-        if member.is_leader and member.is_settled:
+        if member.is_leader and member.has_applied_current_term:
             self._divergence.reject_diverged(member)
             self._notify_learners(member)
-            self._electorate.adjust(
+            self._voter_reconciler.reconcile(
                 member, self._reachable, self._learners.positions, self._handshakes, self._nodes
             )
-        await self._stored.let_go(member.applied, self._commands.log.synced_sequence_number)
+        await self._storage.compact(member.applied, self._commands.log.synced_sequence_number)
 
-    async def _act_on_histories(self) -> None:
+    async def _handle_divergence(self) -> None:
         """Disconnect the peers that have a different history.
 
         Raises:
-            EarlierStateError: this node was restored from a snapshot, and restarts without a vote.
+            RolledBackStateError: this node was restored from a snapshot, and restarts without a
+                vote.
             DivergedHistoryError: the majority has a different history.
         """
         if self._known_record[0]:
-            await self._stored.restart_after_rollback(self._node, *self._known_record)
+            await self._storage.restart_after_rollback(self._node, *self._known_record)
         if not self._divergence.excluded:
             return
         for name in sorted(self._reachable & self._divergence.excluded):
@@ -690,15 +703,15 @@ class ReplicatedLog(Log, LinkUser, CatchUpUser):
         if self._is_leaderless():
             self._divergence.stop_if_rejected()
 
-    def _give_up_late(self) -> None:
-        late = self._own.give_up(self._clock.monotonic_s())
-        if late:
+    def _expire_proposals(self) -> None:
+        expired = self._proposals.expire(self._clock.monotonic_s())
+        if expired:
             assert self._refuse is not None, "the log must be started first"
             reason = (
-                f"{len(late)} commands were not confirmed by the cluster within "
-                f"{WAITING_S_MAX:.0f} s"
+                f"{len(expired)} commands were not confirmed by the cluster within "
+                f"{PROPOSAL_TIMEOUT_S:.0f} s"
             )
-            self._refuse(late, CommitUnknownError(reason))
+            self._refuse(expired, CommitUnknownError(reason))
 
     def _next_batch(self, member: RaftNode) -> bytes | None:
         """Returns the leader's next entry, or None.
@@ -709,16 +722,16 @@ class ReplicatedLog(Log, LinkUser, CatchUpUser):
         """
         if not member.is_leader:
             return None
-        term = self._journal.term
+        term = self._raft_log.term
         payloads = (
-            self._taken.next_batch(term, _BATCH_COUNT_MAX, _BATCH_SIZE_BYTES_MAX)
+            self._accepted.next_batch(term, _BATCH_COUNT_MAX, _BATCH_SIZE_BYTES_MAX)
             if self._is_batch_due(member)
             else []
         )
         if not payloads and self._announced == (term, member.members):
             return None
         self._announced = term, member.members
-        return encode_batch(self._time.wall_ms() << LOGICAL_BITS, payloads)
+        return encode_batch(self._cluster_clock.wall_ms() << LOGICAL_BITS, payloads)
 
     def _is_batch_due(self, member: RaftNode) -> bool:
         """Returns whether the leader should append the waiting commands now.
@@ -727,11 +740,11 @@ class ReplicatedLog(Log, LinkUser, CatchUpUser):
         commands are waiting, they are therefore delayed until the previous entry is acknowledged,
         and are then appended as one entry.
         """
-        count = len(self._taken)
+        count = len(self._accepted)
         return count >= _PIPELINED_COUNT_MIN or (count > 0 and not member.awaits_majority)
 
-    async def _take_committed(
-        self, entries: list[LogEntry], *, are_in_journal: bool = True
+    async def _apply_committed(
+        self, entries: list[LogEntry], *, are_in_raft_log: bool = True
     ) -> None:
         """Appends committed commands to the WAL and applies them.
 
@@ -739,14 +752,14 @@ class ReplicatedLog(Log, LinkUser, CatchUpUser):
         """
         if not entries:
             return
-        await retry_while_disk_full(self._tasks, lambda: self._commands.log.take_over(entries))
-        if not are_in_journal:
+        await retry_while_disk_full(self._tasks, lambda: self._commands.log.append_entries(entries))
+        if not are_in_raft_log:
             await self._commands.log.sync()
         self._commands.tip = tip_of(entries[-1])
-        self._learners.committed(entries)
+        self._learners.cache_committed(entries)
         assert self._apply is not None, "the log must be started first"
         pause = self._apply(entries)
-        self._own.applied(entries)
+        self._proposals.remove_applied(entries)
         if pause is not None:
             await pause
 
@@ -755,20 +768,24 @@ class ReplicatedLog(Log, LinkUser, CatchUpUser):
         leader = self._leader
         if leader is None or (leader != self._name and leader not in self._reachable):
             return
-        followed = self._learner.anchor
-        if member.is_settled if followed is None else followed.term == self._journal.term:
-            for message in self._own.for_leader(self._journal.term, leader):
+        learner_position = self._learner.snapshot_metadata
+        if (
+            member.has_applied_current_term
+            if learner_position is None
+            else learner_position.term == self._raft_log.term
+        ):
+            for message in self._proposals.for_leader(self._raft_log.term, leader):
                 if leader == self._name:
-                    self._taken.take(self._journal.term, leader, message)
+                    self._accepted.accept(self._raft_log.term, leader, message)
                 else:
                     self.send(leader, message)
         if leader != self._name:
             self._request_read_index()
-        elif self._barriers.has_request(self._clock.monotonic_s()):
+        elif self._barriers.start_request_if_due(self._clock.monotonic_s()):
             number = self._barriers.number
-            has_lease = self._lease.is_wanted(member) and self._all_keep_leases()
+            has_lease = self._lease.prepare_request(member) and self._all_support_leases()
             member.read(
-                lambda index: self._receive_position(
+                lambda index: self._receive_read_index(
                     member, number, index, has_lease=has_lease and index is not None
                 )
             )
@@ -782,31 +799,34 @@ class ReplicatedLog(Log, LinkUser, CatchUpUser):
         leader = self._leader
         if leader == self._name:
             self._wake()
-        elif leader in self._reachable and self._barriers.has_request(self._clock.monotonic_s()):
+        elif leader in self._reachable and self._barriers.start_request_if_due(
+            self._clock.monotonic_s()
+        ):
             assert self._member is not None, "a node that knows the leader must have joined"
             self.send(
-                leader, ReadIndexRequest(self._barriers.number, self._lease.is_wanted(self._member))
+                leader,
+                ReadIndexRequest(self._barriers.number, self._lease.prepare_request(self._member)),
             )
 
-    def _send_position(
+    def _send_read_index(
         self, member: RaftNode, name: str, number: int, index: int | None, *, wants_lease: bool
     ) -> None:
         """Responds to another node's read index request."""
         if not self._divergence.may_read(name):
             index = None
-        may_have_lease = bool(index) and wants_lease and self._all_keep_leases()
+        may_have_lease = bool(index) and wants_lease and self._all_support_leases()
         has_lease = may_have_lease and member.grant_lease(name)
         self.send(name, Position(number, index or 0, has_lease))
 
-    def _receive_position(
+    def _receive_read_index(
         self, member: RaftNode, number: int, index: int | None, *, has_lease: bool
     ) -> None:
         """Handles the response to this node's read index request."""
         if has_lease and number == self._barriers.number:
             self._lease.begin(member)
-        self._barriers.answered(number, index or 0)
+        self._barriers.on_response(number, index or 0)
 
-    def _all_keep_leases(self) -> bool:
+    def _all_support_leases(self) -> bool:
         """Returns whether all other voters run a release that supports read leases."""
         handshakes = [self._handshakes.get(name) for name in self.members - {self._node}]
         return all(handshake is not None and handshake.keeps_leases for handshake in handshakes)
@@ -822,55 +842,58 @@ class ReplicatedLog(Log, LinkUser, CatchUpUser):
         if now_s - self._compared_s < REQUEST_INTERVAL_S:
             return
         self._compared_s = now_s
-        self._links.handshake(sorted(self.members - {self._node}))
-        self._time.judge(self.members)
+        self._links.send_handshakes(sorted(self.members - {self._node}))
+        self._cluster_clock.evaluate(self.members)
         out = {name for name, node in self._nodes.items() if node.is_out}
-        member.is_reluctant = self._time.is_wrong or self._node in out
-        if member.is_leader and member.is_reluctant:
-            deviations = self._time.deviations
-            right = {
+        member.avoids_leadership = self._cluster_clock.is_wrong or self._node in out
+        if member.is_leader and member.avoids_leadership:
+            deviations = self._cluster_clock.deviations
+            with_correct_clock = {
                 name
                 for name in member.members & self._reachable
-                if (known := deviations.get(node_of(name))) is not None and not known.is_wrong
+                if (deviation := deviations.get(node_of(name))) is not None
+                and not deviation.is_wrong
             }
-            healthy = {name for name in right if node_of(name) not in out}
-            member.transfer(healthy or (right if self._time.is_wrong else set()))
+            healthy = {name for name in with_correct_clock if node_of(name) not in out}
+            member.transfer_leadership(
+                healthy or (with_correct_clock if self._cluster_clock.is_wrong else set())
+            )
 
-    def _pass_on_memory(self) -> None:
+    def _broadcast_record_numbers(self) -> None:
         """Broadcasts the latest known Raft log record number of each voter.
 
         Every node needs these numbers to detect a rollback, because a returning voter may first
         contact a peer that has had no recent contact with it.
         """
         now_s = self._clock.monotonic_s()
-        if self._is_memory_news and now_s - self._handshake_s > _PASS_ON_S:
-            self._is_memory_news, self._handshake_s = False, now_s
-            self._links.handshake()
+        if self._has_new_record_numbers and now_s - self._handshake_s > _BROADCAST_INTERVAL_S:
+            self._has_new_record_numbers, self._handshake_s = False, now_s
+            self._links.send_handshakes()
 
     # --- Bootstrap
-    async def _found_in_time(self) -> None:
+    async def _join_or_bootstrap(self) -> None:
         """Joins an existing cluster, or bootstraps a cluster once all nodes are reachable."""
         now_s = self._clock.monotonic_s()
         if now_s - self._handshake_s > _HANDSHAKE_INTERVAL_S:
             self._handshake_s = now_s
-            self._links.handshake()
-        _, own = self.greeting()
+            self._links.send_handshakes()
+        _, local_handshake = self.build_handshake()
         seen = [self._handshakes.get(node_of(name)) for name in self._reachable]
-        handshakes = [own, *(handshake for handshake in seen if handshake is not None)]
+        handshakes = [local_handshake, *(handshake for handshake in seen if handshake is not None)]
         members = next((each.members for each in handshakes if each.members), None)
         if members is not None:
-            self._journal.restart_behind(SnapshotMetadata(0, 0, self._commands.last, members))
+            self._raft_log.reset_to(SnapshotMetadata(0, 0, self._commands.last, members))
         else:
             bootstrap_node, self._problem = choose_bootstrap_node(handshakes, len(self._nodes))
             if bootstrap_node != self._name:
                 return
-            others = sorted(each.name for each in handshakes if each.name != bootstrap_node)
-            voters = sorted([bootstrap_node, *others][: wanted_count(len(handshakes))])
-            self._journal.restart_behind(SnapshotMetadata(1, 0, self._commands.last, tuple(voters)))
+            peers = sorted(each.name for each in handshakes if each.name != bootstrap_node)
+            voters = sorted([bootstrap_node, *peers][: target_voter_count(len(handshakes))])
+            self._raft_log.reset_to(SnapshotMetadata(1, 0, self._commands.last, tuple(voters)))
         self._problem = ""
-        await self._stored.write()
-        self._join(self._journal.first_index)
-        self._links.handshake()
+        await self._storage.write()
+        self._join(self._raft_log.first_index)
+        self._links.send_handshakes()
         _logger.info(
             "this node belongs to a cluster with these nodes: %s", ", ".join(sorted(self._nodes))
         )
@@ -879,45 +902,55 @@ class ReplicatedLog(Log, LinkUser, CatchUpUser):
     def _notify_learners(self, member: RaftNode) -> None:
         """Sends the commit position to the learners, after each change and periodically."""
         names = sorted(self._reachable - member.members)
-        anchor, now_s = self._journal.anchor_at(member.applied), self._clock.monotonic_s()
+        snapshot_metadata, now_s = (
+            self._raft_log.snapshot_metadata_at(member.applied),
+            self._clock.monotonic_s(),
+        )
         hlc = self._commands.last_hlc
-        for name, news in self._learners.news(names, anchor, hlc, now_s).items():
-            self.send(name, news)
+        for name, heartbeat in self._learners.due_heartbeats(
+            names, snapshot_metadata, hlc, now_s
+        ).items():
+            self.send(name, heartbeat)
 
     def _receive_as_learner(
-        self, member: RaftNode, name: str, term: int, leads: LearnerHeartbeat
+        self, member: RaftNode, name: str, term: int, heartbeat: LearnerHeartbeat
     ) -> None:
         """Handles the commit position that the leader sends to a learner."""
-        anchor = leads.anchor
-        if self._name in anchor.members:
+        snapshot_metadata = heartbeat.anchor
+        if self._name in snapshot_metadata.members:
             return  # This node is about to become a voter.
         member.record_leader_contact(name, term)
-        if self._journal.is_bootstrapped and anchor.index <= member.applied:  # A former voter.
-            if self._journal.term_at(anchor.index) not in (None, anchor.term):
-                self._catching_up.complain(
+        if (
+            self._raft_log.is_bootstrapped and snapshot_metadata.index <= member.applied
+        ):  # A former voter.
+            if self._raft_log.term_at(snapshot_metadata.index) not in (
+                None,
+                snapshot_metadata.term,
+            ):
+                self._catch_up.report_problem(
                     "this node's Raft log belongs to another cluster, or predates the recovery "
                     f"of this cluster. To recover, {BACKFILL_ADVICE}"
                 )
                 return
-            if anchor.index < member.applied:
+            if snapshot_metadata.index < member.applied:
                 return
-        self._learner.observe(name, leads)
+        self._learner.observe(name, heartbeat)
 
     async def _apply_streamed(self) -> None:
         """Applies the commands that this learner has received, and fetches any missing commands."""
-        reported = self._learner.take(self._commands.last, self._commands.last_hlc)
-        if reported is None:
+        work = self._learner.take_work(self._commands.last, self._commands.last_hlc)
+        if work is None:
             return
-        if reported.lacks_some:
-            self._fetch(reported.teller)
-        if reported.commands:
-            await self.take_over(reported.commands)
-        if reported.anchor is not None:
-            await self._follow(reported.leader, reported.anchor)
-        elif self._learner.is_compared:
-            self.send(reported.leader, LearnerProgress(self._commands.last))
+        if work.has_gap:
+            self._fetch(work.fetch_from)
+        if work.commands:
+            await self.apply_fetched(work.commands)
+        if work.snapshot_metadata is not None:
+            await self._follow(work.leader, work.snapshot_metadata)
+        elif self._learner.is_history_verified:
+            self.send(work.leader, LearnerProgress(self._commands.last))
 
-    async def _follow(self, name: str, anchor: SnapshotMetadata) -> None:
+    async def _follow(self, name: str, snapshot_metadata: SnapshotMetadata) -> None:
         """Continues as a learner from a position up to which this node has all commands.
 
         A former voter keeps its Raft log until then, because the acknowledged entries may exist
@@ -925,21 +958,26 @@ class ReplicatedLog(Log, LinkUser, CatchUpUser):
         leader's first entry is then sufficient, because that leader has all committed entries
         (§5.4).
         """
-        self._learner.follow(anchor)
-        journal = self._journal
-        if journal.is_bootstrapped and (anchor.term, anchor.index) >= journal.last_position:
+        self._learner.follow(snapshot_metadata)
+        raft_log = self._raft_log
+        if (
+            raft_log.is_bootstrapped
+            and (snapshot_metadata.term, snapshot_metadata.index) >= raft_log.last_position
+        ):
             await self._commands.log.sync()
-            journal.restart_behind(SnapshotMetadata(0, 0, self._commands.last, anchor.members))
+            raft_log.reset_to(
+                SnapshotMetadata(0, 0, self._commands.last, snapshot_metadata.members)
+            )
             self._join(0)
             assert self._member is not None, "this node must have joined the cluster"
-            self._member.record_leader_contact(name, journal.term)
+            self._member.record_leader_contact(name, raft_log.term)
         self.send(name, LearnerProgress(self._commands.last))
 
     # --- Catch-up
     def _fetch(self, name: str) -> None:
         """Requests the missing commands from another node."""
         if name in self._reachable:
-            self._catching_up.request(name)
+            self._catch_up.request(name)
 
     def _query_any_peer(self, member: RaftNode) -> None:
         """Requests the missing commands from a peer that is ahead, trying each peer in turn.
@@ -950,10 +988,10 @@ class ReplicatedLog(Log, LinkUser, CatchUpUser):
         A node with a pending membership change also asks voters that are at the same position.
         Those voters may know that the change is committed, and the election may need the new voter.
         """
-        now_s, (requested_s, count) = self._clock.monotonic_s(), self._asked
+        now_s, (requested_s, count) = self._clock.monotonic_s(), self._last_peer_query
         if now_s - requested_s < _QUERY_ANY_PEER_S:
             return
-        self._asked = now_s, count + 1
+        self._last_peer_query = now_s, count + 1
         handshakes = [self._handshakes.get(node_of(name)) for name in sorted(self._reachable)]
         last = self._commands.last
         ahead = [each.name for each in handshakes if each and each.sequence_number > last]
@@ -966,32 +1004,32 @@ class ReplicatedLog(Log, LinkUser, CatchUpUser):
         if ahead:
             self._fetch(ahead[count % len(ahead)])
 
-    async def _go_on_from(self, member: RaftNode, reached: CatchUpPosition) -> None:
+    async def _resume_from(self, member: RaftNode, reached: CatchUpPosition) -> None:
         """Continues as a voter or a learner from the position that catch-up has reached."""
-        anchor, name = reached
-        if self._name in anchor.members:
-            self._learner.anchor = None
-            if anchor.index > member.applied:
+        snapshot_metadata, name = reached
+        if self._name in snapshot_metadata.members:
+            self._learner.snapshot_metadata = None
+            if snapshot_metadata.index > member.applied:
                 _logger.info(
                     "this node has caught up with the cluster at log position %d",
-                    anchor.sequence_number,
+                    snapshot_metadata.sequence_number,
                 )
-            member.install(anchor)
+            member.install_snapshot(snapshot_metadata)
         else:
-            await self._follow(name, anchor)
+            await self._follow(name, snapshot_metadata)
 
     @override
-    async def overtake_journal(self) -> None:
-        self._journal.overtake(is_so=True)
-        await self._stored.write()
+    async def mark_raft_log_behind(self) -> None:
+        self._raft_log.set_behind_wal(is_behind=True)
+        await self._storage.write()
 
     @override
-    async def take_over(self, entries: list[LogEntry]) -> None:
-        await self.overtake_journal()
-        await self._take_committed(entries, are_in_journal=False)
-        self._learner.is_compared = True
+    async def apply_fetched(self, entries: list[LogEntry]) -> None:
+        await self.mark_raft_log_behind()
+        await self._apply_committed(entries, are_in_raft_log=False)
+        self._learner.is_history_verified = True
 
     @override
-    def applied(self) -> tuple[Journal, int]:
+    def applied_state(self) -> tuple[RaftLog, int]:
         assert self._member is not None
-        return self._journal, self._member.applied
+        return self._raft_log, self._member.applied

@@ -30,7 +30,7 @@ from rucket.store.checkpoints.files import (
     verify_checkpoint,
 )
 from rucket.store.rebuilding import clear_partial_load, clear_rows, load_checkpoint, put_rows
-from rucket.store.wal.repair import begin_log
+from rucket.store.wal.repair import create_empty_log
 from rucket.store.wal.segment_files import segment_names, segment_number_of
 
 if TYPE_CHECKING:
@@ -38,9 +38,9 @@ if TYPE_CHECKING:
     from rucket.ports.index import Index
     from rucket.ports.random import Random
 
-_PIECE_SIZE_BYTES: Final = 2 * 1024 * 1024
+_CHUNK_SIZE_BYTES: Final = 2 * 1024 * 1024
 _NAME: Final = "checkpoint"
-_UNFINISHED: Final = "checkpoint.new"
+_PARTIAL_NAME: Final = "checkpoint.new"
 
 
 class SnapshotFetchedError(RestartRequiredError):
@@ -51,7 +51,7 @@ class SnapshotFetchedError(RestartRequiredError):
 class SnapshotPaths:
     """The directories for the fetched checkpoint, the local checkpoints and the WAL."""
 
-    seed: str
+    snapshot: str
     checkpoints: str
     log: str
 
@@ -62,22 +62,22 @@ def newest_checkpoint(disk: Disk, directory: str) -> int:
     return checkpoints[-1].position if checkpoints else 0
 
 
-def read_checkpoint_piece(disk: Disk, directory: str, question: FetchCheckpoint) -> CheckpointPiece:
+def read_checkpoint_chunk(disk: Disk, directory: str, request: FetchCheckpoint) -> CheckpointPiece:
     """Reads a chunk of a checkpoint for another node. Blocks."""
     for checkpoint in list_checkpoints(disk, directory):
-        if checkpoint.position == question.position:
+        if checkpoint.position == request.position:
             with suppress(FileNotFoundError), closing(disk.open(checkpoint.path)) as file:
-                data = file.read_at(question.offset, _PIECE_SIZE_BYTES)
+                data = file.read_at(request.offset, _CHUNK_SIZE_BYTES)
                 size_bytes = checkpoint.size_bytes
-                return CheckpointPiece(question.position, question.offset, size_bytes, data)
-    return CheckpointPiece(question.position, question.offset, 0, b"")
+                return CheckpointPiece(request.position, request.offset, size_bytes, data)
+    return CheckpointPiece(request.position, request.offset, 0, b"")
 
 
 class IncomingSnapshot:
     """A checkpoint that is being fetched."""
 
-    def __init__(self, disk: Disk, places: SnapshotPaths, position: int) -> None:
-        self._disk, self._places = disk, places
+    def __init__(self, disk: Disk, paths: SnapshotPaths, position: int) -> None:
+        self._disk, self._paths = disk, paths
         self.position = position
         self.offset = 0
         self._file: File | None = None
@@ -88,7 +88,7 @@ class IncomingSnapshot:
             self._file.close()
             self._file = None
 
-    def take(self, piece: CheckpointPiece) -> bool:
+    def write_chunk(self, chunk: CheckpointPiece) -> bool:
         """Stores a chunk, and returns whether the checkpoint is complete. Blocks.
 
         Raises:
@@ -96,15 +96,15 @@ class IncomingSnapshot:
             StorageFullError: The disk is full. The same chunk may be retried.
             DeviceError: The chunk cannot be written.
         """
-        path = posixpath.join(self._places.seed, _UNFINISHED)
+        path = posixpath.join(self._paths.snapshot, _PARTIAL_NAME)
         if self._file is None:
-            self._disk.make_directory(self._places.seed)
+            self._disk.make_directory(self._paths.snapshot)
             with suppress(FileNotFoundError):
                 self._disk.remove(path)
             self._file = self._disk.create(path)
-        self._file.write_at(piece.offset, [piece.data])
-        self.offset = piece.offset + len(piece.data)
-        if self.offset < piece.size_bytes:
+        self._file.write_at(chunk.offset, [chunk.data])
+        self.offset = chunk.offset + len(chunk.data)
+        if self.offset < chunk.size_bytes:
             return False
         self._file.sync_data()
         self.close()
@@ -113,12 +113,12 @@ class IncomingSnapshot:
         except OperatingError:
             self._disk.remove(path)
             raise
-        self._disk.rename(path, posixpath.join(self._places.seed, _NAME))
-        self._disk.sync_directory(self._places.seed)
+        self._disk.rename(path, posixpath.join(self._paths.snapshot, _NAME))
+        self._disk.sync_directory(self._paths.snapshot)
         return True
 
 
-def install_snapshot(disk: Disk, places: SnapshotPaths, index: Index, random: Random) -> int:
+def install_snapshot(disk: Disk, paths: SnapshotPaths, index: Index, random: Random) -> int:
     """Replaces all index rows with a fetched checkpoint, if there is one.
 
     Blocks, and must be called before anything else is opened.
@@ -129,31 +129,31 @@ def install_snapshot(disk: Disk, places: SnapshotPaths, index: Index, random: Ra
     Raises:
         CorruptionError: The checkpoint is corrupt.
     """
-    path = posixpath.join(places.seed, _NAME)
+    path = posixpath.join(paths.snapshot, _NAME)
     is_new = index.read(applied_position)[0] == 0
     if is_new:
         clear_partial_load(index)
     try:
-        seed = describe_checkpoint(disk, path)
+        snapshot = describe_checkpoint(disk, path)
     except FileNotFoundError:
         return 0
     if is_new:
-        load_checkpoint(index, disk, seed, lambda *_: None)
+        load_checkpoint(index, disk, snapshot, lambda *_: None)
     else:
         with index.transaction() as transaction:
             clear_rows(transaction)
             for rows in read_checkpoint(disk, path):
                 put_rows(transaction, rows)
         index.sync()
-    for checkpoint in list_checkpoints(disk, places.checkpoints):
+    for checkpoint in list_checkpoints(disk, paths.checkpoints):
         disk.remove(checkpoint.path)
-    names = segment_names(disk, places.log)
+    names = segment_names(disk, paths.log)
     for name in names:
-        disk.remove(posixpath.join(places.log, name))
-    disk.make_directory(places.log)
-    disk.sync_directory(places.log)
+        disk.remove(posixpath.join(paths.log, name))
+    disk.make_directory(paths.log)
+    disk.sync_directory(paths.log)
     number = max(map(segment_number_of, names), default=0) + 1
-    begin_log(disk, places.log, seed.position + 1, number, random)
+    create_empty_log(disk, paths.log, snapshot.position + 1, number, random)
     disk.remove(path)
-    disk.sync_directory(places.seed)
-    return seed.position
+    disk.sync_directory(paths.snapshot)
+    return snapshot.position

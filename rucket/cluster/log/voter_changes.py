@@ -5,7 +5,7 @@ from __future__ import annotations
 import logging
 from typing import TYPE_CHECKING, Final
 
-from rucket.cluster.log.voters import ADD, HAND_OVER, VoterView, next_change
+from rucket.cluster.log.voters import ADD, TRANSFER_LEADERSHIP, VoterView, next_change
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping
@@ -18,7 +18,7 @@ if TYPE_CHECKING:
     from rucket.model.records import ClusterNode
     from rucket.ports.clock import Clock
 
-_ADJUST_S: Final = 0.1
+_RECONCILE_INTERVAL_S: Final = 0.1
 _READY_COMMANDS_MAX: Final = 1000
 """A node counts as caught up if it is at most this many commands behind the leader. Some lag is
 allowed because new writes keep arriving.
@@ -33,19 +33,19 @@ class VoterReconciler:
     def __init__(self, commands: CommittedCommands, clock: Clock, timing: Timing) -> None:
         self._commands, self._clock, self._timing = commands, clock, timing
         self._started_s = clock.monotonic_s()
-        self._lost_s: dict[str, float] = {}  # When each node became unreachable.
-        self._adjusted_s = 0.0
+        self._disconnected_s: dict[str, float] = {}  # When each node became unreachable.
+        self._reconciled_s = 0.0
         self._unreported: dict[str, str] = {}  # The changes that this node has proposed, by name.
 
-    def found(self, name: str) -> None:
+    def on_connected(self, name: str) -> None:
         """Records that a node has become reachable."""
-        self._lost_s.pop(name, None)
+        self._disconnected_s.pop(name, None)
 
-    def lost(self, name: str) -> None:
+    def on_disconnected(self, name: str) -> None:
         """Records that a node has become unreachable."""
-        self._lost_s[name] = self._clock.monotonic_s()
+        self._disconnected_s[name] = self._clock.monotonic_s()
 
-    def adjust(
+    def reconcile(
         self,
         member: RaftNode,
         reachable: AbstractSet[str],
@@ -61,24 +61,25 @@ class VoterReconciler:
             handshakes: The latest handshake of each node.
         """
         now_s, voters = self._clock.monotonic_s(), member.members
-        if now_s - self._adjusted_s < _ADJUST_S:
+        if now_s - self._reconciled_s < _RECONCILE_INTERVAL_S:
             return
-        self._adjusted_s = now_s
+        self._reconciled_s = now_s
         self._report_completed(member)
         change = next_change(
             VoterView(
-                own=member.name,
+                local_name=member.name,
                 voters=voters,
                 ready=[
                     name
-                    for name, has in learners.items()
-                    if name not in voters and self._has_caught_up(has)
+                    for name, position in learners.items()
+                    if name not in voters and self._has_caught_up(position)
                 ],
-                in_reach=[member.name, *self._reachable_voters(member)],
-                silent=[
+                reachable=[member.name, *self._reachable_voters(member)],
+                unresponsive=[
                     name
                     for name in voters - reachable - {member.name}
-                    if now_s - self._lost_s.get(name, self._started_s) > self._timing.replacement_s
+                    if now_s - self._disconnected_s.get(name, self._started_s)
+                    > self._timing.replacement_s
                 ],
                 names={node: handshake.name for node, handshake in handshakes.items()},
                 nodes=nodes,
@@ -86,12 +87,12 @@ class VoterReconciler:
         )
         if change is None:
             return
-        what, name = change
-        if what == HAND_OVER:
-            member.transfer()
-        elif member.change(what, name):
-            self._unreported[name] = what
-            _logger.info("Proposed to %s voter %s.", "add" if what == ADD else "remove", name)
+        operation, name = change
+        if operation == TRANSFER_LEADERSHIP:
+            member.transfer_leadership()
+        elif member.propose_change(operation, name):
+            self._unreported[name] = operation
+            _logger.info("Proposed to %s voter %s.", "add" if operation == ADD else "remove", name)
 
     def _report_completed(self, member: RaftNode) -> None:
         """Logs each membership change that has taken effect.
@@ -100,13 +101,13 @@ class VoterReconciler:
         """
         if not self._unreported or member.has_pending_change:
             return
-        for name, what in list(self._unreported.items()):
+        for name, operation in list(self._unreported.items()):
             is_voter = name in member.members
-            if what == ADD and is_voter:
-                if not member.confirmed_indexes().get(name):
+            if operation == ADD and is_voter:
+                if not member.responsive_match_indexes().get(name):
                     continue
                 _logger.info("new voter: %s", name)
-            elif what != ADD and not is_voter:
+            elif operation != ADD and not is_voter:
                 _logger.info("no longer a voter: %s", name)
             del self._unreported[name]
 
@@ -115,9 +116,9 @@ class VoterReconciler:
 
     def _reachable_voters(self, member: RaftNode) -> Iterator[str]:
         """Yields the voters that are responding and have caught up with the leader."""
-        journal = member.journal
-        for name, index in member.confirmed_indexes().items():
-            if index >= journal.first_index and self._has_caught_up(
-                journal.sequence_number_at(min(index, member.applied))
+        raft_log = member.raft_log
+        for name, index in member.responsive_match_indexes().items():
+            if index >= raft_log.first_index and self._has_caught_up(
+                raft_log.sequence_number_at(min(index, member.applied))
             ):
                 yield name

@@ -35,7 +35,7 @@ if TYPE_CHECKING:
 VOTER_COUNTS: Final = (5, 3)
 ADD: Final = "add"
 REMOVE: Final = "rem"
-HAND_OVER: Final = "hand over"
+TRANSFER_LEADERSHIP: Final = "hand over"
 
 
 @dataclass(frozen=True, slots=True)
@@ -47,27 +47,27 @@ class VoterView:
     Attributes:
         voters: All voters, including the leader.
         ready: The learners that are reachable and have caught up.
-        in_reach: The voters that are responding and have caught up, including the leader.
-        silent: The voters that have been unreachable for a long time.
+        reachable: The voters that are responding and have caught up, including the leader.
+        unresponsive: The voters that have been unreachable for a long time.
         names: The current consensus name of each node. A node that has lost its Raft log returns
             under a new name.
     """
 
-    own: str
+    local_name: str
     voters: Collection[str]
     ready: Collection[str]
-    in_reach: Collection[str]
-    silent: Collection[str]
+    reachable: Collection[str]
+    unresponsive: Collection[str]
     names: Mapping[str, str]
     nodes: Mapping[str, ClusterNode]
 
 
-def wanted_count(node_count: int) -> int:
+def target_voter_count(node_count: int) -> int:
     """Returns the number of voters for a cluster of the given size."""
     return next((count for count in VOTER_COUNTS if count <= node_count), min(VOTER_COUNTS))
 
 
-def _crowding(names: Iterable[str], nodes: Mapping[str, ClusterNode]) -> list[int]:
+def _imbalance(names: Iterable[str], nodes: Mapping[str, ClusterNode]) -> list[int]:
     """Measures how unevenly voters are spread at each level, starting with the largest domains."""
     paths = [
         failure_domains(nodes[node_of(name)], Rule.REGION_AWARE)
@@ -78,112 +78,118 @@ def _crowding(names: Iterable[str], nodes: Mapping[str, ClusterNode]) -> list[in
     return [sum(count * count for count in Counter(level).values()) for level in levels]
 
 
-def next_change(seen: VoterView) -> tuple[str, str] | None:
+def next_change(view: VoterView) -> tuple[str, str] | None:
     """Returns the next change and the affected node, or None if no change is possible or needed."""
     eligible = {
         name
-        for name, node in seen.nodes.items()
+        for name, node in view.nodes.items()
         if node.state is NodeState.MEMBER and node.may_vote
     }
-    ready = sorted(name for name in seen.ready if node_of(name) in eligible)
+    ready = sorted(name for name in view.ready if node_of(name) in eligible)
     # A node that was added but never started does not count toward the cluster size.
-    present = {node_of(name) for name in (*seen.voters, *ready)}
-    count = wanted_count(len(eligible & present))
+    present = {node_of(name) for name in (*view.voters, *ready)}
+    count = target_voter_count(len(eligible & present))
 
-    def fitness(name: str) -> tuple[bool, bool, bool]:
+    def suitability(name: str) -> tuple[bool, bool, bool]:
         node = node_of(name)
-        successor = seen.names.get(node, name)
-        is_succeeded = successor != name and (successor in ready or successor in seen.voters)
-        return node in eligible, not is_succeeded, name not in seen.silent
+        successor = view.names.get(node, name)
+        is_superseded = successor != name and (successor in ready or successor in view.voters)
+        return node in eligible, not is_superseded, name not in view.unresponsive
 
-    others = sorted((name for name in seen.voters if name != seen.own), reverse=True)
-    unfit = sorted((name for name in others if not all(fitness(name))), key=fitness)
-    is_own_fit = node_of(seen.own) in eligible
-    fit_count = len(others) - len(unfit) + is_own_fit
-    if len(seen.voters) <= count:
+    other_voters = sorted((name for name in view.voters if name != view.local_name), reverse=True)
+    unsuitable = sorted(
+        (name for name in other_voters if not all(suitability(name))), key=suitability
+    )
+    is_leader_suitable = node_of(view.local_name) in eligible
+    suitable_count = len(other_voters) - len(unsuitable) + is_leader_suitable
+    if len(view.voters) <= count:
         if not ready:
             return None
-        if fit_count == count:
-            return _exchange(seen, others, ready)
-        return _promote(seen, unfit, ready)
-    if not is_own_fit and not unfit:
-        return HAND_OVER, seen.own  # A leader never removes itself.
+        if suitable_count == count:
+            return _swap_for_spread(view, other_voters, ready)
+        return _promote(view, unsuitable, ready)
+    if not is_leader_suitable and not unsuitable:
+        return TRANSFER_LEADERSHIP, view.local_name  # A leader never removes itself.
     # Among the suitable voters, remove an unreachable voter first, then a voter in a crowded
     # failure domain, then the last voter by name.
-    fit = sorted(
-        (name for name in others if name not in unfit),
+    suitable = sorted(
+        (name for name in other_voters if name not in unsuitable),
         key=lambda name: (
-            name in seen.in_reach,
-            _crowding(set(seen.voters) - {name, *unfit}, seen.nodes),
+            name in view.reachable,
+            _imbalance(set(view.voters) - {name, *unsuitable}, view.nodes),
         ),
     )
-    for name in (*unfit, *(fit if fit_count > count else ())):
-        if _can_do_without(seen, name):
+    for name in (*unsuitable, *(suitable if suitable_count > count else ())):
+        if _is_safe_to_remove(view, name):
             return REMOVE, name
     return None
 
 
-def _promote(seen: VoterView, unfit: Sequence[str], ready: Sequence[str]) -> tuple[str, str] | None:
+def _promote(
+    view: VoterView, unsuitable: Sequence[str], ready: Sequence[str]
+) -> tuple[str, str] | None:
     """Returns the next membership change that is needed to promote a learner, or None."""
-    lost = _lost_voters(seen, unfit)
+    lost = _lost_voters(view, unsuitable)
     for name in lost:
-        if _can_do_without(seen, name):
+        if _is_safe_to_remove(view, name):
             return REMOVE, name
-    if any(name not in seen.in_reach for name in lost):
+    if any(name not in view.reachable for name in lost):
         return None  # The other voters have yet to respond.
-    voting = {node_of(name) for name in seen.voters}
-    stay = set(seen.voters) - set(unfit)
+    voting = {node_of(name) for name in view.voters}
+    staying = set(view.voters) - set(unsuitable)
 
-    def merit(name: str) -> tuple[bool, list[int], str]:
-        return node_of(name) not in voting, _crowding({*stay, name}, seen.nodes), name
+    def priority(name: str) -> tuple[bool, list[int], str]:
+        return node_of(name) not in voting, _imbalance({*staying, name}, view.nodes), name
 
-    return ADD, min(ready, key=merit)
+    return ADD, min(ready, key=priority)
 
 
-def _can_do_without(seen: VoterView, name: str) -> bool:
+def _is_safe_to_remove(view: VoterView, name: str) -> bool:
     """Returns whether a majority would still be reachable after removing the given voter."""
-    left = set(seen.voters) - {name}
-    return len(left.intersection(seen.in_reach)) * 2 > len(left)
+    remaining = set(view.voters) - {name}
+    return len(remaining.intersection(view.reachable)) * 2 > len(remaining)
 
 
-def _lost_voters(seen: VoterView, unfit: Sequence[str]) -> list[str]:
+def _lost_voters(view: VoterView, unsuitable: Sequence[str]) -> list[str]:
     """Returns the voters that are not expected to vote again.
 
     The result is empty if there are fewer than three voters, so that two voters always remain.
     """
 
     def is_lost(name: str) -> bool:
-        node = seen.nodes.get(node_of(name))
-        is_replaced = seen.names.get(node_of(name), name) != name
-        return node is None or node.state is NodeState.GONE or is_replaced or name in seen.silent
+        node = view.nodes.get(node_of(name))
+        is_replaced = view.names.get(node_of(name), name) != name
+        return (
+            node is None or node.state is NodeState.GONE or is_replaced or name in view.unresponsive
+        )
 
-    return [] if len(seen.voters) < min(VOTER_COUNTS) else list(filter(is_lost, unfit))
+    return [] if len(view.voters) < min(VOTER_COUNTS) else list(filter(is_lost, unsuitable))
 
 
-def _exchange(
-    seen: VoterView, others: Sequence[str], ready: Sequence[str]
+def _swap_for_spread(
+    view: VoterView, other_voters: Sequence[str], ready: Sequence[str]
 ) -> tuple[str, str] | None:
     """Returns a change that promotes a learner to spread the voters better over failure domains.
 
     The next change removes the voter that the learner replaces. Returns None if no swap would
     improve the spread.
     """
-    voters = set(seen.voters)
-    exchanges = [
-        (_crowding({*voters - {name}, successor}, seen.nodes), successor)
-        for name in others
+    voters = set(view.voters)
+    swaps = [
+        (_imbalance({*voters - {name}, successor}, view.nodes), successor)
+        for name in other_voters
         for successor in ready
     ]
-    crowding, successor = min(exchanges, default=([], ""))
-    return (ADD, successor) if successor and crowding < _crowding(voters, seen.nodes) else None
+    imbalance, successor = min(swaps, default=([], ""))
+    return (ADD, successor) if successor and imbalance < _imbalance(voters, view.nodes) else None
 
 
-def _how_to_regain_quorum(voters: AbstractSet[str], here: AbstractSet[str]) -> str:
-    absent, running = set(map(node_of, voters - here)), set(map(node_of, here))
+def _quorum_recovery_advice(voters: AbstractSet[str], available: AbstractSet[str]) -> str:
+    absent, running = set(map(node_of, voters - available)), set(map(node_of, available))
     advice = ""
-    if emptied := sorted((absent & running) - set(map(node_of, voters & here))):
+    if wiped := sorted((absent & running) - set(map(node_of, voters & available))):
         advice += (
-            f". {' and '.join(emptied)} came back without the Raft log and cannot vote until a "
+            f". {' and '.join(wiped)} came back without the Raft log and cannot vote until a "
             "leader has promoted the node again"
         )
     if down := sorted(absent - running):
@@ -191,33 +197,33 @@ def _how_to_regain_quorum(voters: AbstractSet[str], here: AbstractSet[str]) -> s
     return f"{advice}. See “When a majority is lost for good” in disaster-recovery.md"
 
 
-def majority_lost(
-    own: str,
+def majority_lost_error(
+    local_name: str,
     reachable: Collection[str],
     voters: AbstractSet[str],
     nodes: AbstractSet[str],
-    trouble: str,
+    problem: str,
     *,
     is_bootstrapped: bool,
 ) -> MajorityLostError:
     """Returns the error that explains why the cluster has no leader.
 
     Args:
-        own: This node's consensus name.
+        local_name: This node's consensus name.
         voters: The consensus names of all voters, or an empty set if they are unknown.
-        trouble: A known problem that keeps this node from making progress.
+        problem: A known problem that keeps this node from making progress.
     """
-    here = {*reachable, own}
+    available = {*reachable, local_name}
     if not voters:
-        voters, here = nodes, set(map(node_of, here))
-    count = len(voters & here)
+        voters, available = nodes, set(map(node_of, available))
+    count = len(voters & available)
     needed = f"{len(voters) // 2 + 1} needed"
     if count > len(voters) // 2:
         needed = "but they have not elected a leader yet"
     elif is_bootstrapped:
-        needed += _how_to_regain_quorum(voters, here)
+        needed += _quorum_recovery_advice(voters, available)
     if not is_bootstrapped:
-        missing = ", ".join(sorted(nodes - set(map(node_of, here)))) or node_of(own)
+        missing = ", ".join(sorted(nodes - set(map(node_of, available)))) or node_of(local_name)
         needed = f"but forming a new cluster requires all nodes. See the logs of {missing}"
-    reason = trouble or f"{count} of {len(voters)} voters can be reached, {needed}"
+    reason = problem or f"{count} of {len(voters)} voters can be reached, {needed}"
     return MajorityLostError(f"the cluster has no leader: {reason}")

@@ -20,7 +20,7 @@ from rucket.ports.index import Table
 from rucket.service.commits import new_commit_id
 from rucket.state.cluster_version import cluster_version
 from rucket.state.commands import ChangeClusterNode, DeclarePlacement
-from rucket.state.rows import MOVING_PAUSED, agreed_placement, cluster_nodes
+from rucket.state.rows import REBALANCE_PAUSED, agreed_placement, cluster_nodes
 from rucket.state.rules.cluster_rules import JOINING_VERSION
 
 if TYPE_CHECKING:
@@ -36,10 +36,10 @@ if TYPE_CHECKING:
 
 POLL_INTERVAL_S: Final = 1.0
 
-_NESTED_FROM_VERSION: Final = 3
+_HOST_DOMAINS_VERSION: Final = 3
 """From this cluster version on, all nodes support host failure domains and agree on placement."""
 
-UNKNOWN_S_MAX: Final = 60.0
+JOIN_WARNING_DELAY_S: Final = 60.0
 """All configured nodes normally join a new cluster within this time."""
 
 _logger = logging.getLogger(__name__)
@@ -55,7 +55,7 @@ def all_nodes(index: IndexReader, cluster: ClusterSettings) -> list[ClusterNode]
     return sorted(rows.values(), key=lambda node: node.name)
 
 
-def present_nodes(
+def current_nodes(
     index: IndexReader, cluster: ClusterSettings, voters: Collection[str] = ()
 ) -> list[ClusterNode]:
     """Returns the current nodes, including removed nodes that are still voters, because a majority
@@ -64,11 +64,11 @@ def present_nodes(
     return [
         node
         for node in all_nodes(index, cluster)
-        if (node.state is not NodeState.GONE or node.name in voters) and _has_place(node)
+        if (node.state is not NodeState.GONE or node.name in voters) and _has_address(node)
     ]
 
 
-def _has_place(node: ClusterNode) -> bool:
+def _has_address(node: ClusterNode) -> bool:
     try:
         parse_member_address(node.address)
     except ValueError:
@@ -80,13 +80,13 @@ class KnownCluster(NamedTuple):
     """This node's knowledge of the cluster.
 
     Attributes:
-        nodes: the result of `present_nodes`.
+        nodes: the result of `current_nodes`.
         policy: the placement policy that the nodes agreed on, or None if they have not agreed yet.
         version: the active cluster version.
     """
 
     nodes: Sequence[ClusterNode]
-    is_moving: bool
+    is_rebalancing_enabled: bool
     policy: Policy | None
     version: int
 
@@ -94,12 +94,12 @@ class KnownCluster(NamedTuple):
 def read_cluster(
     index: IndexReader, cluster: ClusterSettings, voters: Collection[str] = ()
 ) -> KnownCluster:
-    """Reads the current cluster state from the index. See `present_nodes` for `voters`."""
-    nodes = present_nodes(index, cluster, voters)
+    """Reads the current cluster state from the index. See `current_nodes` for `voters`."""
+    nodes = current_nodes(index, cluster, voters)
     with index.snapshot() as snapshot:
-        is_moving = snapshot.get(Table.META, MOVING_PAUSED) is None
+        is_rebalancing_enabled = snapshot.get(Table.META, REBALANCE_PAUSED) is None
         policy = agreed_policy(agreed_placement(snapshot).choice)
-        return KnownCluster(nodes, is_moving, policy, cluster_version(snapshot))
+        return KnownCluster(nodes, is_rebalancing_enabled, policy, cluster_version(snapshot))
 
 
 async def follow_nodes(
@@ -109,7 +109,7 @@ async def follow_nodes(
     update: Callable[[KnownCluster], None],
     voters: Callable[[], Collection[str]] = tuple,
 ) -> NoReturn:
-    """Periodically passes the cluster state to `update`. See `present_nodes` for `voters`."""
+    """Periodically passes the cluster state to `update`. See `current_nodes` for `voters`."""
     while True:
         try:
             update(read_cluster(index, cluster, voters()))
@@ -119,10 +119,10 @@ async def follow_nodes(
 
 
 async def publish_node_settings(
-    gateway: ServiceContext,
+    context: ServiceContext,
     index: IndexReader,
     cluster: ClusterSettings,
-    excess: SurplusReplicaRemover,
+    surplus_remover: SurplusReplicaRemover,
 ) -> NoReturn:
     """Keeps this node's row in the index consistent with its configuration.
 
@@ -139,49 +139,52 @@ async def publish_node_settings(
                 version, placement = cluster_version(snapshot), agreed_placement(snapshot)
             address = str(cluster.members[name])  # discovery may have updated the address
             location = cluster.location
-            if version < _NESTED_FROM_VERSION:  # older nodes cannot parse the host level
+            if version < _HOST_DOMAINS_VERSION:  # older nodes cannot parse the host level
                 location = without_host(location)
-            wanted = ChangeClusterNode(b"", name, address, location, cluster.weight)
+            desired = ChangeClusterNode(b"", name, address, location, cluster.weight)
             if name in nodes and started_s is None:
-                started_s = gateway.clock.monotonic_s()
-            elif started_s is not None and gateway.clock.monotonic_s() - started_s > UNKNOWN_S_MAX:
+                started_s = context.clock.monotonic_s()
+            elif (
+                started_s is not None
+                and context.clock.monotonic_s() - started_s > JOIN_WARNING_DELAY_S
+            ):
                 started_s = math.inf  # warn only once
-                _warn_of_unknown(cluster.members.keys() - nodes.keys())
-            known = nodes.get(name)
-            is_leaving = known is not None and known.state is NodeState.LEAVING
-            is_free = (
-                is_leaving and excess.has_nothing_left and not await _is_needed(gateway, index)
+                _warn_of_unjoined_nodes(cluster.members.keys() - nodes.keys())
+            recorded = nodes.get(name)
+            is_leaving = recorded is not None and recorded.state is NodeState.LEAVING
+            can_leave = (
+                is_leaving and surplus_remover.is_drained and not await _is_needed(context, index)
             )
-            says_joined = version >= JOINING_VERSION
-            change: ChangeClusterNode | DeclarePlacement | None = _change(
-                wanted, known, is_free=is_free, says_joined=says_joined
+            supports_joined_flag = version >= JOINING_VERSION
+            change: ChangeClusterNode | DeclarePlacement | None = _node_change(
+                desired, recorded, can_leave=can_leave, supports_joined_flag=supports_joined_flag
             )
-            if change is None and version >= _NESTED_FROM_VERSION:
-                change = _declaration(choice, nodes[name], placement)
+            if change is None and version >= _HOST_DOMAINS_VERSION:
+                change = _placement_declaration(choice, nodes[name], placement)
             if placement.choice != reported:
                 reported = placement.choice
-                _warn_of_other_placement(choice, reported)
+                _warn_of_placement_mismatch(choice, reported)
             if change is not None:
-                commit_id = new_commit_id(gateway)
-                await gateway.commits.commit(msgspec.structs.replace(change, commit_id=commit_id))
+                commit_id = new_commit_id(context)
+                await context.commits.commit(msgspec.structs.replace(change, commit_id=commit_id))
         except OperatingError as error:
             _logger.debug(
                 "cannot announce this node's address and settings to the cluster at the moment: %s",
                 error,
             )
-        await gateway.tasks.sleep(POLL_INTERVAL_S)
+        await context.tasks.sleep(POLL_INTERVAL_S)
 
 
-def _declaration(
-    choice: PlacementChoice, known: ClusterNode, placement: AgreedPlacement
+def _placement_declaration(
+    choice: PlacementChoice, recorded: ClusterNode, placement: AgreedPlacement
 ) -> DeclarePlacement | None:
-    is_known = placement.by_node.get(known.name) == choice
-    if is_known or known.state is not NodeState.MEMBER:
+    is_known = placement.by_node.get(recorded.name) == choice
+    if is_known or recorded.state is not NodeState.MEMBER:
         return None
-    return DeclarePlacement(b"", known.name, choice)
+    return DeclarePlacement(b"", recorded.name, choice)
 
 
-def _warn_of_other_placement(choice: PlacementChoice, agreed: PlacementChoice | None) -> None:
+def _warn_of_placement_mismatch(choice: PlacementChoice, agreed: PlacementChoice | None) -> None:
     if agreed not in {None, choice}:
         _logger.warning(
             "this node is configured with the placement %s, but the cluster uses %s. To apply "
@@ -191,23 +194,27 @@ def _warn_of_other_placement(choice: PlacementChoice, agreed: PlacementChoice | 
         )
 
 
-async def _is_needed(gateway: ServiceContext, index: IndexReader) -> bool:
+async def _is_needed(context: ServiceContext, index: IndexReader) -> bool:
     """Whether this node must stay in the cluster, because it is still a voter or is not leaving.
 
     A node that rejoins under its old name replays the log records of its earlier removal, so it can
     wrongly appear to be leaving.
     """
-    if gateway.cluster is None:
+    if context.cluster is None:
         return False
-    await gateway.cluster.read_barrier()
-    view = await gateway.cluster.view()
-    own = next((each for each in view.members if each.name == view.node), None)
+    await context.cluster.read_barrier()
+    view = await context.cluster.view()
+    local_member = next((each for each in view.members if each.name == view.node), None)
     with index.snapshot() as snapshot:
         states = {node.name: node.state for node in cluster_nodes(snapshot)}
-    return own is None or own.is_voter or states.get(view.node) is not NodeState.LEAVING
+    return (
+        local_member is None
+        or local_member.is_voter
+        or states.get(view.node) is not NodeState.LEAVING
+    )
 
 
-def _warn_of_unknown(names: Collection[str]) -> None:
+def _warn_of_unjoined_nodes(names: Collection[str]) -> None:
     for name in sorted(names):
         _logger.warning(
             "cluster.peers lists %s, but that node has never joined the cluster: start it, or "
@@ -216,20 +223,24 @@ def _warn_of_unknown(names: Collection[str]) -> None:
         )
 
 
-def _change(
-    wanted: ChangeClusterNode, known: ClusterNode | None, *, is_free: bool, says_joined: bool
+def _node_change(
+    desired: ChangeClusterNode,
+    recorded: ClusterNode | None,
+    *,
+    can_leave: bool,
+    supports_joined_flag: bool,
 ) -> ChangeClusterNode | None:
-    if known is None:
-        return wanted
-    if known.state is NodeState.GONE:
+    if recorded is None:
+        return desired
+    if recorded.state is NodeState.GONE:
         return None
-    if is_free:
+    if can_leave:
         _logger.warning(
             "this node has left the cluster and its data is on other nodes: you can now shut it "
             "down permanently"
         )
-        return ChangeClusterNode(b"", known.name, state=NodeState.GONE)
-    described = known.address, known.location, known.weight
-    is_said = known.has_joined or not says_joined
-    is_same = described == (wanted.address, wanted.location, wanted.weight)
-    return None if is_same and is_said else wanted
+        return ChangeClusterNode(b"", recorded.name, state=NodeState.GONE)
+    recorded_settings = recorded.address, recorded.location, recorded.weight
+    is_join_recorded = recorded.has_joined or not supports_joined_flag
+    is_same = recorded_settings == (desired.address, desired.location, desired.weight)
+    return None if is_same and is_join_recorded else desired

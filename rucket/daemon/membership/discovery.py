@@ -5,7 +5,7 @@
     first start   poll every second until the expected number of nodes is found, and write
                   state/members.json once all startup checks have passed
     later starts  read state/members.json and refresh the addresses with a single query
-    at run time   poll every `RECHECK_S` and write changed addresses to state/members.json
+    at run time   poll every `RECHECK_INTERVAL_S` and write changed addresses to state/members.json
 
 Discovery never changes the set of nodes, because a DNS mistake could otherwise cost the cluster its
 quorum. It does update addresses, including those of nodes that were added later. This is safe
@@ -34,7 +34,7 @@ from rucket.model.errors import (
     OperatingError,
 )
 from rucket.model.records import NodeState
-from rucket.net.ec2_members import Ec2Members
+from rucket.net.ec2_members import Ec2MemberFinder
 from rucket.observe.log import get_logger
 from rucket.state.rows import cluster_nodes
 
@@ -48,9 +48,9 @@ if TYPE_CHECKING:
     from rucket.ports.tasks import Tasks
 
 POLL_INTERVAL_S: Final = 1.0
-RECHECK_S: Final = 10.0
+RECHECK_INTERVAL_S: Final = 10.0
 
-Members = dict[str, BindAddress]
+MemberAddresses = dict[str, BindAddress]
 
 _log = get_logger(__name__)
 
@@ -61,38 +61,38 @@ class DiscoveredCluster(ClusterSettings):
     """
 
     _register: MemberRegistry | None = PrivateAttr(None)
-    _last: Members = PrivateAttr(default_factory=dict)
+    _last: MemberAddresses = PrivateAttr(default_factory=dict)
     _asked: ClusterSettings | None = PrivateAttr(None)
 
     @classmethod
     def of(
-        cls, asked: ClusterSettings, members: Members, register: MemberRegistry
+        cls, configured: ClusterSettings, members: MemberAddresses, registry: MemberRegistry
     ) -> DiscoveredCluster:
         """Returns a copy of the configured settings with the discovered nodes filled in.
 
         Raises:
             ConfigurationError: the nodes are not a valid cluster or do not include this server.
         """
-        own = _own_name(asked.node_id, members)
-        reported = {
+        local_name = _local_node_name(configured.node_id, members)
+        overrides = {
             "discover": "",
-            "node_id": own,
+            "node_id": local_name,
             "peers": tuple(f"{name}={address}" for name, address in sorted(members.items())),
-            "bind": asked.bind or str(_place_to_listen(members[own])),
+            "bind": configured.bind or str(_listen_address(members[local_name])),
         }
         try:
-            found = cls(**{**dict(asked), **reported})
+            found = cls(**{**dict(configured), **overrides})
         except ValidationError as error:
             reason = "; ".join(details["msg"] for details in error.errors(include_url=False))
             raise ConfigurationError(
                 f"the nodes found by cluster.discover are not a valid cluster: {reason}"
             ) from None
-        found._register, found._last, found._asked = register, members, asked
+        found._register, found._last, found._asked = registry, members, configured
         return found
 
     @property
     @override
-    def members(self) -> Members:
+    def members(self) -> MemberAddresses:
         if self._register is None:
             return super().members  # during validation
         # If the registry is unreadable, keep the last known addresses.
@@ -100,7 +100,7 @@ class DiscoveredCluster(ClusterSettings):
             self._last = self._register.read() or self._last
         return self._last
 
-    def write_down(self) -> None:
+    def persist_members(self) -> None:
         """On the first start, durably records the discovered nodes for later starts.
 
         Raises:
@@ -134,10 +134,10 @@ def with_members(settings: Settings, clock: Clock, sleep: Callable[[float], None
     requested = settings.cluster
     if not requested.discover:
         return settings
-    register = MemberRegistry(OsDisk(), settings.storage.directory.members)
+    registry = MemberRegistry(OsDisk(), settings.storage.directory.members)
     finder = build_finder(requested)
     try:
-        is_first_start = not register.read()
+        is_first_start = not registry.read()
     except CorruptionError as error:
         raise DataDirectoryError(
             f"{error}. Remove that file to discover the nodes again, as on the first start"
@@ -147,14 +147,14 @@ def with_members(settings: Settings, clock: Clock, sleep: Callable[[float], None
             finder, requested.expect_nodes, requested.discover_timeout_s, clock, sleep
         )
     else:
-        members = MemberWatch(finder, register).check()
+        members = MemberWatch(finder, registry).check()
         if len(members) != requested.expect_nodes:
             _log.warning(
                 "cluster.expect_nodes is ignored, because it applies only to the first start of "
                 "a cluster",
                 members=sorted(members),
             )
-    cluster = DiscoveredCluster.of(requested, members, register)
+    cluster = DiscoveredCluster.of(requested, members, registry)
     _log.info(
         "discovered the cluster's nodes",
         node=cluster.node_id,
@@ -171,7 +171,7 @@ def write_members(settings: Settings) -> None:
         OperatingError: the node registry cannot be read or written.
     """
     if isinstance(settings.cluster, DiscoveredCluster):
-        settings.cluster.write_down()
+        settings.cluster.persist_members()
 
 
 def build_finder(cluster: ClusterSettings) -> MemberFinder:
@@ -182,7 +182,7 @@ def build_finder(cluster: ClusterSettings) -> MemberFinder:
     """
     source = parse_source(cluster.discover)
     if isinstance(source, Ec2Source):
-        return Ec2Members(cluster.ec2.question(source.tag, source.value))
+        return Ec2MemberFinder(cluster.ec2.build_query(source.tag, source.value))
     # Import lazily, so that the DNS library does not take up memory in every process.
     module = importlib.import_module("rucket.net.dns_members")
     server = cluster.dns_server_address
@@ -198,7 +198,7 @@ def await_members(
     timeout_s: float,
     clock: Clock,
     sleep: Callable[[float], None],
-) -> Members:
+) -> MemberAddresses:
     """Polls until two consecutive queries return the same nodes in the expected number. Returns the
     nodes in sorted order.
 
@@ -206,19 +206,19 @@ def await_members(
         OperatingError: the timeout expired.
     """
     deadline_s = clock.monotonic_s() + timeout_s
-    before: Members = {}
+    previous: MemberAddresses = {}
     reported: object = None
     while True:
-        members, troubles = _poll(finder)
-        if len(members) == expected and members == before:
+        members, problems = _poll(finder)
+        if len(members) == expected and members == previous:
             return members
-        before = members
-        if reported != (reported := (sorted(members), troubles)):
+        previous = members
+        if reported != (reported := (sorted(members), problems)):
             _log.info(
                 "looking for the nodes of the cluster",
                 found=sorted(members),
                 missing=max(0, expected - len(members)),
-                **({"trouble": "; ".join(troubles)} if troubles else {}),
+                **({"trouble": "; ".join(problems)} if problems else {}),
             )
         if clock.monotonic_s() >= deadline_s:
             found = f"found {len(members)} ({', '.join(members) or 'none'})"
@@ -228,7 +228,7 @@ def await_members(
                     "cluster.expect_nodes"
                 )
             else:
-                reason = "; ".join(troubles) or "start the missing nodes and check their logs"
+                reason = "; ".join(problems) or "start the missing nodes and check their logs"
             raise OperatingError(
                 f"cluster.discover expected {expected} nodes but {found} within {timeout_s:g} s: "
                 f"{reason}"
@@ -239,12 +239,12 @@ def await_members(
 class MemberWatch:
     """Compares the advertised node addresses with the recorded addresses."""
 
-    def __init__(self, finder: MemberFinder, register: MemberRegistry) -> None:
+    def __init__(self, finder: MemberFinder, registry: MemberRegistry) -> None:
         self._finder = finder
-        self._register = register
-        self._strangers: list[str] = []
+        self._registry = registry
+        self._unknown_nodes: list[str] = []
 
-    def check(self, added: Collection[str] = ()) -> Members:
+    def check(self, added: Collection[str] = ()) -> MemberAddresses:
         """Returns the nodes with their current addresses, and records any changes. Blocks.
 
         Args:
@@ -254,19 +254,19 @@ class MemberWatch:
         Raises:
             OperatingError: the node registry cannot be read or written.
         """
-        known = self._register.read()
-        found, troubles = _poll(self._finder)
-        if troubles:
-            _log.debug("discovery has not found all nodes yet", trouble="; ".join(troubles))
-        strangers = sorted(found.keys() - known.keys() - set(added))
-        if strangers and strangers != self._strangers:
+        known = self._registry.read()
+        found, problems = _poll(self._finder)
+        if problems:
+            _log.debug("discovery has not found all nodes yet", trouble="; ".join(problems))
+        unknown_nodes = sorted(found.keys() - known.keys() - set(added))
+        if unknown_nodes and unknown_nodes != self._unknown_nodes:
             _log.warning(
                 "ignoring discovered nodes that do not belong to the cluster",
-                others=strangers,
+                others=unknown_nodes,
                 members=sorted(known),
                 missing=sorted(known.keys() - found.keys()),
             )
-        self._strangers = strangers
+        self._unknown_nodes = unknown_nodes
         free_slots = NODE_COUNT_MAX - len(known)
         names = {
             *known,
@@ -283,7 +283,7 @@ class MemberWatch:
                 )
         if moved:
             known |= moved
-            self._register.write(known)
+            self._registry.write(known)
         return known
 
 
@@ -297,26 +297,26 @@ async def follow_members(tasks: Tasks, watch: MemberWatch, index: IndexReader) -
             await tasks.run_blocking(watch.check, added)
         except OperatingError as error:
             _log.warning("cannot look up the addresses of the nodes", reason=str(error))
-        await tasks.sleep(RECHECK_S)
+        await tasks.sleep(RECHECK_INTERVAL_S)
 
 
-def _poll(finder: MemberFinder) -> tuple[Members, list[str]]:
+def _poll(finder: MemberFinder) -> tuple[MemberAddresses, list[str]]:
     """Returns the valid advertised nodes in sorted order, and messages about invalid entries."""
     found = finder.find()
-    members: Members = {}
-    troubles = list(found.troubles)
+    members: MemberAddresses = {}
+    problems = list(found.problems)
     for name, (host, port) in sorted(found.members.items()):
         address = BindAddress(host, port)
         try:
             check_member(name, str(address))
         except ValueError as error:
-            troubles.append(str(error))
+            problems.append(str(error))
         else:
             members[name] = address
-    return members, troubles
+    return members, problems
 
 
-def _own_name(node_id: str, members: Members) -> str:
+def _local_node_name(node_id: str, members: MemberAddresses) -> str:
     """Determines this server's node name. Uses `node_id` if it is set. Otherwise tries the host
     name, and then the node whose address belongs to this machine.
 
@@ -324,8 +324,14 @@ def _own_name(node_id: str, members: Members) -> str:
         ConfigurationError: no discovered node matches.
     """
     host_name = socket.gethostname().partition(".")[0].lower()
-    here = [] if node_id else [name for name, each in members.items() if _is_here(each.host)]
-    for name in (node_id, *([] if node_id else [host_name]), *(here if len(here) == 1 else [])):
+    local_names = (
+        [] if node_id else [name for name, each in members.items() if _is_local_address(each.host)]
+    )
+    for name in (
+        node_id,
+        *([] if node_id else [host_name]),
+        *(local_names if len(local_names) == 1 else []),
+    ):
         if name in members:
             return name
     raise ConfigurationError(
@@ -334,7 +340,7 @@ def _own_name(node_id: str, members: Members) -> str:
     )
 
 
-def _is_here(host: str) -> bool:
+def _is_local_address(host: str) -> bool:
     """Whether an IP address belongs to this machine. Sends no packets."""
     family = socket.AF_INET6 if ":" in host else socket.AF_INET
     with socket.socket(family, socket.SOCK_DGRAM) as probe:
@@ -345,8 +351,8 @@ def _is_here(host: str) -> bool:
     return True
 
 
-def _place_to_listen(own: BindAddress) -> BindAddress:
+def _listen_address(local_address: BindAddress) -> BindAddress:
     """Returns the node's own address, or the wildcard address if that address is not local."""
-    if _is_here(own.host):
-        return own
-    return BindAddress("::" if ":" in own.host else "0.0.0.0", own.port)  # noqa: S104 - see above
+    if _is_local_address(local_address.host):
+        return local_address
+    return BindAddress("::" if ":" in local_address.host else "0.0.0.0", local_address.port)  # noqa: S104 - see above

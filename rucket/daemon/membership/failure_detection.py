@@ -34,105 +34,107 @@ POLL_INTERVAL_S: Final = 1.0
 _logger = logging.getLogger(__name__)
 
 
-class OwnState(NamedTuple):
+class LocalState(NamedTuple):
     """The local state that is needed to decide whether to mark a node as out.
 
     Attributes:
-        room: returns the used and total space of the node's devices. Blocks.
+        disk_usage: returns the used and total space of the node's devices. Blocks.
         has_storage: returns whether any of the node's devices accepts blobs. Blocks.
         observer: publishes this node's view, so that the leader can request it.
     """
 
-    room: Callable[[], DiskUsage]
+    disk_usage: Callable[[], DiskUsage]
     has_storage: Callable[[], bool]
     observer: RepairMetrics
 
 
 async def mark_nodes_out(
-    gateway: ServiceContext,
+    context: ServiceContext,
     index: IndexReader,
     members: Members,
-    absences: DownNodeTracker,
-    own: OwnState,
+    down_nodes: DownNodeTracker,
+    local: LocalState,
 ) -> NoReturn:
     """Monitors the other nodes. While this node is the leader, it also marks unreachable nodes as
     out, and marks them as in again when they return.
     """
-    assert gateway.cluster is not None, "failure detection runs only in a cluster"
+    assert context.cluster is not None, "failure detection runs only in a cluster"
     while True:
         try:
-            await _watch(gateway, index, members, absences, own, await gateway.cluster.view())
+            await _check_nodes(
+                context, index, members, down_nodes, local, await context.cluster.view()
+            )
         except OperatingError as error:
             _logger.debug(
                 "cannot mark unreachable nodes as out of service at the moment: %s", error
             )
-        await gateway.tasks.sleep(POLL_INTERVAL_S)
+        await context.tasks.sleep(POLL_INTERVAL_S)
 
 
-async def _watch(
-    gateway: ServiceContext,
+async def _check_nodes(
+    context: ServiceContext,
     index: IndexReader,
     members: Members,
-    absences: DownNodeTracker,
-    own: OwnState,
+    down_nodes: DownNodeTracker,
+    local: LocalState,
     view: ClusterView,
 ) -> None:
-    run_blocking, is_leader = gateway.tasks.run_blocking, view.leader == view.node
+    run_blocking, is_leader = context.tasks.run_blocking, view.leader == view.node
     unreachable = {member.name for member in view.members if member.role == UNREACHABLE}
-    down = unreachable | {member.name for member in members.others if member.is_unreachable}
-    has_storage = await run_blocking(own.has_storage)
-    await run_blocking(partial(own.observer.observed, down, has_storage=has_storage))
+    down = unreachable | {member.name for member in members.peers if member.is_unreachable}
+    has_storage = await run_blocking(local.has_storage)
+    await run_blocking(partial(local.observer.observed, down, has_storage=has_storage))
     if not view.leader:
-        absences.forget()
+        down_nodes.reset()
         return
-    reports = await run_blocking(_reports, members) if is_leader else {}
+    reports = await run_blocking(_fetch_reports, members) if is_leader else {}
     # A node without a usable device responds, but other nodes must take over its blobs.
     diskless = {name for name, report in reports.items() if report and not report.has_storage}
     if not has_storage:
         diskless.add(view.node)
-    now_s, now_ms = gateway.clock.monotonic_s(), gateway.clock.wall_ms()
+    now_s, now_ms = context.clock.monotonic_s(), context.clock.wall_ms()
     with index.snapshot() as snapshot:
         nodes = cluster_nodes(snapshot)
-        knows_absence = cluster_version(snapshot) >= ABSENCE_VERSION
-    absences.see(down | diskless, now_s)
-    absences.defer_awaited(nodes, now_s, now_ms)
-    if not (is_leader and knows_absence and absences.concern(nodes, now_s)):
+        supports_absence = cluster_version(snapshot) >= ABSENCE_VERSION
+    down_nodes.update(down | diskless, now_s)
+    down_nodes.extend_grace_periods(nodes, now_s, now_ms)
+    if not (is_leader and supports_absence and down_nodes.needs_attention(nodes, now_s)):
         return
-    voices = {member.name for member in view.members} - unreachable
-    change = absences.next_change(
+    reporters = {member.name for member in view.members} - unreachable
+    change = down_nodes.next_change(
         nodes,
-        members.map.policy.copy_count,
-        await run_blocking(_fill, members, own.room),
+        members.map.policy.replica_count,
+        await run_blocking(_fill_ratio, members, local.disk_usage),
         now_s,
         now_ms,
-        lambda name: name in diskless or is_confirmed_down(name, reports, voices),
+        lambda name: name in diskless or is_confirmed_down(name, reports, reporters),
     )
     if change is None:
         return
-    commit_id = new_commit_id(gateway)
-    await gateway.commits.commit(ChangeClusterNode(commit_id, change.name, is_out=change.is_out))
-    what = (
+    commit_id = new_commit_id(context)
+    await context.commits.commit(ChangeClusterNode(commit_id, change.name, is_out=change.is_out))
+    status = (
         "is out, and other nodes are rebuilding its replicas"
         if change.is_out
         else "counts again as an active node"
     )
-    _logger.warning("node %s %s, because %s", change.name, what, change.why)
+    _logger.warning("node %s %s, because %s", change.name, status, change.reason)
 
 
-def _reports(members: Members) -> dict[str, NodeReport | None]:
+def _fetch_reports(members: Members) -> dict[str, NodeReport | None]:
     """Requests a status report from each peer, and omits the peers that do not respond. Blocks."""
     reports: dict[str, NodeReport | None] = {}
-    for member in members.others:
+    for member in members.peers:
         with suppress(DeviceError):
             reports[member.name] = member.report()
     return reports
 
 
-def _fill(members: Members, own_usage: Callable[[], DiskUsage]) -> float | None:
+def _fill_ratio(members: Members, local_usage: Callable[[], DiskUsage]) -> float | None:
     """Returns the combined fill ratio of the reachable nodes, or None if it is unknown. Blocks."""
-    usages = [own_usage()]
-    for member in members.others:
+    usages = [local_usage()]
+    for member in members.peers:
         with suppress(DeviceError):
-            usages.append(member.room())
+            usages.append(member.disk_usage())
     size_bytes = sum(usage.size_bytes for usage in usages)
     return sum(usage.used_bytes for usage in usages) / size_bytes if size_bytes else None

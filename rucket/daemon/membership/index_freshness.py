@@ -30,25 +30,25 @@ class IndexFreshness:
             pause.
     """
 
-    def __init__(self, gateway: ServiceContext, refresh: Callable[[], None] = lambda: None) -> None:
+    def __init__(self, context: ServiceContext, refresh: Callable[[], None] = lambda: None) -> None:
         self._refresh = refresh
-        self._gateway = gateway
-        self._seen_s = float("-inf")
+        self._context = context
+        self._confirmed_s = float("-inf")
 
     def __call__(self) -> bool:
         """Whether the index was up to date within the last `AGE_S_MAX`. Does not block."""
-        return self._gateway.clock.monotonic_s() - self._seen_s <= AGE_S_MAX
+        return self._context.clock.monotonic_s() - self._confirmed_s <= AGE_S_MAX
 
     async def watch(self) -> NoReturn:
         """Issues read barriers until cancelled."""
-        tasks, cluster = self._gateway.tasks, self._gateway.cluster
+        tasks, cluster = self._context.tasks, self._context.cluster
         assert cluster is not None, "index freshness is tracked only in a cluster"
         while True:
-            requested_s = self._gateway.clock.monotonic_s()
+            requested_s = self._context.clock.monotonic_s()
             try:
                 await tasks.within(WAIT_S_MAX, cluster.read_barrier())
                 self._refresh()
-                self._seen_s = requested_s
+                self._confirmed_s = requested_s
             except (OperatingError, TimeoutError):
                 pass  # the last successful check will soon expire
             await tasks.sleep(POLL_INTERVAL_S)

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Final
 from rucket.model.errors import OperatingError
 from rucket.model.names import ID_SIZE_BYTES
 from rucket.model.records import NodeState
-from rucket.state.cluster_version import NEWEST, cluster_version
+from rucket.state.cluster_version import NEWEST_CLUSTER_VERSION, cluster_version
 from rucket.state.commands import RaiseClusterVersion
 from rucket.state.rows import cluster_nodes
 
@@ -28,8 +28,8 @@ POLL_INTERVAL_S: Final = 1.0
 _logger = logging.getLogger(__name__)
 
 
-async def raise_alone(
-    store: Store, index: IndexReader, random: Random, version: int = NEWEST
+async def raise_standalone_version(
+    store: Store, index: IndexReader, random: Random, version: int = NEWEST_CLUSTER_VERSION
 ) -> None:
     """Raises the cluster version of a standalone server to `version`."""
     with index.snapshot() as snapshot:
@@ -50,10 +50,10 @@ class KnownVersions:
     name: str
     log: ReplicatedLog
     versions: Mapping[str, int]
-    version: int = NEWEST
+    version: int = NEWEST_CLUSTER_VERSION
 
 
-async def raise_in_cluster(
+async def raise_version_in_cluster(
     tasks: Tasks, store: Store, index: IndexReader, random: Random, node: KnownVersions
 ) -> None:
     """If this node is the leader, proposes its cluster version once all nodes have announced that
@@ -67,7 +67,7 @@ async def raise_in_cluster(
             if current >= node.version:
                 return
             nodes = cluster_nodes(snapshot)
-        if not (node.log.leads and nodes):
+        if not (node.log.is_leader and nodes):
             continue
         older = _older_nodes(nodes, node)
         if not older:

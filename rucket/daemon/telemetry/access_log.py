@@ -29,7 +29,7 @@ TARGET_LENGTH_MAX: Final = 2048
 # Pipe writes up to this size (PIPE_BUF) do not interleave with writes from other processes.
 _WRITE_SIZE_BYTES_MAX: Final = 4096
 
-_MS: Final = 1000
+_MS_PER_S: Final = 1000
 
 
 class AccessLog:
@@ -98,7 +98,7 @@ class AccessLog:
             "error_code": request.error_code,
             "request_bytes": request.request_bytes,
             "response_bytes": request.response_bytes,
-            "duration_ms": round(request.duration_s * _MS, 3),
+            "duration_ms": round(request.duration_s * _MS_PER_S, 3),
         }
         if request.trace_id:
             fields["trace_id"] = request.trace_id
@@ -108,7 +108,7 @@ class AccessLog:
         line = (
             f"{self._timestamp(request.finished_ms)} info     {self._process:<12} {request.status} "
             f"{request.method} {_loggable_target(request.target)}  {request.operation} "
-            f"{request.error_code or 'ok'}  {request.duration_s * _MS:.1f}ms "
+            f"{request.error_code or 'ok'}  {request.duration_s * _MS_PER_S:.1f}ms "
             f"in={request.request_bytes} out={request.response_bytes} from={request.remote} "
             f"key={request.access_key_id or '-'} request_id={request.request_id}"
         )
@@ -120,14 +120,14 @@ class AccessLog:
     def _dropped_line(self, count: int) -> bytes:
         event = "access log lines dropped: the log consumer is too slow"
         if self._format == self._format_pretty:
-            head = f"{self._timestamp(self._clock.wall_ms())} warning  {self._process:<12}"
-            return f"{head} {event}  count={count}\n".encode()
+            prefix = f"{self._timestamp(self._clock.wall_ms())} warning  {self._process:<12}"
+            return f"{prefix} {event}  count={count}\n".encode()
         now = self._timestamp(self._clock.wall_ms())
         fields = {"timestamp": now, "level": "warning", "process": self._process}
         return self._encode({**fields, "event": event, "count": count}) + b"\n"
 
-    def _timestamp(self, moment_ms: int) -> str:
-        second, millisecond = divmod(moment_ms, _MS)
+    def _timestamp(self, time_ms: int) -> str:
+        second, millisecond = divmod(time_ms, _MS_PER_S)
         if second != self._second:
             moment = datetime.fromtimestamp(second, UTC)
             self._second_text = moment.strftime("%Y-%m-%dT%H:%M:%S")

@@ -19,7 +19,7 @@ if TYPE_CHECKING:
     from rucket.wire.s3.protocol.request_observer import RequestReport
     from rucket.wire.s3.server_access_log import ServerAccessLog
 
-_WAITING_BYTES_MAX: Final = 4 * 1024 * 1024
+_BUFFER_BYTES_MAX: Final = 4 * 1024 * 1024
 
 _logger = logging.getLogger(__name__)
 
@@ -31,11 +31,11 @@ class BucketAccessLogs:
         self._log = log
         self._writer = writer
         self._metrics = AccessLogMetrics()
-        self._waiting: list[bytes] = []
-        self._waiting_bytes = 0
+        self._buffer: list[bytes] = []
+        self._buffered_bytes = 0
         self._is_failing = False
 
-    def take(self, reports: Sequence[RequestReport]) -> None:
+    def record(self, reports: Sequence[RequestReport]) -> None:
         """Formats and buffers the log lines for a batch of requests."""
         try:
             lines = self._log.lines(reports)
@@ -46,31 +46,31 @@ class BucketAccessLogs:
             return
         if not lines:
             return
-        if self._waiting_bytes >= _WAITING_BYTES_MAX:
+        if self._buffered_bytes >= _BUFFER_BYTES_MAX:
             self._metrics.dropped(len(lines))
             return
-        self._waiting += lines
-        self._waiting_bytes += sum(map(len, lines))
+        self._buffer += lines
+        self._buffered_bytes += sum(map(len, lines))
 
     def flush(self) -> None:
         """Writes the buffered lines. Blocks."""
-        lines, self._waiting, self._waiting_bytes = self._waiting, [], 0
+        lines, self._buffer, self._buffered_bytes = self._buffer, [], 0
         try:
             if not lines:
                 self._writer.finish_if_due()
             elif not self._writer.write(lines):
-                self._note_dropped(lines, "the queue of undelivered access log lines is full")
+                self._record_dropped(lines, "the queue of undelivered access log lines is full")
             else:
                 self._is_failing = False
         except OperatingError as error:
-            self._note_dropped(lines, str(error))
+            self._record_dropped(lines, str(error))
 
     def close(self) -> None:
         """Writes the remaining lines and closes the spool file. Blocks."""
         self.flush()
         self._writer.finish()
 
-    def _note_dropped(self, lines: Sequence[bytes], reason: str) -> None:
+    def _record_dropped(self, lines: Sequence[bytes], reason: str) -> None:
         self._metrics.dropped(len(lines))
         if not self._is_failing:
             self._is_failing = True

@@ -16,12 +16,12 @@ import msgspec
 
 from rucket.datadir.run_files import RunFile
 from rucket.observe.device_metrics import DeviceMetrics
-from rucket.observe.problem_watch import ProblemWatch, WatchMemory
+from rucket.observe.problem_watch import MonitorState, ProblemMonitor
 from rucket.observe.readings import Readings
 from rucket.observe.replication_metrics import LOCAL
 from rucket.ports.index import Table
 from rucket.ports.monitoring import BucketSize, NodeStatus, Traffic
-from rucket.service.admin.device_administration import HANGS, list_devices
+from rucket.service.admin.device_administration import UNRESPONSIVE, list_devices
 from rucket.state.recount import all_rows
 from rucket.state.rows import STATISTICS, TRANSFERS_ID
 
@@ -43,7 +43,7 @@ _MS_PER_S: Final = 1000
 _logger = logging.getLogger(__name__)
 
 
-class _Memory(msgspec.Struct):
+class _MonitorState(msgspec.Struct):
     """The state from which a restarted maintenance process continues.
 
     Attributes:
@@ -51,7 +51,7 @@ class _Memory(msgspec.Struct):
         recorded_ms: when those totals were read.
     """
 
-    watch: WatchMemory
+    watch: MonitorState
     recorded_ms: int
     recorded: Traffic = Traffic()
 
@@ -60,7 +60,7 @@ class Monitor:
     """The monitor of the node named `node`.
 
     Args:
-        gateway: has its own threads and index connection, so that busy jobs cannot delay it.
+        context: has its own threads and index connection, so that busy jobs cannot delay it.
         sources: the node's metrics, except those of the devices.
         is_current: returns whether the index has caught up with the cluster.
     """
@@ -68,36 +68,38 @@ class Monitor:
     def __init__(
         self,
         node: str,
-        gateway: ServiceContext,
+        context: ServiceContext,
         files: MonitoringFiles,
         sources: Sequence[Collector],
         scrub_cycle_s: float,
         is_current: Callable[[], bool],
     ) -> None:
-        self._gateway = gateway
+        self._context = context
         self._files = files
         self._sources = sources
         self._is_current = is_current
-        now_ms = gateway.clock.wall_ms()
-        fresh = _Memory(WatchMemory(now_ms), now_ms)
-        self._memory_file = RunFile(f"{files.run_directory}/monitor.json", _Memory, fresh)
-        self._memory = self._memory_file.read()
-        self._watch = ProblemWatch(node, scrub_cycle_s, self._memory.watch)
+        now_ms = context.clock.wall_ms()
+        initial_state = _MonitorState(MonitorState(now_ms), now_ms)
+        self._state_file = RunFile(
+            f"{files.run_directory}/monitor.json", _MonitorState, initial_state
+        )
+        self._state = self._state_file.read()
+        self._watch = ProblemMonitor(node, scrub_cycle_s, self._state.watch)
         self._buckets_due_s = 0.0
         self._failing: set[str] = set()
 
     async def run(self) -> NoReturn:
         """Takes a sample immediately, and then at every multiple of `INTERVAL_S`."""
-        clock, tasks = self._gateway.clock, self._gateway.tasks
+        clock, tasks = self._context.clock, self._context.tasks
         settled_s = clock.monotonic_s() + _STARTUP_S
         is_due = False
         while True:
-            with self._tolerating("measure the status of this node"):
-                devices = await list_devices(self._gateway)
+            with self._log_failures("measure the status of this node"):
+                devices = await list_devices(self._context)
                 await tasks.run_blocking(partial(self.sample, devices, is_due=is_due))
             wait_s = INTERVAL_S - clock.wall_ms() / _MS_PER_S % INTERVAL_S
             # The problems of a starting node, such as a missing leader, should disappear promptly.
-            is_settling = bool(self._memory.watch.since_ms) and clock.monotonic_s() < settled_s
+            is_settling = bool(self._state.watch.since_ms) and clock.monotonic_s() < settled_s
             is_due = not is_settling or wait_s <= _STARTUP_INTERVAL_S
             await tasks.sleep(wait_s if is_due else _STARTUP_INTERVAL_S)
 
@@ -107,26 +109,26 @@ class Monitor:
         Blocks.
         """
         readings = Readings.collect([*self._sources, DeviceMetrics(lambda: devices)])
-        now_ms, memory = self._gateway.clock.wall_ms(), self._memory
+        now_ms, state = self._context.clock.wall_ms(), self._state
         totals = readings.traffic()
-        traffic = totals.since(memory.recorded)
+        traffic = totals.since(state.recorded)
         # A sample that comes early, such as the first, must not turn a few requests into a spike.
         interval_ms = round(INTERVAL_S * _MS_PER_S)
-        elapsed_ms = now_ms - memory.recorded_ms
+        elapsed_ms = now_ms - state.recorded_ms
         covered_ms = max(elapsed_ms, interval_ms)
         if is_due and abs(elapsed_ms) >= interval_ms // 2:  # A timer can fire early.
-            memory.recorded, memory.recorded_ms = totals, now_ms
-            with self._tolerating("record the request history"):
+            state.recorded, state.recorded_ms = totals, now_ms
+            with self._log_failures("record the request history"):
                 middle_s = (now_ms - interval_ms // 2) // _MS_PER_S
                 self._files.samples.add(middle_s, covered_ms, traffic, readings.usage())
         self._files.status.write(
             self._status(readings, devices, now_ms, traffic.requests * _MS_PER_S / covered_ms)
         )
-        self._memory_file.write(memory)
-        now_s = self._gateway.clock.monotonic_s()
+        self._state_file.write(state)
+        now_s = self._context.clock.monotonic_s()
         if now_s >= self._buckets_due_s and self._is_current():
             self._buckets_due_s = now_s + BUCKET_INTERVAL_S
-            with self._tolerating("record the bucket sizes"):
+            with self._log_failures("record the bucket sizes"):
                 self._files.bucket_sizes.record(self._bucket_sizes(now_ms // _MS_PER_S))
 
     def _status(
@@ -136,11 +138,12 @@ class Monitor:
         numbers = {int(each.labels["device"]) for each in hanging if each.value}
         lags = readings.series("rucket_bucket_replication_lag_seconds")
         return NodeStatus(
-            version=self._gateway.settings.version,
-            started_ms=self._memory.watch.started_ms,
+            version=self._context.settings.version,
+            started_ms=self._state.watch.started_ms,
             sampled_ms=now_ms,
             devices=tuple(
-                replace(each, state=HANGS) if each.number in numbers else each for each in devices
+                replace(each, state=UNRESPONSIVE) if each.number in numbers else each
+                for each in devices
             ),
             problems=self._watch.evaluate(readings, now_ms),
             requests_per_s=round(rate, 2),
@@ -157,7 +160,7 @@ class Monitor:
 
     def _bucket_sizes(self, now_s: int) -> dict[int, BucketSize]:
         sizes = {}
-        with self._gateway.index.snapshot() as snapshot:
+        with self._context.index.snapshot() as snapshot:
             for key, value in all_rows(snapshot, Table.BUCKET_STATISTICS):
                 counts = STATISTICS.decode(value)
                 sizes[int.from_bytes(key, "big")] = BucketSize(
@@ -167,7 +170,7 @@ class Monitor:
         return sizes
 
     @contextmanager
-    def _tolerating(self, action: str) -> Iterator[None]:
+    def _log_failures(self, action: str) -> Iterator[None]:
         """Logs the first of consecutive failures. Monitoring must never stop the node's jobs."""
         try:
             yield

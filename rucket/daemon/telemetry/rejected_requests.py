@@ -16,7 +16,7 @@ if TYPE_CHECKING:
     from rucket.wire.s3.protocol.request_observer import RequestReport
 
 LOG_INTERVAL_S: Final = 60.0
-KNOWN_MAX: Final = 1000
+TRACKED_CLIENTS_MAX: Final = 1000
 """The maximum number of key, address and reason combinations that are tracked at once."""
 
 LINES_MAX: Final = 100
@@ -44,28 +44,28 @@ class _RejectedClient(NamedTuple):
     remote: str
 
 
-class RefusedRequests:
+class AuthFailureLog:
     """Logs authentication failures with rate limiting."""
 
     def __init__(self) -> None:
-        self._told: dict[_RejectedClient, tuple[float, int]] = {}  # last log time, requests since
-        self._counted_from_s, self._line_count = 0.0, 0
+        self._logged: dict[_RejectedClient, tuple[float, int]] = {}  # last log time, requests since
+        self._window_start_s, self._line_count = 0.0, 0
 
-    def take(self, report: RequestReport) -> None:
+    def record(self, report: RequestReport) -> None:
         """Logs a finished request if it failed authentication."""
         if report.error_code not in _REASONS:
             return
         now_s = report.finished_ms / 1000
-        culprit = _RejectedClient(report.error_code, claimed_key(report), report.remote)
-        reported_s, count = self._told.get(culprit, (-LOG_INTERVAL_S, 0))
+        client = _RejectedClient(report.error_code, claimed_key(report), report.remote)
+        reported_s, count = self._logged.get(client, (-LOG_INTERVAL_S, 0))
         if abs(now_s - reported_s) < LOG_INTERVAL_S:
-            self._told[culprit] = reported_s, count + 1
+            self._logged[client] = reported_s, count + 1
             return
-        if len(self._told) >= KNOWN_MAX:
-            self._told.clear()
-        self._told[culprit] = now_s, 0
-        if abs(now_s - self._counted_from_s) >= LOG_INTERVAL_S:
-            self._counted_from_s, self._line_count = now_s, 0
+        if len(self._logged) >= TRACKED_CLIENTS_MAX:
+            self._logged.clear()
+        self._logged[client] = now_s, 0
+        if abs(now_s - self._window_start_s) >= LOG_INTERVAL_S:
+            self._window_start_s, self._line_count = now_s, 0
         self._line_count += 1
         if self._line_count == LINES_MAX:
             _logger.warning(
@@ -78,7 +78,7 @@ class RefusedRequests:
         _logger.warning(
             "%s with access key %s from %s is refused with %s: %s%s (request id %s)",
             report.operation,
-            _shown_key(culprit),
+            _loggable_key(client),
             report.remote,
             report.error_code,
             _REASONS[report.error_code],
@@ -87,7 +87,7 @@ class RefusedRequests:
         )
 
 
-def _shown_key(client: _RejectedClient) -> str:
+def _loggable_key(client: _RejectedClient) -> str:
     """Truncates an unknown access key for the log. The value may be a secret key if the client has
     swapped its access key and its secret key.
     """
@@ -101,6 +101,6 @@ def claimed_key(report: RequestReport) -> str:
     """Returns the access key that a request claims, which may not belong to the sender."""
     found = _CREDENTIAL.search(report.headers.get("authorization", ""))
     key = (found[1] or found[2]) if found else report.access_key_id
-    if not key and (in_url := _CREDENTIAL_IN_URL.search(report.target)):
-        key = unquote(in_url[1])
+    if not key and (url_match := _CREDENTIAL_IN_URL.search(report.target)):
+        key = unquote(url_match[1])
     return (key if key.isprintable() else ascii(key)[1:-1])[:_KEY_LENGTH_MAX]

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, NoReturn
 from typing_extensions import override
 
 from rucket.daemon.telemetry.access_log import FLUSH_INTERVAL_S, AccessLog
-from rucket.daemon.telemetry.rejected_requests import RefusedRequests
+from rucket.daemon.telemetry.rejected_requests import AuthFailureLog
 from rucket.observe.log import process_name
 from rucket.observe.metrics import FOLD_INTERVAL_S, RequestMetrics
 from rucket.wire.s3.protocol.request_observer import RequestObserver
@@ -22,7 +22,7 @@ if TYPE_CHECKING:
 QUIET_OPERATIONS = frozenset({"Health"})
 """Operations that are neither logged nor traced, because load balancers send them constantly."""
 
-_REPORTS_TOGETHER = 64
+_BATCH_SIZE = 64
 
 _logger = logging.getLogger(__name__)
 
@@ -42,13 +42,13 @@ class RequestRecorder(RequestObserver):
         self._metrics = RequestMetrics()
         self._access_log = AccessLog(clock, process_name(), pretty=pretty) if log_requests else None
         self._bucket_logs = bucket_logs
-        self._refused = RefusedRequests()
+        self._auth_failures = AuthFailureLog()
         self._reports: list[RequestReport] = []
 
     @override
     def finished(self, report: RequestReport) -> None:
         self._reports.append(report)
-        if len(self._reports) >= _REPORTS_TOGETHER:
+        if len(self._reports) >= _BATCH_SIZE:
             self._record()
 
     def _record(self) -> None:
@@ -66,10 +66,10 @@ class RequestRecorder(RequestObserver):
                 report.error_code,
             )
             if report.error_code:
-                self._refused.take(report)
+                self._auth_failures.record(report)
             if self._access_log is not None and report.operation not in QUIET_OPERATIONS:
                 self._access_log.write(report)
-        self._bucket_logs.take(reports)
+        self._bucket_logs.record(reports)
 
     @override
     def crashed(self, request_id: str, operation: str, error: Exception) -> None:
@@ -83,7 +83,7 @@ class RequestRecorder(RequestObserver):
             self._record()
             if self._clock.monotonic_s() - folded_s >= FOLD_INTERVAL_S:
                 folded_s = self._clock.monotonic_s()
-                self._metrics.fold()
+                self._metrics.flush()
             await tasks.run_blocking(self._flush)
 
     def _flush(self) -> None:
@@ -94,7 +94,7 @@ class RequestRecorder(RequestObserver):
     def close(self) -> None:
         """Flushes the remaining requests."""
         self._record()
-        self._metrics.fold()
+        self._metrics.flush()
         if self._access_log is not None:
             self._access_log.flush()
         self._bucket_logs.close()

@@ -47,9 +47,9 @@ _SERVER_ERROR: Final = 500
 class RequestTracing:
     """Adds tracing to the applications and the request observer of a gateway process."""
 
-    def __init__(self, settings: Settings, gateway: ServiceContext) -> None:
+    def __init__(self, settings: Settings, context: ServiceContext) -> None:
         self._include_keys = settings.tracing.include_keys
-        self._tracer, self.delivery = build_tracer(settings, gateway)
+        self._tracer, self.exporter = build_tracer(settings, context)
 
     def observe(self, observer: RequestObserver) -> RequestObserver:
         """Wraps `observer` so that each report includes the request's trace ID."""
@@ -58,11 +58,11 @@ class RequestTracing:
     def trace_clients(self, application: Application) -> Application:
         """Wraps the client-facing application. Its observer must be wrapped by `observe`."""
 
-        async def answer(scope: Scope, receive: Receive, send: Send) -> None:
+        async def traced_application(scope: Scope, receive: Receive, send: Send) -> None:
             is_forwarded = scope.get(IS_FORWARDED, False)
             name = _FORWARDED_TRACE if is_forwarded else _TRACE_PARENT
             span = self._tracer.begin_request(
-                "request", _header(scope, name), may_be_first=not is_forwarded
+                "request", _header(scope, name), may_start_trace=not is_forwarded
             )
             if span is None:
                 await application(scope, receive, send)
@@ -73,46 +73,46 @@ class RequestTracing:
             finally:
                 CURRENT_SPAN.reset(token)
 
-        return answer
+        return traced_application
 
     def begin_node_span(self, name: str, parent: str) -> Span:
         """Starts the span of a peer's request that does not arrive over HTTP."""
-        return self._tracer.begin_request(name, parent, may_be_first=False) or NO_SPAN
+        return self._tracer.begin_request(name, parent, may_start_trace=False) or NO_SPAN
 
     def trace_nodes(self, application: Application, name: str) -> Application:
         """Wraps the application for peer nodes or regions. Each call that is part of a remote trace
         becomes a span named `name`.
         """
 
-        async def answer(scope: Scope, receive: Receive, send: Send) -> None:
+        async def traced_application(scope: Scope, receive: Receive, send: Send) -> None:
             parent = _header(scope, _TRACE_PARENT)
             if not parent or _header(scope, _FORWARDED):
                 await application(scope, receive, send)
                 return
-            span = self._tracer.begin_request(name, parent, may_be_first=False)
+            span = self._tracer.begin_request(name, parent, may_start_trace=False)
             if span is None:
                 await application(scope, receive, send)
                 return
             status = 0
 
-            async def note(message: Message) -> None:
+            async def send_and_record_status(message: Message) -> None:
                 nonlocal status
                 status = message.get("status", status)
                 await send(message)
 
             try:
-                await application(scope, receive, note)
+                await application(scope, receive, send_and_record_status)
             finally:
                 span.attributes["http.request.method"] = scope["method"]
                 span.attributes["http.response.status_code"] = int(status)
                 span.end("" if 0 < status < HTTPStatus.BAD_REQUEST else str(int(status)))
 
-        return answer
+        return traced_application
 
 
-def build_request_tracing(settings: Settings, gateway: ServiceContext) -> RequestTracing | None:
+def build_request_tracing(settings: Settings, context: ServiceContext) -> RequestTracing | None:
     """Builds request tracing, or returns None if tracing is disabled."""
-    return RequestTracing(settings, gateway) if settings.tracing.is_on else None
+    return RequestTracing(settings, context) if settings.tracing.is_enabled else None
 
 
 def _header(scope: Scope, name: bytes) -> str:

@@ -22,7 +22,7 @@ if TYPE_CHECKING:
 SPANS_PER_MESSAGE_MAX: Final = 512
 SEND_INTERVAL_S: Final = 1.0
 _RETRY_S_MAX: Final = 30.0
-_LAST_S_MAX: Final = 2.0
+_FINAL_FLUSH_TIMEOUT_S: Final = 2.0
 
 _logger = logging.getLogger(__name__)
 
@@ -42,13 +42,13 @@ class SpanExporter:
         pause_s = SEND_INTERVAL_S
         while True:
             await self._tasks.sleep(pause_s)
-            is_taken = await self.send_all()
-            pause_s = SEND_INTERVAL_S if is_taken else min(2 * pause_s, _RETRY_S_MAX)
+            is_delivered = await self.send_all()
+            pause_s = SEND_INTERVAL_S if is_delivered else min(2 * pause_s, _RETRY_S_MAX)
 
     async def close(self) -> None:
         """Sends the remaining spans, giving up after a short timeout."""
         with suppress(TimeoutError):
-            await self._tasks.within(_LAST_S_MAX, self.send_all())
+            await self._tasks.within(_FINAL_FLUSH_TIMEOUT_S, self.send_all())
             self._tasks.close()
             self._collector.close()
 
@@ -59,50 +59,50 @@ class SpanExporter:
     def _send_all(self) -> bool:
         # This runs to completion on the only thread, so cancelling `run` cannot duplicate spans.
         self._metrics.add("dropped", self._queue.take_dropped_count())
-        while spans := self._queue.first(SPANS_PER_MESSAGE_MAX):
+        while spans := self._queue.peek(SPANS_PER_MESSAGE_MAX):
             try:
-                response = self._collector.take(spans)
+                response = self._collector.export(spans)
             except DeliveryFailedError as error:
-                self._note(str(error))
+                self._log_transition(str(error))
                 return False
             self._queue.remove(len(spans))
             self._metrics.add("refused", response.refused_count)
             self._metrics.add("sent", len(spans) - response.refused_count)
-            self._note(response.reason)
+            self._log_transition(response.reason)
         return True
 
-    def _note(self, trouble: str) -> None:
+    def _log_transition(self, problem: str) -> None:
         """Logs when the collector starts rejecting spans and when it recovers."""
-        if trouble and not self._problem:
+        if problem and not self._problem:
             _logger.warning(
-                "tracing: collector %s is not accepting spans: %s", self._collector.host, trouble
+                "tracing: collector %s is not accepting spans: %s", self._collector.host, problem
             )
-        elif self._problem and not trouble:
+        elif self._problem and not problem:
             _logger.warning("tracing: collector %s is accepting spans again", self._collector.host)
-        self._problem = trouble
+        self._problem = problem
 
 
-def build_tracer(settings: Settings, gateway: ServiceContext) -> tuple[Tracer, SpanExporter]:
+def build_tracer(settings: Settings, context: ServiceContext) -> tuple[Tracer, SpanExporter]:
     """Builds a process's tracer and span exporter."""
     tracing, cluster = settings.tracing, settings.cluster
     queue = SpanQueue()
     resource = {
         "service.name": "rucket",
-        "service.version": gateway.settings.version,
-        "service.instance.id": cluster.node_id if cluster.is_on else gateway.settings.node_id,
+        "service.version": context.settings.version,
+        "service.instance.id": cluster.node_id if cluster.is_enabled else context.settings.node_id,
         "cloud.region": settings.server.region,
     }
     collector = TraceCollector(CollectorTarget(tracing.url, tracing.header_values(), resource))
-    tracer = Tracer(gateway.clock, gateway.random, queue, tracing.sample_ratio)
+    tracer = Tracer(context.clock, context.random, queue, tracing.sample_ratio)
     return tracer, SpanExporter(queue, collector, TraceMetrics())
 
 
-def trace_background_work(settings: Settings, gateway: ServiceContext) -> SpanExporter | None:
+def trace_background_work(settings: Settings, context: ServiceContext) -> SpanExporter | None:
     """Lets outgoing calls start traces in the current task and the tasks that it spawns. Returns
     None if tracing is disabled.
     """
-    if not settings.tracing.is_on:
+    if not settings.tracing.is_enabled:
         return None
-    tracer, delivery = build_tracer(settings, gateway)
+    tracer, exporter = build_tracer(settings, context)
     CURRENT_SPAN.set(BackgroundWork(tracer))
-    return delivery
+    return exporter

@@ -28,7 +28,7 @@ def build_request_queues(settings: Settings) -> list[RequestQueue]:
 
 
 def build_audit_deliveries(
-    settings: Settings, gateway: ServiceContext, resources: JobResources
+    settings: Settings, context: ServiceContext, resources: JobResources
 ) -> list[AuditDelivery]:
     """Builds an `AuditDelivery` for each audit sink, to send change records to the sink."""
     deliveries = []
@@ -37,8 +37,8 @@ def build_audit_deliveries(
         # A shutdown waits for a write to the file, so that no line is cut off. It does not wait for
         # the webhook, because unacknowledged records are sent again after the next start.
         if isinstance(sink, AuditFile):
-            resources.keep(tasks)
-        deliveries.append(AuditDelivery(gateway, name, sink, AuditMetrics(name), tasks))
+            resources.register(tasks)
+        deliveries.append(AuditDelivery(context, name, sink, AuditMetrics(name), tasks))
     return deliveries
 
 

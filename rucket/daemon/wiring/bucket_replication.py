@@ -26,12 +26,12 @@ if TYPE_CHECKING:
     from rucket.service.bucket_replication.targets import ReplicaTarget
     from rucket.service.gateway import ServiceContext
 
-LARGE_OBJECTS_AT_ONCE: Final = 2
+LARGE_OBJECT_CONCURRENCY: Final = 2
 """The number of large objects that are sent to a target concurrently with small objects."""
 
 
 def build_replication(
-    settings: Settings, gateway: ServiceContext, resources: JobResources
+    settings: Settings, context: ServiceContext, resources: JobResources
 ) -> tuple[list[Job], list[BacklogWatch]]:
     """Builds the replication jobs and their backlog monitors.
 
@@ -41,32 +41,34 @@ def build_replication(
     Raises:
         ConfigurationError: a target's CA file cannot be loaded.
     """
-    chosen, metrics = settings.replication, ReplicationMetrics()
-    throttle = Throttle(gateway.clock, SystemThreads(), chosen.max_bytes_per_s)
-    jobs, backlogs = [unknown_targets_job(gateway)], []
-    for target in (None, *chosen.targets):
+    replication, metrics = settings.replication, ReplicationMetrics()
+    throttle = Throttle(context.clock, SystemThreads(), replication.max_bytes_per_s)
+    jobs, backlogs = [unknown_targets_job(context)], []
+    for target in (None, *replication.targets):
         name = "" if target is None else target.name
-        large_count = 0 if target is None else LARGE_OBJECTS_AT_ONCE
+        large_count = 0 if target is None else LARGE_OBJECT_CONCURRENCY
         tails = resources.open_log(), resources.open_log()
         # Each target has a dedicated thread pool, because a target may be slow.
-        thread_count = 1 if target is None else chosen.objects_at_once + large_count + 1
-        tasks = settings.tracing.make_tasks(thread_count)
-        place: ReplicaTarget = LocalTarget(gateway)
+        thread_count = 1 if target is None else replication.objects_at_once + large_count + 1
+        tasks = settings.tracing.create_tasks(thread_count)
+        destination: ReplicaTarget = LocalTarget(context)
         lanes = Lanes(math.inf)
         if target is not None:
-            client = HttpClient(target.url, chosen.timeout_s, target.tls(), clock=gateway.clock)
+            client = HttpClient(
+                target.url, replication.timeout_s, target.tls(), clock=context.clock
+            )
             credentials = SigningCredentials(
                 target.access_key, target.secret_key.get_secret_value(), target.region
             )
-            peer = resources.keep(PooledPeer(client))
-            s3 = S3Peer(peer, credentials, tasks, gateway.clock)
-            place = RemoteTarget(gateway, name, s3, throttle.wait_s)
+            peer = resources.register(PooledPeer(client))
+            s3 = S3Peer(peer, credentials, tasks, context.clock)
+            destination = RemoteTarget(context, name, s3, throttle.wait_s)
             lanes = Lanes(LARGE_SIZE_BYTES_MIN)
-        resources.keep(tasks)
-        observer = metrics.of_target(name)
-        sender = Sender(gateway, name, place, observer, chosen.objects_at_once, lanes)
+        resources.register(tasks)
+        observer = metrics.for_target(name)
+        sender = Sender(context, name, destination, observer, replication.objects_at_once, lanes)
         follower, large_objects = Follower(sender, tails[0], tasks), LargeObjects(sender)
-        backlogs.append(BacklogWatch(gateway, tasks, follower, tails[1]))
+        backlogs.append(BacklogWatch(context, tasks, follower, tails[1]))
         title = name or "this server"
         jobs.append(replication_job(title, follower.step, observer))
         jobs += [

@@ -20,7 +20,7 @@ from typing import TYPE_CHECKING
 from rucket.cluster.blobs.repair_backlog import ClusterRepairBacklog
 from rucket.cluster.blobs.replica_readers import LocalBlobs
 from rucket.cluster.blobs.replicated_blobs import ReplicatedBlobs
-from rucket.cluster.fullness import is_full_alone
+from rucket.cluster.fullness import is_in_full_minority
 from rucket.cluster.log.history_reader import ClusterLogReader
 from rucket.cluster.log.snapshot_install import install_snapshot
 from rucket.daemon.declarations import DECLARATIONS
@@ -35,13 +35,13 @@ from rucket.daemon.wiring.replicated_log import (
     build_member_log,
     shared_sealing_key,
 )
-from rucket.datadir.damaged_metadata import finding_damage
+from rucket.datadir.damaged_metadata import classify_metadata_damage
 from rucket.datadir.format_upgrade import FormatUpgrader
 from rucket.datadir.key_registry import KeyRegistry
 from rucket.datadir.monitoring_files import ClusterMonitoring, MonitoringFiles
 from rucket.datadir.run_files import (
     ClusterJobs,
-    absent_copies_file,
+    absent_replicas_file,
     jobs_file,
     peer_health_file,
     repair_work_file,
@@ -57,11 +57,11 @@ from rucket.devices.node_devices import (
 from rucket.disk.os_disk import OsDisk
 from rucket.jobs.access_logs import AccessLogDelivery
 from rucket.jobs.blob_scrubbing import HeldBlobs
-from rucket.jobs.compaction import PacedCompaction, named_blobs
+from rucket.jobs.compaction import PacedCompaction, referenced_blobs
 from rucket.jobs.event_delivery import STREAM as EVENTS
-from rucket.jobs.event_delivery import EventDelivery, end_of_events_job
+from rucket.jobs.event_delivery import EventDelivery, end_event_stream_job
 from rucket.jobs.key_rotation import KeyRotation
-from rucket.jobs.log_follower import NOTED_FROM_VERSION, FollowerPorts, LogFollower
+from rucket.jobs.log_follower import INDEXED_POSITION_VERSION, FollowerPorts, LogFollower
 from rucket.jobs.scrub_findings import FindingKind
 from rucket.jobs.scrubbing import Scrubber, ScrubPace, ScrubPorts
 from rucket.model.commit_ids import rank_of
@@ -137,7 +137,7 @@ if TYPE_CHECKING:
 _NODE_THREAD_COUNT = 4
 _GATEWAY_THREAD_COUNT = 8
 _MAINTENANCE_THREAD_COUNT = 8  # a thread per job, so a slow device blocks only its job
-_LEASE_NAME_SIZE_BYTES = 8
+_WATERMARK_NAME_SIZE_BYTES = 8
 _MS_PER_S = 1000
 _SECONDS_PER_DAY = 24 * 60 * 60
 _STRUCTURE_CHECKED_BYTES_MAX = 1 << 30  # takes a few seconds and cannot be throttled
@@ -149,13 +149,13 @@ class NodeParts:
 
     Attributes:
         blobs: used only to check whether any blobs exist.
-        is_synced_later: whether a power failure can lose acknowledged writes from the log.
+        has_deferred_sync: whether a power failure can lose acknowledged writes from the log.
         member: the replicated log, or None on a standalone server.
     """
 
     disk: OsDisk
     blobs: NodeBlobs
-    is_synced_later: bool
+    has_deferred_sync: bool
     directory: DataDirectory
     formats: FormatUpgrader
     tasks: AsyncioTasks
@@ -175,7 +175,7 @@ class NodeParts:
             CorruptionError: the snapshot is corrupt.
         """
         if self.member is not None:
-            install_snapshot(self.disk, self.member.places, self.index, SystemRandom())
+            install_snapshot(self.disk, self.member.paths, self.index, SystemRandom())
 
     def open(self) -> int:
         """Opens the log, runs recovery and returns the number of replayed records. Blocks.
@@ -183,19 +183,19 @@ class NodeParts:
         Raises:
             CorruptionError: the log or the index is corrupt or incomplete. Nothing was changed.
         """
-        self._refuse_emptied_log()
+        self._refuse_missing_log()
         if self.member is None:
             self.log.open()
         else:
-            self._fill_new_index()
+            self._load_checkpoint_if_empty()
             with self.index.snapshot() as snapshot:
                 position = applied_position(snapshot)
             self.member.log.open(*position)
         with self.index.snapshot() as snapshot:
             self.formats.check(snapshot)
-        return self.store.recover(self._known_durable())
+        return self.store.recover(self._durable_position())
 
-    def _fill_new_index(self) -> None:
+    def _load_checkpoint_if_empty(self) -> None:
         """Loads a checkpoint into an empty index if the log does not start at the first record.
         This happens after a corrupt index was set aside.
         """
@@ -205,9 +205,9 @@ class NodeParts:
         if extent is not None and extent.first_sequence_number > 1:
             source = CheckpointSource(self.disk, self.directory.checkpoints)
             with self.index.transaction() as transaction:
-                source.fill(transaction, extent)
+                source.load_into(transaction, extent)
 
-    def _refuse_emptied_log(self) -> None:
+    def _refuse_missing_log(self) -> None:
         """Refuses to treat a data directory that has lost its log as a new directory.
 
         A log that has been used always has at least one segment. Blobs also prove that a log
@@ -232,18 +232,18 @@ class NodeParts:
                 f"back. Otherwise, {repair}",
             )
 
-    def _known_durable(self) -> int:
+    def _durable_position(self) -> int:
         """Returns the checkpoint position up to which the log is known to have been synced.
 
         With deferred syncs, the log is only known to be synced up to the second newest checkpoint.
         """
         checkpoints = list_checkpoints(self.disk, self.directory.checkpoints)
-        if self.is_synced_later:
+        if self.has_deferred_sync:
             checkpoints = checkpoints[:-1]
         return checkpoints[-1].position if checkpoints else 0
 
 
-def build_node(settings: Settings, row_stamps: RowVersions) -> NodeParts:
+def build_node(settings: Settings, row_versions: RowVersions) -> NodeParts:
     """Creates the data directory if necessary and builds the node's components without starting
     them.
     """
@@ -251,11 +251,13 @@ def build_node(settings: Settings, row_stamps: RowVersions) -> NodeParts:
     directory = settings.storage.directory
     reserve = Reserve(disk, directory.root)
     reserve.release_for_start()
-    directory.prepare(clock, random, finishes_upgrades=settings.storage.finishes_upgrades)
+    directory.prepare(clock, random, finalizes_upgrades=settings.storage.finalizes_upgrades)
     formats = FormatUpgrader(directory)
     cluster = settings.cluster
-    has_own_key = settings.auth.sealing_key is not None
-    directory.make_sealing_key(random, None if has_own_key else shared_sealing_key(cluster))
+    has_configured_key = settings.auth.sealing_key is not None
+    directory.ensure_sealing_key(
+        random, None if has_configured_key else shared_sealing_key(cluster)
+    )
     tasks = AsyncioTasks(_NODE_THREAD_COUNT)
     sync = settings.storage.sync.strategy(settings.storage.sync.metadata)
     log = Wal(
@@ -266,16 +268,16 @@ def build_node(settings: Settings, row_stamps: RowVersions) -> NodeParts:
         random,
         segment_size_bytes=settings.storage.wal.segment_size_bytes,
         segment_age_s=settings.storage.wal.segment_age_s,
-        sync=SYNC_ON_REQUEST if cluster.is_on else sync,
+        sync=SYNC_ON_REQUEST if cluster.is_enabled else sync,
         observer=WalMetrics(),
     )
-    member, lease = None, ReadLease(row_stamps.lease)
-    if cluster.is_on:
+    member, lease = None, ReadLease(row_versions.lease)
+    if cluster.is_enabled:
         member = build_member_log(cluster, directory, log, disk, tasks, clock, random, lease)
     finish_replacement(disk, directory.index)
-    with finding_damage(is_member=cluster.is_on):
-        index = ChangeTrackingIndex(SqliteIndex(directory.index, disk), row_stamps)
-    is_synced_later = sync.mode is not SyncMode.ALWAYS
+    with classify_metadata_damage(is_member=cluster.is_enabled):
+        index = ChangeTrackingIndex(SqliteIndex(directory.index, disk), row_versions)
+    has_deferred_sync = sync.mode is not SyncMode.ALWAYS
     cursors = LogCursors(disk, directory.log_cursors)
     store = Store(
         log if member is None else member.log,
@@ -295,17 +297,17 @@ def build_node(settings: Settings, row_stamps: RowVersions) -> NodeParts:
                 },
             ),
         ],
-        CheckpointSource(disk, directory.checkpoints) if is_synced_later else None,
+        CheckpointSource(disk, directory.checkpoints) if has_deferred_sync else None,
         reserve,
-        formats.follow,
+        formats.upgrade_if_needed,
         lease,
     )
     server = CommitServer(store, UnixSockets(), None if member is None else member.view)
-    blobs = open_node_devices(directory, settings.storage, has_others=cluster.is_on).blobs
+    blobs = open_node_devices(directory, settings.storage, has_peers=cluster.is_enabled).blobs
     return NodeParts(
         disk=disk,
         blobs=blobs,
-        is_synced_later=is_synced_later,
+        has_deferred_sync=has_deferred_sync,
         directory=directory,
         formats=formats,
         tasks=tasks,
@@ -322,7 +324,7 @@ def build_node(settings: Settings, row_stamps: RowVersions) -> NodeParts:
 class GatewayParts:
     """The components of a gateway or maintenance process. Both are clients of the node process."""
 
-    gateway: ServiceContext
+    context: ServiceContext
     tasks: AsyncioTasks
     commits: RemoteCommits
     index: SqliteIndexReader
@@ -330,91 +332,106 @@ class GatewayParts:
     cluster: ClusterParts | None
 
 
-def build_gateway(settings: Settings, row_stamps: RowVersions) -> GatewayParts:
+def build_gateway(settings: Settings, row_versions: RowVersions) -> GatewayParts:
     """Builds a gateway process. The node must already have prepared the data directory."""
     sync = settings.storage.sync
     return _build_client(
-        settings, row_stamps, _GATEWAY_THREAD_COUNT, sync.strategy(sync.data), serves_requests=True
+        settings,
+        row_versions,
+        _GATEWAY_THREAD_COUNT,
+        sync.strategy(sync.data),
+        serves_requests=True,
     )
 
 
 def build_maintenance(
     settings: Settings,
-    row_stamps: RowVersions | None,
+    row_versions: RowVersions | None,
     thread_count: int = _MAINTENANCE_THREAD_COUNT,
 ) -> GatewayParts:
     """Builds the maintenance process. The node must already have prepared the data directory.
 
     Maintenance always syncs its writes, so that moving data never reduces its durability. Row
-    caching is disabled without `row_stamps`, through which the node announces changes.
+    caching is disabled without `row_versions`, through which the node announces changes.
     """
-    return _build_client(settings, row_stamps, thread_count, ALWAYS, serves_requests=False)
+    return _build_client(settings, row_versions, thread_count, ALWAYS, serves_requests=False)
 
 
-def build_lease(settings: Settings) -> WatermarkFile:
+def build_watermark_file(settings: Settings) -> WatermarkFile:
     """Builds the file in which a gateway publishes its garbage collection watermark."""
-    name = f"gateway-{SystemRandom().token_bytes(_LEASE_NAME_SIZE_BYTES).hex()}"
-    return WatermarkFile(OsDisk(), settings.storage.directory.leases, name)
+    name = f"gateway-{SystemRandom().token_bytes(_WATERMARK_NAME_SIZE_BYTES).hex()}"
+    return WatermarkFile(OsDisk(), settings.storage.directory.watermarks, name)
 
 
-def build_leases(settings: Settings) -> WatermarkFiles:
+def build_watermark_reader(settings: Settings) -> WatermarkFiles:
     """Builds the reader for the garbage collection watermarks of all gateway processes."""
-    silence_s_max = settings.storage.garbage.reader_lease_s
-    return WatermarkFiles(OsDisk(), settings.storage.directory.leases, SystemClock(), silence_s_max)
+    stale_after_s = settings.storage.garbage.reader_lease_s
+    return WatermarkFiles(
+        OsDisk(), settings.storage.directory.watermarks, SystemClock(), stale_after_s
+    )
 
 
-def build_bucket_logs(settings: Settings, gateway: ServiceContext) -> BucketAccessLogs:
+def build_bucket_logs(settings: Settings, context: ServiceContext) -> BucketAccessLogs:
     """Builds the writer of bucket access logs for a gateway process."""
     directory, logs = settings.storage.directory, settings.storage.access_logs
     limits = SpoolLimits(logs.interval_s, logs.object_size_bytes, logs.backlog_bytes_max)
-    writer = AccessLogWriter(OsDisk(), directory.access_logs, gateway.clock, gateway.random, limits)
-    return BucketAccessLogs(ServerAccessLog(gateway), writer)
+    writer = AccessLogWriter(OsDisk(), directory.access_logs, context.clock, context.random, limits)
+    return BucketAccessLogs(ServerAccessLog(context), writer)
 
 
-def build_log_delivery(settings: Settings, gateway: ServiceContext) -> AccessLogDelivery:
+def build_log_delivery(settings: Settings, context: ServiceContext) -> AccessLogDelivery:
     """Builds the access log delivery for the maintenance process."""
     spool = AccessLogSpool(OsDisk(), settings.storage.directory.access_logs)
-    return AccessLogDelivery(gateway, spool, AccessLogMetrics())
+    return AccessLogDelivery(context, spool, AccessLogMetrics())
 
 
 def build_scrubber(
     settings: Settings,
-    gateway: ServiceContext,
+    context: ServiceContext,
     replace: Callable[[BlobId], None] | None,
     throttle: Throttle,
     resources: JobResources,
     index_repair: IndexRepairer,
     members: Members | None = None,
-    absent: Callable[[BlobId], None] | None = None,
+    report_missing: Callable[[BlobId], None] | None = None,
 ) -> Scrubber:
     """Builds the scrubber for the maintenance process. `replace` is passed to `ScrubPorts`. Both
-    `replace` and `members` are None on a standalone server. `absent` receives the replicas that
-    belong on this node and are not found.
+    `replace` and `members` are None on a standalone server. `report_missing` receives the replicas
+    that belong on this node and are not found.
     """
 
     def is_holder(blob_id: BlobId) -> bool:
-        return members is None or members.own in members.map.holders(blob_id)
+        return members is None or members.local_name in members.map.holders(blob_id)
 
     directory, index = resources.directory, resources.open_index()
-    devices = open_node_devices(directory, settings.storage, has_others=settings.cluster.is_on)
+    devices = open_node_devices(directory, settings.storage, has_peers=settings.cluster.is_enabled)
     ports = ScrubPorts(
         index=index,
         index_problems=lambda: index.structure_problems(_STRUCTURE_CHECKED_BYTES_MAX),
-        blobs=devices.blobs if replace is None else LocalBlobs(devices.blobs, is_whole=False),
+        blobs=devices.blobs
+        if replace is None
+        else LocalBlobs(devices.blobs, needs_complete_blobs=False),
         whole_blobs=(
             devices.blobs
             if replace is None
-            else LocalBlobs(devices.blobs, is_whole=True, is_holder=is_holder, absent=absent)
+            else LocalBlobs(
+                devices.blobs,
+                needs_complete_blobs=True,
+                is_holder=is_holder,
+                on_missing=report_missing,
+            )
         ),
         held=None if replace is None else HeldBlobs(index, devices.blobs.list_ids),
         may_be_unlisted=lambda blob_id: replace is not None and is_packed(blob_id),
-        tasks=gateway.tasks,
-        clock=gateway.clock,
+        tasks=context.tasks,
+        clock=context.clock,
         cursors=ScrubCursorFile(OsDisk(), directory.scrub_cursor),
         quarantine=devices.quarantine,
         observer=ScrubMetrics(FindingKind),
         replace=replace,
-        first_share=_share_of(settings.cluster.node_id) if settings.cluster.is_on else 0.0,
+        start_fraction=_hash_fraction(settings.cluster.node_id)
+        if settings.cluster.is_enabled
+        else 0.0,
         index_repair=index_repair,
     )
     scrub = settings.storage.scrub
@@ -422,18 +439,18 @@ def build_scrubber(
     return Scrubber(ports, pace)
 
 
-def _share_of(name: str) -> float:
+def _hash_fraction(name: str) -> float:
     """Hashes a name to a uniformly distributed number between 0 and 1."""
     return int.from_bytes(hashlib.sha256(name.encode()).digest()[:4], "big") / (1 << 32)
 
 
 def build_events(settings: Settings, parts: GatewayParts, resources: JobResources) -> Job:
     """Builds the event delivery job, or a job that ends delivery if no sink is configured."""
-    events, gateway, directory = settings.events, parts.gateway, resources.directory
+    events, context, directory = settings.events, parts.context, resources.directory
     cursors = LogCursors(OsDisk(), directory.log_cursors)
     if events.sink == "none":
         cursors.remove(EVENTS)
-        return end_of_events_job(gateway)
+        return end_event_stream_job(context)
     identity = directory.read_identity()
     target = WebhookTarget(
         url=events.url.get_secret_value(),
@@ -443,39 +460,39 @@ def build_events(settings: Settings, parts: GatewayParts, resources: JobResource
         node_id=identity.node_id,
     )
     index, tail = resources.open_index(), resources.open_log()
-    webhook = resources.keep(Webhook(target))
-    tasks = resources.keep(AsyncioTasks(1))
-    sending = AsyncioTasks(1)  # Never closed, so that a shutdown does not wait for the webhook.
+    webhook = resources.register(Webhook(target))
+    tasks = resources.register(AsyncioTasks(1))
+    send_tasks = AsyncioTasks(1)  # Never closed, so that a shutdown does not wait for the webhook.
     log = tail if parts.cluster is None else ClusterLogReader(tail, parts.cluster.members)
     follower = LogFollower(
-        EVENTS, FollowerPorts(index, log, gateway.commits, tasks, gateway.clock, gateway.random)
+        EVENTS, FollowerPorts(index, log, context.commits, tasks, context.clock, context.random)
     )
     delivery = EventDelivery(
-        follower, webhook, EventMetrics(), sending, events.records_per_message_max
+        follower, webhook, EventMetrics(), send_tasks, events.records_per_message_max
     )
     # Earlier releases store the position in a file. Keep that file while a standalone server can
     # still be rolled back.
-    keeps_file = parts.cluster is None and identity.format_version < NOTED_FROM_VERSION
-    take_along = partial(follower.take_along, cursors, keeps_file=keeps_file)
-    return delivery.job(events.poll_interval_ms / _MS_PER_S, take_along)
+    keeps_file = parts.cluster is None and identity.format_version < INDEXED_POSITION_VERSION
+    migrate_cursor = partial(follower.migrate_cursor, cursors, keeps_file=keeps_file)
+    return delivery.job(events.poll_interval_ms / _MS_PER_S, migrate_cursor)
 
 
-def build_rotation(settings: Settings, gateway: ServiceContext) -> Job | None:
+def build_rotation(settings: Settings, context: ServiceContext) -> Job | None:
     """Builds the job that rewraps data keys under the active master key. Returns None if no
     previous master key is in use.
 
     Raises:
         OperatingError: the key registry cannot be read.
     """
-    ring = gateway.encryption.ring
+    ring = context.encryption.ring
     if ring is None:
         return None
-    register = KeyRegistry(OsDisk(), settings.storage.directory.key_register)
-    in_use = (bytes.fromhex(key.id) for key in register.read())
+    registry = KeyRegistry(OsDisk(), settings.storage.directory.key_registry)
+    in_use = (bytes.fromhex(key.id) for key in registry.read())
     previous = tuple(key_id for key_id in in_use if key_id != ring.active.key_id)
     if not previous:
         return None
-    return KeyRotation(gateway, ring, RotationMetrics()).job(previous, register.remove)
+    return KeyRotation(context, ring, RotationMetrics()).job(previous, registry.remove)
 
 
 def build_compactions(
@@ -488,13 +505,13 @@ def build_compactions(
     def compactor(number: int, blobs: DeviceBlobs) -> DeviceCompaction:
         compactor = Compactor(
             blobs.packed,
-            parts.gateway.clock,
-            lambda segment_id: named_blobs(index, packed_id_prefix(number, segment_id)),
+            parts.context.clock,
+            lambda segment_id: referenced_blobs(index, packed_id_prefix(number, segment_id)),
             settings.storage.packed.compaction_dead_ratio_min,
-            metrics.of_device(number),
-            MirrorCompactor(blobs.mirrors, parts.gateway.clock, partial(named_blobs, index)),
+            metrics.for_device(number),
+            MirrorCompactor(blobs.mirrors, parts.context.clock, partial(referenced_blobs, index)),
         )
-        return DeviceCompaction(compactor, devices.marks, number)
+        return DeviceCompaction(compactor, devices.flags, number)
 
     draining = {device.number for device in devices.draining}
     compactors = [
@@ -520,8 +537,8 @@ def _build_drain(
             parts.devices,
             device,
             resources.directory,
-            partial(named_blobs, index),
-            metrics.of_device(device.number),
+            partial(referenced_blobs, index),
+            metrics.for_device(device.number),
         )
         for device in parts.devices.draining
     ]
@@ -533,7 +550,7 @@ def _build_drain(
 
 def _build_client(
     settings: Settings,
-    row_stamps: RowVersions | None,
+    row_versions: RowVersions | None,
     thread_count: int,
     sync: SyncStrategy,
     *,
@@ -541,28 +558,30 @@ def _build_client(
 ) -> GatewayParts:
     clock, random = SystemClock(), SystemRandom()
     directory = settings.storage.directory
-    is_traced = serves_requests and settings.tracing.is_on
+    is_traced = serves_requests and settings.tracing.is_enabled
     # With several devices, limit each device's queue so that a stalled device cannot occupy every
     # request slot.
-    has_several = len(settings.storage.devices) > 1
-    waiting_count_max = settings.server.requests_in_flight_max * 3 // 4 if has_several else math.inf
-    make_tasks = settings.tracing.make_tasks if serves_requests else AsyncioTasks
-    tasks = make_tasks(thread_count, waiting_count_max)
+    has_several_devices = len(settings.storage.devices) > 1
+    waiting_count_max = (
+        settings.server.requests_in_flight_max * 3 // 4 if has_several_devices else math.inf
+    )
+    create_tasks = settings.tracing.create_tasks if serves_requests else AsyncioTasks
+    tasks = create_tasks(thread_count, waiting_count_max)
     index = SqliteIndexReader(directory.index)
-    is_maintenance = not serves_requests and row_stamps is not None
+    is_maintenance = not serves_requests and row_versions is not None
     health = peer_health_file(directory)
     cluster = connect_cluster(settings.cluster, index, health, sends_heartbeats=is_maintenance)
     devices = open_node_devices(
         directory,
         settings.storage,
         sync,
-        tasks.silence_s,
-        None if cluster is None else cluster.members.keeps_token,
-        has_others=cluster is not None,
+        tasks.stalled_s,
+        None if cluster is None else cluster.members.should_hold_token,
+        has_peers=cluster is not None,
         cluster_version=lambda: 0 if cluster is None else cluster.members.cluster_version,
     )
     service_settings = _service_settings(settings, directory, clock.wall_ms())
-    lease = ReadLease(None if row_stamps is None else row_stamps.lease)
+    lease = ReadLease(None if row_versions is None else row_versions.lease)
 
     def has_lease() -> bool:
         return lease.is_valid(clock.monotonic_s())
@@ -576,20 +595,20 @@ def _build_client(
         has_lease,
     )
     offloading_index = None
-    record_scan: IndexReader = index
+    index_reader: IndexReader = index
     if serves_requests:
         open_reader = partial(SqliteIndexReader, directory.index)
         offloading_index = OffloadingIndexReader(open_reader, clock, disk_read_count)
-        record_scan = offloading_index.watch(index)
+        index_reader = offloading_index.watch(index)
     node = TracedCommits(commits) if is_traced else commits
-    own_commits: Commits = node
-    uncached_index = record_scan
-    if row_stamps is not None:
-        record_scan = CachingIndexReader(record_scan, row_stamps)
+    local_commits: Commits = node
+    uncached_index = index_reader
+    if row_versions is not None:
+        index_reader = CachingIndexReader(index_reader, row_versions)
     if settings.notifications.targets or settings.events.sink != "none":
-        own_commits = AttributedCommits(own_commits, record_scan)
+        local_commits = AttributedCommits(local_commits, index_reader)
     if serves_requests and settings.audit.sink_names:
-        own_commits = AuditedCommits(own_commits, uncached_index, settings.audit.sink_names)
+        local_commits = AuditedCommits(local_commits, uncached_index, settings.audit.sink_names)
     blobs: Blobs = devices.blobs
     if cluster is not None:
         blobs = ReplicatedBlobs(
@@ -597,29 +616,31 @@ def _build_client(
         )
     encryption = ObjectEncryption(
         settings.storage.encryption.key_ring(),
-        is_on=settings.storage.encryption.enabled,
+        is_enabled=settings.storage.encryption.enabled,
         key_service=settings.storage.encryption.key_service(random),
     )
-    distant: dict[str, RegionClient] = {}
+    region_clients: dict[str, RegionClient] = {}
     coordinate: Callable[[ServiceContext], Commits] | None = None
-    if settings.geo.is_on:
-        own_region = settings.server.region
+    if settings.geo.is_enabled:
+        local_region = settings.server.region
         global_writes = None
         if serves_requests:
-            distant = connect_regions(settings)
-            fresh = FreshIndexReader(partial(SqliteIndexReader, directory.index))
+            region_clients = connect_regions(settings)
+            fresh_index = FreshIndexReader(partial(SqliteIndexReader, directory.index))
             outgoing = OutgoingChanges(
-                own_region, fresh, blobs, encryption, service_settings.sealing_key
+                local_region, fresh_index, blobs, encryption, service_settings.sealing_key
             )
-            peers = build_peers(settings, distant)
-            global_writes = GlobalWrites(record_scan, outgoing, peers, tasks, service_settings)
+            peers = build_peers(settings, region_clients)
+            global_writes = GlobalWrites(index_reader, outgoing, peers, tasks, service_settings)
             coordinate = partial(RegionCoordinator, outgoing=outgoing, peers=peers)
-        own_commits = RegionCommits(own_commits, own_region, global_writes)
-    node_name = settings.cluster.node_id if settings.cluster.is_on else service_settings.node_id
+        local_commits = RegionCommits(local_commits, local_region, global_writes)
+    node_name = (
+        settings.cluster.node_id if settings.cluster.is_enabled else service_settings.node_id
+    )
     members = None if cluster is None else cluster.members
-    gateway = ServiceContext(
-        index=record_scan,
-        commits=own_commits,
+    context = ServiceContext(
+        index=index_reader,
+        commits=local_commits,
         blobs=blobs,
         tasks=tasks,
         clock=clock,
@@ -635,26 +656,26 @@ def _build_client(
         else ClusterRepairBacklog(
             cluster.members,
             repair_work_file(directory).read,
-            absent_copies_file(directory).read,
+            absent_replicas_file(directory).read,
             devices.blobs,
         ),
         open_log=partial(LogTail, OsDisk(), directory.log),
-        distant=distant,
+        peer_regions=region_clients,
         devices=DeviceAdministration(directory),
         jobs=ClusterJobs(node_name, jobs_file(directory), members),
         monitoring=ClusterMonitoring(node_name, MonitoringFiles(directory, clock), members),
-        has_declared_state=DECLARATIONS.allow_readiness,
-        is_full_alone=None
+        has_declared_state=DECLARATIONS.allows_readiness,
+        is_full_unlike_peers=None
         if cluster is None
-        else partial(is_full_alone, DeviceWatch(directory.root), cluster.members),
+        else partial(is_in_full_minority, DeviceWatch(directory.root), cluster.members),
     )
     if coordinate is not None:
-        gateway = replace(gateway, commits=coordinate(gateway))
-    return GatewayParts(gateway, tasks, commits, index, devices, cluster)
+        context = replace(context, commits=coordinate(context))
+    return GatewayParts(context, tasks, commits, index, devices, cluster)
 
 
 def _service_settings(settings: Settings, directory: DataDirectory, now_ms: int) -> ServiceSettings:
-    own_region = settings.server.region
+    local_region = settings.server.region
     return ServiceSettings(
         region=settings.server.region,
         host_names=HostNames(
@@ -666,7 +687,7 @@ def _service_settings(settings: Settings, directory: DataDirectory, now_ms: int)
         public_url=settings.server.public_url,
         users=settings.auth.configured_users(),
         issuers={
-            issuer.url: issuer.to_issuer(settings.console.oidc.audience_at(issuer.url))
+            issuer.url: issuer.to_issuer(settings.console.oidc.audience_for(issuer.url))
             for issuer in settings.auth.issuers
         },
         sealing_key=settings.auth.sealing_key_bytes or directory.read_sealing_key(),
@@ -683,12 +704,14 @@ def _service_settings(settings: Settings, directory: DataDirectory, now_ms: int)
         replication_targets=settings.replication.users_by_target(),
         notification_targets=tuple(each.target for each in settings.notifications.targets),
         uses_aws_bucket_defaults=settings.server.aws_bucket_defaults,
-        takes_customer_keys_without_tls=settings.storage.encryption.customer_keys_without_tls,
+        allows_customer_keys_without_tls=settings.storage.encryption.customer_keys_without_tls,
         offers_local_reads=settings.cluster.local_reads,
-        other_regions=tuple(name for name in settings.geo.addresses if name != own_region),
-        signing_regions=" ".join((own_region, *settings.geo.addresses))
+        other_regions=tuple(name for name in settings.geo.addresses if name != local_region),
+        signing_regions=" ".join((local_region, *settings.geo.addresses))
         + (" *" if settings.server.any_region else ""),
         accepts_any_region=settings.server.any_region,
         cors_origins=settings.server.cors_origins,
-        region_rank=rank_of(own_region, settings.geo.addresses) if settings.geo.is_on else None,
+        region_rank=rank_of(local_region, settings.geo.addresses)
+        if settings.geo.is_enabled
+        else None,
     )

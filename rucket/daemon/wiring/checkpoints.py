@@ -8,13 +8,13 @@ from functools import partial
 from typing import TYPE_CHECKING, Final
 
 from rucket.disk.os_disk import OsDisk
-from rucket.jobs.checkpoints import Checkpointing
+from rucket.jobs.checkpoints import CheckpointJob
 from rucket.jobs.throttle import pause_s
 from rucket.model.errors import OperatingError
 from rucket.observe.job_metrics import CheckpointMetrics
 from rucket.runtime.asyncio_tasks import AsyncioTasks
 from rucket.runtime.system import SystemClock
-from rucket.store.checkpoints.retention import CheckpointKeeper
+from rucket.store.checkpoints.retention import CheckpointManager
 from rucket.store.wal.reader import log_bytes_after
 
 if TYPE_CHECKING:
@@ -28,7 +28,7 @@ INDEX_WAL_BYTES_MAX: Final = 512 * 1024 * 1024
 _WAL_SUFFIX: Final = "-wal"
 
 
-class CheckpointEndedError(OperatingError):
+class CheckpointCancelledError(OperatingError):
     """The checkpoint was abandoned because the process is stopping. It will be retried later."""
 
 
@@ -40,7 +40,7 @@ def _file_size_bytes(path: str) -> int:
         return 0
 
 
-class CheckpointPace:
+class CheckpointThrottle:
     """Throttles the checkpoint thread and interrupts it when the process stops.
 
     SQLite cannot reset its WAL during a checkpoint, so the WAL grows with every write. Throttling
@@ -51,22 +51,24 @@ class CheckpointPace:
         self._wal_path = index_path + _WAL_SUFFIX
         self._bytes_per_s_max = bytes_per_s_max
         self._throttle = throttle
-        self._ended = threading.Event()
+        self._cancelled = threading.Event()
 
-    def end(self) -> None:
+    def cancel(self) -> None:
         """Makes the checkpoint thread raise at its next step. Thread-safe."""
-        self._ended.set()
+        self._cancelled.set()
 
     def __call__(self, size_bytes: int) -> None:
         """Sleeps for the time that `size_bytes` take at the permitted rate.
 
         Raises:
-            CheckpointEndedError: `end` was called.
+            CheckpointCancelledError: `cancel` was called.
         """
-        is_late = _file_size_bytes(self._wal_path) > INDEX_WAL_BYTES_MAX
-        waiting_s = 0.0 if is_late else pause_s(size_bytes, self._bytes_per_s_max, self._throttle)
-        if self._ended.wait(waiting_s):
-            raise CheckpointEndedError("the process is stopping")
+        is_wal_too_large = _file_size_bytes(self._wal_path) > INDEX_WAL_BYTES_MAX
+        delay_s = (
+            0.0 if is_wal_too_large else pause_s(size_bytes, self._bytes_per_s_max, self._throttle)
+        )
+        if self._cancelled.wait(delay_s):
+            raise CheckpointCancelledError("the process is stopping")
 
 
 def build_checkpoints(
@@ -74,12 +76,12 @@ def build_checkpoints(
 ) -> Job:
     """Builds the checkpoint job, which has a dedicated thread."""
     disk, wal, directory = OsDisk(), settings.storage.wal, resources.directory
-    index, tasks = resources.open_index(), resources.keep(AsyncioTasks(1))
-    pace = CheckpointPace(directory.index, wal.checkpoint_max_bytes_per_s, throttle)
-    resources.callback(pace.end)  # interrupts a checkpoint in progress
-    return Checkpointing(
+    index, tasks = resources.open_index(), resources.register(AsyncioTasks(1))
+    pace = CheckpointThrottle(directory.index, wal.checkpoint_max_bytes_per_s, throttle)
+    resources.callback(pace.cancel)  # interrupts a checkpoint in progress
+    return CheckpointJob(
         wal.checkpoint_log_bytes,
-        CheckpointKeeper(disk, directory.checkpoints, index, pace),
+        CheckpointManager(disk, directory.checkpoints, index, pace),
         index,
         partial(log_bytes_after, disk, directory.log),
         partial(_file_size_bytes, directory.index),

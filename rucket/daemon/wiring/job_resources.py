@@ -32,15 +32,15 @@ class JobResources(ExitStack):
         super().__init__()
         self.directory = directory
 
-    def keep(self, resource: C) -> C:
+    def register(self, resource: C) -> C:
         """Registers `resource` to be closed, and returns it."""
         self.callback(resource.close)
         return resource
 
     def open_index(self) -> SqliteIndexReader:
         """Opens a dedicated index connection for a job that reads from worker threads."""
-        return self.keep(SqliteIndexReader(self.directory.index))
+        return self.register(SqliteIndexReader(self.directory.index))
 
     def open_log(self) -> LogTail:
         """Opens a dedicated log reader for a job."""
-        return self.keep(LogTail(OsDisk(), self.directory.log))
+        return self.register(LogTail(OsDisk(), self.directory.log))

@@ -8,7 +8,7 @@ from rucket.net.http.limits import HttpLimits
 from rucket.net.http.upgradable_connection import UpgradableServer
 from rucket.runtime.system import SystemClock
 from rucket.service.upload_memory import UploadMemory
-from rucket.wire.s3.malformed_requests import render_refused_head
+from rucket.wire.s3.malformed_requests import render_malformed_request
 
 if TYPE_CHECKING:
     import ssl
@@ -20,12 +20,12 @@ if TYPE_CHECKING:
     from rucket.ports.asgi import Application, HeaderPairs
 
 _BODY_MEMORY_BYTES_MAX: Final = 64 * 1024 * 1024
-_HEAD_SIZE_BYTES_MAX: Final = 8 * 1024
+_HEADER_SIZE_BYTES_MAX: Final = 8 * 1024
 
 
-def refuse_head(error: MalformedRequestError) -> tuple[HeaderPairs, bytes]:
+def malformed_request_response(error: MalformedRequestError) -> tuple[HeaderPairs, bytes]:
     """Builds the response to a request with malformed headers."""
-    return render_refused_head(error.status, error.reason)
+    return render_malformed_request(error.status, error.reason)
 
 
 async def serve_nodes(
@@ -45,11 +45,13 @@ async def serve_nodes(
     """
     limits = HttpLimits(
         connection_count_max=settings.server.max_connections,
-        head_size_bytes_max=_HEAD_SIZE_BYTES_MAX,
+        head_size_bytes_max=_HEADER_SIZE_BYTES_MAX,
         head_timeout_s=idle_s,
         send_timeout_s=send_timeout_s,
     )
     memory = UploadMemory(_BODY_MEMORY_BYTES_MAX)
-    server = UpgradableServer(application, refuse_head, limits, SystemClock(), memory)
+    server = UpgradableServer(
+        application, malformed_request_response, limits, SystemClock(), memory
+    )
     await server.listen(address.host, address.port, tls)
     return server

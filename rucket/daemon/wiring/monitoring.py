@@ -40,18 +40,18 @@ def build_metric_sources(settings: Settings) -> list[Collector]:
 
 def build_monitor(
     settings: Settings,
-    gateway: ServiceContext,
+    context: ServiceContext,
     resources: JobResources,
     is_current: Callable[[], bool],
 ) -> Monitor:
     """Builds the monitor. `is_current` is used only in a cluster."""
     index = resources.open_index()
-    tasks = resources.keep(AsyncioTasks(1, device_timeout_s=_DEVICE_TIMEOUT_S))
-    is_cluster = settings.cluster.is_on
+    tasks = resources.register(AsyncioTasks(1, device_timeout_s=_DEVICE_TIMEOUT_S))
+    is_cluster = settings.cluster.is_enabled
     return Monitor(
-        settings.cluster.node_id if is_cluster else gateway.settings.node_id,
-        replace(gateway, index=index, tasks=tasks),
-        MonitoringFiles(resources.directory, gateway.clock),
+        settings.cluster.node_id if is_cluster else context.settings.node_id,
+        replace(context, index=index, tasks=tasks),
+        MonitoringFiles(resources.directory, context.clock),
         build_metric_sources(settings),
         settings.storage.scrub.cycle_days * _SECONDS_PER_DAY,
         is_current if is_cluster else lambda: True,

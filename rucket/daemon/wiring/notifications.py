@@ -9,7 +9,7 @@ from rucket.cluster.log.history_reader import ClusterLogReader
 from rucket.daemon.notification_sinks import create_sink
 from rucket.jobs.log_follower import FollowerPorts
 from rucket.jobs.notification_delivery import Destination, NotificationDelivery
-from rucket.jobs.notification_upkeep import NotificationUpkeep, UndefinedSink
+from rucket.jobs.notification_upkeep import NotificationCleanup, UndefinedSink
 from rucket.model.notifications import NotificationTarget
 from rucket.net.notifications.messages import encode_message
 from rucket.net.notifications.reopening_sink import ReopeningSink
@@ -31,7 +31,7 @@ def build_notification_jobs(
     settings: Settings, parts: GatewayParts, resources: JobResources
 ) -> list[Job]:
     """Builds a delivery job for each target, and the job that cleans up after them."""
-    gateway = parts.gateway
+    gateway = parts.context
     encode = partial(
         encode_message, region=settings.server.region, node_id=gateway.settings.node_id
     )
@@ -39,7 +39,7 @@ def build_notification_jobs(
     def open_ports() -> FollowerPorts:
         index, tail = resources.open_index(), resources.open_log()
         log = tail if parts.cluster is None else ClusterLogReader(tail, parts.cluster.members)
-        tasks = resources.keep(AsyncioTasks(1))
+        tasks = resources.register(AsyncioTasks(1))
         return FollowerPorts(index, log, gateway.commits, tasks, gateway.clock, gateway.random)
 
     def deliver(destination: Destination, ports: FollowerPorts) -> NotificationDelivery:
@@ -48,20 +48,22 @@ def build_notification_jobs(
 
     shared_ports = cache(open_ports)
 
-    def follow_undefined(target_id: str) -> NotificationDelivery:
+    def deliver_to_undefined(target_id: str) -> NotificationDelivery:
         name, _, kind = target_id.partition(":")
         target = NotificationTarget(name, kind, frozenset({EVERYBODY}))
-        as_aws = partial(encode, is_for_minio=False)
+        encode_for_aws = partial(encode, is_minio_format=False)
         ports = shared_ports()
-        return deliver(Destination(target, UndefinedSink(target_id), as_aws, 1, ports.tasks), ports)
+        return deliver(
+            Destination(target, UndefinedSink(target_id), encode_for_aws, 1, ports.tasks), ports
+        )
 
-    jobs = [NotificationUpkeep(gateway, follow_undefined).job()]
-    for each in settings.notifications.targets:
+    jobs = [NotificationCleanup(gateway, deliver_to_undefined).job()]
+    for target_settings in settings.notifications.targets:
         destination = Destination(
-            each.target,
-            resources.keep(ReopeningSink(partial(create_sink, each))),
-            partial(encode, is_for_minio=each.format == "minio"),
-            1 if each.TYPE == "webhook" else _BROKER_BATCH_SIZE_MAX,
+            target_settings.target,
+            resources.register(ReopeningSink(partial(create_sink, target_settings))),
+            partial(encode, is_minio_format=target_settings.format == "minio"),
+            1 if target_settings.TYPE == "webhook" else _BROKER_BATCH_SIZE_MAX,
             AsyncioTasks(1),  # Never closed, so that a shutdown does not wait for the target.
         )
         interval_s = settings.notifications.poll_interval_ms / _MS_PER_S

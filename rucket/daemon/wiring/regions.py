@@ -16,13 +16,13 @@ from rucket.jobs.stream_backlog import BacklogWatch
 from rucket.jobs.throttle import Throttle
 from rucket.net.http_client import HttpClient
 from rucket.net.member_identity import MemberIdentity, server_name
-from rucket.net.region_client import CONNECT_S, RegionClient
+from rucket.net.region_client import CONNECT_TIMEOUT_S, RegionClient
 from rucket.observe.replication_metrics import RegionMetrics
 from rucket.runtime.system import SystemClock
 from rucket.runtime.system_threads import SystemThreads
 from rucket.service.geo.outgoing import OutgoingChanges
 from rucket.service.geo.peers import Peer
-from rucket.service.geo.sending import AT_ONCE
+from rucket.service.geo.sending import CONCURRENT_TRANSFERS_MAX
 from rucket.wire.internode.region_server import RegionsApp
 
 if TYPE_CHECKING:
@@ -44,7 +44,7 @@ _BURST_S: Final = 0.25
 """The burst allowance, which lets small messages pass the throttle without delay."""
 
 
-def identity_of_region(settings: Settings) -> MemberIdentity:
+def region_identity(settings: Settings) -> MemberIdentity:
     """Returns the TLS identity that this region presents to other regions."""
     secret = settings.geo.secret
     assert secret is not None, "a replicating region has a secret"
@@ -59,15 +59,15 @@ def identity_of_region(settings: Settings) -> MemberIdentity:
 
 def connect_regions(settings: Settings) -> dict[str, RegionClient]:
     """Creates a client for each other region, by name."""
-    if not settings.geo.is_on:
+    if not settings.geo.is_enabled:
         return {}
-    tls = identity_of_region(settings).client
+    tls = region_identity(settings).client
     clock = SystemClock()
     return {
         name: RegionClient(
             name,
             [
-                HttpClient(f"https://{address}", CONNECT_S, tls, server_name(name), clock)
+                HttpClient(f"https://{address}", CONNECT_TIMEOUT_S, tls, server_name(name), clock)
                 for address in addresses
             ],
             Throttle(clock, SystemThreads(), settings.geo.max_bytes_per_s, _BURST_S).wait_s,
@@ -81,7 +81,7 @@ def build_peers(settings: Settings, clients: Mapping[str, RegionClient]) -> list
     """Builds a `Peer` with dedicated thread pools for each other region. Threads start on
     demand.
     """
-    make_pool = settings.tracing.make_tasks
+    make_pool = settings.tracing.create_tasks
     return [
         Peer(
             client,
@@ -94,21 +94,21 @@ def build_peers(settings: Settings, clients: Mapping[str, RegionClient]) -> list
 
 
 async def serve_regions(
-    settings: Settings, gateway: ServiceContext, s3: Application, tracing: RequestTracing | None
+    settings: Settings, context: ServiceContext, s3: Application, tracing: RequestTracing | None
 ) -> HttpServer:
     """Starts serving requests from other regions. All gateway processes share the port.
 
     Args:
         s3: the application that handles forwarded client requests.
     """
-    application: Application = RegionsApp(gateway, s3)
+    application: Application = RegionsApp(context, s3)
     if tracing is not None:
         application = tracing.trace_nodes(application, "answer region")
     return await serve_nodes(
         settings,
         application,
         settings.geo.bind_address(settings.server.region),
-        identity_of_region(settings).server,
+        region_identity(settings).server,
         idle_s=_IDLE_S,
         send_timeout_s=_SEND_TIMEOUT_S,
     )
@@ -123,7 +123,7 @@ class StreamParts(NamedTuple):
 
 
 def build_streams(
-    settings: Settings, gateway: ServiceContext, resources: JobResources
+    settings: Settings, context: ServiceContext, resources: JobResources
 ) -> list[StreamParts]:
     """Builds a stream for each peer region. Each stream has dedicated threads and connections,
     because it may block for a long time.
@@ -131,16 +131,18 @@ def build_streams(
     clients = connect_regions(settings)
     if not clients:
         return []
-    observer, own = RegionMetrics(), settings.server.region
+    observer, local_region = RegionMetrics(), settings.server.region
     streams = []
     for name, client in clients.items():
         logs = resources.open_log(), resources.open_log()
         indexes = resources.open_index(), resources.open_index()
-        tasks = resources.keep(settings.tracing.make_tasks(1 + 2 * AT_ONCE))
-        resources.keep(client)
-        sealing_key = gateway.settings.sealing_key
-        outgoing = OutgoingChanges(own, indexes[0], gateway.blobs, gateway.encryption, sealing_key)
-        ports = StreamPorts(gateway, tasks, indexes[1], logs[0], outgoing, client, observer)
+        tasks = resources.register(settings.tracing.create_tasks(1 + 2 * CONCURRENT_TRANSFERS_MAX))
+        resources.register(client)
+        sealing_key = context.settings.sealing_key
+        outgoing = OutgoingChanges(
+            local_region, indexes[0], context.blobs, context.encryption, sealing_key
+        )
+        ports = StreamPorts(context, tasks, indexes[1], logs[0], outgoing, client, observer)
         stream = RegionStream(ports)
-        streams.append(StreamParts(name, stream, BacklogWatch(gateway, tasks, stream, logs[1])))
+        streams.append(StreamParts(name, stream, BacklogWatch(context, tasks, stream, logs[1])))
     return streams

@@ -3,7 +3,7 @@
 ::
 
     gateway       `connect_cluster` ──> `ReplicatedBlobs` on the local blobs, for all requests
-                  `serve_copies`    ──> serves the local blobs to peers
+                  `serve_replicas`    ──> serves the local blobs to peers
     maintenance   `connect_cluster` ──> `ReplicatedBlobs`, `cluster_watermark`,
                                         `build_replica_repair`
 """
@@ -15,20 +15,20 @@ from dataclasses import dataclass, replace
 from functools import partial
 from typing import TYPE_CHECKING, Final
 
-from rucket.cluster.blobs.group_census import GroupCheck
-from rucket.cluster.blobs.missing_replicas import MissingReplicas
+from rucket.cluster.blobs.group_census import GroupDigestVerifier
+from rucket.cluster.blobs.missing_replicas import MissingReplicaCounter
 from rucket.cluster.blobs.replica_repair import RepairPorts, ReplicaRepairer
 from rucket.cluster.blobs.surplus_replicas import SurplusReplicaPorts, SurplusReplicaRemover
 from rucket.cluster.fitting import FitOfBlobs
 from rucket.cluster.gc_watermark import node_watermark
 from rucket.cluster.log.history_reader import read_for_peers
 from rucket.cluster.members import Members
-from rucket.config.cluster import copies_address
+from rucket.config.cluster import blob_address
 from rucket.daemon.membership.cluster_nodes import read_cluster
 from rucket.daemon.wiring.listeners import serve_nodes
 from rucket.daemon.wiring.replicated_log import identity_of
 from rucket.datadir.monitoring_files import MonitoringFiles
-from rucket.datadir.run_files import absent_copies_file, jobs_file, repair_work_file
+from rucket.datadir.run_files import absent_replicas_file, jobs_file, repair_work_file
 from rucket.devices.node_devices import DeviceWatch
 from rucket.disk.os_disk import OsDisk
 from rucket.jobs.compaction import PacedCompaction
@@ -36,7 +36,7 @@ from rucket.model.bind_address import parse_bind_address
 from rucket.model.link_messages import LINK_VERSION
 from rucket.net.http_client import IDLE_S_MAX, HttpClient
 from rucket.net.member_identity import server_name
-from rucket.net.peer_watch import PeerWatch
+from rucket.net.peer_watch import PeerMonitor
 from rucket.net.replica_client import RESPONSE_TIMEOUT_S, ReplicaClient
 from rucket.observe.repair_metrics import RepairMetrics
 from rucket.ports.jobs import JobName
@@ -76,7 +76,7 @@ if TYPE_CHECKING:
 _SPAN_NAME: Final = "answer node"
 _THREAD_COUNT: Final = 8
 _SEND_TIMEOUT_S: Final = 30.0
-_KEEPING_REST_S: Final = 1.0
+_IDLE_INTERVAL_S: Final = 1.0
 _RETRY_S: Final = 5.0
 """The retry delay is short, even on a full disk, because data is at risk while replicas are
 missing, and because the removal of surplus replicas frees space.
@@ -97,11 +97,11 @@ class ClusterParts:
     settings: ClusterSettings
     identity: MemberIdentity
     members: Members
-    watch: PeerWatch
+    watch: PeerMonitor
 
     def update(self, known: KnownCluster) -> None:
         """Updates the node list and the placement rules. Does not block."""
-        self.members.is_moving = known.is_moving
+        self.members.is_rebalancing_enabled = known.is_rebalancing_enabled
         self.members.cluster_version = known.version
         self.watch.uses_links = known.version >= LINK_VERSION
         for unused in self.members.update(known.nodes, known.policy):
@@ -110,9 +110,9 @@ class ClusterParts:
 
     def close(self) -> None:
         """Closes the connections to all peers."""
-        for member in self.members.update(()):
-            assert isinstance(member, ReplicaClient), "this module creates only replica clients"
-            member.close()
+        for peer in self.members.update(()):
+            assert isinstance(peer, ReplicaClient), "this module creates only replica clients"
+            peer.close()
         self.watch.close()
 
 
@@ -130,18 +130,18 @@ def connect_cluster(
         health: shares the health of the peers among the processes of this node.
         sends_heartbeats: whether this process writes `health`. All other processes read it.
     """
-    if not settings.is_on:
+    if not settings.is_enabled:
         return None
     identity = identity_of(settings, SystemClock())
     if health is None:
-        watch = PeerWatch()
+        watch = PeerMonitor()
     elif sends_heartbeats:
-        watch = PeerWatch(write_report=health.write)
+        watch = PeerMonitor(write_report=health.write)
     else:
-        watch = PeerWatch(read_report=health.read)
+        watch = PeerMonitor(read_report=health.read)
 
     def connect(node: ClusterNode) -> ReplicaClient:
-        address = copies_address(parse_bind_address(node.address))
+        address = blob_address(parse_bind_address(node.address))
         url, clock = f"https://{address}", SystemClock()
         client = HttpClient(url, RESPONSE_TIMEOUT_S, identity.client, server_name(node.name), clock)
         return ReplicaClient(node.name, client, clock, watch)
@@ -168,19 +168,19 @@ class ReplicaService:
         self.index.close()
 
 
-async def serve_copies(
+async def serve_replicas(
     settings: Settings,
-    own: ReplicaStore,
-    leases: WatermarkFiles,
+    local: ReplicaStore,
+    watermarks: WatermarkFiles,
     tls: ssl.SSLContext,
     tracing: RequestTracing | None,
-    gateway: ServiceContext,
+    context: ServiceContext,
 ) -> ReplicaService:
     """Starts serving replica requests from peers. All gateway processes share the port.
 
     Args:
-        own: the blobs stored on this node.
-        leases: a dedicated reader for the watermarks of this node's processes.
+        local: the blobs stored on this node.
+        watermarks: a dedicated reader for the watermarks of this node's processes.
         tls: a server context that requires a client certificate.
     """
     directory = settings.storage.directory
@@ -189,27 +189,27 @@ async def serve_copies(
     # A dedicated pool avoids deadlock, because request threads on different nodes wait for each
     # other's replica servers.
     tasks = AsyncioTasks(_THREAD_COUNT)
-    watermark_hlc = node_watermark(index, leases.lowest_watermark_hlc, SystemThreads())
+    watermark_hlc = node_watermark(index, watermarks.lowest_watermark_hlc, SystemThreads())
     application: Application = ReplicaApp(
-        own,
+        local,
         tasks,
         watermark_hlc,
         repair_work_file(directory).read,
-        partial(free_space_of, DeviceWatch(str(settings.storage.data_dir))),
+        partial(total_disk_usage, DeviceWatch(str(settings.storage.data_dir))),
         partial(read_for_peers, OsDisk(), directory.log, open_index),
         jobs_file(directory).read,
-        partial(permit_peer_deletion, gateway),
-        GroupCheck(own, lambda: closing(open_index())),
-        MonitoringFiles(directory, gateway.clock).respond,
+        partial(permit_peer_deletion, context),
+        GroupDigestVerifier(local, lambda: closing(open_index())),
+        MonitoringFiles(directory, context.clock).respond,
     )
-    links = LinkService(own, tasks)
+    links = LinkService(local, tasks)
     if tracing is not None:
         application = tracing.trace_nodes(application, _SPAN_NAME)
-        links = LinkService(own, tasks, partial(tracing.begin_node_span, _SPAN_NAME))
+        links = LinkService(local, tasks, partial(tracing.begin_node_span, _SPAN_NAME))
     server = await serve_nodes(
         settings,
-        links.in_front_of(application),
-        settings.cluster.copies_bind_address,
+        links.wrap(application),
+        settings.cluster.blob_bind_address,
         tls,
         idle_s=4 * IDLE_S_MAX,
         send_timeout_s=_SEND_TIMEOUT_S,
@@ -217,11 +217,11 @@ async def serve_copies(
     return ReplicaService(server, tasks, index)
 
 
-def free_space_of(devices: Callable[[], Sequence[DeviceView]]) -> DiskUsage:
+def total_disk_usage(devices: Callable[[], Sequence[DeviceView]]) -> DiskUsage:
     """Returns the combined used and total capacity of all devices. Blocks."""
-    seen = devices()
-    used_bytes = sum(each.used_bytes for each in seen)
-    return DiskUsage(used_bytes, used_bytes + sum(each.free_bytes for each in seen))
+    views = devices()
+    used_bytes = sum(each.used_bytes for each in views)
+    return DiskUsage(used_bytes, used_bytes + sum(each.free_bytes for each in views))
 
 
 @dataclass(frozen=True, slots=True)
@@ -230,13 +230,13 @@ class ReplicaParts:
 
     repairer: ReplicaRepairer
     jobs: Sequence[Job]
-    excess: SurplusReplicaRemover
+    surplus_remover: SurplusReplicaRemover
     metrics: RepairMetrics
 
 
 def build_replica_repair(
     settings: Settings,
-    own: ReplicaStore,
+    local: ReplicaStore,
     members: Members,
     tasks: AsyncioTasks,
     throttle: Throttle,
@@ -248,11 +248,11 @@ def build_replica_repair(
     """
     directory, index = resources.directory, resources.open_index()
     metrics = RepairMetrics(
-        tell=repair_work_file(directory).write,
-        report_absent=absent_copies_file(directory).write,
+        on_report=repair_work_file(directory).write,
+        report_absent=absent_replicas_file(directory).write,
     )
     ports = RepairPorts(
-        own=own,
+        local=local,
         members=members,
         index=index,
         log=resources.open_log(),
@@ -262,30 +262,32 @@ def build_replica_repair(
         is_current=is_current,
     )
     repairer = ReplicaRepairer(ports)
-    excess = SurplusReplicaRemover(
+    surplus_remover = SurplusReplicaRemover(
         SurplusReplicaPorts(
-            own=own,
+            local=local,
             members=members,
             index=resources.open_index(),
             observer=metrics,
             clock=SystemClock(),
             fragment_counts=repairer.fragment_counts,
-            inspect=repairer.replace,
+            inspect=repairer.queue_repair,
             is_current=is_current,
         )
     )
     bytes_per_s_max = settings.cluster.repair_max_bytes_per_s
-    repair = PacedCompaction(tasks, [repairer], bytes_per_s_max, _KEEPING_REST_S, throttle)
-    surplus = PacedCompaction(tasks, [excess], bytes_per_s_max, _KEEPING_REST_S, throttle)
+    repair = PacedCompaction(tasks, [repairer], bytes_per_s_max, _IDLE_INTERVAL_S, throttle)
+    surplus = PacedCompaction(tasks, [surplus_remover], bytes_per_s_max, _IDLE_INTERVAL_S, throttle)
     jobs = [
         repair.job(JobName.REPAIR, _RETRY_S, yields=True),
-        replace(surplus.job(JobName.SURPLUS, _RETRY_S, yields=True), run_now=excess.run_now),
+        replace(
+            surplus.job(JobName.SURPLUS, _RETRY_S, yields=True), run_now=surplus_remover.run_now
+        ),
     ]
-    return ReplicaParts(repairer, jobs, excess, metrics)
+    return ReplicaParts(repairer, jobs, surplus_remover, metrics)
 
 
-def build_absent_count(
-    own: ReplicaStore,
+def build_missing_replica_counter(
+    local: ReplicaStore,
     members: Members,
     tasks: AsyncioTasks,
     metrics: RepairMetrics,
@@ -294,7 +296,9 @@ def build_absent_count(
     """Builds the job that counts the replicas and fragments that are unavailable because their
     nodes are down. The job runs concurrently with repair.
     """
-    is_rewritten = FitOfBlobs(own, members).is_too_wide
-    count = MissingReplicas(members, resources.open_index(), is_rewritten, metrics, SystemClock())
-    counting = PacedCompaction(tasks, [count], _COUNTING_BYTES_PER_S, _KEEPING_REST_S)
-    return counting.job(JobName.ABSENT_REPLICAS)
+    needs_reencoding = FitOfBlobs(local, members).is_too_wide
+    counter = MissingReplicaCounter(
+        members, resources.open_index(), needs_reencoding, metrics, SystemClock()
+    )
+    paced_counter = PacedCompaction(tasks, [counter], _COUNTING_BYTES_PER_S, _IDLE_INTERVAL_S)
+    return paced_counter.job(JobName.ABSENT_REPLICAS)

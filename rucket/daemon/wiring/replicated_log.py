@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 from msgspec.structs import replace
 
-from rucket.cluster.consensus.engine import prepare
+from rucket.cluster.consensus.engine import patch_engine
 from rucket.cluster.log.replicated_log import ReplicatedLog, ReplicatedLogPorts
 from rucket.cluster.log.snapshot_install import SnapshotPaths
 from rucket.model.bind_address import parse_bind_address
@@ -15,7 +15,7 @@ from rucket.net.member_identity import MemberIdentity, derive_key
 from rucket.net.member_sockets import Address, MemberSockets
 from rucket.net.refused_connections import Refusal
 from rucket.observe.cluster_metrics import RefusedConnectionMetrics
-from rucket.state.cluster_version import NEWEST
+from rucket.state.cluster_version import NEWEST_CLUSTER_VERSION
 from rucket.store.sync_strategy import SyncMode, SyncStrategy
 from rucket.store.wal.wal import Wal
 
@@ -87,7 +87,7 @@ class ReplicatedLogParts:
     newest_versions: Mapping[str, int]
     log: ReplicatedLog
     addresses: dict[str, Address]
-    places: SnapshotPaths
+    paths: SnapshotPaths
 
     def update(self, cluster: KnownCluster) -> None:
         """Updates the node list of the running log."""
@@ -102,8 +102,10 @@ class ReplicatedLogParts:
         supports.
         """
         view = self.log.view()
-        known = {**self.newest_versions, view.node: NEWEST}
-        members = [replace(one, newest_version=known.get(one.name, 0)) for one in view.members]
+        known = {**self.newest_versions, view.node: NEWEST_CLUSTER_VERSION}
+        members = [
+            replace(member, newest_version=known.get(member.name, 0)) for member in view.members
+        ]
         return replace(view, members=tuple(members))
 
 
@@ -120,20 +122,20 @@ def build_member_log(
     """Builds the replicated log without opening it. `commands` must use the `SYNC_ON_REQUEST`
     strategy.
     """
-    prepare(clock.monotonic_s, lambda: random.uniform(0, 1))
+    patch_engine(clock.monotonic_s, lambda: random.uniform(0, 1))
     addresses = addresses_of(cluster)
     sockets = connect_members(cluster, addresses, clock, directory)
-    places = SnapshotPaths(directory.seed, directory.checkpoints, directory.log)
+    paths = SnapshotPaths(directory.incoming_snapshot, directory.checkpoints, directory.log)
 
-    def make_journal() -> Wal:
-        return Wal(disk, directory.journal, tasks, clock, random)
+    def create_raft_log() -> Wal:
+        return Wal(disk, directory.raft_log, tasks, clock, random)
 
     ports = ReplicatedLogPorts(
-        disk, places, commands, directory.journal, make_journal, sockets, tasks, clock, random
+        disk, paths, commands, directory.raft_log, create_raft_log, sockets, tasks, clock, random
     )
     log = ReplicatedLog(cluster.node_id, cluster.members, ports, lease=lease)
     levels, newest = sockets.feature_levels, sockets.newest_versions
-    return ReplicatedLogParts(levels, newest, log, addresses, places)
+    return ReplicatedLogParts(levels, newest, log, addresses, paths)
 
 
 def _address(text: str) -> Address:

@@ -47,16 +47,16 @@ async def access_store(settings: Settings) -> AsyncIterator[tuple[Settings, Serv
     parts = build_maintenance(settings, None, _THREAD_COUNT)
     parts.commits.start()
     cluster = parts.cluster
-    following = None
+    node_watcher = None
     if cluster is not None:
-        following = parts.tasks.spawn(
+        node_watcher = parts.tasks.spawn(
             follow_nodes(parts.tasks, parts.index, cluster.settings, cluster.update), "nodes"
         )
     try:
-        yield settings, parts.gateway
+        yield settings, parts.context
     finally:
-        if following is not None:
-            following.cancel()
+        if node_watcher is not None:
+            node_watcher.cancel()
         parts.commits.close()
         parts.tasks.close()
         if cluster is not None:

@@ -21,7 +21,7 @@ import msgspec
 
 from rucket.jobs.bucket_replication.sending import key_versions, run_all
 from rucket.service.bucket_replication.notes import (
-    LOOK,
+    COMPARISON,
     comparisons_of,
     defer_key,
     failures_of,
@@ -44,15 +44,15 @@ if TYPE_CHECKING:
 
     from rucket.jobs.bucket_replication.sending import Sender
     from rucket.model.records import BucketInfo, ObjectMetadata, VersionName
-    from rucket.model.replication import Place, ReplicationRule
+    from rucket.model.replication import DestinationBucket, ReplicationRule
     from rucket.service.bucket_replication.notes import PendingComparison
     from rucket.service.bucket_replication.rules import BucketRules
     from rucket.service.bucket_replication.targets import TargetVersion
 
-_VERSIONS_AT_ONCE = 100
-_FAILURES_AT_ONCE = 100
-_FAILURES_OF_KEY_MAX = 10_000
-_FAILURES_TOGETHER_MAX = 50
+_VERSIONS_PER_PAGE = 100
+_FAILURES_PER_PAGE = 100
+_FAILURES_PER_KEY_MAX = 10_000
+_INLINE_RETRIES_MAX = 50
 """Maximum number of failed versions of a key that are retried before a new version is sent.
 
 If the key has more failed versions, none of them is retried at that point.
@@ -72,60 +72,62 @@ async def scan_next(sender: Sender, until_hlc: int) -> list[StreamNote]:
         TargetUnavailableError: The target is unreachable. The next attempt detects the versions
             already sent.
     """
-    with sender.gateway.index.snapshot() as snapshot:
-        looks = comparisons_of(snapshot, sender.name)
-        if not looks:
+    with sender.context.index.snapshot() as snapshot:
+        comparisons = comparisons_of(snapshot, sender.name)
+        if not comparisons:
             return []
-        note_key, bucket_id, look = looks[0]
-        bucket = find_bucket(snapshot, look.bucket)
+        note_key, bucket_id, pending = comparisons[0]
+        bucket = find_bucket(snapshot, pending.bucket)
     rules = None if bucket is None or bucket.bucket_id != bucket_id else rules_of(bucket)
     if bucket is None or rules is None:
         return [StreamNote(note_key, None)]
-    keys, last = await _next_keys(sender, bucket, look)
+    keys, last = await _next_keys(sender, bucket, pending)
     notes: list[StreamNote] = []
 
     async def compare(key: str) -> None:
-        versions = await key_versions(sender.gateway, bucket.bucket_id, key)
+        versions = await key_versions(sender.context, bucket.bucket_id, key)
         largest = max((version.size_bytes for version in versions), default=0)
-        if sender.lanes.takes_aside((bucket_id, key), largest):
-            since_hlc = look.since_hlc or look.until_hlc
-            aside = msgspec.structs.replace(
-                look, after=key, until_hlc=until_hlc, is_of_failures=False, since_hlc=since_hlc
+        if sender.lanes.defer_if_large((bucket_id, key), largest):
+            since_hlc = pending.since_hlc or pending.until_hlc
+            deferred = msgspec.structs.replace(
+                pending, after=key, until_hlc=until_hlc, is_of_failures=False, since_hlc=since_hlc
             )
-            notes.append(defer_key(bucket_id, aside))
+            notes.append(defer_key(bucket_id, deferred))
             return
-        missing = MissingVersions(look.sent_until_hlc, refreshes=look.refreshes)
+        missing = MissingVersions(pending.sent_until_hlc, refreshes=pending.refreshes)
         comparison = Comparison(sender, bucket, key, rules, missing)
         notes.extend(await comparison.run(until_hlc))
 
     await run_all(sender, [partial(compare, key) for key in keys])
-    progress = None if last is None else LOOK.encode(msgspec.structs.replace(look, after=last))
+    progress = (
+        None if last is None else COMPARISON.encode(msgspec.structs.replace(pending, after=last))
+    )
     return [*notes, StreamNote(note_key, progress)]
 
 
 async def _next_keys(
-    sender: Sender, bucket: BucketInfo, look: PendingComparison
+    sender: Sender, bucket: BucketInfo, pending: PendingComparison
 ) -> tuple[list[str], str | None]:
     """Returns the next keys and the key after which to resume, which is None at the end."""
-    if look.is_of_failures:
-        return _keys_with_failures(sender, bucket, look)
-    query = VersionQuery(bucket.bucket_id, key_marker=look.after, limit=_VERSIONS_AT_ONCE)
-    page = await list_versions(sender.gateway, query)
+    if pending.is_of_failures:
+        return _keys_with_failures(sender, bucket, pending)
+    query = VersionQuery(bucket.bucket_id, key_marker=pending.after, limit=_VERSIONS_PER_PAGE)
+    page = await list_versions(sender.context, query)
     keys = {entry.key: None for entry in page.entries if isinstance(entry, ListedVersion)}
     return list(keys), list(keys)[-1] if page.is_truncated else None
 
 
 def _keys_with_failures(
-    sender: Sender, bucket: BucketInfo, look: PendingComparison
+    sender: Sender, bucket: BucketInfo, pending: PendingComparison
 ) -> tuple[list[str], str | None]:
     after = b""
-    if look.after:
-        after = prefix_end(key_prefix(bucket.bucket_id, look.after)) or b""
+    if pending.after:
+        after = prefix_end(key_prefix(bucket.bucket_id, pending.after)) or b""
     prefix = failures_prefix(bucket.bucket_id)
-    with sender.gateway.index.snapshot() as snapshot:
-        failures = failures_of(snapshot, sender.name, prefix, after, _FAILURES_AT_ONCE)
+    with sender.context.index.snapshot() as snapshot:
+        failures = failures_of(snapshot, sender.name, prefix, after, _FAILURES_PER_PAGE)
     keys = list({name.key: None for name, _ in failures})
-    return keys, keys[-1] if len(failures) == _FAILURES_AT_ONCE else None
+    return keys, keys[-1] if len(failures) == _FAILURES_PER_PAGE else None
 
 
 class MissingVersions(NamedTuple):
@@ -135,34 +137,36 @@ class MissingVersions(NamedTuple):
         sent_until_hlc: See `PendingComparison`. Rejected versions may be older.
         refreshes: Whether in-place changes may also be missing.
         changed: The attributes changed in place, keyed by the HLC timestamp of the version.
-        is_followed: Whether a newer version will be sent immediately afterwards.
+        has_successor: Whether a newer version will be sent immediately afterwards.
     """
 
     sent_until_hlc: int = 0
     refreshes: bool = False
     changed: Mapping[int, tuple[str, ...]] = MappingProxyType({})
-    is_followed: bool = False
+    has_successor: bool = False
 
 
-def missing_before(sender: Sender, bucket_id: int, key: str) -> MissingVersions | None:
+def missing_earlier_versions(sender: Sender, bucket_id: int, key: str) -> MissingVersions | None:
     """Returns which earlier versions of a key may be missing at the target. Called when the log
     contains a new version of the key.
 
     The result is None if no version is missing. Missing versions must be sent first, because a
     version that arrives late becomes the newest at the target.
     """
-    with sender.gateway.index.snapshot() as snapshot:
-        looks = [
-            look
-            for _, _, look in comparisons_of(snapshot, sender.name, bucket_id)
-            if key > look.after and not look.is_of_failures
+    with sender.context.index.snapshot() as snapshot:
+        comparisons = [
+            pending
+            for _, _, pending in comparisons_of(snapshot, sender.name, bucket_id)
+            if key > pending.after and not pending.is_of_failures
         ]
         prefix = key_prefix(bucket_id, key)
-        failures = failures_of(snapshot, sender.name, prefix, b"", _FAILURES_TOGETHER_MAX + 1)
-    if looks:
-        return MissingVersions(min(look.sent_until_hlc for look in looks), is_followed=True)
-    if 0 < len(failures) <= _FAILURES_TOGETHER_MAX:
-        return MissingVersions(sys.maxsize, is_followed=True)
+        failures = failures_of(snapshot, sender.name, prefix, b"", _INLINE_RETRIES_MAX + 1)
+    if comparisons:
+        return MissingVersions(
+            min(pending.sent_until_hlc for pending in comparisons), has_successor=True
+        )
+    if 0 < len(failures) <= _INLINE_RETRIES_MAX:
+        return MissingVersions(sys.maxsize, has_successor=True)
     return None
 
 
@@ -191,91 +195,96 @@ class Comparison:
         """
         sender, key = self._sender, self._key
         prefix = key_prefix(self._bucket.bucket_id, key)
-        with sender.gateway.index.snapshot() as snapshot:
-            failures = failures_of(snapshot, sender.name, prefix, b"", _FAILURES_OF_KEY_MAX)
+        with sender.context.index.snapshot() as snapshot:
+            failures = failures_of(snapshot, sender.name, prefix, b"", _FAILURES_PER_KEY_MAX)
         notes = {name.encode(): StreamNote(name.encode(), None) for name, _ in failures}
         for name, failure in failures:
             hlc = name.version.hlc
             self._changed[hlc] = self._changed.get(hlc, ()) + failure.changed
-            self._refused.add((name.version, name.place_bucket))
-        by_place: dict[Place, list[tuple[ObjectMetadata, ReplicationRule]]] = {}
-        for metadata in reversed(await key_versions(sender.gateway, self._bucket.bucket_id, key)):
+            self._refused.add((name.version, name.destination_bucket))
+        by_destination: dict[DestinationBucket, list[tuple[ObjectMetadata, ReplicationRule]]] = {}
+        for metadata in reversed(await key_versions(sender.context, self._bucket.bucket_id, key)):
             if metadata.hlc > until_hlc:
                 break
-            for place, rule in self._rules.about(key, metadata).items():
-                if place.target == sender.name:
-                    by_place.setdefault(place, []).append((metadata, rule))
+            for destination, rule in self._rules.for_version(key, metadata).items():
+                if destination.target == sender.name:
+                    by_destination.setdefault(destination, []).append((metadata, rule))
         refreshes = self._missing.refreshes or bool(failures)
-        for place, versions in by_place.items():
-            for note in await self._compare_at(place, versions, refreshes=refreshes):
+        for destination, versions in by_destination.items():
+            for note in await self._compare_destination(destination, versions, refreshes=refreshes):
                 notes[note.key] = note
         return list(notes.values())
 
-    async def _compare_at(
+    async def _compare_destination(
         self,
-        place: Place,
+        destination: DestinationBucket,
         versions: Sequence[tuple[ObjectMetadata, ReplicationRule]],
         *,
         refreshes: bool,
     ) -> list[StreamNote]:
         sender, newest = self._sender, versions[-1][0]
         try:
-            there = await sender.target.list_versions(place, self._key)
+            target_versions = await sender.target.list_versions(destination, self._key)
         except ReplicaRefusedError as error:
             return [
-                sender.failure(SourceVersion(self._bucket, self._key, each), place, str(error))
+                sender.failure(
+                    SourceVersion(self._bucket, self._key, each), destination, str(error)
+                )
                 for each, _ in versions
             ]
-        left = Counter(replica.etag for replica in there)
-        is_hidden = bool(there) and there[0].is_delete_marker
+        unmatched = Counter(replica.etag for replica in target_versions)
+        has_delete_marker = bool(target_versions) and target_versions[0].is_delete_marker
         notes: list[StreamNote] = []
-        has_to_repeat = not self._missing.is_followed and _is_covered(there, versions)
+        must_resend_newest = not self._missing.has_successor and _is_target_outdated(
+            target_versions, versions
+        )
         for metadata, rule in versions:
             is_newest = metadata is newest
             if metadata.is_delete_marker:
-                is_there = is_hidden or not is_newest
+                exists_at_target = has_delete_marker or not is_newest
             else:
-                is_there = left[metadata.etag] > 0
-                left[metadata.etag] -= is_there
-            if not is_there and not self._is_awaited(metadata, place):
+                exists_at_target = unmatched[metadata.etag] > 0
+                unmatched[metadata.etag] -= exists_at_target
+            if not exists_at_target and not self._should_send(metadata, destination):
                 continue
-            if not is_there or (is_newest and has_to_repeat):
-                has_to_repeat = not self._missing.is_followed
-                notes += await self._send(metadata, place, rule)
+            if not exists_at_target or (is_newest and must_resend_newest):
+                must_resend_newest = not self._missing.has_successor
+                notes += await self._send(metadata, destination, rule)
             elif refreshes:
-                version = self._bucket, self._key, metadata, {place: rule}
+                version = self._bucket, self._key, metadata, {destination: rule}
                 notes += await sender.refresh(*version)
                 if changed := self._changed.get(metadata.hlc):
                     notes += await sender.refresh(*version, changed)
         return notes
 
-    def _is_awaited(self, metadata: ObjectMetadata, place: Place) -> bool:
+    def _should_send(self, metadata: ObjectMetadata, destination: DestinationBucket) -> bool:
         """Returns whether to send a missing version. A version deleted at the target is not
         resent.
         """
         return (
             metadata.hlc > self._missing.sent_until_hlc
-            or (name_of(metadata), place.bucket) in self._refused
+            or (name_of(metadata), destination.bucket) in self._refused
         )
 
     async def _send(
-        self, metadata: ObjectMetadata, place: Place, rule: ReplicationRule
+        self, metadata: ObjectMetadata, destination: DestinationBucket, rule: ReplicationRule
     ) -> list[StreamNote]:
         """Sends a version. If the target returns an error, the failure is recorded so that the
         comparison can continue.
         """
         try:
-            return await self._sender.send(self._bucket, self._key, metadata, {place: rule})
+            return await self._sender.send(self._bucket, self._key, metadata, {destination: rule})
         except TargetFailedError as error:
             source = SourceVersion(self._bucket, self._key, metadata)
-            return [self._sender.failure(source, place, str(error))]
+            return [self._sender.failure(source, destination, str(error))]
 
 
-def _is_covered(
-    there: Sequence[TargetVersion], versions: Sequence[tuple[ObjectMetadata, ReplicationRule]]
+def _is_target_outdated(
+    target_versions: Sequence[TargetVersion],
+    versions: Sequence[tuple[ObjectMetadata, ReplicationRule]],
 ) -> bool:
     """Returns whether the target's current version is older than the newest local version. This can
     happen after an interruption.
     """
     older = {metadata.etag for metadata, _ in versions[:-1] if not metadata.is_delete_marker}
-    return bool(there) and there[0].etag in older - {versions[-1][0].etag}
+    return bool(target_versions) and target_versions[0].etag in older - {versions[-1][0].etag}

@@ -28,7 +28,7 @@ class LargeObjects:
 
     def __init__(self, sender: Sender) -> None:
         self._sender = sender
-        self._under_way: set[KeyName] = set()
+        self._in_flight: set[KeyName] = set()
 
     async def step(self) -> int:
         """Sends the missing versions of a single key. Returns 0 if no key is left.
@@ -38,25 +38,25 @@ class LargeObjects:
             OperatingError: The progress cannot be recorded.
         """
         sender = self._sender
-        with sender.gateway.index.snapshot() as snapshot:
+        with sender.context.index.snapshot() as snapshot:
             notes = deferred_keys_of(snapshot, sender.name, deferred_prefix(), _NOTES_MAX)
-        names = {(bucket_id, look.after): look for _, bucket_id, look in notes}
-        for name, look in names.items():
-            if name not in self._under_way and name not in sender.lanes.following:
-                sender.lanes.aside.add(name)
-                self._under_way.add(name)
+        names = {(bucket_id, pending.after): pending for _, bucket_id, pending in notes}
+        for name, pending in names.items():
+            if name not in self._in_flight and name not in sender.lanes.in_flight:
+                sender.lanes.deferred.add(name)
+                self._in_flight.add(name)
                 try:
-                    await self._send(name, look)
+                    await self._send(name, pending)
                 finally:
-                    self._under_way.discard(name)
+                    self._in_flight.discard(name)
                 return 1
         return 0
 
-    async def _send(self, name: KeyName, look: PendingComparison) -> None:
+    async def _send(self, name: KeyName, pending: PendingComparison) -> None:
         sender, (bucket_id, key) = self._sender, name
         prefix = deferred_prefix(bucket_id, key)
-        with sender.gateway.index.snapshot() as snapshot:
-            bucket = find_bucket(snapshot, look.bucket)
+        with sender.context.index.snapshot() as snapshot:
+            bucket = find_bucket(snapshot, pending.bucket)
             position = stream_position(snapshot, stream_name(sender.name))
             requested = deferred_keys_of(snapshot, sender.name, prefix, _NOTES_MAX)
         rules = None if bucket is None or bucket.bucket_id != bucket_id else rules_of(bucket)
@@ -72,7 +72,7 @@ class LargeObjects:
             until_hlc = max(position.hlc, *(each.until_hlc for _, _, each in requested))
             notes = await comparison.run(until_hlc)
         notes += [StreamNote(note_key, None) for note_key, _, _ in requested]
-        await sender.note(None, notes)
-        with sender.gateway.index.snapshot() as snapshot:
+        await sender.commit_progress(None, notes)
+        with sender.context.index.snapshot() as snapshot:
             if not deferred_keys_of(snapshot, sender.name, prefix, 1):
-                sender.lanes.aside.discard(name)
+                sender.lanes.deferred.discard(name)

@@ -26,7 +26,7 @@ from rucket.model.records import REPLICA, ReplicationStatus
 from rucket.model.version_ids import version_id_of
 from rucket.service.authorization.access_control_list import stored_acl
 from rucket.service.authorization.decision import (
-    NOTHING_KNOWN,
+    EMPTY_CONTEXT,
     OWNER_ENFORCED,
     Access,
     decide,
@@ -51,7 +51,7 @@ from rucket.service.s3.new_objects import (
 )
 from rucket.service.s3.objects import Deletion, delete_object
 from rucket.service.s3.versions import change_object, commit_to_bucket
-from rucket.state.causality import IN_PLACE
+from rucket.state.causality import REPLICATED_MUTABLE_ATTRIBUTES
 from rucket.state.commands import ObjectChanges, PutObject
 from rucket.state.object_lock import NO_RETENTION, is_stricter
 from rucket.state.object_versions import VERSIONING_ENABLED, find_version, name_of
@@ -62,7 +62,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
 
     from rucket.model.records import BucketInfo, Content, ObjectMetadata, Retention, VersionName
-    from rucket.model.replication import Place, ReplicationRule
+    from rucket.model.replication import DestinationBucket, ReplicationRule
     from rucket.ports.index import Snapshot
     from rucket.service.bucket_replication.targets import SourceVersion
     from rucket.service.gateway import ServiceContext
@@ -73,145 +73,163 @@ _ATTEMPTS_MAX = 5
 class LocalTarget:
     """The `ReplicaTarget` for buckets of this server."""
 
-    def __init__(self, gateway: ServiceContext) -> None:
-        self._gateway = gateway
+    def __init__(self, context: ServiceContext) -> None:
+        self._context = context
 
-    async def put_version(self, source: SourceVersion, place: Place, rule: ReplicationRule) -> None:
+    async def put_version(
+        self, source: SourceVersion, destination: DestinationBucket, rule: ReplicationRule
+    ) -> None:
         """See `ReplicaTarget.put_version`."""
-        with _told(), self._gateway.readers.begin():
+        with _translate_errors(), self._context.readers.begin():
             for _ in range(_ATTEMPTS_MAX):
-                if await self._put(source, place, rule):
+                if await self._put(source, destination, rule):
                     return
             raise ConditionalRequestConflict
 
-    async def _put(self, source: SourceVersion, place: Place, rule: ReplicationRule) -> bool:
+    async def _put(
+        self, source: SourceVersion, destination: DestinationBucket, rule: ReplicationRule
+    ) -> bool:
         """Creates the replica. Returns False if the source changed concurrently and a retry is
         needed.
         """
-        gateway, key = self._gateway, source.key
-        with gateway.index.snapshot() as snapshot:
+        context, key = self._context, source.key
+        with context.index.snapshot() as snapshot:
             bucket_id, name = source.bucket.bucket_id, name_of(source.metadata)
             found = find_version(snapshot, bucket_id, key, name)
             if found is None:
                 return True  # The version and its data have been permanently deleted.
-            there = _bucket_there(gateway, snapshot, source, place, "s3:ReplicateObject")
-            newest = find_version(snapshot, there.bucket_id, key, None)
+            target_bucket = _destination_bucket(
+                context, snapshot, source, destination, "s3:ReplicateObject"
+            )
+            newest = find_version(snapshot, target_bucket.bucket_id, key, None)
         origin = _origin(source)
         if newest is not None and newest[0].replication_status == origin:
-            replica, has_class = name_of(newest[0]), newest[0].storage_class
+            replica, current_class = name_of(newest[0]), newest[0].storage_class
         else:
-            outcome = await self._commit(source, there, found, rule, origin)
+            outcome = await self._commit(source, target_bucket, found, rule, origin)
             if outcome is None:
                 return False
-            replica, has_class = outcome, found[0].storage_class
-        wanted = rule.destination.storage_class or has_class
-        if wanted != has_class:
-            await move_to_class(gateway, there, key, replica, wanted)
+            replica, current_class = outcome, found[0].storage_class
+        desired = rule.destination.storage_class or current_class
+        if desired != current_class:
+            await move_to_class(context, target_bucket, key, replica, desired)
         return True
 
     async def _commit(
         self,
         source: SourceVersion,
-        there: BucketInfo,
+        target_bucket: BucketInfo,
         found: tuple[ObjectMetadata, Content],
         rule: ReplicationRule,
         origin: ReplicationStatus,
     ) -> VersionName | None:
-        gateway, (metadata, content) = self._gateway, found
+        context, (metadata, content) = self._context, found
         is_translated = rule.destination.access_control_translation is not None
-        owner_id = there.owner_id if is_translated else metadata.owner_id
+        owner_id = target_bucket.owner_id if is_translated else metadata.owner_id
         description = ObjectDescription(
-            acl=NO_ACL if is_translated else _acl_there(there, metadata),
+            acl=NO_ACL if is_translated else _replica_acl(target_bucket, metadata),
             retention=metadata.retention,
             legal_hold=metadata.legal_hold or (False if metadata.had_legal_hold else None),
         )
-        described = new_metadata(gateway, there, Requester(owner_id, "", ""), description)
+        base_metadata = new_metadata(
+            context, target_bucket, Requester(owner_id, "", ""), description
+        )
         replica = msgspec.structs.replace(
             metadata,
-            owner_id=described.owner_id,
-            acl=described.acl,
-            retention=described.retention,
-            legal_hold=described.legal_hold,
-            had_legal_hold=described.had_legal_hold,
-            encryption=gateway.encryption.under_active_key(metadata.encryption, gateway.random),
-            placement_group=placement_group(there.bucket_id, source.key),
-            home_region=gateway.settings.region,
+            owner_id=base_metadata.owner_id,
+            acl=base_metadata.acl,
+            retention=base_metadata.retention,
+            legal_hold=base_metadata.legal_hold,
+            had_legal_hold=base_metadata.had_legal_hold,
+            encryption=context.encryption.rewrap_with_active_key(
+                metadata.encryption, context.random
+            ),
+            placement_group=placement_group(target_bucket.bucket_id, source.key),
+            home_region=context.settings.region,
             replication_status=origin,
             restoration=None,
             history=None,
         )
         command = PutObject(
-            commit_id=new_commit_id(gateway, is_replicated=False),
-            bucket_id=there.bucket_id,
+            commit_id=new_commit_id(context, is_replicated=False),
+            bucket_id=target_bucket.bucket_id,
             key=source.key,
             metadata=replica,
             content=content,
             shares_blobs=bool(content.extents),
-            bucket_name=there.name,
+            bucket_name=target_bucket.name,
             is_copy=True,
-            versioning=there.versioning,
+            versioning=target_bucket.versioning,
         )
-        outcome = committed_or_conflicted(await commit_to_bucket(gateway, command))
+        outcome = committed_or_conflicted(await commit_to_bucket(context, command))
         if not isinstance(outcome, Committed):
             return None
         return name_of(
             msgspec.structs.replace(replica, hlc=outcome.hlc, version_id=outcome.version_id)
         )
 
-    async def put_delete_marker(self, source: SourceVersion, place: Place) -> None:
+    async def put_delete_marker(
+        self, source: SourceVersion, destination: DestinationBucket
+    ) -> None:
         """See `ReplicaTarget.put_delete_marker`."""
-        with _told():
-            with self._gateway.index.snapshot() as snapshot:
-                there = _bucket_there(self._gateway, snapshot, source, place, "s3:ReplicateDelete")
-                newest = find_version(snapshot, there.bucket_id, source.key, None)
+        with _translate_errors():
+            with self._context.index.snapshot() as snapshot:
+                target_bucket = _destination_bucket(
+                    self._context, snapshot, source, destination, "s3:ReplicateDelete"
+                )
+                newest = find_version(snapshot, target_bucket.bucket_id, source.key, None)
             if newest is not None and newest[0].is_delete_marker:
                 return
             deletion = Deletion(
                 source.key, requester_id=source.metadata.owner_id, is_replicated=False
             )
-            await delete_object(self._gateway, there, deletion)
+            await delete_object(self._context, target_bucket, deletion)
 
-    async def change_version(self, source: SourceVersion, place: Place) -> None:
+    async def change_version(self, source: SourceVersion, destination: DestinationBucket) -> None:
         """See `ReplicaTarget.change_version`."""
-        gateway = self._gateway
-        with _told():
-            with gateway.index.snapshot() as snapshot:
-                there = _bucket_there(gateway, snapshot, source, place, "s3:ReplicateTags")
-            may_loosen = _may_loosen_locks(gateway, source, there)
-            for version in await key_versions(gateway, there.bucket_id, source.key):
-                if not _belong_together(source, there, version):
+        context = self._context
+        with _translate_errors():
+            with context.index.snapshot() as snapshot:
+                target_bucket = _destination_bucket(
+                    context, snapshot, source, destination, "s3:ReplicateTags"
+                )
+            may_bypass = _may_bypass_governance(context, source, target_bucket)
+            for version in await key_versions(context, target_bucket.bucket_id, source.key):
+                if not _is_replica_pair(source, target_bucket, version):
                     continue
-                changes = _changes(source, there, version)
+                changes = _changes(source, target_bucket, version)
                 if changes != ObjectChanges():
                     await change_object(
-                        gateway,
-                        there,
+                        context,
+                        target_bucket,
                         source.key,
                         name_of(version),
                         changes,
-                        bypasses_governance=may_loosen,
+                        bypasses_governance=may_bypass,
                         is_replicated=False,
                     )
                 return
 
     async def newest_of(
-        self, sources: Sequence[SourceVersion], place: Place
+        self, sources: Sequence[SourceVersion], destination: DestinationBucket
     ) -> SourceVersion | None:
         """See `ReplicaTarget.newest_of`."""
-        with _told(), self._gateway.index.snapshot() as snapshot:
-            there = existing_bucket(snapshot, place.bucket)
-            newest = find_version(snapshot, there.bucket_id, sources[0].key, None)
+        with _translate_errors(), self._context.index.snapshot() as snapshot:
+            target_bucket = existing_bucket(snapshot, destination.bucket)
+            newest = find_version(snapshot, target_bucket.bucket_id, sources[0].key, None)
         origin = None if newest is None else newest[0].replication_status
         return next((source for source in sources if _origin(source) == origin), None)
 
-    async def list_versions(self, place: Place, key: str) -> Sequence[TargetVersion]:
+    async def list_versions(
+        self, destination: DestinationBucket, key: str
+    ) -> Sequence[TargetVersion]:
         """See `ReplicaTarget.list_versions`."""
-        with _told():
-            with self._gateway.index.snapshot() as snapshot:
-                bucket_id = existing_bucket(snapshot, place.bucket).bucket_id
+        with _translate_errors():
+            with self._context.index.snapshot() as snapshot:
+                bucket_id = existing_bucket(snapshot, destination.bucket).bucket_id
             return [
                 TargetVersion(version.etag, version_id_of(version), version.is_delete_marker)
-                for version in await key_versions(self._gateway, bucket_id, key)
+                for version in await key_versions(self._context, bucket_id, key)
             ]
 
 
@@ -221,7 +239,7 @@ def _origin(source: SourceVersion) -> ReplicationStatus:
 
 
 @contextmanager
-def _told() -> Iterator[None]:
+def _translate_errors() -> Iterator[None]:
     """Translates errors into the errors that `ReplicaTarget` specifies."""
     try:
         yield
@@ -235,84 +253,96 @@ def _told() -> Iterator[None]:
         raise TargetUnavailableError(str(error)) from error
 
 
-def _bucket_there(
-    gateway: ServiceContext, snapshot: Snapshot, source: SourceVersion, place: Place, action: str
+def _destination_bucket(
+    context: ServiceContext,
+    snapshot: Snapshot,
+    source: SourceVersion,
+    destination: DestinationBucket,
+    action: str,
 ) -> BucketInfo:
     """Returns the destination bucket, after authorizing the source bucket's owner for `action`."""
     owner_id = source.bucket.owner_id
-    account_id = account_id_of(gateway.settings, snapshot, owner_id)
+    account_id = account_id_of(context.settings, snapshot, owner_id)
     access = Access(
-        Requester(owner_id, "", "", account_id=account_id), action, source.key, NOTHING_KNOWN
+        Requester(owner_id, "", "", account_id=account_id), action, source.key, EMPTY_CONTEXT
     )
-    there = authorized_bucket(snapshot, access, place.bucket)
-    if there.versioning != VERSIONING_ENABLED:
+    target_bucket = authorized_bucket(snapshot, access, destination.bucket)
+    if target_bucket.versioning != VERSIONING_ENABLED:
         raise InvalidBucketState("Destination bucket must have versioning enabled.")
-    return there
+    return target_bucket
 
 
-def _acl_there(there: BucketInfo, metadata: ObjectMetadata) -> RequestedAcl:
-    if metadata.acl is None or object_ownership(there) == OWNER_ENFORCED:
+def _replica_acl(target_bucket: BucketInfo, metadata: ObjectMetadata) -> RequestedAcl:
+    if metadata.acl is None or object_ownership(target_bucket) == OWNER_ENFORCED:
         return NO_ACL
     return RequestedAcl(grants=stored_acl(metadata.acl, metadata.owner_id).grants)
 
 
-def _belong_together(source: SourceVersion, there: BucketInfo, version: ObjectMetadata) -> bool:
+def _is_replica_pair(
+    source: SourceVersion, target_bucket: BucketInfo, version: ObjectMetadata
+) -> bool:
     """Returns whether either version is a replica of the other."""
-    original, replica = (source.bucket.name, source.metadata), (there.name, version)
+    original, replica = (source.bucket.name, source.metadata), (target_bucket.name, version)
     if source.metadata.replication_status.state == REPLICA:
         original, replica = replica, original
     status = ReplicationStatus(REPLICA, (original[0],), original[1].hlc)
     return replica[1].replication_status == status
 
 
-def _may_loosen_locks(gateway: ServiceContext, source: SourceVersion, there: BucketInfo) -> bool:
+def _may_bypass_governance(
+    context: ServiceContext, source: SourceVersion, target_bucket: BucketInfo
+) -> bool:
     """Returns whether the source bucket's owner may bypass governance retention at the
     destination.
     """
     owner_id = source.bucket.owner_id
-    with gateway.index.snapshot() as snapshot:
-        account_id = account_id_of(gateway.settings, snapshot, owner_id)
+    with context.index.snapshot() as snapshot:
+        account_id = account_id_of(context.settings, snapshot, owner_id)
     owner = Requester(owner_id, "", "", account_id=account_id)
-    access = Access(owner, "s3:BypassGovernanceRetention", source.key, NOTHING_KNOWN)
-    return decide(access, there).is_allowed
+    access = Access(owner, "s3:BypassGovernanceRetention", source.key, EMPTY_CONTEXT)
+    return decide(access, target_bucket).is_allowed
 
 
-def _changes(source: SourceVersion, there: BucketInfo, replica: ObjectMetadata) -> ObjectChanges:
+def _changes(
+    source: SourceVersion, target_bucket: BucketInfo, replica: ObjectMetadata
+) -> ObjectChanges:
     """Returns the changes that bring a replica up to date."""
     metadata = source.metadata
-    changed = source.changed or IN_PLACE
+    changed = source.changed or REPLICATED_MUTABLE_ATTRIBUTES
     acl = None
     if (
         "acl" in changed
         and metadata.owner_id == replica.owner_id
-        and object_ownership(there) != OWNER_ENFORCED
+        and object_ownership(target_bucket) != OWNER_ENFORCED
     ):
-        wanted = stored_acl(metadata.acl, metadata.owner_id)
-        if wanted != stored_acl(replica.acl, replica.owner_id):
-            acl = make_acl(there, replica.owner_id, RequestedAcl(grants=wanted.grants))
+        desired = stored_acl(metadata.acl, metadata.owner_id)
+        if desired != stored_acl(replica.acl, replica.owner_id):
+            acl = make_acl(target_bucket, replica.owner_id, RequestedAcl(grants=desired.grants))
     changes = ObjectChanges(
         tags=metadata.tags if "tags" in changed and metadata.tags != replica.tags else None,
         acl=acl,
         retention=_changed_retention(source, replica),
         legal_hold=_changed_legal_hold(source, replica),
     )
-    if (changes.retention or changes.legal_hold) and OBJECT_LOCK not in there.configurations:
+    if (
+        changes.retention or changes.legal_hold
+    ) and OBJECT_LOCK not in target_bucket.configurations:
         raise InvalidRequest("Bucket is missing Object Lock Configuration")
     return changes
 
 
 def _changed_legal_hold(source: SourceVersion, replica: ObjectMetadata) -> bool | None:
-    wanted = source.metadata.legal_hold
-    is_known = "legal_hold" in source.changed or (wanted and not source.changed)
-    return wanted if is_known and wanted != replica.legal_hold else None
+    desired = source.metadata.legal_hold
+    is_known = "legal_hold" in source.changed or (desired and not source.changed)
+    return desired if is_known and desired != replica.legal_hold else None
 
 
 def _changed_retention(source: SourceVersion, replica: ObjectMetadata) -> Retention | None:
-    wanted, present = source.metadata.retention, replica.retention
-    if wanted == present:
+    desired, current = source.metadata.retention, replica.retention
+    if desired == current:
         return None
     if "retention" in source.changed:
-        return wanted or NO_RETENTION
-    if source.changed or wanted is None or not is_stricter(wanted, present):
+        return desired or NO_RETENTION
+    if source.changed or desired is None or not is_stricter(desired, current):
         return None
-    return wanted
+    return desired

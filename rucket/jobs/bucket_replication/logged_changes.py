@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, NamedTuple
 from rucket.model import replication
 from rucket.model.commit_ids import is_unreplicated_id
 from rucket.model.records import VersionName
-from rucket.state.causality import IN_PLACE
+from rucket.state.causality import REPLICATED_MUTABLE_ATTRIBUTES
 from rucket.state.commands import (
     ChangeObject,
     CompleteMultipartUpload,
@@ -23,7 +23,7 @@ from rucket.state.commands import (
     PutObject,
     decode_command,
 )
-from rucket.state.rules.stream_rules import is_about_streams
+from rucket.state.rules.stream_rules import is_stream_command
 
 if TYPE_CHECKING:
     from rucket.ports.log import LogEntry
@@ -35,7 +35,8 @@ class LoggedChange(NamedTuple):
     Attributes:
         sequence_number, hlc: The log position and HLC timestamp of the command.
         version: The affected version, or None for the newest version.
-        changed: The attributes modified in place (`IN_PLACE`). Empty for a new version.
+        changed: The attributes modified in place (`REPLICATED_MUTABLE_ATTRIBUTES`). Empty for a new
+            version.
     """
 
     sequence_number: int
@@ -70,22 +71,33 @@ def logged_change(entry: LogEntry) -> LoggedChange | ChangedRules | PositionNote
         MalformedCommandError: The entry is not a valid command.
     """
     command = decode_command(entry.payload)
-    if is_about_streams(command):
+    if is_stream_command(command):
         return PositionNote()
     if is_unreplicated_id(command.commit_id):
         return None
-    place, made = (entry.sequence_number, entry.hlc), VersionName(entry.hlc, command.commit_id)
+    position, new_version = (
+        (entry.sequence_number, entry.hlc),
+        VersionName(entry.hlc, command.commit_id),
+    )
     match command:
         case PutObject() | CompleteMultipartUpload():
-            return LoggedChange(*place, command.bucket_name, command.bucket_id, command.key, made)
+            return LoggedChange(
+                *position, command.bucket_name, command.bucket_id, command.key, new_version
+            )
         case DeleteObject(version=None) if command.versioning:
-            return LoggedChange(*place, command.bucket_name, command.bucket_id, command.key, made)
+            return LoggedChange(
+                *position, command.bucket_name, command.bucket_id, command.key, new_version
+            )
         case ChangeObject():
-            changed = [name for name in IN_PLACE if getattr(command.changes, name) is not None]
+            changed = [
+                name
+                for name in REPLICATED_MUTABLE_ATTRIBUTES
+                if getattr(command.changes, name) is not None
+            ]
             if not changed:
                 return None
             return LoggedChange(
-                *place,
+                *position,
                 command.bucket_name,
                 command.bucket_id,
                 command.key,

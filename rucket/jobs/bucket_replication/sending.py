@@ -7,12 +7,12 @@ from collections import deque
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, NamedTuple
 
-from rucket.service.authorization.decision import NOTHING_KNOWN, Access, decide
+from rucket.service.authorization.decision import EMPTY_CONTEXT, Access, decide
 from rucket.service.authorization.requester import Requester
 from rucket.service.bucket_replication.notes import (
     FAILURE,
     Failure,
-    FailureName,
+    FailureKey,
     stream_name,
 )
 from rucket.service.bucket_replication.rules import rules_of
@@ -34,7 +34,7 @@ if TYPE_CHECKING:
 
     from rucket.jobs.bucket_replication.logged_changes import LoggedChange
     from rucket.model.records import BucketInfo, ObjectMetadata, StreamPosition
-    from rucket.model.replication import Place, ReplicationRule
+    from rucket.model.replication import DestinationBucket, ReplicationRule
     from rucket.observe.replication_metrics import TargetMetrics
     from rucket.ports.index import Snapshot
     from rucket.service.bucket_replication.targets import ReplicaTarget
@@ -51,22 +51,22 @@ class Lanes:
     never sent by two tasks at once.
 
     Attributes:
-        aside: The deferred keys, whether queued or in progress.
-        following: The keys that are currently being sent in log order.
+        deferred: The deferred keys, whether queued or in progress.
+        in_flight: The keys that are currently being sent in log order.
     """
 
     def __init__(self, large_size_bytes_min: float) -> None:
         self.large_size_bytes_min = large_size_bytes_min
-        self.aside: set[KeyName] = set()
-        self.following: set[KeyName] = set()
+        self.deferred: set[KeyName] = set()
+        self.in_flight: set[KeyName] = set()
 
-    def takes_aside(self, name: KeyName, size_bytes: int) -> bool:
+    def defer_if_large(self, name: KeyName, size_bytes: int) -> bool:
         """Returns whether a version is deferred. Later versions of a deferred key are deferred
         too.
         """
         if size_bytes >= self.large_size_bytes_min:
-            self.aside.add(name)
-        return name in self.aside
+            self.deferred.add(name)
+        return name in self.deferred
 
 
 class FoundSource(NamedTuple):
@@ -74,7 +74,7 @@ class FoundSource(NamedTuple):
 
     bucket: BucketInfo
     metadata: ObjectMetadata
-    places: Mapping[Place, ReplicationRule]
+    destinations: Mapping[DestinationBucket, ReplicationRule]
 
 
 @dataclass(frozen=True, slots=True)
@@ -83,15 +83,15 @@ class Sender:
 
     Attributes:
         name: The name of the target in the configuration.
-        at_once_max: Maximum number of objects that are sent concurrently.
+        concurrency_max: Maximum number of objects that are sent concurrently.
         lanes: Tracks the deferred keys.
     """
 
-    gateway: ServiceContext
+    context: ServiceContext
     name: str
     target: ReplicaTarget
     observer: TargetMetrics
-    at_once_max: int
+    concurrency_max: int
     lanes: Lanes = field(default_factory=lambda: Lanes(math.inf))
 
     def find_source(self, snapshot: Snapshot, change: LoggedChange) -> FoundSource | None:
@@ -105,33 +105,33 @@ class Sender:
         found = find_version(snapshot, bucket.bucket_id, change.key, change.version)
         if found is None:
             return None
-        find_places = rules.about_changes if change.changed else rules.about
-        places = find_places(change.key, found[0])
-        if all(place.target != self.name for place in places):
+        find_destinations = rules.for_changes if change.changed else rules.for_version
+        destinations = find_destinations(change.key, found[0])
+        if all(destination.target != self.name for destination in destinations):
             return None
-        return FoundSource(bucket, found[0], places)
+        return FoundSource(bucket, found[0], destinations)
 
     async def send(
         self,
         bucket: BucketInfo,
         key: str,
         metadata: ObjectMetadata,
-        places: Mapping[Place, ReplicationRule],
+        destinations: Mapping[DestinationBucket, ReplicationRule],
     ) -> list[StreamNote]:
         """Sends a version or delete marker to its destination buckets at the target."""
         notes: list[StreamNote] = []
         source = SourceVersion(bucket, key, metadata)
-        for place, rule in places.items():
-            if place.target != self.name:
+        for destination, rule in destinations.items():
+            if destination.target != self.name:
                 continue
             try:
                 _check_readable(source)
                 if metadata.is_delete_marker:
-                    await self.target.put_delete_marker(source, place)
+                    await self.target.put_delete_marker(source, destination)
                 else:
-                    await self.target.put_version(source, place, rule)
+                    await self.target.put_version(source, destination, rule)
             except ReplicaRefusedError as error:
-                notes.append(self.failure(source, place, str(error)))
+                notes.append(self.failure(source, destination, str(error)))
             else:
                 self.observer.sent(metadata.size_bytes)
         return notes
@@ -141,62 +141,68 @@ class Sender:
         bucket: BucketInfo,
         key: str,
         metadata: ObjectMetadata,
-        places: Mapping[Place, ReplicationRule],
+        destinations: Mapping[DestinationBucket, ReplicationRule],
         changed: tuple[str, ...] = (),
     ) -> list[StreamNote]:
         """Applies a version's in-place changes to its replicas. See `SourceVersion` for
         `changed`.
         """
         notes: list[StreamNote] = []
-        wanted = [place for place in places if place.target == self.name]
-        if not wanted or metadata.is_delete_marker:
+        matching = [destination for destination in destinations if destination.target == self.name]
+        if not matching or metadata.is_delete_marker:
             return notes
         rank = 0
-        for version in await key_versions(self.gateway, bucket.bucket_id, key):
+        for version in await key_versions(self.context, bucket.bucket_id, key):
             if name_of(version) == name_of(metadata):
                 break
             rank += version.etag == metadata.etag
         source = SourceVersion(bucket, key, metadata, rank, changed)
-        for place in wanted:
+        for destination in matching:
             try:
-                await self.target.change_version(source, place)
+                await self.target.change_version(source, destination)
             except ReplicaRefusedError as error:
-                notes.append(self.failure(source, place, str(error)))
+                notes.append(self.failure(source, destination, str(error)))
         return notes
 
-    async def note(self, position: StreamPosition | None, notes: Sequence[StreamNote]) -> None:
+    async def commit_progress(
+        self, position: StreamPosition | None, notes: Sequence[StreamNote]
+    ) -> None:
         """Commits progress records and, optionally, the log position that has been processed."""
-        gateway, stream = self.gateway, stream_name(self.name)
-        command = NoteStream(new_commit_id(gateway), stream, position, tuple(notes))
-        committed(await gateway.commits.commit(command))
+        context, stream = self.context, stream_name(self.name)
+        command = NoteStream(new_commit_id(context), stream, position, tuple(notes))
+        committed(await context.commits.commit(command))
 
-    def failure(self, source: SourceVersion, place: Place, reason: str) -> StreamNote:
+    def failure(
+        self, source: SourceVersion, destination: DestinationBucket, reason: str
+    ) -> StreamNote:
         """Returns the failure record for a version that the target has rejected."""
         self.observer.failed()
-        name = FailureName(
-            source.bucket.bucket_id, source.key, name_of(source.metadata), place.bucket
+        name = FailureKey(
+            source.bucket.bucket_id, source.key, name_of(source.metadata), destination.bucket
         )
         changed = {*source.changed}
-        with self.gateway.index.snapshot() as snapshot:
-            before = stream_note(snapshot, stream_name(self.name), name.encode())
-        if before is not None:
-            changed.update(FAILURE.decode(before).changed)
-        failure = Failure(reason, self.gateway.clock.wall_ms(), tuple(sorted(changed)))
+        with self.context.index.snapshot() as snapshot:
+            previous = stream_note(snapshot, stream_name(self.name), name.encode())
+        if previous is not None:
+            changed.update(FAILURE.decode(previous).changed)
+        failure = Failure(reason, self.context.clock.wall_ms(), tuple(sorted(changed)))
         return StreamNote(name.encode(), FAILURE.encode(failure))
 
 
-async def key_versions(gateway: ServiceContext, bucket_id: int, key: str) -> list[ObjectMetadata]:
+async def key_versions(context: ServiceContext, bucket_id: int, key: str) -> list[ObjectMetadata]:
     """Returns the versions and delete markers of a key, newest first."""
     found: list[ObjectMetadata] = []
     query = VersionQuery(bucket_id, prefix=key)
     while True:
-        page = await list_versions(gateway, query)
+        page = await list_versions(context, query)
         listed = [entry for entry in page.entries if isinstance(entry, ListedVersion)]
-        own = [entry.metadata for entry in listed if entry.key == key]
-        found += own
-        if not page.is_truncated or len(own) < len(listed) or not own:
+        matching = [entry.metadata for entry in listed if entry.key == key]
+        found += matching
+        if not page.is_truncated or len(matching) < len(listed) or not matching:
             return found
-        query = VersionQuery(bucket_id, prefix=key, key_marker=key, version_marker=name_of(own[-1]))
+        query = VersionQuery(
+            bucket_id, prefix=key, key_marker=key, version_marker=name_of(matching[-1])
+        )
 
 
 def _check_readable(source: SourceVersion) -> None:
@@ -211,24 +217,24 @@ def _check_readable(source: SourceVersion) -> None:
     if metadata.owner_id == bucket.owner_id or metadata.is_delete_marker:
         return
     owner = Requester(bucket.owner_id, "", "")
-    access = Access(owner, "s3:GetObject", source.key, NOTHING_KNOWN)
+    access = Access(owner, "s3:GetObject", source.key, EMPTY_CONTEXT)
     if not decide(access, bucket, metadata).is_allowed:
         raise ReplicaRefusedError(
             "the object's owner has not granted read access to the bucket's owner"
         )
 
 
-async def run_all(sender: Sender, works: Iterable[Callable[[], Awaitable[None]]]) -> None:
+async def run_all(sender: Sender, operations: Iterable[Callable[[], Awaitable[None]]]) -> None:
     """Runs tasks with bounded concurrency. No new task starts once the target is unavailable.
 
     Raises:
         TargetUnavailableError: The target was unavailable for some work. All running work has
             finished.
     """
-    waiting = deque(works)
+    waiting = deque(operations)
     errors: list[TargetUnavailableError] = []
 
-    async def work_on() -> None:
+    async def worker() -> None:
         while waiting and all(isinstance(error, TargetFailedError) for error in errors):
             try:
                 await waiting.popleft()()
@@ -236,8 +242,8 @@ async def run_all(sender: Sender, works: Iterable[Callable[[], Awaitable[None]]]
                 errors.append(error)
 
     tasks = [
-        sender.gateway.tasks.spawn(work_on(), "replicate")
-        for _ in range(min(sender.at_once_max, len(waiting)))
+        sender.context.tasks.spawn(worker(), "replicate")
+        for _ in range(min(sender.concurrency_max, len(waiting)))
     ]
     try:
         for task in tasks:

@@ -41,7 +41,7 @@ from rucket.net.http.response_head import (
 )
 from rucket.ports.asgi import (
     CIPHER_SUITE,
-    IS_ONE_TOO_MANY,
+    IS_OVER_CONNECTION_LIMIT,
     KEEP_HEAD_OPEN,
     TLS_VERSION,
     ClientGoneError,
@@ -61,7 +61,7 @@ if TYPE_CHECKING:
 LINGER_S: Final = 2.0
 """How long a closing connection keeps reading and discarding data."""
 
-PARTIAL_PIECE_S: Final = 0.2
+PARTIAL_BUFFER_S: Final = 0.2
 """The approximate time after which a partially filled body buffer is passed to the application."""
 
 TLS_HANDSHAKE: Final = 0x16
@@ -75,7 +75,7 @@ _JOINED_BODY_BYTES_MAX = 16 * 1024
 """A body of up to this size is copied into the same buffer as its headers, which is cheaper than
 writing two buffers.
 """
-_BLANK, _DELETE = 0x20, 0x7F
+_SPACE, _DELETE = 0x20, 0x7F
 _HEAD_END = b"\r\n\r\n"
 _HEAD_END_BYTES = len(_HEAD_END)
 _NEVER_S = float("inf")
@@ -106,11 +106,11 @@ class ConnectionOwner(Protocol):
         """Unregisters a closed connection."""
         ...
 
-    def is_one_too_many(self, connection: Connection) -> bool:
+    def is_over_limit(self, connection: Connection) -> bool:
         """Whether this connection exceeds the connection limit."""
         ...
 
-    def misunderstood(self, reason: str, host: str) -> None:
+    def report_wrong_protocol(self, reason: str, host: str) -> None:
         """Reports a client that uses the wrong protocol, such as TLS on a plain HTTP port."""
         ...
 
@@ -138,8 +138,8 @@ class Connection(asyncio.BufferedProtocol):
         self._searched_bytes = 0
         self._body: IncomingBody = _NO_BODY
         self._head: RequestHead | None = None
-        self._input: asyncio.Future[None] | None = None  # resolved when data arrives
-        self._output: asyncio.Future[None] | None = None  # resolved when writing can resume
+        self._read_waiter: asyncio.Future[None] | None = None  # resolved when data arrives
+        self._write_waiter: asyncio.Future[None] | None = None  # resolved when writing can resume
         self._client: tuple[str, int] | None = None
         self._scheme = "http"
         self._tls_version = ""
@@ -148,12 +148,12 @@ class Connection(asyncio.BufferedProtocol):
         self._proxies: Sequence[Network] = ()  # empty unless forwarding headers are trusted
         self._is_reading = True
         self._is_writable = True
-        self._is_gone = False
+        self._is_disconnected = False
         self._is_at_eof = False
-        self._is_ending = False
+        self._is_closing = False
         self._keeps_alive = True
-        self._must_ask = False
-        self._was_ended_read = False
+        self._must_send_continue = False
+        self._is_body_consumed = False
         self._response: _Response | None = None
         self._deadline_s = _NEVER_S
         self._partial_since_s = _NEVER_S
@@ -174,7 +174,7 @@ class Connection(asyncio.BufferedProtocol):
             self._tls_version = tls.version() or ""
             self._cipher_suite = (tls.cipher() or ("",))[0]
         if not self._owner.opened(self):
-            self._is_gone = True
+            self._is_disconnected = True
             self._transport.abort()
             return
         if self.refusal is not None:
@@ -185,10 +185,10 @@ class Connection(asyncio.BufferedProtocol):
     def connection_lost(self, exc: Exception | None) -> None:
         """Unregisters the connection and wakes any waiting task."""
         del exc
-        self._is_gone = True
+        self._is_disconnected = True
         self._owner.closed(self)
         self._wake()
-        _settle(self._output)
+        _resolve(self._write_waiter)
 
     def get_buffer(self, sizehint: int) -> memoryview:
         """Returns the buffer for the next read."""
@@ -205,11 +205,11 @@ class Connection(asyncio.BufferedProtocol):
                 self._stop_reading_body()
                 self._wake()
             return
-        if self._is_ending:
+        if self._is_closing:
             return
         self._pending += self._shared_view[:nbytes]
         if len(self._pending) > self._owner.limits.head_size_bytes_max + _READ_BYTES:
-            self._read(wanted=False)
+            self._set_reading(enabled=False)
         self._wake()
 
     def _body_to_fill(self) -> SizedBody | None:
@@ -223,7 +223,7 @@ class Connection(asyncio.BufferedProtocol):
         """Handles a half-close. The client may still be waiting for its response."""
         self._is_at_eof = True
         self._wake()
-        return self._scheme == "http" and not self._is_ending
+        return self._scheme == "http" and not self._is_closing
 
     def pause_writing(self) -> None:
         """Applies backpressure when the client reads more slowly than the server writes."""
@@ -232,16 +232,16 @@ class Connection(asyncio.BufferedProtocol):
     def resume_writing(self) -> None:
         """Resumes sending after the write buffer has drained."""
         self._is_writable = True
-        _settle(self._output)
+        _resolve(self._write_waiter)
 
     # --- server callbacks
 
-    def begin_with(self, opening: ProxyHeaderResult, proxies: Sequence[Network]) -> None:
+    def set_proxy_header(self, result: ProxyHeaderResult, proxies: Sequence[Network]) -> None:
         """Stores the client details and any bytes read before the transport was created."""
-        self._client = opening.client
-        self._client_tls = opening.tls
-        self._proxies = proxies if opening.is_from_proxy else ()
-        self._pending += opening.taken
+        self._client = result.client
+        self._client_tls = result.tls
+        self._proxies = proxies if result.is_from_proxy else ()
+        self._pending += result.consumed
 
     def stop(self) -> None:
         """Closes the connection after the current request, or immediately if it is idle."""
@@ -256,17 +256,17 @@ class Connection(asyncio.BufferedProtocol):
     def check(self, now_s: float) -> None:
         """Checks the connection's timeouts and handles any that have expired."""
         if now_s >= self._deadline_s:
-            self._transport.abort() if self._is_ending else self._transport.close()
-        if self._output is not None:
+            self._transport.abort() if self._is_closing else self._transport.close()
+        if self._write_waiter is not None:
             unsent_bytes = self._transport.get_write_buffer_size()
             if unsent_bytes != self._unsent_bytes:
                 self._unsent_bytes, self._stalled_since_s = unsent_bytes, now_s
             elif now_s - self._stalled_since_s > self._owner.limits.send_timeout_s:
                 self._transport.abort()
-        if self._input is not None and self._body.has_some:
+        if self._read_waiter is not None and self._body.has_data:
             if self._partial_since_s == _NEVER_S:
                 self._partial_since_s = now_s
-            elif now_s - self._partial_since_s >= PARTIAL_PIECE_S:
+            elif now_s - self._partial_since_s >= PARTIAL_BUFFER_S:
                 self._wake()
 
     # --- requests
@@ -277,19 +277,21 @@ class Connection(asyncio.BufferedProtocol):
                 data = await self._next_head()
                 if data is None:
                     break
-                await self._response_for(self._parser.parse(data))
+                await self._handle_request(self._parser.parse(data))
         except MalformedRequestError as error:
             self._refuse(error)
         except Exception as error:
-            has_left = isinstance(error, ClientGoneError)
-            if not has_left and not (self._is_gone and isinstance(error, ConnectionError)):
+            is_client_gone = isinstance(error, ClientGoneError)
+            if not is_client_gone and not (
+                self._is_disconnected and isinstance(error, ConnectionError)
+            ):
                 _logger.exception("closing a connection after an unexpected error")
             self._transport.abort()
         except asyncio.CancelledError:
             self._transport.abort()
             raise
         else:
-            self._end()
+            self._close_gracefully()
         finally:
             # Release the buffer of an interrupted body, which would otherwise stay charged to the
             # memory budget.
@@ -301,8 +303,8 @@ class Connection(asyncio.BufferedProtocol):
         timeout_s = self._owner.limits.head_timeout_s
         self._deadline_s = self._loop.time() + timeout_s
         has_started = False
-        while not self._pending or (data := self._cut_head()) is None:
-            if self._is_gone or self._is_at_eof:
+        while not self._pending or (data := self._extract_head()) is None:
+            if self._is_disconnected or self._is_at_eof:
                 return None
             if self._pending and not has_started:
                 has_started = True
@@ -311,7 +313,7 @@ class Connection(asyncio.BufferedProtocol):
         self._deadline_s = _NEVER_S
         return data
 
-    def _cut_head(self) -> bytes | None:
+    def _extract_head(self) -> bytes | None:
         pending = self._pending
         while pending.startswith(b"\r\n"):  # RFC 9112 §2.2
             del pending[:2]
@@ -328,9 +330,11 @@ class Connection(asyncio.BufferedProtocol):
             )
         if end < 0:
             if pending[0] == TLS_HANDSHAKE:
-                self._owner.misunderstood(_TLS_TO_HTTP, self._client[0] if self._client else "")
+                self._owner.report_wrong_protocol(
+                    _TLS_TO_HTTP, self._client[0] if self._client else ""
+                )
                 raise MalformedRequestError(HTTPStatus.BAD_REQUEST, _TLS_TO_HTTP)
-            if not _BLANK < pending[0] < _DELETE and pending != b"\r":
+            if not _SPACE < pending[0] < _DELETE and pending != b"\r":
                 raise MalformedRequestError(
                     HTTPStatus.BAD_REQUEST, "The request is not valid HTTP."
                 )
@@ -345,28 +349,30 @@ class Connection(asyncio.BufferedProtocol):
         del pending[:size_bytes]
         return data
 
-    async def _response_for(self, head: RequestHead) -> None:
+    async def _handle_request(self, head: RequestHead) -> None:
         self._head = head
         self._keeps_alive = self._keeps_alive and head.keeps_alive
-        self._must_ask = head.awaits_continue
-        self._was_ended_read = False
+        self._must_send_continue = head.awaits_continue
+        self._is_body_consumed = False
         self._response = response = _Response(head.method == "HEAD")
         if head.has_body:
             self._begin_body(head)
         await self._owner.application(self._scope(head), self._receive, self._send)
         if not response.is_complete:
-            if self._is_gone:  # the application stopped because `send` reported the disconnect
+            if (
+                self._is_disconnected
+            ):  # the application stopped because `send` reported the disconnect
                 raise ClientGoneError("the client has disconnected")
             raise RuntimeError("the application returned without completing the response")
         self._head = None
         self._response = None
         if head.has_body:
-            if not self._body.has_ended or self._body.is_followed:
+            if not self._body.has_ended or self._body.has_trailing_data:
                 self._keeps_alive = False
             self._body.discard()
             self._body = _NO_BODY
         if self._keeps_alive and not self._is_reading:
-            self._read(wanted=True)
+            self._set_reading(enabled=True)
 
     def _scope(self, head: RequestHead) -> Scope:
         path, _, query = head.target.partition(b"?")
@@ -383,7 +389,7 @@ class Connection(asyncio.BufferedProtocol):
             "headers": head.headers,
             "client": self._client,
             CIPHER_SUITE: self._cipher_suite,
-            IS_ONE_TOO_MANY: self._owner.is_one_too_many(self),
+            IS_OVER_CONNECTION_LIMIT: self._owner.is_over_limit(self),
             KEEP_HEAD_OPEN: self._keep_head_open,
             TLS_VERSION: self._tls_version,
         }
@@ -407,11 +413,11 @@ class Connection(asyncio.BufferedProtocol):
 
     def _stop_reading_body(self) -> None:
         if not self._body.has_ended:
-            self._read(wanted=False)
+            self._set_reading(enabled=False)
 
     async def _receive(self) -> Message:
-        if self._was_ended_read:
-            while not (self._is_gone or self._is_at_eof):
+        if self._is_body_consumed:
+            while not (self._is_disconnected or self._is_at_eof):
                 await self._wait_for_input()
             return {"type": "http.disconnect"}
         body = self._body
@@ -419,28 +425,28 @@ class Connection(asyncio.BufferedProtocol):
         try:
             body.feed(self._pending)
             while not body.is_ready:
-                if body.has_some and self._loop.time() - self._partial_since_s >= PARTIAL_PIECE_S:
+                if body.has_data and self._loop.time() - self._partial_since_s >= PARTIAL_BUFFER_S:
                     break
-                if self._is_gone or self._is_at_eof:
-                    return self._broken_off()
-                self._request_body()
-                self._read(wanted=True)
+                if self._is_disconnected or self._is_at_eof:
+                    return self._abort_body()
+                self._send_continue()
+                self._set_reading(enabled=True)
                 await self._wait_for_input()
                 body.feed(self._pending)
         except MalformedBodyError:
-            return self._broken_off()
-        piece = body.take()
-        self._was_ended_read = body.has_ended
-        return {"type": "http.request", "body": piece, "more_body": not body.has_ended}
+            return self._abort_body()
+        data = body.take()
+        self._is_body_consumed = body.has_ended
+        return {"type": "http.request", "body": data, "more_body": not body.has_ended}
 
-    def _request_body(self) -> None:
-        if self._must_ask:
-            self._must_ask = False
-            if not self._body.has_some:
+    def _send_continue(self) -> None:
+        if self._must_send_continue:
+            self._must_send_continue = False
+            if not self._body.has_data:
                 self._transport.write(CONTINUE)
 
-    def _broken_off(self) -> Message:
-        self._was_ended_read = True
+    def _abort_body(self) -> Message:
+        self._is_body_consumed = True
         self._keeps_alive = False
         return {"type": "http.disconnect"}
 
@@ -449,7 +455,7 @@ class Connection(asyncio.BufferedProtocol):
     async def _send(self, message: Message) -> None:
         response = self._response
         assert response is not None, "a response must be sent before the application returns"
-        if self._is_gone:
+        if self._is_disconnected:
             response.is_complete = True
             raise ClientGoneError("the client has disconnected")
         if message["type"] == "http.response.start":
@@ -466,15 +472,15 @@ class Connection(asyncio.BufferedProtocol):
         elif body:
             self._transport.write(body)
         if not self._is_writable:
-            await self._wait_for_space()
+            await self._drain()
 
     def _keep_head_open(self) -> bool:
         """See `KEEP_HEAD_OPEN`."""
         response = self._response
         assert response is not None, "a request must be in progress"
-        if self._is_gone:
+        if self._is_disconnected:
             return False
-        self._request_body()  # 100 Continue cannot follow the status line
+        self._send_continue()  # 100 Continue cannot follow the status line
         self._transport.write(OPEN_HEAD_FILLER if response.is_head_open else OPEN_HEAD)
         response.is_head_open = True
         return True
@@ -482,7 +488,7 @@ class Connection(asyncio.BufferedProtocol):
     def _response_head(self, response: _Response) -> bytes:
         assert self._head is not None
         headers = response.headers
-        if self._body.is_followed:
+        if self._body.has_trailing_data:
             self._keeps_alive = False
         if CLOSE in headers:
             self._keeps_alive = False
@@ -491,18 +497,18 @@ class Connection(asyncio.BufferedProtocol):
         elif self._head.is_http_1_0:
             headers.append(KEEP_ALIVE)
         response.is_head_sent = True
-        self._must_ask = False
+        self._must_send_continue = False
         head = render_response_head(response.status, headers, self._owner.date.line)
         return head[head.index(b"\r\n") :] if response.is_head_open else head
 
-    async def _wait_for_space(self) -> None:
-        self._output = self._loop.create_future()
+    async def _drain(self) -> None:
+        self._write_waiter = self._loop.create_future()
         self._unsent_bytes, self._stalled_since_s = -1, self._loop.time()
         try:
-            await self._output
+            await self._write_waiter
         finally:
-            self._output = None
-        if self._is_gone:
+            self._write_waiter = None
+        if self._is_disconnected:
             raise ClientGoneError("the client has disconnected")
 
     # --- closing
@@ -512,19 +518,19 @@ class Connection(asyncio.BufferedProtocol):
         headers, body = self._owner.render_refusal(error)
         headers += [(b"content-length", b"%d" % len(body)), CLOSE]
         head = render_response_head(error.status, headers, self._owner.date.line)
-        if not self._is_gone:
+        if not self._is_disconnected:
             self._transport.writelines([head, body])
-        self._end()
+        self._close_gracefully()
 
-    def _end(self) -> None:
+    def _close_gracefully(self) -> None:
         """Closes the connection gracefully.
 
         Closing with unread input would reset the connection, and the client could lose its
         response.
         """
-        if self._is_gone:
+        if self._is_disconnected:
             return
-        self._is_ending = True
+        self._is_closing = True
         self._body.discard()
         self._body = _NO_BODY
         self._pending.clear()
@@ -533,28 +539,28 @@ class Connection(asyncio.BufferedProtocol):
             return
         self._transport.write_eof()
         self._deadline_s = self._loop.time() + LINGER_S
-        self._read(wanted=True)
+        self._set_reading(enabled=True)
 
     # --- waiting
 
-    def _read(self, *, wanted: bool) -> None:
-        if wanted == self._is_reading or self._is_gone:
+    def _set_reading(self, *, enabled: bool) -> None:
+        if enabled == self._is_reading or self._is_disconnected:
             return
-        self._is_reading = wanted
-        if wanted:
+        self._is_reading = enabled
+        if enabled:
             self._transport.resume_reading()
         else:
             self._transport.pause_reading()
 
     async def _wait_for_input(self) -> None:
-        self._input = self._loop.create_future()
+        self._read_waiter = self._loop.create_future()
         try:
-            await self._input
+            await self._read_waiter
         finally:
-            self._input = None
+            self._read_waiter = None
 
     def _wake(self) -> None:
-        _settle(self._input)
+        _resolve(self._read_waiter)
 
 
 class _Response(msgspec.Struct, gc=False):
@@ -597,6 +603,6 @@ class _Response(msgspec.Struct, gc=False):
         self.is_complete = not more
 
 
-def _settle(future: asyncio.Future[Any] | None) -> None:
+def _resolve(future: asyncio.Future[Any] | None) -> None:
     if future is not None and not future.done():
         future.set_result(None)

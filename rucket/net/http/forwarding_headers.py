@@ -39,7 +39,7 @@ def apply_forwarding_headers(scope: Scope, proxies: Sequence[Network]) -> None:
 
     The caller must have checked that the request comes from an address in `proxies`.
     """
-    lists = _lists(scope["headers"])
+    lists = _split_headers(scope["headers"])
     if not lists:
         return
     addresses, schemes = lists.get(_FOR, []), lists.get(_PROTO, [])
@@ -51,13 +51,13 @@ def apply_forwarding_headers(scope: Scope, proxies: Sequence[Network]) -> None:
     proxy_count = 1
     if addresses:
         scope["client"], proxy_count = _client(addresses, proxies)
-    scheme = _written_by(schemes, proxy_count).lower()
+    scheme = _trusted_value(schemes, proxy_count).lower()
     if not scheme:
         return
     # The TLS parameters of the proxy's own connection say nothing about the client's.
     is_secure = scheme == "https"
-    version = _written_by(lists.get(_TLS_VERSION, []), proxy_count)
-    cipher = _written_by(lists.get(_TLS_CIPHER, []), proxy_count)
+    version = _trusted_value(lists.get(_TLS_VERSION, []), proxy_count)
+    cipher = _trusted_value(lists.get(_TLS_CIPHER, []), proxy_count)
     scope["scheme"] = "https" if is_secure else "http"
     scope[TLS_VERSION] = tls_version_name(version) if is_secure else ""
     scope[CIPHER_SUITE] = cipher_suite_name(cipher) if is_secure else ""
@@ -74,7 +74,7 @@ def cipher_suite_name(text: str) -> str:
     return text if _CIPHER.fullmatch(text) else ""
 
 
-def _lists(headers: HeaderPairs) -> dict[bytes, list[str]]:
+def _split_headers(headers: HeaderPairs) -> dict[bytes, list[str]]:
     """Splits the forwarding headers into lists.
 
     Quotes are ignored, so that a client cannot use an unclosed quote to hide the values that a
@@ -88,10 +88,10 @@ def _lists(headers: HeaderPairs) -> dict[bytes, list[str]]:
     return lists
 
 
-def _parameter(element: str, wanted: str) -> str:
+def _parameter(element: str, parameter_name: str) -> str:
     for pair in element.split(";"):
         name, _, value = pair.partition("=")
-        if name.strip().lower() == wanted:
+        if name.strip().lower() == parameter_name:
             return value.strip().strip('"')
     return ""
 
@@ -122,7 +122,7 @@ def _address(text: str) -> tuple[str, int] | None:
     return (str(address), port) if port <= PORT_MAX else None
 
 
-def _written_by(values: list[str], proxy_count: int) -> str:
+def _trusted_value(values: list[str], proxy_count: int) -> str:
     """Returns the value that was added by the trusted proxy nearest to the client.
 
     The proxies after it may not have added a value.

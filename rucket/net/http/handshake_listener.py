@@ -13,9 +13,9 @@ import logging
 from http import HTTPStatus
 from typing import TYPE_CHECKING, Final
 
-from rucket.net.acceptor import Acceptor, first_bytes, for_transport
+from rucket.net.acceptor import Acceptor, detach_for_transport, peek_first_bytes
 from rucket.net.http.connection import LINGER_S, Connection
-from rucket.net.http.proxied_client import read_opening
+from rucket.net.http.proxied_client import read_proxy_header
 from rucket.net.http.request_head import MalformedRequestError
 
 if TYPE_CHECKING:
@@ -37,7 +37,7 @@ class HandshakeListener:
     Args:
         owner: the server that owns the connections. Its `closed` method is also called after a
             failed handshake.
-        listening: a non-blocking listening socket, which `close` closes.
+        listener: a non-blocking listening socket, which `close` closes.
         proxies: the networks that may send a PROXY header or forwarding headers.
         connection_type: creates the object that serves a connection.
 
@@ -49,7 +49,7 @@ class HandshakeListener:
         self,
         owner: ConnectionOwner,
         context: ssl.SSLContext | None,
-        listening: socket.socket,
+        listener: socket.socket,
         proxies: Sequence[Network],
         connection_type: Callable[[ConnectionOwner], Connection] = Connection,
     ) -> None:
@@ -59,9 +59,9 @@ class HandshakeListener:
         self._proxies = proxies
         self._loop = asyncio.get_running_loop()
         self._tasks: set[asyncio.Task[None]] = set()
-        self._shaking: dict[Connection, asyncio.Task[None]] = {}
+        self._handshakes: dict[Connection, asyncio.Task[None]] = {}
         self._is_closed = False
-        self._acceptor = Acceptor(listening, self._accepted)
+        self._acceptor = Acceptor(listener, self._on_accept)
 
     def close(self) -> None:
         """Stops accepting and cancels the handshakes in progress. Closing twice is harmless."""
@@ -69,42 +69,48 @@ class HandshakeListener:
             return
         self._is_closed = True
         self._acceptor.close()
-        for connection, task in self._shaking.items():
+        for connection, task in self._handshakes.items():
             task.cancel()
             self._owner.closed(connection)
 
-    def _accepted(self, client: socket.socket) -> None:
+    def _on_accept(self, client: socket.socket) -> None:
         connection = self._connection_type(self._owner)
         if not self._owner.opened(connection):
             client.close()
             return
-        task = self._loop.create_task(self._shake_hands(connection, client))
+        task = self._loop.create_task(self._handshake(connection, client))
         self._tasks.add(task)
         task.add_done_callback(self._tasks.discard)
 
-    async def _shake_hands(self, connection: Connection, client: socket.socket) -> None:
+    async def _handshake(self, connection: Connection, client: socket.socket) -> None:
         if self._is_closed:
             client.close()
             self._owner.closed(connection)
             return
         task = asyncio.current_task()
         assert task is not None, "this coroutine must run in a task"
-        self._shaking[connection] = task
+        self._handshakes[connection] = task
         timeout_s = self._owner.limits.head_timeout_s
         try:
             async with asyncio.timeout(timeout_s):
-                taken = await self._take_header(connection, client) if self._proxies else b""
+                consumed = (
+                    await self._read_proxy_header(connection, client) if self._proxies else b""
+                )
                 awaits_tls = self.context is not None and connection.refusal is None
-                if awaits_tls and (taken or (await first_bytes(client, 1)).isalpha()):
+                if awaits_tls and (consumed or (await peek_first_bytes(client, 1)).isalpha()):
                     connection.refusal = MalformedRequestError(HTTPStatus.BAD_REQUEST, _HTTP_TO_TLS)
             if connection.refusal is not None:
-                self._owner.misunderstood(connection.refusal.reason, client.getpeername()[0])
+                self._owner.report_wrong_protocol(
+                    connection.refusal.reason, client.getpeername()[0]
+                )
             if self.context is None or connection.refusal is not None:
-                await self._loop.connect_accepted_socket(lambda: connection, for_transport(client))
+                await self._loop.connect_accepted_socket(
+                    lambda: connection, detach_for_transport(client)
+                )
             else:
                 await self._loop.connect_accepted_socket(
                     lambda: connection,
-                    for_transport(client),
+                    detach_for_transport(client),
                     ssl=self.context,
                     ssl_handshake_timeout=timeout_s,
                     ssl_shutdown_timeout=LINGER_S,
@@ -117,17 +123,17 @@ class HandshakeListener:
             client.close()
             raise
         finally:
-            del self._shaking[connection]
+            del self._handshakes[connection]
 
-    async def _take_header(self, connection: Connection, client: socket.socket) -> bytes:
+    async def _read_proxy_header(self, connection: Connection, client: socket.socket) -> bytes:
         """Reads the PROXY header, if there is one, and passes it to the connection.
 
         Returns any bytes that were read but do not belong to a PROXY header.
         """
         try:
-            opening = await read_opening(client, self._proxies)
+            result = await read_proxy_header(client, self._proxies)
         except MalformedRequestError as refusal:
             connection.refusal = refusal
             return b""
-        connection.begin_with(opening, self._proxies)
-        return opening.taken
+        connection.set_proxy_header(result, self._proxies)
+        return result.consumed

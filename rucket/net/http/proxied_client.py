@@ -12,7 +12,7 @@ from http import HTTPStatus
 from typing import TYPE_CHECKING
 
 from rucket.model.client_address import is_within
-from rucket.net.acceptor import first_bytes
+from rucket.net.acceptor import peek_first_bytes
 from rucket.net.http.proxy_header import (
     NO_HEADER,
     SIZE_BYTES_MAX,
@@ -35,8 +35,8 @@ class ProxyHeaderResult:
 
     Attributes:
         client: the host and port from the header.
-        taken: bytes that were consumed because they could have started a header, such as the P of
-            PUT, but that belong to the request.
+        consumed: bytes that were consumed because they could have started a header, such as the P
+            of PUT, but that belong to the request.
         tls: the client's TLS connection, if the header says that the proxy has terminated it.
         is_from_proxy: whether the requests come from a trusted proxy, in which case their
             forwarding headers are used. A TCP proxy relays a client's headers unchanged, so after a
@@ -44,22 +44,22 @@ class ProxyHeaderResult:
     """
 
     client: tuple[str, int] | None = None
-    taken: bytes = b""
+    consumed: bytes = b""
     tls: ClientTls | None = None
     is_from_proxy: bool = False
 
 
-async def read_opening(peer: socket.socket, proxies: Sequence[Network]) -> ProxyHeaderResult:
+async def read_proxy_header(peer: socket.socket, proxies: Sequence[Network]) -> ProxyHeaderResult:
     """Waits, without a timeout, until it is clear whether the connection starts with a header.
 
     Raises:
         MalformedRequestError: the header is malformed, or the sender is not in `proxies`.
         OSError: the connection failed.
     """
-    taken = b""
-    while ahead := await first_bytes(peer, SIZE_BYTES_MAX - len(taken)):
+    consumed = b""
+    while peeked := await peek_first_bytes(peer, SIZE_BYTES_MAX - len(consumed)):
         try:
-            header = parse_proxy_header(taken + ahead)
+            header = parse_proxy_header(consumed + peeked)
         except MalformedProxyHeaderError as error:
             raise MalformedRequestError(
                 HTTPStatus.BAD_REQUEST,
@@ -69,15 +69,15 @@ async def read_opening(peer: socket.socket, proxies: Sequence[Network]) -> Proxy
         if header is NO_HEADER:
             break
         if header is not None:
-            peer.recv(header.size_bytes - len(taken))
+            peer.recv(header.size_bytes - len(consumed))
             _require_proxy(peer.getpeername()[0], proxies)
             is_from_proxy = header.client is not None and is_within(header.client[0], proxies)
             return ProxyHeaderResult(header.client, tls=header.tls, is_from_proxy=is_from_proxy)
         # Consume these bytes. Otherwise, the socket would stay readable with no new data.
-        taken += peer.recv(len(ahead))
+        consumed += peer.recv(len(peeked))
     address = peer.getpeername()
     is_from_proxy = isinstance(address, tuple) and is_within(address[0], proxies)
-    return ProxyHeaderResult(taken=taken, is_from_proxy=is_from_proxy)
+    return ProxyHeaderResult(consumed=consumed, is_from_proxy=is_from_proxy)
 
 
 def _require_proxy(host: str, proxies: Sequence[Network]) -> None:

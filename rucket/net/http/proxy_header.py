@@ -33,7 +33,7 @@ _SIGNATURE: Final = b"\r\n\r\n\x00\r\nQUIT\n"
 _FIXED: Final = struct.Struct("!12xBBH")
 _LOCAL, _PROXY = 0x20, 0x21
 _FAMILY_MAX, _TRANSPORT_MAX = 3, 2
-_ENDS_BY_FAMILY: Final = {1: struct.Struct("!4s4xH2x"), 2: struct.Struct("!16s16xH2x")}
+_ADDRESS_LAYOUTS: Final = {1: struct.Struct("!4s4xH2x"), 2: struct.Struct("!16s16xH2x")}
 """The layout of the source address and port for IPv4 and IPv6. The destination is skipped."""
 
 _TLV: Final = struct.Struct("!BH")
@@ -81,13 +81,13 @@ def parse_proxy_header(data: bytes) -> ProxyHeader | None:
         MalformedProxyHeaderError: the header is invalid. The message gives the reason.
     """
     if data.startswith(_LINE_START):
-        return _parse_line(data)
+        return _parse_v1(data)
     if data.startswith(_SIGNATURE):
-        return _parse_binary(data)
+        return _parse_v2(data)
     return None if _LINE_START.startswith(data) or _SIGNATURE.startswith(data) else NO_HEADER
 
 
-def begins_as_proxy_header(head: bytes) -> bool:
+def looks_like_proxy_header(head: bytes) -> bool:
     """Whether a malformed request is actually a PROXY header.
 
     Leading empty lines must already have been removed.
@@ -95,7 +95,7 @@ def begins_as_proxy_header(head: bytes) -> bool:
     return head.startswith((_LINE_START, _SIGNATURE.lstrip(_LINE_END)))
 
 
-def _parse_line(data: bytes) -> ProxyHeader | None:
+def _parse_v1(data: bytes) -> ProxyHeader | None:
     end = data.find(_LINE_END, 0, _LINE_BYTES_MAX)
     if end < 0:
         if len(data) >= _LINE_BYTES_MAX:
@@ -103,11 +103,11 @@ def _parse_line(data: bytes) -> ProxyHeader | None:
                 f"there is no CR LF in the first {_LINE_BYTES_MAX} bytes"
             )
         return None
-    client = None if data.startswith(_UNKNOWN) else _client_of_line(data[:end].decode("latin-1"))
+    client = None if data.startswith(_UNKNOWN) else _v1_client(data[:end].decode("latin-1"))
     return ProxyHeader(end + len(_LINE_END), client)
 
 
-def _client_of_line(line: str) -> tuple[str, int]:
+def _v1_client(line: str) -> tuple[str, int]:
     match = _LINE.fullmatch(line)
     if match is None:
         raise MalformedProxyHeaderError("expected TCP4 or TCP6, two addresses and two ports")
@@ -125,7 +125,7 @@ def _client_of_line(line: str) -> tuple[str, int]:
     return str(client_address(source)), int(source_port)
 
 
-def _parse_binary(data: bytes) -> ProxyHeader | None:
+def _parse_v2(data: bytes) -> ProxyHeader | None:
     if len(data) < _FIXED.size:
         return None
     command, protocol, rest_bytes = _FIXED.unpack_from(data)
@@ -139,40 +139,40 @@ def _parse_binary(data: bytes) -> ProxyHeader | None:
     if len(data) < size_bytes:
         return None
     rest = data[_FIXED.size : size_bytes]
-    client = None if command == _LOCAL else _client_of(protocol, rest)
+    client = None if command == _LOCAL else _v2_client(protocol, rest)
     if client is None:
         return ProxyHeader(size_bytes, None)
-    return ProxyHeader(size_bytes, client, _tls_of(rest[_ENDS_BY_FAMILY[protocol >> 4].size :]))
+    return ProxyHeader(size_bytes, client, _tls_of(rest[_ADDRESS_LAYOUTS[protocol >> 4].size :]))
 
 
-def _client_of(protocol: int, rest: bytes) -> tuple[str, int] | None:
+def _v2_client(protocol: int, rest: bytes) -> tuple[str, int] | None:
     """Extracts the source address and port."""
     family, transport = divmod(protocol, 16)
     if family > _FAMILY_MAX or transport > _TRANSPORT_MAX:
         raise MalformedProxyHeaderError(
             f"the address family and transport byte has the unknown value {protocol:#04x}"
         )
-    ends = _ENDS_BY_FAMILY.get(family)
-    if ends is None or not transport:
+    layout = _ADDRESS_LAYOUTS.get(family)
+    if layout is None or not transport:
         return None
-    if len(rest) < ends.size:
+    if len(rest) < layout.size:
         raise MalformedProxyHeaderError("the header is too short to contain its addresses")
-    source, port = ends.unpack_from(rest)
+    source, port = layout.unpack_from(rest)
     return str(client_address(source)), port
 
 
 def _tls_of(extensions: bytes) -> ClientTls | None:
-    ssl = _fields(extensions).get(_SSL, b"")
+    ssl = _parse_tlvs(extensions).get(_SSL, b"")
     if len(ssl) < _SSL_FIXED_BYTES or not ssl[0] & _CLIENT_USED_TLS:
         return None
-    fields = _fields(ssl[_SSL_FIXED_BYTES:])
+    fields = _parse_tlvs(ssl[_SSL_FIXED_BYTES:])
     return ClientTls(
         tls_version_name(fields.get(_SSL_VERSION, b"").decode("latin-1")),
         cipher_suite_name(fields.get(_SSL_CIPHER, b"").decode("latin-1")),
     )
 
 
-def _fields(data: bytes) -> dict[int, bytes]:
+def _parse_tlvs(data: bytes) -> dict[int, bytes]:
     """Parses type-length-value fields. A truncated field and any padding are ignored."""
     fields, start = {}, 0
     while start + _TLV.size <= len(data):

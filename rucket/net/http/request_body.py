@@ -12,8 +12,8 @@ from typing import Final, Protocol
 import httptools
 from typing_extensions import override
 
-SMALL_PIECE_BYTES: Final = 64 * 1024
-LARGE_PIECE_BYTES: Final = 1024 * 1024
+SMALL_BUFFER_BYTES: Final = 64 * 1024
+LARGE_BUFFER_BYTES: Final = 1024 * 1024
 FRAMING_BYTES_MAX: Final = 4 * 1024
 """The number of bytes by which the last buffer of a body may exceed the normal size.
 
@@ -50,7 +50,7 @@ class IncomingBody(Protocol):
         ...
 
     @property
-    def has_some(self) -> bool:
+    def has_data(self) -> bool:
         """Whether `take` would return some bytes."""
         ...
 
@@ -60,7 +60,7 @@ class IncomingBody(Protocol):
         ...
 
     @property
-    def is_followed(self) -> bool:
+    def has_trailing_data(self) -> bool:
         """Whether data after the body was discarded, so that the connection cannot be reused."""
         ...
 
@@ -85,9 +85,9 @@ class NoIncomingBody(IncomingBody):
     """The body of a request that has no body."""
 
     is_ready = True
-    has_some = False
+    has_data = False
     has_ended = True
-    is_followed = False
+    has_trailing_data = False
 
     @override
     def take(self) -> bytes:
@@ -107,16 +107,16 @@ class SizedBody(IncomingBody):
 
     Args:
         size_bytes: the length, which must be positive.
-        room: the budget for large buffers. Small buffers are used when it is exhausted.
+        budget: the budget for large buffers. Small buffers are used when it is exhausted.
     """
 
-    __slots__ = ("_buffer", "_filled_bytes", "_free_space", "_is_large", "_left_bytes")
+    __slots__ = ("_budget", "_buffer", "_filled_bytes", "_is_large", "_remaining_bytes")
 
-    is_followed = False
+    has_trailing_data = False
 
-    def __init__(self, size_bytes: int, room: BufferBudget) -> None:
-        self._left_bytes = size_bytes  # bytes not yet received
-        self._free_space = room
+    def __init__(self, size_bytes: int, budget: BufferBudget) -> None:
+        self._remaining_bytes = size_bytes  # bytes not yet received
+        self._budget = budget
         self._is_large = False
         self._buffer = bytearray()
         self._filled_bytes = 0
@@ -124,19 +124,19 @@ class SizedBody(IncomingBody):
     @property
     @override
     def is_ready(self) -> bool:
-        return self._left_bytes == 0 or (
+        return self._remaining_bytes == 0 or (
             self._filled_bytes == len(self._buffer) and self._filled_bytes > 0
         )
 
     @property
     @override
-    def has_some(self) -> bool:
+    def has_data(self) -> bool:
         return self._filled_bytes > 0
 
     @property
     @override
     def has_ended(self) -> bool:
-        return self._left_bytes == 0
+        return self._remaining_bytes == 0
 
     def space(self) -> memoryview:
         """Returns the unused part of the buffer.
@@ -144,19 +144,19 @@ class SizedBody(IncomingBody):
         The result is empty only if the body is ready to be read.
         """
         if not self._buffer:
-            self._buffer = bytearray(_piece_size(self._left_bytes, SMALL_PIECE_BYTES))
+            self._buffer = bytearray(_buffer_size(self._remaining_bytes, SMALL_BUFFER_BYTES))
         return memoryview(self._buffer)[self._filled_bytes :]
 
     def advance(self, size_bytes: int) -> None:
         """Records that `size_bytes` bytes were read into `space`."""
         self._filled_bytes += size_bytes
-        self._left_bytes -= size_bytes
-        if self._left_bytes and self._filled_bytes == len(self._buffer) and not self._is_large:
+        self._remaining_bytes -= size_bytes
+        if self._remaining_bytes and self._filled_bytes == len(self._buffer) and not self._is_large:
             self._grow()
 
     def _grow(self) -> None:
-        size_bytes = _piece_size(self._filled_bytes + self._left_bytes, LARGE_PIECE_BYTES)
-        if not self._free_space.acquire(size_bytes):
+        size_bytes = _buffer_size(self._filled_bytes + self._remaining_bytes, LARGE_BUFFER_BYTES)
+        if not self._budget.acquire(size_bytes):
             return
         self._is_large = True
         grown = bytearray(size_bytes)
@@ -165,18 +165,18 @@ class SizedBody(IncomingBody):
 
     @override
     def take(self) -> bytearray:
-        is_whole = self._filled_bytes == len(self._buffer)
-        piece = self._buffer if is_whole else self._buffer[: self._filled_bytes]
+        is_full = self._filled_bytes == len(self._buffer)
+        data = self._buffer if is_full else self._buffer[: self._filled_bytes]
         self.discard()
-        return piece
+        return data
 
     @override
     def feed(self, data: bytearray) -> None:
         while data and not self.is_ready:
-            if not self._buffer and len(data) >= self._left_bytes <= SMALL_PIECE_BYTES:
+            if not self._buffer and len(data) >= self._remaining_bytes <= SMALL_BUFFER_BYTES:
                 # The whole body arrived with the headers, as most small bodies do.
-                self._buffer = data[: self._left_bytes]
-                size_bytes = self._left_bytes
+                self._buffer = data[: self._remaining_bytes]
+                size_bytes = self._remaining_bytes
             else:
                 with self.space() as space:
                     size_bytes = min(len(space), len(data))
@@ -188,13 +188,15 @@ class SizedBody(IncomingBody):
     def discard(self) -> None:
         if self._is_large:
             self._is_large = False
-            self._free_space.release(len(self._buffer))
+            self._budget.release(len(self._buffer))
         self._buffer = bytearray()
         self._filled_bytes = 0
 
 
-def _piece_size(left_bytes: int, usual_bytes: int) -> int:
-    return left_bytes if left_bytes <= usual_bytes + FRAMING_BYTES_MAX else usual_bytes
+def _buffer_size(remaining_bytes: int, default_bytes: int) -> int:
+    return (
+        remaining_bytes if remaining_bytes <= default_bytes + FRAMING_BYTES_MAX else default_bytes
+    )
 
 
 class ChunkedBody(IncomingBody):
@@ -205,31 +207,31 @@ class ChunkedBody(IncomingBody):
     """
 
     has_ended = False
-    is_followed = False
+    has_trailing_data = False
 
     def __init__(self) -> None:
         self._parser = httptools.HttpRequestParser(self)
         self._parser.feed_data(_CHUNKED_HEAD)
-        self._piece = bytearray()
+        self._buffer = bytearray()
 
     @property
     @override
     def is_ready(self) -> bool:
-        return self.has_ended or len(self._piece) >= SMALL_PIECE_BYTES
+        return self.has_ended or len(self._buffer) >= SMALL_BUFFER_BYTES
 
     @property
     @override
-    def has_some(self) -> bool:
-        return bool(self._piece)
+    def has_data(self) -> bool:
+        return bool(self._buffer)
 
     def on_body(self, data: bytes) -> None:
         """Called by the parser."""
         if not self.has_ended:
-            self._piece += data
+            self._buffer += data
 
     def on_message_begin(self) -> None:
         """Called by the parser, including at the start of a pipelined request."""
-        self.is_followed = self.has_ended
+        self.has_trailing_data = self.has_ended
 
     def on_message_complete(self) -> None:
         """Called by the parser."""
@@ -237,8 +239,8 @@ class ChunkedBody(IncomingBody):
 
     @override
     def take(self) -> bytearray:
-        piece, self._piece = self._piece, bytearray()
-        return piece
+        data, self._buffer = self._buffer, bytearray()
+        return data
 
     @override
     def feed(self, data: bytearray) -> None:
@@ -247,11 +249,11 @@ class ChunkedBody(IncomingBody):
         try:
             self._parser.feed_data(bytes(data))
         except httptools.HttpParserError as error:
-            self.is_followed = True
+            self.has_trailing_data = True
             if not self.has_ended:
                 raise MalformedBodyError(str(error)) from error
         data.clear()
 
     @override
     def discard(self) -> None:
-        self._piece = bytearray()
+        self._buffer = bytearray()

@@ -12,7 +12,7 @@ from typing import Final
 import httptools
 import msgspec
 
-from rucket.net.http.proxy_header import begins_as_proxy_header
+from rucket.net.http.proxy_header import looks_like_proxy_header
 
 _HTTP_1_0 = "1.0"
 _VERSIONS = frozenset({_HTTP_1_0, "1.1"})
@@ -153,7 +153,7 @@ class RequestHeadParser:
 
 
 def _unknown_method(data: bytes) -> MalformedRequestError:
-    if begins_as_proxy_header(data):
+    if looks_like_proxy_header(data):
         return MalformedRequestError(
             HTTPStatus.BAD_REQUEST,
             "A PROXY header is accepted only from server.proxy_networks, and only once per "

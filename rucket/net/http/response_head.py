@@ -50,9 +50,9 @@ class DateHeader:
         self._clock = clock
         self._second = -1
         self.line = b""
-        self.renew()
+        self.refresh()
 
-    def renew(self) -> None:
+    def refresh(self) -> None:
         """Refreshes the header.
 
         Call this periodically, so that responses need not read the clock.

@@ -30,7 +30,7 @@ detected.
 OVERFLOW_CONNECTIONS_MAX: Final = 256
 """The number of connections that are accepted above the limit, only to receive an error."""
 
-MISUNDERSTOOD_INTERVAL_S: Final = 10.0
+WRONG_PROTOCOL_LOG_INTERVAL_S: Final = 10.0
 """The minimum interval between log lines about clients that use the wrong protocol."""
 
 _BACKLOG = 1024
@@ -64,12 +64,12 @@ class HttpServer:
         self.buffer_budget = buffer_budget
         # Both dictionaries are in order of arrival.
         self._connections: dict[Connection, None] = {}
-        self._on_top: dict[Connection, None] = {}
+        self._over_limit: dict[Connection, None] = {}
         self._listener: asyncio.Server | HandshakeListener | None = None
-        self._watch: asyncio.TimerHandle | None = None
+        self._timer: asyncio.TimerHandle | None = None
         self._suppressed_until_s = 0.0
         self._is_stopping = False
-        self._all_gone = asyncio.Event()
+        self._all_closed = asyncio.Event()
 
     async def listen(
         self,
@@ -99,19 +99,19 @@ class HttpServer:
             )
             address = self._listener.sockets[0].getsockname()
         else:
-            listening = socket.create_server(
+            sock = socket.create_server(
                 (host, port),
                 family=socket.AF_INET6 if ":" in host else socket.AF_INET,
                 backlog=_BACKLOG,
                 reuse_port=True,
             )
-            listening.settimeout(0)
-            address = listening.getsockname()
-            self._listener = HandshakeListener(self, tls, listening, proxies, self.connection_type)
+            sock.settimeout(0)
+            address = sock.getsockname()
+            self._listener = HandshakeListener(self, tls, sock, proxies, self.connection_type)
         self._poll()
         return address[0], address[1]
 
-    def show_certificate(self, tls: ssl.SSLContext) -> None:
+    def set_tls_context(self, tls: ssl.SSLContext) -> None:
         """Uses the given TLS context for new connections."""
         assert isinstance(self._listener, HandshakeListener), (
             "the server must be listening with TLS"
@@ -127,17 +127,17 @@ class HttpServer:
         for connection in list(self._connections):
             connection.stop()
         if self._connections:
-            self._all_gone.clear()
+            self._all_closed.clear()
             try:
-                await asyncio.wait_for(self._all_gone.wait(), timeout_s)
+                await asyncio.wait_for(self._all_closed.wait(), timeout_s)
             except TimeoutError:
                 _logger.warning(
                     "%d requests were cut off by the server shutdown", len(self._connections)
                 )
         for connection in list(self._connections):
             connection.abort()
-        if self._watch is not None:
-            self._watch.cancel()
+        if self._timer is not None:
+            self._timer.cancel()
 
     def opened(self, connection: Connection) -> bool:
         """Registers a connection after accept or after its handshake.
@@ -155,7 +155,7 @@ class HttpServer:
             return False
         self._connections[connection] = None
         if count >= self.limits.connection_count_max:
-            self._on_top[connection] = None
+            self._over_limit[connection] = None
         return True
 
     def closed(self, connection: Connection) -> None:
@@ -166,28 +166,28 @@ class HttpServer:
         if connection not in self._connections:
             return
         del self._connections[connection]
-        if connection in self._on_top:
-            del self._on_top[connection]
-        elif self._on_top:
-            del self._on_top[next(iter(self._on_top))]
+        if connection in self._over_limit:
+            del self._over_limit[connection]
+        elif self._over_limit:
+            del self._over_limit[next(iter(self._over_limit))]
         if not self._connections:
-            self._all_gone.set()
+            self._all_closed.set()
 
-    def is_one_too_many(self, connection: Connection) -> bool:
+    def is_over_limit(self, connection: Connection) -> bool:
         """Whether this connection exceeds the connection limit."""
-        return connection in self._on_top
+        return connection in self._over_limit
 
-    def misunderstood(self, reason: str, host: str) -> None:
+    def report_wrong_protocol(self, reason: str, host: str) -> None:
         """Logs a client that uses the wrong protocol, such as TLS on a plain HTTP port."""
         now_s = asyncio.get_running_loop().time()
         if now_s >= self._suppressed_until_s:
-            self._suppressed_until_s = now_s + MISUNDERSTOOD_INTERVAL_S
+            self._suppressed_until_s = now_s + WRONG_PROTOCOL_LOG_INTERVAL_S
             _logger.warning("a client at %s used the wrong protocol. %s", host, reason)
 
     def _poll(self) -> None:
         loop = asyncio.get_running_loop()
         now_s = loop.time()
-        self.date.renew()
+        self.date.refresh()
         for connection in list(self._connections):
             connection.check(now_s)
-        self._watch = loop.call_later(CHECK_INTERVAL_S, self._poll)
+        self._timer = loop.call_later(CHECK_INTERVAL_S, self._poll)

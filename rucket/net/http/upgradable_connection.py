@@ -44,12 +44,12 @@ class UpgradableConnection(Connection):
             await super()._send(message)
             return
         # A client must wait for the response before it uses the new protocol.
-        if self._keeps_alive and not (self._is_gone or self._pending):
+        if self._keeps_alive and not (self._is_disconnected or self._pending):
             self._transport.write(_SWITCHING.format(message["protocol"]).encode())
-            self._read(wanted=True)
+            self._set_reading(enabled=True)
             self._handler = message["handler"]
             DuplexProtocol(self._transport, message["handler"], lambda: self.connection_lost(None))
-            while not self._is_gone:
+            while not self._is_disconnected:
                 await self._wait_for_input()
         raise ClientGoneError("the upgraded connection has ended")
 

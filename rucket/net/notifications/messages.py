@@ -15,28 +15,28 @@ _EVENTS_OF_VERSION_2_3: Final = ("LifecycleExpiration:", "ObjectAcl:", "ObjectTa
 
 
 def encode_message(
-    notification: Notification, *, region: str, node_id: str, is_for_minio: bool
+    notification: Notification, *, region: str, node_id: str, is_minio_format: bool
 ) -> Message:
     """Encodes a message with a single record.
 
     Args:
-        is_for_minio: Whether to add the fields and use the names that consumers of MinIO expect.
+        is_minio_format: Whether to add the fields and use the names that consumers of MinIO expect.
     """
     event, name = notification.event, notification.name
     key = f"{event.bucket}/{event.key}"
     record = event_record(event, region, node_id)
-    record["eventName"] = f"s3:{name}" if is_for_minio else name
+    record["eventName"] = f"s3:{name}" if is_minio_format else name
     if name.startswith(_EVENTS_OF_VERSION_2_3):
         record["eventVersion"] = "2.3"
     record["s3"]["configurationId"] = notification.rule_id
     record["s3"]["bucket"]["ownerIdentity"]["principalId"] = notification.bucket_owner_id
     if (origin := event.origin) is not None:
-        principal = origin.user_name if is_for_minio else ""
+        principal = origin.user_name if is_minio_format else ""
         record["userIdentity"]["principalId"] = principal or origin.principal or "Anonymous"
         record["requestParameters"]["sourceIPAddress"] = origin.address
         if origin.request_id:
             record["responseElements"]["x-amz-request-id"] = origin.request_id
     document: dict[str, Any] = {"Records": [record]}
-    if is_for_minio:
+    if is_minio_format:
         document = {"EventName": record["eventName"], "Key": key, **document}
     return Message(key, json.dumps(document, separators=(",", ":")).encode())

@@ -24,7 +24,7 @@ if TYPE_CHECKING:
     from rucket.service.gateway import ServiceContext
 
 BUCKETS_PER_PAGE: Final = 500
-KNOWS_GIFTS: Final = 3
+BUCKET_TRANSFER_VERSION: Final = 3
 """The first cluster version that supports transferring a bucket to another owner."""
 
 
@@ -47,23 +47,23 @@ class BucketView(msgspec.Struct, frozen=True):
     versioning: str
 
 
-def list_buckets(gateway: ServiceContext, after: str) -> tuple[list[BucketView], str]:
+def list_buckets(context: ServiceContext, after: str) -> tuple[list[BucketView], str]:
     """Returns a page of buckets in name order, and the marker for the next page.
 
     The marker is empty on the last page.
     """
     start = after.encode() + b"\0" if after else b""
-    with gateway.index.snapshot() as snapshot:
+    with context.index.snapshot() as snapshot:
         rows = snapshot.scan(Table.BUCKETS, start, None, BUCKETS_PER_PAGE)
-        found = [_view(gateway, snapshot, BUCKET.decode(value)) for _, value in rows]
+        found = [_view(context, snapshot, BUCKET.decode(value)) for _, value in rows]
     return found, found[-1].name if len(rows) == BUCKETS_PER_PAGE else ""
 
 
-def _view(gateway: ServiceContext, snapshot: Snapshot, bucket: BucketInfo) -> BucketView:
+def _view(context: ServiceContext, snapshot: Snapshot, bucket: BucketInfo) -> BucketView:
     statistics = find_statistics(snapshot, bucket.bucket_id) or BucketStatistics()
     return BucketView(
         bucket.name,
-        user_name_of(gateway.settings, snapshot, bucket.owner_id),
+        user_name_of(context.settings, snapshot, bucket.owner_id),
         bucket.owner_id,
         statistics.object_count,
         statistics.size_bytes,
@@ -73,30 +73,30 @@ def _view(gateway: ServiceContext, snapshot: Snapshot, bucket: BucketInfo) -> Bu
     )
 
 
-async def give_bucket(gateway: ServiceContext, name: str, user_name: str) -> BucketView:
+async def transfer_bucket(context: ServiceContext, name: str, user_name: str) -> BucketView:
     """Transfers a bucket and all its objects to another user.
 
     Raises:
         NoSuchBucket, NoSuchUser: The bucket or the user does not exist.
         InvalidRequest: Multi-region replication is enabled, or the cluster version is too old.
     """
-    if gateway.settings.other_regions:
+    if context.settings.other_regions:
         raise InvalidRequest(
             "A bucket's owner cannot be changed in a multi-region deployment. Instead, copy the "
             "objects into a bucket that the new owner has created."
         )
-    owner_id = get_user(gateway, user_name).canonical_id
-    with gateway.index.snapshot() as snapshot:
+    owner_id = get_user(context, user_name).canonical_id
+    with context.index.snapshot() as snapshot:
         bucket = existing_bucket(snapshot, name)
-        require_version(snapshot, KNOWS_GIFTS)
+        require_version(snapshot, BUCKET_TRANSFER_VERSION)
     ownership = OwnershipControls(rule=(OwnershipRule(object_ownership="BucketOwnerEnforced"),))
     command = GiveBucket(
-        new_commit_id(gateway),
+        new_commit_id(context),
         bucket.bucket_id,
         name,
         owner_id,
         encode_configuration(ownership),
     )
-    committed(await gateway.commits.commit(command))
-    with gateway.index.snapshot() as snapshot:
-        return _view(gateway, snapshot, existing_bucket(snapshot, name))
+    committed(await context.commits.commit(command))
+    with context.index.snapshot() as snapshot:
+        return _view(context, snapshot, existing_bucket(snapshot, name))

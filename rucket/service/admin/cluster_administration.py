@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Final
 
 import msgspec
 
-from rucket.model.bind_address import parse_bind_address, parse_member_address, share_a_port
+from rucket.model.bind_address import parse_bind_address, parse_member_address, ports_collide
 from rucket.model.errors import (
     InvalidArgument,
     InvalidRequest,
@@ -24,7 +24,7 @@ from rucket.service.commits import committed, new_commit_id
 from rucket.service.node_versions import require_version
 from rucket.state.cluster_version import cluster_version
 from rucket.state.commands import ChangeClusterNode, PauseMoving
-from rucket.state.rows import MOVING_PAUSED, agreed_placement, cluster_nodes
+from rucket.state.rows import REBALANCE_PAUSED, agreed_placement, cluster_nodes
 from rucket.state.rules.cluster_rules import NODE_COUNT_MIN, removal_refusal
 
 if TYPE_CHECKING:
@@ -40,7 +40,7 @@ ABSENCE_VERSION: Final = 3
 MAINTENANCE_S_MAX: Final = 30 * 24 * 60 * 60.0
 
 _NAME = re.compile(r"[a-z0-9]([a-z0-9-]{0,38}[a-z0-9])?")
-_REASON_S_MAX: Final = 2.0
+_BARRIER_TIMEOUT_S: Final = 2.0
 _HAS_LEFT: Final = (
     "this node has left its cluster. Stop the node, or add it again with an empty data_dir "
     "(`rucket cluster add-node`)"
@@ -108,7 +108,7 @@ class Rebalance(msgspec.Struct, frozen=True):
     """The progress of a rebalance.
 
     Attributes:
-        nodes: The backlog of each node. See `rucket.ports.cluster.RepairBacklog.work`.
+        nodes: The backlog of each node. See `rucket.ports.cluster.RepairBacklog.backlogs`.
         counting: The nodes that are still measuring their backlog, so their figures are only lower
             bounds.
     """
@@ -118,30 +118,30 @@ class Rebalance(msgspec.Struct, frozen=True):
     counting: tuple[str, ...] = ()
 
 
-def cluster_of(gateway: ServiceContext) -> tuple[Cluster, RepairBacklog]:
+def cluster_of(context: ServiceContext) -> tuple[Cluster, RepairBacklog]:
     """Returns the gateway's cluster and repair backlog ports.
 
     Raises:
         InvalidRequest: The server is not part of a cluster.
     """
-    if gateway.cluster is None or gateway.repair_backlog is None:
+    if context.cluster is None or context.repair_backlog is None:
         raise InvalidRequest("This operation requires a cluster, but this is a standalone server.")
-    return gateway.cluster, gateway.repair_backlog
+    return context.cluster, context.repair_backlog
 
 
-async def see_cluster(gateway: ServiceContext) -> ClusterView:
+async def get_cluster_view(context: ServiceContext) -> ClusterView:
     """Returns this node's view of the cluster, including the reason if the node cannot serve."""
-    cluster, _ = cluster_of(gateway)
-    now_ms = gateway.clock.wall_ms()
-    known = _known(gateway)
-    with gateway.index.snapshot() as snapshot:
+    cluster, _ = cluster_of(context)
+    now_ms = context.clock.wall_ms()
+    known = _nodes_by_name(context)
+    with context.index.snapshot() as snapshot:
         version = cluster_version(snapshot)
     present = [node for node in known.values() if node.state is not NodeState.GONE]
-    view = await _see(gateway, cluster, known)
+    view = await _view_with_readiness(context, cluster, known)
     return msgspec.structs.replace(
         view,
         cluster_version=version,
-        upgrade=str(upgrade_of(gateway, view)),
+        upgrade=str(upgrade_of(context, view)),
         out=tuple(node.name for node in present if node.is_out),
         maintenance={
             node.name: node.maintenance_until_ms
@@ -151,32 +151,36 @@ async def see_cluster(gateway: ServiceContext) -> ClusterView:
     )
 
 
-async def _see(
-    gateway: ServiceContext, cluster: Cluster, known: Mapping[str, ClusterNode]
+async def _view_with_readiness(
+    context: ServiceContext, cluster: Cluster, known: Mapping[str, ClusterNode]
 ) -> ClusterView:
     view = await cluster.view()
-    own = known.get(view.node)
-    if own is not None and own.state is NodeState.GONE:
+    local_node = known.get(view.node)
+    if local_node is not None and local_node.state is NodeState.GONE:
         return msgspec.structs.replace(view, trouble=_HAS_LEFT)
     try:
-        await gateway.tasks.within(_REASON_S_MAX, cluster.read_barrier())
+        await context.tasks.within(_BARRIER_TIMEOUT_S, cluster.read_barrier())
     except OperatingError as error:
         problem = str(error)
     except TimeoutError:
-        problem = f"no other node responded within {_REASON_S_MAX:g} s. See the logs of all nodes"
+        problem = (
+            f"no other node responded within {_BARRIER_TIMEOUT_S:g} s. See the logs of all nodes"
+        )
     else:
         return await cluster.view()  # A leader may have been elected since the first view.
     return msgspec.structs.replace(view, is_ready=False, trouble=problem)
 
 
-async def list_nodes(gateway: ServiceContext) -> list[NodeView]:
+async def list_nodes(context: ServiceContext) -> list[NodeView]:
     """Returns all nodes that have not been removed."""
-    cluster, repair_backlog = cluster_of(gateway)
+    cluster, repair_backlog = cluster_of(context)
     view = await cluster.view()
-    work = await gateway.tasks.run_blocking(repair_backlog.work)
-    health, known = repair_backlog.health(), _known(gateway)
+    work = await context.tasks.run_blocking(repair_backlog.backlogs)
+    health, known = repair_backlog.health(), _nodes_by_name(context)
     seen = {member.name for member in view.members}
-    unseen = [MemberView(name, UNREACHABLE, None) for name in _present(gateway) if name not in seen]
+    unseen = [
+        MemberView(name, UNREACHABLE, None) for name in _current_nodes(context) if name not in seen
+    ]
     return [
         NodeView(
             node.name,
@@ -199,9 +203,9 @@ async def list_nodes(gateway: ServiceContext) -> list[NodeView]:
     ]
 
 
-def see_placement(gateway: ServiceContext) -> PlacementView:
+def get_placement(context: ServiceContext) -> PlacementView:
     """Returns the agreed placement setting and the nodes that are configured differently."""
-    with gateway.index.snapshot() as snapshot:
+    with context.index.snapshot() as snapshot:
         placement = agreed_placement(snapshot)
     agreed = placement.choice
     differing = {
@@ -210,13 +214,13 @@ def see_placement(gateway: ServiceContext) -> PlacementView:
     return PlacementView(None if agreed is None else str(agreed), differing)
 
 
-def _known(gateway: ServiceContext) -> dict[str, ClusterNode]:
-    with gateway.index.snapshot() as snapshot:
+def _nodes_by_name(context: ServiceContext) -> dict[str, ClusterNode]:
+    with context.index.snapshot() as snapshot:
         return {node.name: node for node in cluster_nodes(snapshot)}
 
 
 async def add_node(
-    gateway: ServiceContext, name: str, address: str, *, may_vote: bool, is_planned: bool
+    context: ServiceContext, name: str, address: str, *, may_vote: bool, is_planned: bool
 ) -> Change:
     """Adds a node to the cluster. The node may be started before or after this call.
 
@@ -224,53 +228,55 @@ async def add_node(
         InvalidArgument: The name or the address is invalid.
         InvalidRequest: The node is already in the cluster, or another node uses one of its ports.
     """
-    _, repair_backlog = cluster_of(gateway)
+    _, repair_backlog = cluster_of(context)
     if _NAME.fullmatch(name) is None:
         raise InvalidArgument(
             f"{name!r} is not a valid node name. Use 1 to 40 characters from a-z, 0-9 and -"
         )
     try:
-        place = parse_member_address(address)
+        bind_address = parse_member_address(address)
     except ValueError as error:
         raise InvalidArgument(str(error)) from error
-    present = _present(gateway)
+    present = _current_nodes(context)
     for node in present.values():
-        if name == node.name or node.address == str(place):
+        if name == node.name or node.address == str(bind_address):
             raise InvalidRequest(f"Node {node.name} at {node.address} is already in the cluster.")
-        if _share_a_port(place, node):
+        if _share_a_port(bind_address, node):
             raise InvalidRequest(
                 f"Node {node.name} at {node.address} already uses that port. Each node uses two "
                 "consecutive ports. Choose another port."
             )
-    wanted = ClusterNode(name, str(place), may_vote=may_vote)
-    share = repair_backlog.moved_share([*present.values(), wanted])
+    new_node = ClusterNode(name, str(bind_address), may_vote=may_vote)
+    share = repair_backlog.moved_share([*present.values(), new_node])
     if not is_planned:
         command = ChangeClusterNode(
-            new_commit_id(gateway),
+            new_commit_id(context),
             name,
-            wanted.address,
+            new_node.address,
             may_vote=may_vote,
             state=NodeState.MEMBER,
         )
-        committed(await gateway.commits.commit(command))
+        committed(await context.commits.commit(command))
     return Change(name, share, is_planned)
 
 
-def _share_a_port(place: BindAddress, node: ClusterNode) -> bool:
+def _share_a_port(bind_address: BindAddress, node: ClusterNode) -> bool:
     try:
-        return share_a_port(place, parse_bind_address(node.address))
+        return ports_collide(bind_address, parse_bind_address(node.address))
     except ValueError:  # The node has no valid address.
         return False
 
 
-def _present(gateway: ServiceContext) -> dict[str, ClusterNode]:
+def _current_nodes(context: ServiceContext) -> dict[str, ClusterNode]:
     return {
-        name: node for name, node in _known(gateway).items() if node.state is not NodeState.GONE
+        name: node
+        for name, node in _nodes_by_name(context).items()
+        if node.state is not NodeState.GONE
     }
 
 
 async def remove_node(
-    gateway: ServiceContext, name: str, *, is_lost: bool, is_planned: bool
+    context: ServiceContext, name: str, *, is_lost: bool, is_planned: bool
 ) -> Change:
     """Removes a node from the cluster once its data has moved to other nodes.
 
@@ -282,45 +288,45 @@ async def remove_node(
             reachable node if too few nodes are reachable, the node is not safe to destroy, or
             another removal starts concurrently.
     """
-    cluster, repair_backlog = cluster_of(gateway)
-    present = _present(gateway)
+    cluster, repair_backlog = cluster_of(context)
+    present = _current_nodes(context)
     if name not in present:
         raise NoSuchNode
-    with gateway.index.snapshot() as snapshot:
+    with context.index.snapshot() as snapshot:
         version = cluster_version(snapshot)
     if refusal := removal_refusal(present.values(), present[name], version):
         raise RegionNeedsNode(refusal)  # `apply` checks too, but a dry run needs this.
-    left = [
+    remaining = [
         node for node in present.values() if node.name != name and node.state is NodeState.MEMBER
     ]
     view = await cluster.view()
-    there = {member.name for member in view.members if member.role != UNREACHABLE}
-    unreachable = [node.name for node in left if node.name not in there]
-    if is_lost and name in there and len(left) - len(unreachable) < NODE_COUNT_MIN:
+    reachable = {member.name for member in view.members if member.role != UNREACHABLE}
+    unreachable = [node.name for node in remaining if node.name not in reachable]
+    if is_lost and name in reachable and len(remaining) - len(unreachable) < NODE_COUNT_MIN:
         raise RegionNeedsNode(
             f"Node {name} is still running, but {' and '.join(unreachable)} cannot be reached. A "
             "forced removal would leave fewer than three working nodes. Start or replace the "
             f"unreachable nodes first, or remove {name} without force."
         )
-    if is_lost and name in there:
-        departed = _departed(gateway)
-        await _require_safe_to_destroy(gateway, name, departed)
+    if is_lost and name in reachable:
+        departed = _departed(context)
+        await _require_safe_to_destroy(context, name, departed)
         if not is_planned:
-            await _claim_removal(gateway, present[name], departed)
-    share = repair_backlog.moved_share(left)
+            await _claim_removal(context, present[name], departed)
+    share = repair_backlog.moved_share(remaining)
     if not is_planned:
-        await _set_state(gateway, name, NodeState.GONE if is_lost else NodeState.LEAVING)
-    return Change(name, share, is_planned, name in there)
+        await _set_state(context, name, NodeState.GONE if is_lost else NodeState.LEAVING)
+    return Change(name, share, is_planned, name in reachable)
 
 
-def _departed(gateway: ServiceContext) -> dict[str, NodeState]:
+def _departed(context: ServiceContext) -> dict[str, NodeState]:
     """Returns the nodes that are leaving or have been removed."""
-    nodes = _known(gateway).values()
+    nodes = _nodes_by_name(context).values()
     return {node.name: node.state for node in nodes if node.state is not NodeState.MEMBER}
 
 
 async def _require_safe_to_destroy(
-    gateway: ServiceContext, name: str, departed: Mapping[str, NodeState]
+    context: ServiceContext, name: str, departed: Mapping[str, NodeState]
 ) -> None:
     """Raises an error unless the node is safe to destroy.
 
@@ -328,7 +334,7 @@ async def _require_safe_to_destroy(
     removal themselves.
     """
     leaving = sorted({each for each in departed if departed[each] is NodeState.LEAVING} - {name})
-    verdict = await check_nodes(gateway, [name, *leaving], Check.DESTROY)
+    verdict = await check_nodes(context, [name, *leaving], Check.DESTROY)
     if not verdict.is_safe:
         note = (
             f"This check excludes nodes that are leaving: {', '.join(leaving)}. " if leaving else ""
@@ -341,7 +347,7 @@ async def _require_safe_to_destroy(
 
 
 async def _claim_removal(
-    gateway: ServiceContext, node: ClusterNode, departed: Collection[str]
+    context: ServiceContext, node: ClusterNode, departed: Collection[str]
 ) -> None:
     """Marks a node as leaving, and confirms that no other removal began during the safety check.
 
@@ -351,24 +357,24 @@ async def _claim_removal(
     Args:
         departed: The leaving and removed nodes, which the safety check did not rely on.
     """
-    cluster, _ = cluster_of(gateway)
-    await _set_state(gateway, node.name, NodeState.LEAVING)
+    cluster, _ = cluster_of(context)
+    await _set_state(context, node.name, NodeState.LEAVING)
     await cluster.read_barrier()
-    if others := sorted(_departed(gateway).keys() - {node.name, *departed}):
+    if concurrent_removals := sorted(_departed(context).keys() - {node.name, *departed}):
         if node.state is NodeState.MEMBER:
-            await _set_state(gateway, node.name, NodeState.MEMBER)
+            await _set_state(context, node.name, NodeState.MEMBER)
         raise RegionNeedsNode(
-            f"Node {node.name} was not removed, because the removal of {', '.join(others)} began "
-            "at the same time. Remove one node at a time."
+            f"Node {node.name} was not removed, because the removal of "
+            f"{', '.join(concurrent_removals)} began at the same time. Remove one node at a time."
         )
 
 
-async def _set_state(gateway: ServiceContext, name: str, state: NodeState) -> None:
-    command = ChangeClusterNode(new_commit_id(gateway), name, state=state)
-    committed(await gateway.commits.commit(command))
+async def _set_state(context: ServiceContext, name: str, state: NodeState) -> None:
+    command = ChangeClusterNode(new_commit_id(context), name, state=state)
+    committed(await context.commits.commit(command))
 
 
-async def announce_maintenance(gateway: ServiceContext, name: str, duration_s: float) -> int:
+async def announce_maintenance(context: ServiceContext, name: str, duration_s: float) -> int:
     """Starts maintenance on a node for `duration_s` seconds, or ends it if `duration_s` is 0.
 
     During maintenance, the node's replicas are not rebuilt elsewhere while the node is down.
@@ -381,25 +387,25 @@ async def announce_maintenance(gateway: ServiceContext, name: str, duration_s: f
         InvalidRequest: The cluster version does not support maintenance.
         NoSuchNode: The node does not exist.
     """
-    cluster_of(gateway)
+    cluster_of(context)
     if not 0 <= duration_s <= MAINTENANCE_S_MAX:
         raise InvalidArgument(f"Maintenance can last up to {MAINTENANCE_S_MAX / 86400:g} days.")
-    if name not in _present(gateway):
+    if name not in _current_nodes(context):
         raise NoSuchNode
-    with gateway.index.snapshot() as snapshot:
+    with context.index.snapshot() as snapshot:
         require_version(snapshot, ABSENCE_VERSION)
-    until_ms = gateway.clock.wall_ms() + round(duration_s * 1000) if duration_s else 0
-    command = ChangeClusterNode(new_commit_id(gateway), name, maintenance_until_ms=until_ms)
-    committed(await gateway.commits.commit(command))
+    until_ms = context.clock.wall_ms() + round(duration_s * 1000) if duration_s else 0
+    command = ChangeClusterNode(new_commit_id(context), name, maintenance_until_ms=until_ms)
+    committed(await context.commits.commit(command))
     return until_ms
 
 
-async def see_rebalance(gateway: ServiceContext) -> Rebalance:
+async def get_rebalance(context: ServiceContext) -> Rebalance:
     """Returns the progress of the current rebalance."""
-    _, repair_backlog = cluster_of(gateway)
-    with gateway.index.snapshot() as snapshot:
-        is_paused = snapshot.get(Table.META, MOVING_PAUSED) is not None
-    backlogs = await gateway.tasks.run_blocking(repair_backlog.work)
+    _, repair_backlog = cluster_of(context)
+    with context.index.snapshot() as snapshot:
+        is_paused = snapshot.get(Table.META, REBALANCE_PAUSED) is not None
+    backlogs = await context.tasks.run_blocking(repair_backlog.backlogs)
     return Rebalance(
         is_paused,
         {name: backlog.work for name, backlog in backlogs.items()},
@@ -407,9 +413,9 @@ async def see_rebalance(gateway: ServiceContext) -> Rebalance:
     )
 
 
-async def pause_rebalance(gateway: ServiceContext, *, is_paused: bool) -> Rebalance:
+async def pause_rebalance(context: ServiceContext, *, is_paused: bool) -> Rebalance:
     """Pauses or resumes rebalancing. Under-replicated objects are repaired either way."""
-    cluster_of(gateway)
-    command = PauseMoving(new_commit_id(gateway), is_paused)
-    committed(await gateway.commits.commit(command))
-    return await see_rebalance(gateway)
+    cluster_of(context)
+    command = PauseMoving(new_commit_id(context), is_paused)
+    committed(await context.commits.commit(command))
+    return await get_rebalance(context)

@@ -8,34 +8,34 @@ from rucket.model.errors import DeviceUnavailableError, InvalidArgument, Invalid
 from rucket.ports.devices import DeviceView
 
 if TYPE_CHECKING:
-    from rucket.ports.devices import Devices, Losses
+    from rucket.ports.devices import Devices, LostObjectPage
     from rucket.service.gateway import ServiceContext
 
-HANGS: Final = "hangs"
+UNRESPONSIVE: Final = "hangs"
 LOST: Final = "lost"
 
 
-def _devices(gateway: ServiceContext) -> Devices:
-    assert gateway.devices is not None, "gateway processes have access to the devices"
-    return gateway.devices
+def _devices(context: ServiceContext) -> Devices:
+    assert context.devices is not None, "gateway processes have access to the devices"
+    return context.devices
 
 
-async def list_devices(gateway: ServiceContext) -> list[DeviceView]:
+async def list_devices(context: ServiceContext) -> list[DeviceView]:
     """Returns all devices in numerical order. An unresponsive device is reported without
     details.
     """
-    devices, tasks = _devices(gateway), gateway.tasks
+    devices, tasks = _devices(context), context.tasks
     views = []
     for number, path in sorted((await tasks.run_blocking(devices.paths)).items()):
         try:
-            looking = tasks.run_on_device(number, devices.check, number)
-            views.append(await tasks.result_of(number, looking))
+            pending_check = tasks.run_on_device(number, devices.check, number)
+            views.append(await tasks.await_device(number, pending_check))
         except DeviceUnavailableError:
-            views.append(DeviceView(number, path, HANGS))
+            views.append(DeviceView(number, path, UNRESPONSIVE))
     return views
 
 
-async def find_losses(gateway: ServiceContext, number: int, after: str) -> Losses | None:
+async def find_losses(context: ServiceContext, number: int, after: str) -> LostObjectPage | None:
     """Returns the objects that were lost with a device.
 
     In a cluster, the result is None, because other nodes have replicas.
@@ -47,23 +47,23 @@ async def find_losses(gateway: ServiceContext, number: int, after: str) -> Losse
         InvalidArgument: The device does not exist, or `after` is invalid.
         InvalidRequest: The device is not lost.
     """
-    await _require_lost(gateway, number)
-    if gateway.cluster is not None:
+    await _require_lost(context, number)
+    if context.cluster is not None:
         return None
     try:
-        return await gateway.tasks.run_blocking(_devices(gateway).losses, number, after)
+        return await context.tasks.run_blocking(_devices(context).lost_objects, number, after)
     except ValueError as error:
         raise InvalidArgument("The continuation marker is not valid.") from error
 
 
-async def forget_device(gateway: ServiceContext, number: int) -> None:
+async def forget_device(context: ServiceContext, number: int) -> None:
     """Permanently writes off a lost device. Raises the same errors as `find_losses`."""
-    await _require_lost(gateway, number)
-    await gateway.tasks.run_blocking(_devices(gateway).forget, number)
+    await _require_lost(context, number)
+    await context.tasks.run_blocking(_devices(context).forget, number)
 
 
-async def _require_lost(gateway: ServiceContext, number: int) -> None:
-    views = {view.number: view for view in await list_devices(gateway)}
+async def _require_lost(context: ServiceContext, number: int) -> None:
+    views = {view.number: view for view in await list_devices(context)}
     if number not in views:
         raise InvalidArgument(f"There is no device {number}.")
     state = views[number].state

@@ -69,7 +69,7 @@ class BucketHistory(msgspec.Struct, frozen=True):
     series: dict[str, list[int | None]]
 
 
-async def see_history(gateway: ServiceContext, range_name: str, node: str = "") -> History:
+async def get_history(context: ServiceContext, range_name: str, node: str = "") -> History:
     """Returns the history of `node`, or the sum of all nodes if `node` is empty.
 
     Raises:
@@ -77,14 +77,14 @@ async def see_history(gateway: ServiceContext, range_name: str, node: str = "") 
         NoSuchNode: The node is unknown.
     """
     span_s, step_s = _time_range(range_name)
-    monitoring = monitoring_of(gateway)
+    monitoring = monitoring_of(context)
     names = monitoring.nodes()
     if node and node not in names:
         raise NoSuchNode(f"There is no node {node!r}. The nodes are {', '.join(sorted(names))}.")
     names = [node] if node else names
-    responses = await query_nodes(gateway, names, lambda name: monitoring.samples(name, range_name))
+    responses = await query_nodes(context, names, lambda name: monitoring.samples(name, range_name))
     recorded = {name: each for name, each in responses.items() if each is not None}
-    last_s = (gateway.clock.wall_ms() // _MS_PER_S - _RECORDING_DELAY_S) // step_s * step_s
+    last_s = (context.clock.wall_ms() // _MS_PER_S - _RECORDING_DELAY_S) // step_s * step_s
     times = list(range(last_s - span_s + step_s, last_s + 1, step_s))
     steps: dict[int, dict[str, Sample]] = defaultdict(dict)
     for name, samples in recorded.items():
@@ -128,8 +128,8 @@ def _quantile(counts: Sequence[int], quantile: float) -> float:
     return lower_s
 
 
-async def see_bucket_history(
-    gateway: ServiceContext, bucket: BucketInfo, range_name: str
+async def get_bucket_history(
+    context: ServiceContext, bucket: BucketInfo, range_name: str
 ) -> BucketHistory:
     """Returns the size of a bucket over time. The caller authorizes the request.
 
@@ -140,11 +140,11 @@ async def see_bucket_history(
         InvalidArgument: The range is unknown.
     """
     span_s, step_s = _time_range(range_name)
-    monitoring = monitoring_of(gateway)
+    monitoring = monitoring_of(context)
     responses = await query_nodes(
-        gateway, monitoring.nodes(), lambda name: monitoring.bucket_sizes(name, bucket.bucket_id)
+        context, monitoring.nodes(), lambda name: monitoring.bucket_sizes(name, bucket.bucket_id)
     )
-    now_s = gateway.clock.wall_ms() // _MS_PER_S
+    now_s = context.clock.wall_ms() // _MS_PER_S
     created_s = physical_ms_of(bucket.created_hlc) // _MS_PER_S
     sizes = [each for found in responses.values() for each in found or ()]
     sizes = sorted((each for each in sizes if each.time_s >= created_s), key=_time_of)
@@ -156,7 +156,7 @@ async def see_bucket_history(
             points.append(sizes[count - 1])
         else:
             points.append(BucketSize(time_s) if time_s <= created_s else None)
-    with gateway.index.snapshot() as snapshot:
+    with context.index.snapshot() as snapshot:
         now = find_statistics(snapshot, bucket.bucket_id) or BucketStatistics()
     points.append(BucketSize(now_s, now.size_bytes, now.noncurrent_size_bytes, now.object_count))
     series = {

@@ -22,7 +22,7 @@ SLICES_MAX: Final = 100
 
 
 async def search_buckets(
-    gateway: ServiceContext,
+    context: ServiceContext,
     owner_id: str,
     page: tuple[str, str, int],
     is_visible: Callable[[BucketInfo], bool],
@@ -37,29 +37,29 @@ async def search_buckets(
         bucket = find_bucket(snapshot, name)
         return bucket if bucket is not None and is_visible(bucket) else None
 
-    return await _search(gateway, Table.BUCKETS_BY_OWNER, owner_prefix(owner_id), page, load)
+    return await _search(context, Table.BUCKETS_BY_OWNER, owner_prefix(owner_id), page, load)
 
 
 async def search_iam_users(
-    gateway: ServiceContext, account_id: str, page: tuple[str, str, int]
+    context: ServiceContext, account_id: str, page: tuple[str, str, int]
 ) -> tuple[list[User], str]:
     """Returns a page of an account's IAM users. See `search_buckets`."""
 
     def load(snapshot: Snapshot, name: str) -> User | None:
         return find_user(snapshot, f"{account_id}/{name}")
 
-    return await _search(gateway, Table.USERS, f"{account_id}/".encode(), page, load)
+    return await _search(context, Table.USERS, f"{account_id}/".encode(), page, load)
 
 
 async def search_account_names(
-    gateway: ServiceContext, page: tuple[str, str, int]
+    context: ServiceContext, page: tuple[str, str, int]
 ) -> tuple[list[str], str]:
     """Returns a page of the names of configured and stored accounts. See `search_buckets`."""
     search, after, limit = page
     names: set[str] = set()
     start = after.encode() + b"\0" if after else b""
     while len(names) <= limit:
-        with gateway.index.snapshot() as snapshot:
+        with context.index.snapshot() as snapshot:
             rows = snapshot.scan(Table.USERS, start, None, ROWS_PER_SLICE)
         found = (key.decode() for key, _ in rows if b"/" not in key)
         names.update(name for name in found if search in name.lower())
@@ -68,15 +68,15 @@ async def search_account_names(
         # Skip the remaining IAM users of an account. "0" follows "/".
         account_id, slash, _ = rows[-1][0].partition(b"/")
         start = account_id + b"0" if slash else rows[-1][0] + b"\0"
-        await gateway.tasks.sleep(0)
-    configured = (user.name for user in gateway.settings.users)
+        await context.tasks.sleep(0)
+    configured = (user.name for user in context.settings.users)
     names.update(name for name in configured if name > after and search in name.lower())
     ordered = sorted(names)
     return ordered[:limit], ordered[limit - 1] if len(ordered) > limit else ""
 
 
 async def _search(
-    gateway: ServiceContext,
+    context: ServiceContext,
     table: Table,
     prefix: bytes,
     page: tuple[str, str, int],
@@ -87,7 +87,7 @@ async def _search(
     last_found = ""
     for _ in range(SLICES_MAX):
         start = prefix + after.encode() + b"\0" if after else prefix
-        with gateway.index.snapshot() as snapshot:
+        with context.index.snapshot() as snapshot:
             rows = snapshot.scan(table, start, prefix_end(prefix), ROWS_PER_SLICE)
             for key, _value in rows:
                 after = key[len(prefix) :].decode()
@@ -100,5 +100,5 @@ async def _search(
                 last_found = after
         if len(rows) < ROWS_PER_SLICE:
             return found, ""
-        await gateway.tasks.sleep(0)
+        await context.tasks.sleep(0)
     return found, after

@@ -17,33 +17,33 @@ if TYPE_CHECKING:
 T = TypeVar("T")
 
 WAIT_S_MAX: Final = 5.0
-_AT_ONCE: Final = 4
+_CONCURRENCY: Final = 4
 """Client requests use the same threads, so unresponsive nodes must not occupy all of them."""
 
 
-def monitoring_of(gateway: ServiceContext) -> Monitoring:
+def monitoring_of(context: ServiceContext) -> Monitoring:
     """Returns the gateway's monitoring port.
 
     Raises:
         InvalidRequest: The gateway was built without monitoring.
     """
-    if gateway.monitoring is None:
+    if context.monitoring is None:
         raise InvalidRequest("This server does not record monitoring data.")
-    return gateway.monitoring
+    return context.monitoring
 
 
 async def query_nodes(
-    gateway: ServiceContext, nodes: Sequence[str], query: Callable[[str], T]
+    context: ServiceContext, nodes: Sequence[str], query: Callable[[str], T]
 ) -> dict[str, T]:
     """Runs a blocking query for each node, and omits the nodes that do not respond in time."""
-    tasks, responses = gateway.tasks, {}
-    deadline_s = gateway.clock.monotonic_s() + WAIT_S_MAX
+    tasks, responses = context.tasks, {}
+    deadline_s = context.clock.monotonic_s() + WAIT_S_MAX
 
     async def request(node: str) -> None:
-        remaining_s = deadline_s - gateway.clock.monotonic_s()
+        remaining_s = deadline_s - context.clock.monotonic_s()
         if remaining_s > 0:
             with suppress(DeviceError, TimeoutError):
                 responses[node] = await tasks.within(remaining_s, tasks.run_blocking(query, node))
 
-    await for_each_concurrently(tasks, nodes, request, _AT_ONCE)
+    await for_each_concurrently(tasks, nodes, request, _CONCURRENCY)
     return responses

@@ -29,7 +29,7 @@ if TYPE_CHECKING:
 
 EXAMPLE_COUNT_MAX: Final = 10
 _BARRIER_S_MAX: Final = 10.0
-_DEFAULT_COPY_COUNT: Final = 3
+_DEFAULT_REPLICA_COUNT: Final = 3
 _VOTING_ROLES: Final = ("leader", "follower")
 
 
@@ -58,27 +58,27 @@ class Verdict(msgspec.Struct, frozen=True):
     objects: tuple[AffectedObject, ...] = ()
 
 
-async def check_nodes(gateway: ServiceContext, names: Collection[str], check: Check) -> Verdict:
+async def check_nodes(context: ServiceContext, names: Collection[str], check: Check) -> Verdict:
     """Checks whether the cluster can do without all of these nodes at the same time.
 
     Raises:
         NoSuchNode: a name has never belonged to the cluster.
     """
-    assert gateway.cluster is not None, "only the nodes of clusters are checked"
+    assert context.cluster is not None, "only the nodes of clusters are checked"
     names = tuple(sorted(set(names)))
     try:
-        await gateway.tasks.within(_BARRIER_S_MAX, gateway.cluster.read_barrier())
+        await context.tasks.within(_BARRIER_S_MAX, context.cluster.read_barrier())
     except (OperatingError, TimeoutError) as error:
         detail = str(error) or f"no response within {_BARRIER_S_MAX:g} s"
         reason = f"This node cannot reach a quorum ({detail}). See `rucket cluster status`."
         return Verdict(names, is_safe=False, reasons=(reason,))
-    _require_known(gateway, names)
-    if reasons := await _missing_quorum(gateway, names):
+    _require_known(context, names)
+    if reasons := await _missing_quorum(context, names):
         return Verdict(names, is_safe=False, reasons=reasons)
-    found = await survey(gateway, lambda blob: is_at_risk(blob, check), 1, excluded=names)
+    found = await survey(context, lambda blob: is_at_risk(blob, check), 1, excluded=names)
     # A node may have failed during the survey.
-    reasons = await _missing_quorum(gateway, names)
-    objects = await affected_objects(gateway, found.findings[:EXAMPLE_COUNT_MAX])
+    reasons = await _missing_quorum(context, names)
+    objects = await affected_objects(context, found.findings[:EXAMPLE_COUNT_MAX])
     if found.findings:
         down = sorted({name for blob in found.findings for name in blob.unreachable} - set(names))
         remedy = f"Start {', '.join(down)}" if down else "Name fewer nodes"
@@ -106,24 +106,28 @@ def is_at_risk(blob: BlobRedundancy, check: Check) -> bool:
     return blob.remaining_count < blob.required_count + spare_count
 
 
-async def has_replica_quorum(gateway: ServiceContext) -> bool:
+async def has_replica_quorum(context: ServiceContext) -> bool:
     """Returns whether enough nodes accept replicas for a write to succeed."""
-    assert gateway.repair_backlog is not None, "only the nodes of clusters are checked"
-    writable = await gateway.tasks.run_blocking(gateway.repair_backlog.writable)
-    storing, majority = gateway.index.read(_replica_quorum)
-    return len(storing & writable) >= majority
+    assert context.repair_backlog is not None, "only the nodes of clusters are checked"
+    writable = await context.tasks.run_blocking(context.repair_backlog.writable_nodes)
+    storage_nodes, majority = context.index.read(_replica_quorum)
+    return len(storage_nodes & writable) >= majority
 
 
 def _replica_quorum(snapshot: Snapshot) -> tuple[set[str], int]:
     """Returns the nodes that store replicas, and the number of them that a write needs."""
     choice = agreed_placement(snapshot).choice
-    storing = {node.name for node in cluster_nodes(snapshot) if node.state is NodeState.MEMBER}
-    copy_count = min(_DEFAULT_COPY_COUNT if choice is None else choice.copy_count, len(storing))
-    return storing, copy_count // 2 + 1
+    storage_nodes = {
+        node.name for node in cluster_nodes(snapshot) if node.state is NodeState.MEMBER
+    }
+    copy_count = min(
+        _DEFAULT_REPLICA_COUNT if choice is None else choice.copy_count, len(storage_nodes)
+    )
+    return storage_nodes, copy_count // 2 + 1
 
 
-def _require_known(gateway: ServiceContext, names: Collection[str]) -> None:
-    with gateway.index.snapshot() as snapshot:
+def _require_known(context: ServiceContext, names: Collection[str]) -> None:
+    with context.index.snapshot() as snapshot:
         known = {node.name for node in cluster_nodes(snapshot)}
     if unknown := [name for name in names if name not in known]:
         raise NoSuchNode(
@@ -132,34 +136,38 @@ def _require_known(gateway: ServiceContext, names: Collection[str]) -> None:
         )
 
 
-async def _missing_quorum(gateway: ServiceContext, names: Collection[str]) -> tuple[str, ...]:
+async def _missing_quorum(context: ServiceContext, names: Collection[str]) -> tuple[str, ...]:
     """Checks whether Raft and replica writes would still have a quorum without the named nodes.
 
     Returns the reason if they would not, and an empty tuple otherwise.
     """
-    assert gateway.cluster is not None, "only the nodes of clusters are checked"
-    assert gateway.repair_backlog is not None, "only the nodes of clusters are checked"
+    assert context.cluster is not None, "only the nodes of clusters are checked"
+    assert context.repair_backlog is not None, "only the nodes of clusters are checked"
     # This asks every node, so the health below also shows a node that has only just frozen.
-    writable = await gateway.tasks.run_blocking(gateway.repair_backlog.writable)
-    view = _marking_failed(await gateway.cluster.view(), gateway.repair_backlog.health())
-    with gateway.index.snapshot() as snapshot:
-        storing, majority = _replica_quorum(snapshot)
+    writable = await context.tasks.run_blocking(context.repair_backlog.writable_nodes)
+    view = _mark_failed_nodes(await context.cluster.view(), context.repair_backlog.health())
+    with context.index.snapshot() as snapshot:
+        storage_nodes, majority = _replica_quorum(snapshot)
         states = {node.name: node.state for node in cluster_nodes(snapshot)}
     gone = {name for name, state in states.items() if state is NodeState.GONE}
     if reason := _missing_raft_quorum(view, names, gone):
         return (reason,)
-    writable = storing & writable
-    left_count = len(writable - set(names))
+    writable = storage_nodes & writable
+    remaining_count = len(writable - set(names))
     # Stopping a node that accepts no replicas changes nothing, and is the way to repair it.
-    if left_count >= majority or writable.isdisjoint(names):
+    if remaining_count >= majority or writable.isdisjoint(names):
         return ()
-    others = ", ".join(sorted(storing - writable - set(names)))
-    remedy = f"Start {others} with a working device first." if others else "Name fewer nodes."
-    reason = f"Only {left_count} of the nodes would accept replicas, and a write needs {majority}."
+    unwritable = ", ".join(sorted(storage_nodes - writable - set(names)))
+    remedy = (
+        f"Start {unwritable} with a working device first." if unwritable else "Name fewer nodes."
+    )
+    reason = (
+        f"Only {remaining_count} of the nodes would accept replicas, and a write needs {majority}."
+    )
     return (f"{reason} {remedy}",)
 
 
-def _marking_failed(view: ClusterView, health: Mapping[str, str]) -> ClusterView:
+def _mark_failed_nodes(view: ClusterView, health: Mapping[str, str]) -> ClusterView:
     """Marks unresponsive nodes as unreachable. The Raft connection of a frozen node stays open."""
     members = tuple(
         msgspec.structs.replace(each, role=UNREACHABLE)
@@ -172,13 +180,15 @@ def _marking_failed(view: ClusterView, health: Mapping[str, str]) -> ClusterView
 
 def _missing_raft_quorum(view: ClusterView, names: Collection[str], gone: Collection[str]) -> str:
     voters = [member for member in view.members if member.is_voter]
-    others = [member for member in voters if member.name not in names]
+    remaining_voters = [member for member in voters if member.name not in names]
     # A voter that has lost its Raft log is reachable as a learner, and cannot vote.
-    voting = [each for each in others if each.role in _VOTING_ROLES and each.name not in gone]
+    voting = [
+        each for each in remaining_voters if each.role in _VOTING_ROLES and each.name not in gone
+    ]
     majority = len(voters) // 2 + 1
     if len(voting) >= majority:
         return ""
-    remedies = [_remedy_for(each, gone) for each in others if each not in voting]
+    remedies = [_remedy_for(each, gone) for each in remaining_voters if each not in voting]
     return (
         f"Only {len(voting)} of {len(voters)} voters would remain, and a quorum needs {majority}. "
         f"{' '.join(remedies) or 'Name fewer nodes.'}"

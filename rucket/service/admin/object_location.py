@@ -38,7 +38,7 @@ class Location(msgspec.Struct, frozen=True):
 
 
 async def locate_object(
-    gateway: ServiceContext, bucket_name: str, key: str, version_id: str | None
+    context: ServiceContext, bucket_name: str, key: str, version_id: str | None
 ) -> Location:
     """Locates a version of an object, or the newest version if `version_id` is None.
 
@@ -47,9 +47,9 @@ async def locate_object(
         NoSuchBucket, NoSuchKey, NoSuchVersion: The bucket, object or version does not exist.
         InvalidArgument: `version_id` is malformed.
     """
-    _, repair_backlog = cluster_of(gateway)
+    _, repair_backlog = cluster_of(context)
     wanted = None if version_id is None else parse_version_id(version_id)
-    with gateway.index.snapshot() as snapshot:
+    with context.index.snapshot() as snapshot:
         bucket = find_bucket(snapshot, bucket_name)
         if bucket is None:
             raise NoSuchBucket(BucketName=bucket_name)
@@ -58,5 +58,5 @@ async def locate_object(
         raise NoSuchKey(Key=key) if wanted is None else NoSuchVersion(Key=key)
     metadata, content = found
     blob_ids = list(dict.fromkeys(BlobId(extent.blob_id) for extent in content.extents))
-    blobs = await gateway.tasks.run_blocking(repair_backlog.locate, blob_ids[:LOCATED_MAX])
+    blobs = await context.tasks.run_blocking(repair_backlog.locate, blob_ids[:LOCATED_MAX])
     return Location(bucket_name, key, metadata.size_bytes, not blob_ids, len(blob_ids), blobs)

@@ -102,38 +102,38 @@ class Overview(msgspec.Struct, frozen=True):
     problems: tuple[Problem, ...]
 
 
-async def see_overview(gateway: ServiceContext) -> Overview:
+async def get_overview(context: ServiceContext) -> Overview:
     """Collects the status of all nodes within a bounded time."""
-    monitoring = monitoring_of(gateway)
-    with gateway.index.snapshot() as snapshot:
+    monitoring = monitoring_of(context)
+    with context.index.snapshot() as snapshot:
         known = {
             node.name: node for node in cluster_nodes(snapshot) if node.state is not NodeState.GONE
         }
-    own, *peers = monitoring.nodes()
-    is_cluster = gateway.cluster is not None
-    names = [own, *sorted({*peers, *(known if is_cluster else ())} - {own})]
-    statuses = await query_nodes(gateway, names, monitoring.status)
+    local_node, *peers = monitoring.nodes()
+    is_cluster = context.cluster is not None
+    names = [local_node, *sorted({*peers, *(known if is_cluster else ())} - {local_node})]
+    statuses = await query_nodes(context, names, monitoring.status)
     problems = combine_problems(names, statuses)
-    view = await _cluster_view(gateway)
+    view = await _cluster_view(context)
     members = {} if view is None else {each.name: each for each in view.members}
     has_quorum = not is_cluster or (view is not None and _has_quorum(view))
     nodes = []
     for name in sorted(names):
         state, reason = _state_of(name, statuses, members.get(name), problems)
-        if name == own and not has_quorum:
+        if name == local_node and not has_quorum:
             state, reason = State.CRITICAL, "The node has no quorum and cannot serve requests."
         record = known.get(name) or ClusterNode(name, "")
-        nodes.append(_node(gateway, record, state, reason, members.get(name), statuses.get(name)))
+        nodes.append(_node(context, record, state, reason, members.get(name), statuses.get(name)))
     fresh = [each for name in names if (each := statuses.get(name)) and is_fresh(each)]
     lags: dict[str, float] = {}
     for status in fresh:
         for target, lag_s in status.target_lag_s.items():
             lags[target] = max(lag_s, lags.get(target, 0.0))
-    regions = (await view_regions(gateway)).regions if gateway.settings.other_regions else ()
+    regions = (await view_regions(context)).regions if context.settings.other_regions else ()
     return Overview(
-        region=gateway.settings.region,
+        region=context.settings.region,
         state=_region_state(nodes, problems, regions),
-        node=own,
+        node=local_node,
         is_cluster=is_cluster,
         has_quorum=has_quorum,
         nodes=tuple(nodes),
@@ -147,10 +147,10 @@ async def see_overview(gateway: ServiceContext) -> Overview:
     )
 
 
-async def _cluster_view(gateway: ServiceContext) -> ClusterView | None:
-    if gateway.cluster is not None:
+async def _cluster_view(context: ServiceContext) -> ClusterView | None:
+    if context.cluster is not None:
         with suppress(OperatingError, TimeoutError):  # The node process is restarting.
-            return await gateway.tasks.within(_VIEW_WAIT_S_MAX, gateway.cluster.view())
+            return await context.tasks.within(_VIEW_WAIT_S_MAX, context.cluster.view())
     return None
 
 
@@ -189,7 +189,7 @@ def _state_of(
 
 
 def _node(
-    gateway: ServiceContext,
+    context: ServiceContext,
     record: ClusterNode,
     state: State,
     reason: str,
@@ -197,7 +197,7 @@ def _node(
     status: NodeStatus | None,
 ) -> NodeOverview:
     domains = dict(each.partition("=")[::2] for each in record.location.split(","))
-    is_in_maintenance = record.maintenance_until_ms > gateway.clock.wall_ms()
+    is_in_maintenance = record.maintenance_until_ms > context.clock.wall_ms()
     if state is State.UNREACHABLE or (member is not None and member.role == UNREACHABLE):
         member = None
     node = NodeOverview(

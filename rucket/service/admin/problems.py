@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Final
 from rucket.observe.problem_rules import (
     LEADER_MISSING,
     NODE_DOWN,
-    NODE_OUT_OF_REACH,
+    NODE_UNREACHABLE,
     PROCESS_MISSING,
 )
 from rucket.observe.problem_watch import describe_duration
@@ -42,9 +42,7 @@ def combine_problems(
         reported = [each for each in reported if each.name != LEADER_MISSING]
     for node in nodes:
         if node not in statuses:
-            same = [
-                each for each in reported if (each.name, each.node) == (NODE_OUT_OF_REACH, node)
-            ]
+            same = [each for each in reported if (each.name, each.node) == (NODE_UNREACHABLE, node)]
             reported = [each for each in reported if each not in same]
             since_ms = min((each.since_ms for each in same if each.since_ms), default=None)
             reported.append(_node_down(node, since_ms))

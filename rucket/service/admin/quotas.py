@@ -68,23 +68,23 @@ def quota_view(snapshot: Snapshot, bucket: BucketInfo) -> QuotaView:
     )
 
 
-def get_quota(gateway: ServiceContext, bucket_name: str) -> QuotaView:
+def get_quota(context: ServiceContext, bucket_name: str) -> QuotaView:
     """Returns the quota and the usage of a bucket.
 
     Raises:
         NoSuchBucket: The bucket does not exist.
     """
-    with gateway.index.snapshot() as snapshot:
+    with context.index.snapshot() as snapshot:
         return quota_view(snapshot, existing_bucket(snapshot, bucket_name))
 
 
-def list_quotas(gateway: ServiceContext, after: str = "") -> tuple[list[QuotaView], str]:
+def list_quotas(context: ServiceContext, after: str = "") -> tuple[list[QuotaView], str]:
     """Returns a page of quotas in bucket order, and the marker for the next page.
 
     The marker is empty on the last page.
     """
     start = after.encode() + b"\0" if after else b""
-    with gateway.index.snapshot() as snapshot:
+    with context.index.snapshot() as snapshot:
         rows = snapshot.scan(Table.BUCKETS, start, None, BUCKETS_PER_PAGE)
         buckets = BUCKET.decode_all([value for _, value in rows])
         views = [quota_view(snapshot, bucket) for bucket in buckets if quota_of(bucket)]
@@ -92,7 +92,7 @@ def list_quotas(gateway: ServiceContext, after: str = "") -> tuple[list[QuotaVie
 
 
 async def set_quota(
-    gateway: ServiceContext, bucket_name: str, *, max_bytes: int | None, max_objects: int | None
+    context: ServiceContext, bucket_name: str, *, max_bytes: int | None, max_objects: int | None
 ) -> QuotaView:
     """Replaces both limits of a bucket. If both are None, the quota is removed.
 
@@ -104,15 +104,15 @@ async def set_quota(
     for name, limit in (("max_bytes", max_bytes), ("max_objects", max_objects)):
         if limit is not None and not 0 <= limit <= LIMIT_MAX:
             raise InvalidArgument(f"{name} is {limit}, but must be between 0 and {LIMIT_MAX}.")
-    await await_startup_version(gateway)
-    with gateway.index.snapshot() as snapshot:
+    await await_startup_version(context)
+    with context.index.snapshot() as snapshot:
         bucket = existing_bucket(snapshot, bucket_name)
         require_version(snapshot, QUOTAS_VERSION)
     quota = BucketQuota(max_bytes, max_objects)
     document = None if quota == BucketQuota() else encode_configuration(quota)
-    await put_configuration(gateway, bucket, QUOTA, document)
+    await put_configuration(context, bucket, QUOTA, document)
     for _ in range(_COUNTING_STEPS_MAX):
-        if not get_quota(gateway, bucket_name).is_counting:
+        if not get_quota(context, bucket_name).is_counting:
             break
-        committed(await gateway.commits.commit(ClearLeftovers(new_commit_id(gateway))))
-    return get_quota(gateway, bucket_name)
+        committed(await context.commits.commit(ClearLeftovers(new_commit_id(context))))
+    return get_quota(context, bucket_name)

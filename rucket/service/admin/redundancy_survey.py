@@ -81,7 +81,7 @@ class LostObjects(msgspec.Struct, frozen=True):
 
 
 async def survey(
-    gateway: ServiceContext,
+    context: ServiceContext,
     is_finding: Callable[[BlobRedundancy], bool],
     finding_count_max: int,
     excluded: Collection[str] = (),
@@ -99,32 +99,32 @@ async def survey(
     findings: list[BlobRedundancy] = []
     checked_count, position = 0, start
     while len(findings) < finding_count_max:
-        with gateway.index.snapshot() as snapshot:
+        with context.index.snapshot() as snapshot:
             rows = snapshot.scan(Table.BLOB_REFERENCES, position, None, _BLOBS_PER_BATCH)
         if not rows:
             return Survey(tuple(findings), checked_count, None)
-        found = await _examine(gateway, [key for key, _ in rows], is_finding, excluded)
+        found = await _examine(context, [key for key, _ in rows], is_finding, excluded)
         for delay_s in RECHECK_DELAYS_S:
             if found:
-                await gateway.tasks.sleep(delay_s)
+                await context.tasks.sleep(delay_s)
                 blob_ids = [each.blob_id for each in found]
-                found = await _examine(gateway, blob_ids, is_finding, excluded)
+                found = await _examine(context, blob_ids, is_finding, excluded)
         findings += found
         checked_count, position = checked_count + len(rows), rows[-1][0] + b"\0"
     return Survey(tuple(findings), checked_count, position)
 
 
 async def _examine(
-    gateway: ServiceContext,
+    context: ServiceContext,
     blob_ids: Sequence[bytes],
     is_finding: Callable[[BlobRedundancy], bool],
     excluded: Collection[str],
 ) -> list[BlobRedundancy]:
-    assert gateway.cluster is not None, "only clusters are surveyed"
-    assert gateway.repair_backlog is not None, "only clusters are surveyed"
-    with gateway.index.snapshot() as snapshot:
+    assert context.cluster is not None, "only clusters are surveyed"
+    assert context.repair_backlog is not None, "only clusters are surveyed"
+    with context.index.snapshot() as snapshot:
         nodes = {node.name for node in cluster_nodes(snapshot) if node.state is not NodeState.GONE}
-    backlog, run = gateway.repair_backlog, gateway.tasks.run_blocking
+    backlog, run = context.repair_backlog, context.tasks.run_blocking
     requested = [BlobId(each) for each in blob_ids]
     bounds = await run(backlog.redundancy_on_holders, requested, nodes, excluded)
     unclear = [BlobId(each.blob_id) for each in bounds if is_finding(each)]
@@ -132,13 +132,13 @@ async def _examine(
     found = list(filter(is_finding, measured))
     if not found:
         return []
-    await gateway.cluster.read_barrier()  # A blob may have been deleted and collected meanwhile.
-    with gateway.index.snapshot() as snapshot:
+    await context.cluster.read_barrier()  # A blob may have been deleted and collected meanwhile.
+    with context.index.snapshot() as snapshot:
         return [each for each in found if reference_count(snapshot, each.blob_id)]
 
 
 async def affected_objects(
-    gateway: ServiceContext, blobs: Sequence[BlobRedundancy]
+    context: ServiceContext, blobs: Sequence[BlobRedundancy]
 ) -> list[AffectedObject]:
     """Returns the objects that reference the blobs, sorted by bucket and key.
 
@@ -146,10 +146,10 @@ async def affected_objects(
     """
     if not blobs:
         return []
-    search = BlobUserSearch(gateway.index, [BlobId(blob.blob_id) for blob in blobs], None)
+    search = BlobUserSearch(context.index, [BlobId(blob.blob_id) for blob in blobs], None)
     while not search.is_complete:
         search.scan_next()
-        await gateway.tasks.sleep(0)
+        await context.tasks.sleep(0)
     weakest: dict[BlobUser, BlobRedundancy] = {}
     for blob in sorted(blobs, key=lambda each: each.remaining_count - each.required_count):
         for user in search.users.get(BlobId(blob.blob_id), ()):
@@ -172,13 +172,13 @@ async def affected_objects(
     return sorted(objects, key=msgspec.structs.astuple)
 
 
-async def find_lost_objects(gateway: ServiceContext, start: bytes) -> LostObjects:
+async def find_lost_objects(context: ServiceContext, start: bytes) -> LostObjects:
     """Lists the objects with too few fragments or replicas on the reachable nodes."""
     found = await survey(
-        gateway,
+        context,
         lambda blob: blob.present_count < blob.required_count,
         LOST_BLOBS_PER_PAGE,
         start=start,
     )
-    objects = await affected_objects(gateway, found.findings)
+    objects = await affected_objects(context, found.findings)
     return LostObjects(tuple(objects), (found.next or b"").hex())

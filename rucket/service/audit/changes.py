@@ -46,7 +46,7 @@ class AuditedRequest(Protocol):
 AUDITED_REQUEST: Final[ContextVar[AuditedRequest | None]] = ContextVar("audited", default=None)
 """The request that the current task serves. None in background work and if auditing is off."""
 
-_ABOUT_OBJECTS: Final = (
+_OBJECT_COMMANDS: Final = (
     commands.PutObject,
     commands.DeleteObject,
     commands.CreateMultipartUpload,
@@ -61,7 +61,7 @@ _ABOUT_OBJECTS: Final = (
     commands.ClearLeftovers,
     commands.ForgetHistory,
 )
-_FROM_OTHER_REGIONS: Final = (
+_MERGE_COMMANDS: Final = (
     commands.MergeVersion,
     commands.MergeRemoval,
     commands.MergeBucket,
@@ -69,7 +69,7 @@ _FROM_OTHER_REGIONS: Final = (
     commands.MergeAccessKey,
     commands.MergeEntities,
 )
-_UNRECORDED: Final = _ABOUT_OBJECTS + _FROM_OTHER_REGIONS
+_UNRECORDED: Final = _OBJECT_COMMANDS + _MERGE_COMMANDS
 """The commands that are not audited. All others are, so new command types are audited by
 default.
 """

@@ -80,7 +80,7 @@ class Effect(enum.Enum):
     DENY = "Deny"
 
 
-class Reach(enum.IntEnum):
+class PrincipalMatch(enum.IntEnum):
     """How directly the Allow statement of a resource-based policy names a requester."""
 
     NONE = 0
@@ -95,22 +95,22 @@ class Reach(enum.IntEnum):
 class Principals(NamedTuple):
     """The principals of a statement, which are either everyone or a set of names."""
 
-    is_everybody: bool
+    is_wildcard: bool
     names: frozenset[str]
 
     def include(self, names: frozenset[str]) -> bool:
         """Returns whether a requester with these names is among the principals."""
-        return self.is_everybody or not self.names.isdisjoint(names)
+        return self.is_wildcard or not self.names.isdisjoint(names)
 
-    def reach(self, requester: Requester) -> Reach:
+    def reach(self, requester: Requester) -> PrincipalMatch:
         """Returns how directly these principals name a requester."""
-        if self.is_everybody:
-            return Reach.DIRECT
+        if self.is_wildcard:
+            return PrincipalMatch.DIRECT
         if self.names.isdisjoint(requester.principal_names):
-            return Reach.NONE
+            return PrincipalMatch.NONE
         if requester.identity is None or requester.caller_arn in self.names:
-            return Reach.DIRECT
-        return Reach.ROLE if requester.arn in self.names else Reach.ACCOUNT
+            return PrincipalMatch.DIRECT
+        return PrincipalMatch.ROLE if requester.arn in self.names else PrincipalMatch.ACCOUNT
 
     def exempt(self, requester: Requester) -> bool:
         """Returns whether listing these principals in NotPrincipal exempts a requester from a Deny.
@@ -122,7 +122,7 @@ class Principals(NamedTuple):
             return self.include(requester.principal_names)
         if requester.identity.boundary is not None:
             return False
-        return self.is_everybody or self.names >= {requester.arn, requester.caller_arn}
+        return self.is_wildcard or self.names >= {requester.arn, requester.caller_arn}
 
 
 class Statement(NamedTuple):
@@ -145,11 +145,11 @@ class Statement(NamedTuple):
     conditions: tuple[Condition, ...]
 
     @property
-    def actions_meant(self) -> frozenset[str]:
+    def effective_actions(self) -> frozenset[str]:
         """The bucket and object actions that this statement applies to."""
-        return frozenset(filter(self.is_about, ACTIONS))
+        return frozenset(filter(self.applies_to, ACTIONS))
 
-    def is_about(self, action: str) -> bool:
+    def applies_to(self, action: str) -> bool:
         """Returns whether this statement applies to an action.
 
         An Allow statement with NotAction never applies to the actions of the admin API.
@@ -158,7 +158,7 @@ class Statement(NamedTuple):
             return False
         return (action in self.actions) != self.excludes_actions
 
-    def covers(self, resource: str, known: ConditionContext, find: Lookup) -> bool:
+    def covers(self, resource: str, context: ConditionContext, find: Lookup) -> bool:
         """Returns whether the resource and the conditions of this statement match a request.
 
         Args:
@@ -174,16 +174,16 @@ class Statement(NamedTuple):
             if not self.excludes_resources:
                 return False
         for condition in self.conditions:  # noqa: SIM110 - hot path of every request
-            if not condition.holds(known):
+            if not condition.holds(context):
                 return False
         return True
 
     @property
     def is_public(self) -> bool:
         """Whether this statement grants public access."""
-        if self.effect is Effect.DENY or not self.principals.is_everybody:
+        if self.effect is Effect.DENY or not self.principals.is_wildcard:
             return False
-        return not any(_names_a_principal(condition) for condition in self.conditions)
+        return not any(_restricts_to_fixed_value(condition) for condition in self.conditions)
 
 
 class BucketPolicy:
@@ -202,40 +202,46 @@ class BucketPolicy:
         self._by_action: dict[str, tuple[Statement, ...]] = {}
 
     def evaluate_for(
-        self, requester: Requester, action: str, resource: str, known: ConditionContext
-    ) -> tuple[Statement | None, Reach]:
+        self, requester: Requester, action: str, resource: str, context: ConditionContext
+    ) -> tuple[Statement | None, PrincipalMatch]:
         """Returns the statement that decides a request, and how directly it names the requester.
 
         A matching Deny statement takes precedence. Otherwise, the result is the matching Allow
         statement that names the requester most directly.
 
-        The second value is `Reach.NONE` unless the result is an Allow statement.
+        The second value is `PrincipalMatch.NONE` unless the result is an Allow statement.
 
         Args:
             resource: ``bucket`` or ``bucket/key``.
         """
-        find = lookup(known)
-        allowing, best = None, Reach.NONE
-        for statement in self.statements_about(action):
+        find = lookup(context)
+        allowing, best = None, PrincipalMatch.NONE
+        for statement in self.statements_for(action):
             if statement.excludes_principals:
-                reach = Reach.NONE if statement.principals.exempt(requester) else Reach.DIRECT
+                reach = (
+                    PrincipalMatch.NONE
+                    if statement.principals.exempt(requester)
+                    else PrincipalMatch.DIRECT
+                )
             else:
                 reach = statement.principals.reach(requester)
-            if reach > best and statement.covers(resource, known, find):
+            if reach > best and statement.covers(resource, context, find):
                 if statement.effect is Effect.DENY:
-                    return statement, Reach.NONE
+                    return statement, PrincipalMatch.NONE
                 allowing, best = statement, reach
         return allowing, best
 
-    def statements_about(self, action: str) -> tuple[Statement, ...]:
+    def statements_for(self, action: str) -> tuple[Statement, ...]:
         """Returns the statements that apply to an action, with Deny statements first."""
         statements = self._by_action.get(action)
         if statements is None:
-            about = [statement for statement in self.statements if statement.is_about(action)]
-            about.sort(key=lambda statement: statement.effect is Effect.ALLOW)
+            applicable = [
+                statement for statement in self.statements if statement.applies_to(action)
+            ]
+            applicable.sort(key=lambda statement: statement.effect is Effect.ALLOW)
             if len(self._by_action) >= ACTIONS_PER_CACHE_MAX:
                 self._by_action.clear()
-            statements = self._by_action[action] = tuple(about)
+            statements = self._by_action[action] = tuple(applicable)
         return statements
 
 
@@ -266,7 +272,7 @@ def read_statements(document: bytes) -> tuple[list[dict[str, Any]], bool]:
         MalformedPolicy: The document is invalid.
     """
     try:
-        policy = json.loads(document.decode("utf-8-sig"), object_pairs_hook=_without_repetition)
+        policy = json.loads(document.decode("utf-8-sig"), object_pairs_hook=_reject_duplicate_keys)
     except (ValueError, RecursionError) as error:
         message = f"Policies must be valid JSON and the first byte must be '{{' ({error})"
         raise MalformedPolicy(message) from error
@@ -299,19 +305,19 @@ def check_policy(document: bytes, bucket: str) -> BucketPolicy:
     """
     policy = read_policy(document)
     for item in read_statements(document)[0]:
-        if "*" in texts_of(one_of(item, "Resource")[0], "Resource"):
+        if "*" in parse_string_list(element_or_negation(item, "Resource")[0], "Resource"):
             raise MalformedPolicy(
                 "Policy has invalid resource: specify the ARN of the bucket or its objects "
                 "instead of *"
             )
     for statement in policy.statements:
         for pattern in statement.resources:
-            if not pattern.can_begin_with(bucket):
+            if not pattern.can_match_bucket(bucket):
                 raise MalformedPolicy("Policy has invalid resource")
         for condition in statement.conditions:
             if not is_bucket_policy_key(condition.key):
                 raise MalformedPolicy(f"Policy has an invalid condition key: {condition.key}")
-            if not may_be_provided(condition.key, statement.actions_meant):
+            if not may_be_provided(condition.key, statement.effective_actions):
                 raise MalformedPolicy(
                     "Conditions do not apply to combination of actions and resources in "
                     f"statement: the key {condition.key} is not available for these actions"
@@ -336,7 +342,7 @@ def check_keys_for_version(policy: BucketPolicy, version: int) -> None:
                 )
 
 
-def _without_repetition(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
+def _reject_duplicate_keys(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
     found = dict(pairs)
     if len(found) < len(pairs):
         raise ValueError("a JSON key appears twice")
@@ -347,21 +353,22 @@ def _statement(number: int, item: dict[str, Any], *, has_variables: bool) -> Sta
     if unknown := item.keys() - _ELEMENTS:
         raise MalformedPolicy(f"Unknown field {min(unknown)}")
     effect = effect_of(item)
-    principals, excludes_principals = one_of(item, "Principal")
+    principals, excludes_principals = element_or_negation(item, "Principal")
     if excludes_principals and effect is Effect.ALLOW:
         raise MalformedPolicy("Allow with NotPrincipal is not allowed.")
-    actions, excludes_actions = one_of(item, "Action")
-    resources, excludes_resources = one_of(item, "Resource")
+    actions, excludes_actions = element_or_negation(item, "Action")
+    resources, excludes_resources = element_or_negation(item, "Resource")
     return Statement(
         number,
         item.get("Sid") or "",
         effect,
         principals_of(principals),
         excludes_principals,
-        frozenset[str]().union(*map(_actions, texts_of(actions, "Action"))),
+        frozenset[str]().union(*map(_actions, parse_string_list(actions, "Action"))),
         excludes_actions,
         tuple(
-            _resource(text, has_variables=has_variables) for text in texts_of(resources, "Resource")
+            _resource(text, has_variables=has_variables)
+            for text in parse_string_list(resources, "Resource")
         ),
         excludes_resources,
         conditions_of(item, has_variables=has_variables),
@@ -376,7 +383,7 @@ def effect_of(item: dict[str, Any]) -> Effect:
         raise MalformedPolicy(f"Invalid effect: {item.get('Effect')}") from error
 
 
-def one_of(item: dict[str, Any], name: str) -> tuple[Any, bool]:
+def element_or_negation(item: dict[str, Any], name: str) -> tuple[Any, bool]:
     """Returns the value of a policy element, such as Action, or of its negation, such as NotAction.
 
     The second result is True if the statement uses the negation.
@@ -390,7 +397,7 @@ def one_of(item: dict[str, Any], name: str) -> tuple[Any, bool]:
     return (item[opposite], True) if opposite in item else (item[name], False)
 
 
-def texts_of(value: Any, name: str) -> list[str]:
+def parse_string_list(value: Any, name: str) -> list[str]:
     """Parses a value that may be a string or a list of strings."""
     texts = [value] if isinstance(value, str) else value
     if not isinstance(texts, list) or not texts or not all(isinstance(t, str) for t in texts):
@@ -403,14 +410,14 @@ def texts_of(value: Any, name: str) -> list[str]:
 def principals_of(value: Any) -> Principals:
     """Parses the Principal or NotPrincipal of a statement."""
     if value == "*":
-        return Principals(is_everybody=True, names=frozenset())
+        return Principals(is_wildcard=True, names=frozenset())
     if not isinstance(value, dict) or not value:
         raise MalformedPolicy("Invalid policy syntax: Principal")
     names: set[str] = set()
     for kind, found in value.items():
         if kind not in _PRINCIPAL_KINDS:
             raise MalformedPolicy(f"Invalid principal in policy: {kind}")
-        for name in texts_of(found, "Principal"):
+        for name in parse_string_list(found, "Principal"):
             if not _is_principal(kind, name):
                 raise MalformedPolicy(f"Invalid principal in policy: {name}")
             names.add(name if kind == "AWS" else principal_name(kind, name))
@@ -474,7 +481,7 @@ def conditions_of(item: dict[str, Any], *, has_variables: bool) -> tuple[Conditi
     return tuple(conditions)
 
 
-def _names_a_principal(condition: Condition) -> bool:
+def _restricts_to_fixed_value(condition: Condition) -> bool:
     """Returns whether a condition requires a fixed, wildcard-free value for a key in
     `_FIXED_KEYS`.
     """
@@ -483,10 +490,12 @@ def _names_a_principal(condition: Condition) -> bool:
     if condition.key.lower() not in _FIXED_KEYS:
         return False
     if condition.operator == "ipaddress":
-        networks = [ipaddress.ip_network(wanted, strict=False) for wanted in condition.wanted]
+        networks = [
+            ipaddress.ip_network(wanted, strict=False) for wanted in condition.policy_values
+        ]
         return all(
             network.prefixlen >= _FIXED_NETWORK_BITS[network.version] for network in networks
         )
     return condition.operator in TEXT_OPERATORS and not any(
-        character in wanted for wanted in condition.wanted for character in "*?$"
+        character in wanted for wanted in condition.policy_values for character in "*?$"
     )

@@ -16,9 +16,9 @@ With ``BucketOwnerEnforced``, the bucket owner owns all objects and ACLs grant n
 owner can always fix the policy. No other user can, even if the policy allows everything. Rucket's
 root user is an ordinary owner who may also use the admin API.
 
-These rules decide for the requester's account. `apply_own_policies` then adds the identity-based
-policies, the permissions boundary and the session policies. It does the same for trust policies and
-for actions that have no resource-based policy.
+These rules decide for the requester's account. `apply_requester_policies` then adds the
+identity-based policies, the permissions boundary and the session policies. It does the same for
+trust policies and for actions that have no resource-based policy.
 
 Source: S3 User Guide, "How Amazon S3 authorizes a request", "Controlling ownership of objects" and
 "Blocking public access", and IAM User Guide, "Policy evaluation logic".
@@ -49,9 +49,12 @@ from rucket.service.authorization.actions import (
     BUCKET_PERMISSIONS,
     OBJECT_PERMISSIONS,
 )
-from rucket.service.authorization.bucket_policy import Effect, Reach, read_policy
+from rucket.service.authorization.bucket_policy import Effect, PrincipalMatch, read_policy
 from rucket.service.authorization.condition_keys import BUCKET_TAGS, EXISTING_TAG
-from rucket.service.authorization.identity_policy import decide_by_policies, is_plainly_allowed
+from rucket.service.authorization.identity_policy import (
+    decide_by_policies,
+    is_unconditionally_allowed,
+)
 from rucket.service.authorization.policy_conditions import ContextWithValues
 from rucket.service.authorization.requester import Requester, SessionKind
 
@@ -165,10 +168,10 @@ class DecisionTrail:
     This is the first denial, or the first decision if nothing was denied.
     """
 
-    __slots__ = ("_is_foreign", "_kept")
+    __slots__ = ("_is_foreign", "_recorded")
 
     def __init__(self) -> None:
-        self._kept: tuple[str, str, Decision] | None = None
+        self._recorded: tuple[str, str, Decision] | None = None
         self._is_foreign = False
 
     def record(
@@ -179,19 +182,19 @@ class DecisionTrail:
         Args:
             is_foreign: Whether the resource is outside the requester's account.
         """
-        if self._kept is None or (self._kept[2].is_allowed and not decision.is_allowed):
-            self._kept = action, resource, decision
+        if self._recorded is None or (self._recorded[2].is_allowed and not decision.is_allowed):
+            self._recorded = action, resource, decision
             self._is_foreign = is_foreign
 
     def clear(self) -> None:
         """Discards the recorded decision, because the request is about to be authorized again."""
-        self._kept = None
+        self._recorded = None
 
     def summary(self) -> DecisionSummary | None:
         """Returns the kept decision, or None if the request was never authorized."""
-        if self._kept is None:
+        if self._recorded is None:
             return None
-        action, resource, decision = self._kept
+        action, resource, decision = self._recorded
         reason, name = decision.reason.name.lower(), decision.statement_name
         return DecisionSummary(action, resource, decision.is_allowed, reason, decision.policy, name)
 
@@ -213,7 +216,7 @@ class Access(msgspec.Struct, frozen=True):
         key: The object key, or None for bucket actions.
         trail: Receives the decisions that are enforced.
         owner_accounts: The account IDs of other accounts' buckets, by the owner's canonical ID.
-            All checks of a request share this mapping, and `learn_owner_account` fills it.
+            All checks of a request share this mapping, and `resolve_owner_account` fills it.
     """
 
     requester: Requester
@@ -243,7 +246,7 @@ class ResourceVerdict(msgspec.Struct, frozen=True):
     account: Decision
     is_own_account: bool
     grant: Decision | None = None
-    reach: Reach = Reach.NONE
+    reach: PrincipalMatch = PrincipalMatch.NONE
 
 
 _AS_BUCKET_OWNER = Decision(is_allowed=True, reason=Reason.BUCKET_OWNER)
@@ -265,10 +268,10 @@ class EmptyContext:
         return None
 
 
-NOTHING_KNOWN = EmptyContext()
+EMPTY_CONTEXT = EmptyContext()
 
 
-class _KnownResource(msgspec.Struct):
+class _ResourceContext(msgspec.Struct):
     """A request context that also provides the keys of the bucket and the object."""
 
     access: Access
@@ -317,20 +320,20 @@ def decide(
         is_for_account: Evaluate only the account's permission, ignoring the requester's own
             policies.
     """
-    known = _KnownResource(access, bucket, metadata)
+    context = _ResourceContext(access, bucket, metadata)
     resource = bucket.name if access.key is None else f"{bucket.name}/{access.key}"
-    verdict = _decide_by_bucket(access, bucket, metadata, resource, known)
+    verdict = _decide_by_bucket(access, bucket, metadata, resource, context)
     if is_for_account or access.requester.is_unrestricted:
         return verdict.account
-    return apply_own_policies(access, BUCKET_ARN_PREFIX + resource, known, verdict)
+    return apply_requester_policies(access, BUCKET_ARN_PREFIX + resource, context, verdict)
 
 
-def apply_own_policies(
+def apply_requester_policies(
     access: Access,
     resource: str,
-    known: ConditionContext,
+    context: ConditionContext,
     verdict: ResourceVerdict,
-    unless_allowed: Reason = Reason.USER_HAS_NO_POLICY,
+    implicit_deny_reason: Reason = Reason.USER_HAS_NO_POLICY,
 ) -> Decision:
     """Combines the resource's verdict with the identity, boundary and session policies.
 
@@ -345,38 +348,54 @@ def apply_own_policies(
 
     Args:
         resource: The ARN of the resource.
-        unless_allowed: The reason to report if an identity-based Allow is missing.
+        implicit_deny_reason: The reason to report if an identity-based Allow is missing.
     """
     requester, action, identity = access.requester, access.action, access.requester.identity
-    own = outside_boundary = outside_session = None
+    identity_match = outside_boundary = outside_session = None
     if identity is not None:
-        own = decide_by_policies(identity.policies, action, resource, known, identity.statements)
-        if own is not None and own.statement.effect is _DENY:
-            return Decision(False, Reason.USER_POLICY_DENIES, own.statement, None, own.policy)  # noqa: FBT003
+        identity_match = decide_by_policies(
+            identity.policies, action, resource, context, identity.statements
+        )
+        if identity_match is not None and identity_match.statement.effect is _DENY:
+            return Decision(
+                False,  # noqa: FBT003
+                Reason.USER_POLICY_DENIES,
+                identity_match.statement,
+                None,
+                identity_match.policy,
+            )
         if identity.boundary is not None:
-            outside_boundary = _exceeds((identity.boundary,), action, resource, known, _BOUNDARY)
+            outside_boundary = _check_policy_layer(
+                (identity.boundary,), action, resource, context, _BOUNDARY
+            )
             if outside_boundary is not None and outside_boundary.is_explicit_deny:
                 return outside_boundary
     for layer in requester.limits:
-        refusal = _exceeds(layer, action, resource, known, _SESSION)
+        refusal = _check_policy_layer(layer, action, resource, context, _SESSION)
         if refusal is not None and refusal.is_explicit_deny:
             return refusal
         outside_session = outside_session or refusal
     account = verdict.account
-    lacks_policy = identity is not None and own is None
+    lacks_policy = identity is not None and identity_match is None
     refusal = outside_boundary or outside_session
     if not account.is_allowed:
         if account.is_explicit_deny or (lacks_policy and verdict.is_own_account):
             return account
         # Callers may waive a missing grant of the resource, but never the requester's own limits.
-        return Decision(False, unless_allowed) if lacks_policy else refusal or account  # noqa: FBT003
+        return Decision(False, implicit_deny_reason) if lacks_policy else refusal or account  # noqa: FBT003
     if refusal is None and not lacks_policy:
-        if own is None or account.reason not in _BY_OWNERSHIP:
+        if identity_match is None or account.reason not in _BY_OWNERSHIP:
             return account
-        return Decision(True, _USER_POLICY_ALLOWS, own.statement, None, own.policy)  # noqa: FBT003
-    if verdict.grant is None or not verdict.is_own_account or verdict.reach < Reach.ROLE:
-        return refusal if refusal and not lacks_policy else Decision(False, unless_allowed)  # noqa: FBT003
-    if verdict.reach is Reach.DIRECT:
+        return Decision(
+            True,  # noqa: FBT003
+            _USER_POLICY_ALLOWS,
+            identity_match.statement,
+            None,
+            identity_match.policy,
+        )
+    if verdict.grant is None or not verdict.is_own_account or verdict.reach < PrincipalMatch.ROLE:
+        return refusal if refusal and not lacks_policy else Decision(False, implicit_deny_reason)  # noqa: FBT003
+    if verdict.reach is PrincipalMatch.DIRECT:
         is_role_session = requester.session is not None and requester.session.kind in _ROLE_SESSIONS
         refusal = None if is_role_session else outside_session
     return refusal or verdict.grant
@@ -386,11 +405,11 @@ _BOUNDARY = Reason.BOUNDARY_DENIES, Reason.OUTSIDE_BOUNDARY
 _SESSION = Reason.SESSION_POLICY_DENIES, Reason.OUTSIDE_SESSION_POLICY
 
 
-def _exceeds(
+def _check_policy_layer(
     layer: Sequence[NamedPolicy],
     action: str,
     resource: str,
-    known: ConditionContext,
+    context: ConditionContext,
     reasons: tuple[Reason, Reason],
 ) -> Decision | None:
     """Checks a request against a permissions boundary or a layer of session policies.
@@ -400,7 +419,7 @@ def _exceeds(
     Args:
         reasons: The reasons for an explicit and for an implicit deny.
     """
-    found = decide_by_policies(layer, action, resource, known)
+    found = decide_by_policies(layer, action, resource, context)
     if found is None:
         return Decision(False, reasons[1], policy=layer[0].source if layer else "")  # noqa: FBT003
     if found.statement.effect is Effect.DENY:
@@ -413,7 +432,7 @@ def _decide_by_bucket(
     bucket: BucketInfo,
     metadata: ObjectMetadata | None,
     resource: str,
-    known: ConditionContext,
+    context: ConditionContext,
 ) -> ResourceVerdict:
     """Applies the bucket policy, ownership and ACLs."""
     requester, action = access.requester, access.action
@@ -425,19 +444,19 @@ def _decide_by_bucket(
     has_acl = ACL in bucket.configurations or (metadata is not None and metadata.acl is not None)
     if owns_all and document is None and not has_acl:
         return _IN_OWN_BUCKET
-    grant, reach = None, Reach.NONE
+    grant, reach = None, PrincipalMatch.NONE
     if document is not None:
-        statement, reach = read_policy(document).evaluate_for(requester, action, resource, known)
+        statement, reach = read_policy(document).evaluate_for(requester, action, resource, context)
         if statement is not None and statement.effect is Effect.DENY:
             denial = Decision(False, Reason.POLICY_DENIES, statement, None, BUCKET_POLICY)  # noqa: FBT003
             return ResourceVerdict(denial, owns_bucket)
         if statement is not None:
             grant = Decision(True, Reason.POLICY_ALLOWS, statement, None, BUCKET_POLICY)  # noqa: FBT003
     account = _AS_BUCKET_OWNER if owns_all else _decide_for_account(access, bucket, metadata, grant)
-    if owns_bucket and has_acl and reach < Reach.DIRECT and requester.identity is not None:
+    if owns_bucket and has_acl and reach < PrincipalMatch.DIRECT and requester.identity is not None:
         public = _grant_to_everyone(access, bucket, metadata)
         if public is not None:
-            grant, reach = public, Reach.DIRECT
+            grant, reach = public, PrincipalMatch.DIRECT
     return ResourceVerdict(account, owns_bucket, grant, reach)
 
 
@@ -488,8 +507,8 @@ def _grant_to_everyone(
 ) -> Decision | None:
     """Returns the decision if an ACL grants the access to every authenticated requester."""
     block = find_configuration(bucket, PUBLIC_ACCESS_BLOCK, PublicAccessBlock)
-    anybody = msgspec.structs.replace(access, requester=_ANY_AUTHENTICATED)
-    return _decide_by_acl(anybody, bucket, metadata, block)
+    any_authenticated = msgspec.structs.replace(access, requester=_ANY_AUTHENTICATED)
+    return _decide_by_acl(any_authenticated, bucket, metadata, block)
 
 
 def _decide_by_acl(
@@ -523,19 +542,24 @@ def authorize(access: Access, bucket: BucketInfo, metadata: ObjectMetadata | Non
         AccessDenied: The request is not allowed.
     """
     requester, identity = access.requester, access.requester.identity
-    is_at_home = (
+    is_own_resource = (
         requester.canonical_id == bucket.owner_id
         and not requester.is_anonymous
         and not requester.limits
         and POLICY not in bucket.configurations
         and (metadata is None or metadata.owner_id == bucket.owner_id)
     )
-    if is_at_home and identity is not None and identity.boundary is None and access.trail is None:
+    if (
+        is_own_resource
+        and identity is not None
+        and identity.boundary is None
+        and access.trail is None
+    ):
         key, name = access.key, bucket.name
         arn = f"{BUCKET_ARN_PREFIX}{name}" if key is None else f"{BUCKET_ARN_PREFIX}{name}/{key}"
-        if is_plainly_allowed(identity, access.action, arn):
+        if is_unconditionally_allowed(identity, access.action, arn):
             return
-    is_owner = is_at_home and identity is None
+    is_owner = is_own_resource and identity is None
     decision = _AS_BUCKET_OWNER if is_owner else decide(access, bucket, metadata)
     if access.trail is not None:
         record(access, bucket, decision)
@@ -578,7 +602,7 @@ def decide_action(access: Access, resource: str) -> Decision:
     """
     if access.requester.is_anonymous:
         return Decision(False, Reason.NO_IDENTITY_POLICY)  # noqa: FBT003
-    return apply_own_policies(
+    return apply_requester_policies(
         access, resource, access.known, _IN_OWN_ACCOUNT, Reason.NO_IDENTITY_POLICY
     )
 
@@ -600,8 +624,8 @@ def enforce(access: Access, resource: str, decision: Decision) -> None:
     """
     if access.trail is not None:
         account_id = access.requester.account_id
-        own = ("*", BUCKET_ARN_PREFIX, f"arn:aws:iam::{account_id}:", "arn:aws:iam::aws:")
-        is_foreign = access.requester.is_anonymous or not resource.startswith(own)
+        own_prefixes = ("*", BUCKET_ARN_PREFIX, f"arn:aws:iam::{account_id}:", "arn:aws:iam::aws:")
+        is_foreign = access.requester.is_anonymous or not resource.startswith(own_prefixes)
         access.trail.record(access.action, resource, decision, is_foreign=is_foreign)
     if decision.is_allowed:
         return

@@ -25,9 +25,9 @@ from rucket.service.authorization.bucket_policy import (
     Statement,
     conditions_of,
     effect_of,
-    one_of,
+    element_or_negation,
+    parse_string_list,
     read_statements,
-    texts_of,
 )
 from rucket.service.authorization.condition_keys import is_identity_policy_key
 from rucket.service.authorization.policy_conditions import lookup
@@ -47,8 +47,8 @@ Each kind of policy also has its own, lower quota.
 
 _ELEMENTS: Final = frozenset("Sid Effect Action NotAction Resource NotResource Condition".split())
 _ACTION: Final = re.compile(r"\*(:\*)?|[A-Za-z0-9-]+:[A-Za-z0-9*?]+")
-_EVERYBODY: Final = Principals(is_everybody=True, names=frozenset())
-_OWN_SERVICES: Final = ("*", "admin:", "iam:", "s3:", "sts:")
+_ALL_PRINCIPALS: Final = Principals(is_wildcard=True, names=frozenset())
+_SUPPORTED_SERVICES: Final = ("*", "admin:", "iam:", "s3:", "sts:")
 _CACHED_DOCUMENTS_BYTES_MAX: Final = 8 * 1024 * 1024
 _CACHED_LAYERS_MAX: Final = 256
 _CACHED_ACTIONS_MAX: Final = 1024
@@ -74,7 +74,7 @@ is sufficient, and the statement itself.
 """
 
 
-class _Relevant(msgspec.Struct, frozen=True):
+class _ActionStatements(msgspec.Struct, frozen=True):
     """The statements of several policies that apply to one action.
 
     Attributes:
@@ -88,7 +88,7 @@ class _Relevant(msgspec.Struct, frozen=True):
     allowed: tuple[str, ...]
 
 
-StatementsByAction: TypeAlias = dict[str, _Relevant]
+StatementsByAction: TypeAlias = dict[str, _ActionStatements]
 
 
 class ActionPatterns:
@@ -144,7 +144,7 @@ def decide_by_policies(
     policies: Iterable[NamedPolicy],
     action: str,
     resource: str,
-    known: ConditionContext,
+    context: ConditionContext,
     cache: StatementsByAction | None = None,
 ) -> Match | None:
     """Returns a matching Deny statement, or else a matching Allow statement, or else None.
@@ -161,21 +161,21 @@ def decide_by_policies(
     if relevant is None:
         if len(cache) >= ACTIONS_PER_CACHE_MAX:
             cache.clear()
-        relevant = cache[action] = _relevant(policies, action)
+        relevant = cache[action] = _collect_statements(policies, action)
     for prefixes, is_sufficient, match in relevant.candidates:
         if resource.startswith(prefixes) and (
-            is_sufficient or match.statement.covers(resource, known, lookup(known))
+            is_sufficient or match.statement.covers(resource, context, lookup(context))
         ):
             return match
     return None
 
 
-def is_plainly_allowed(identity: Identity, action: str, resource: str) -> bool:
+def is_unconditionally_allowed(identity: Identity, action: str, resource: str) -> bool:
     """Returns whether the identity's policies are known to allow an action in any request context.
 
     This takes two prefix tests. False means that the statements must be evaluated.
     """
-    relevant: _Relevant | None = identity.statements.get(action)
+    relevant: _ActionStatements | None = identity.statements.get(action)
     return (
         relevant is not None
         and resource.startswith(relevant.allowed)
@@ -189,11 +189,11 @@ def _cache_of(_policies: tuple[NamedPolicy, ...]) -> StatementsByAction:
     return {}
 
 
-def _relevant(policies: Iterable[NamedPolicy], action: str) -> _Relevant:
+def _collect_statements(policies: Iterable[NamedPolicy], action: str) -> _ActionStatements:
     denying: list[_Candidate] = []
     allowing: list[_Candidate] = []
     for source, document in policies:
-        for statement in _PARSED.get(document).statements_about(action):
+        for statement in _PARSED.get(document).statements_for(action):
             patterns, match = statement.resources, Match(source, statement)
             found = denying if statement.effect is Effect.DENY else allowing
             if statement.excludes_resources:
@@ -201,7 +201,7 @@ def _relevant(policies: Iterable[NamedPolicy], action: str) -> _Relevant:
             else:
                 is_sufficient = not statement.conditions and all(p.is_prefix for p in patterns)
                 found.append((tuple(p.prefix for p in patterns), is_sufficient, match))
-    return _Relevant(
+    return _ActionStatements(
         (*denying, *allowing),
         tuple(prefix for prefixes, _, _ in denying for prefix in prefixes),
         tuple(prefix for prefixes, always, _ in allowing if always for prefix in prefixes),
@@ -229,18 +229,18 @@ def check_identity_policy(document: bytes) -> BucketPolicy:
     if len(document) > DOCUMENT_SIZE_BYTES_MAX:
         raise MalformedPolicy(f"A policy must not exceed {DOCUMENT_SIZE_BYTES_MAX} bytes.")
     policy = _parse(document)
-    for statement in filter(_is_about_rucket, policy.statements):
+    for statement in filter(_applies_to_rucket, policy.statements):
         for condition in statement.conditions:
             if not is_identity_policy_key(condition.key):
                 raise MalformedPolicy(f"Policy has an invalid condition key: {condition.key}")
     return policy
 
 
-def _is_about_rucket(statement: Statement) -> bool:
+def _applies_to_rucket(statement: Statement) -> bool:
     """Returns whether a statement can apply to Rucket, as opposed to other AWS services only."""
     assert isinstance(statement.actions, ActionPatterns)
     return statement.excludes_actions or any(
-        text.lower().startswith(_OWN_SERVICES) for text in statement.actions.texts
+        text.lower().startswith(_SUPPORTED_SERVICES) for text in statement.actions.texts
     )
 
 
@@ -258,19 +258,20 @@ def _statement(number: int, item: dict[str, Any], *, has_variables: bool) -> Sta
     if unknown := item.keys() - _ELEMENTS:
         raise MalformedPolicy(f"A user policy cannot contain {min(unknown)}.")
     effect = effect_of(item)
-    actions, excludes_actions = one_of(item, "Action")
-    resources, excludes_resources = one_of(item, "Resource")
+    actions, excludes_actions = element_or_negation(item, "Action")
+    resources, excludes_resources = element_or_negation(item, "Resource")
     grants = effect is Effect.ALLOW and not excludes_actions
     return Statement(
         number,
         item.get("Sid") or "",
         effect,
-        _EVERYBODY,
+        _ALL_PRINCIPALS,
         excludes_principals=False,
-        actions=ActionPatterns(texts_of(actions, "Action"), grants=grants),
+        actions=ActionPatterns(parse_string_list(actions, "Action"), grants=grants),
         excludes_actions=excludes_actions,
         resources=tuple(
-            _resource(text, has_variables=has_variables) for text in texts_of(resources, "Resource")
+            _resource(text, has_variables=has_variables)
+            for text in parse_string_list(resources, "Resource")
         ),
         excludes_resources=excludes_resources,
         conditions=conditions_of(item, has_variables=has_variables),

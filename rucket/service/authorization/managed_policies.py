@@ -13,14 +13,14 @@ import json
 from typing import Final
 
 
-def _allowing(*actions: str, resource: str | list[str] = "*") -> bytes:
+def _allow_policy(*actions: str, resource: str | list[str] = "*") -> bytes:
     statement = {"Effect": "Allow", "Action": actions, "Resource": resource}
     return json.dumps({"Version": "2012-10-17", "Statement": [statement]}).encode()
 
 
 _S3: Final = ["arn:aws:s3:::*"]
-_ADMIN_READING: Final = ("admin:Check*", "admin:Get*", "admin:List*", "admin:Simulate*")
-_ADMIN_OPERATING: Final = tuple(
+_ADMIN_READ_ACTIONS: Final = ("admin:Check*", "admin:Get*", "admin:List*", "admin:Simulate*")
+_ADMIN_OPERATOR_ACTIONS: Final = tuple(
     f"admin:{name}"
     for name in """
     AddNode FinishUpgrade ForgetDevice PauseJob PauseRebalance RemoveNode RetryReplication
@@ -37,21 +37,21 @@ DENY_ALL: Final = json.dumps(
 MANAGED_POLICIES: Final = {
     f"arn:aws:iam::aws:policy/{name}": document
     for name, document in {
-        "AdministratorAccess": _allowing("*"),
-        "AmazonS3FullAccess": _allowing("s3:*", "s3-object-lambda:*"),
-        "AmazonS3ReadOnlyAccess": _allowing(
+        "AdministratorAccess": _allow_policy("*"),
+        "AmazonS3FullAccess": _allow_policy("s3:*", "s3-object-lambda:*"),
+        "AmazonS3ReadOnlyAccess": _allow_policy(
             "s3:Get*", "s3:List*", "s3:Describe*", "s3-object-lambda:Get*", "s3-object-lambda:List*"
         ),
-        "IAMFullAccess": _allowing("iam:*"),
-        "IAMReadOnlyAccess": _allowing("iam:Get*", "iam:List*", "iam:Simulate*"),
-        "RucketAdminReadOnly": _allowing(*_ADMIN_READING),
-        "RucketOperator": _allowing(*_ADMIN_READING, *_ADMIN_OPERATING),
-        "consoleAdmin": _allowing("admin:*", "iam:*", "s3:*"),
-        "diagnostics": _allowing("admin:GetServerInfo", "admin:ListDevices", "admin:ListNodes"),
-        "readonly": _allowing(
+        "IAMFullAccess": _allow_policy("iam:*"),
+        "IAMReadOnlyAccess": _allow_policy("iam:Get*", "iam:List*", "iam:Simulate*"),
+        "RucketAdminReadOnly": _allow_policy(*_ADMIN_READ_ACTIONS),
+        "RucketOperator": _allow_policy(*_ADMIN_READ_ACTIONS, *_ADMIN_OPERATOR_ACTIONS),
+        "consoleAdmin": _allow_policy("admin:*", "iam:*", "s3:*"),
+        "diagnostics": _allow_policy("admin:GetServerInfo", "admin:ListDevices", "admin:ListNodes"),
+        "readonly": _allow_policy(
             "s3:GetBucketLocation", "s3:GetObject", "s3:GetObjectVersion", resource=_S3
         ),
-        "readwrite": _allowing("s3:*", resource=_S3),
-        "writeonly": _allowing("s3:PutObject", resource=_S3),
+        "readwrite": _allow_policy("s3:*", resource=_S3),
+        "writeonly": _allow_policy("s3:PutObject", resource=_S3),
     }.items()
 }

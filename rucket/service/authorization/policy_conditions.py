@@ -50,17 +50,17 @@ def _number(text: str) -> Decimal:
 
 
 @lru_cache(maxsize=_CACHED_VALUES_MAX)
-def _moment(text: str) -> int:
+def _parse_time_ms(text: str) -> int:
     """Parses a W3C date or a Unix time in seconds into milliseconds since the epoch."""
     text = text.strip()
     if _SECONDS.fullmatch(text):
         return int(text) * 1000
     if _YEAR_OR_MONTH.fullmatch(text):
         text = f"{text}-01-01"[:10]
-    moment_ms = parse_iso8601(text)
-    if moment_ms is None:
+    time_ms = parse_iso8601(text)
+    if time_ms is None:
         raise ValueError(text)
-    return moment_ms
+    return time_ms
 
 
 _address = lru_cache(maxsize=_CACHED_VALUES_MAX)(client_address)
@@ -70,7 +70,7 @@ def _network(text: str) -> Network:
     return ipaddress.ip_network(text, strict=False)
 
 
-def _is_in(address: Address, network: Network) -> bool:
+def _is_in_network(address: Address, network: Network) -> bool:
     return address in network
 
 
@@ -83,9 +83,9 @@ def _is_true(text: str) -> bool:
 class _Comparison(NamedTuple):
     """A comparison of non-string values. The parsers raise ValueError for invalid input."""
 
-    read_value: Callable[[str], Any]
-    read_wanted: Callable[[str], Any]
-    is_so: Callable[[Any, Any], bool]
+    parse_value: Callable[[str], Any]
+    parse_expected: Callable[[str], Any]
+    compare: Callable[[Any, Any], bool]
 
 
 _ORDERS = {
@@ -98,9 +98,15 @@ _ORDERS = {
 _COMPARISONS = {
     "bool": _Comparison(_is_true, _is_true, operator.eq),
     "binaryequals": _Comparison(str, str, operator.eq),
-    "ipaddress": _Comparison(_address, _network, _is_in),
-    **{f"numeric{name}": _Comparison(_number, _number, is_so) for name, is_so in _ORDERS.items()},
-    **{f"date{name}": _Comparison(_moment, _moment, is_so) for name, is_so in _ORDERS.items()},
+    "ipaddress": _Comparison(_address, _network, _is_in_network),
+    **{
+        f"numeric{name}": _Comparison(_number, _number, compare)
+        for name, compare in _ORDERS.items()
+    },
+    **{
+        f"date{name}": _Comparison(_parse_time_ms, _parse_time_ms, compare)
+        for name, compare in _ORDERS.items()
+    },
 }
 _NEGATED = {
     "stringnotequals": "stringequals",
@@ -134,8 +140,10 @@ class ContextWithValues:
         values: The value or values of each key. None or an empty sequence makes the key absent.
     """
 
-    def __init__(self, known: ConditionContext, values: Mapping[str, str | Values | None]) -> None:
-        self._known = known
+    def __init__(
+        self, context: ConditionContext, values: Mapping[str, str | Values | None]
+    ) -> None:
+        self._context = context
         self._values = {
             key.lower(): (value,) if isinstance(value, str) else value or None
             for key, value in values.items()
@@ -144,7 +152,7 @@ class ContextWithValues:
     def values(self, key: str) -> Values | None:
         """See `ConditionContext`."""
         name = key.lower()
-        return self._values[name] if name in self._values else self._known.values(key)
+        return self._values[name] if name in self._values else self._context.values(key)
 
 
 class Condition(NamedTuple):
@@ -161,29 +169,29 @@ class Condition(NamedTuple):
     is_negated: bool
     holds_if_missing: bool
     key: str
-    wanted: tuple[str, ...]
+    policy_values: tuple[str, ...]
     tests: tuple[Callable[[str, ConditionContext], bool], ...]
 
-    def holds(self, known: ConditionContext) -> bool:
+    def holds(self, context: ConditionContext) -> bool:
         """Returns whether the request satisfies the condition."""
-        values = known.values(self.key)
+        values = context.values(self.key)
         if self.operator == _NULL:
-            return any(_is_true(wanted) == (values is None) for wanted in self.wanted)
+            return any(_is_true(wanted) == (values is None) for wanted in self.policy_values)
         if values is None:
             if self.quantifier and not self.holds_if_missing:
                 return self.quantifier == FOR_ALL_VALUES
             return self.holds_if_missing or self.is_negated
         if len(values) == 1:
             for test in self.tests:
-                if test(values[0], known):
+                if test(values[0], context):
                     return not self.is_negated
             return self.is_negated
-        fits = [
-            any(test(value, known) for test in self.tests) != self.is_negated for value in values
+        matches = [
+            any(test(value, context) for test in self.tests) != self.is_negated for value in values
         ]
         if self.quantifier == FOR_ANY_VALUE or not (self.quantifier or self.is_negated):
-            return any(fits)
-        return all(fits)
+            return any(matches)
+        return all(matches)
 
 
 def parse_condition(
@@ -220,20 +228,20 @@ def _test(
         return _text_test(kind, wanted, has_variables=has_variables)
     if kind == "bool" and has_variables and wanted.startswith("${"):
         return _text_test("stringequalsignorecase", wanted, has_variables=True)
-    read_value, read_wanted, is_so = _COMPARISONS[kind]
+    parse_value, parse_expected, compare = _COMPARISONS[kind]
     try:
-        expected = read_wanted(wanted)
+        expected = parse_expected(wanted)
     except ValueError as error:
         raise ValueError(f"Invalid value for the condition operator {kind}: {wanted}") from error
 
-    def fits(value: str, known: ConditionContext) -> bool:
-        del known
+    def matches(value: str, context: ConditionContext) -> bool:
+        del context
         try:
-            return is_so(read_value(value), expected)
+            return compare(parse_value(value), expected)
         except ValueError:
             return False
 
-    return fits
+    return matches
 
 
 def _text_test(
@@ -246,10 +254,10 @@ def _text_test(
             for part in _ARN_COLON.split(wanted, _ARN_PART_COUNT - 1)
         ]
 
-        def matches_arn(value: str, known: ConditionContext) -> bool:
+        def matches_arn(value: str, context: ConditionContext) -> bool:
             parts = value.split(":", _ARN_PART_COUNT - 1)
             return len(parts) == len(patterns) and all(
-                pattern.matches(part, lookup(known))
+                pattern.matches(part, lookup(context))
                 for pattern, part in zip(patterns, parts, strict=True)
             )
 
@@ -260,16 +268,16 @@ def _text_test(
         has_wildcards=kind == "stringlike",
         ignores_case=kind == "stringequalsignorecase",
     )
-    return lambda value, known: pattern.matches(value, lookup(known))
+    return lambda value, context: pattern.matches(value, lookup(context))
 
 
-def lookup(known: ConditionContext) -> Callable[[str], str | None]:
+def lookup(context: ConditionContext) -> Callable[[str], str | None]:
     """Returns a function that resolves policy variables. Only single-valued keys have a value."""
 
     def find(name: str) -> str | None:
-        values = known.values(name)
+        values = context.values(name)
         if values is None and name.lower() == "aws:username":
-            values = known.values(ROOT_NAME)
+            values = context.values(ROOT_NAME)
         return values[0] if values is not None and len(values) == 1 else None
 
     return find

@@ -96,15 +96,21 @@ def _federated_provider(requester: Requester) -> str | None:
 _KEYS: Final[dict[str, Callable[[Requester], str | None]]] = {
     "aws:federatedprovider": _federated_provider,
     # Rucket has no MFA. As at AWS, the key is false for temporary credentials and otherwise absent.
-    "aws:multifactorauthpresent": lambda who: "false" if _token_issue_time(who) else None,
-    "aws:principalaccount": lambda who: who.account_id,
-    "aws:principalisawsservice": lambda who: "true" if who.service else "false",
-    "aws:principalservicename": lambda who: who.service,
-    "aws:principalservicenameslist": lambda who: who.service,
+    "aws:multifactorauthpresent": lambda requester: (
+        "false" if _token_issue_time(requester) else None
+    ),
+    "aws:principalaccount": lambda requester: requester.account_id,
+    "aws:principalisawsservice": lambda requester: "true" if requester.service else "false",
+    "aws:principalservicename": lambda requester: requester.service,
+    "aws:principalservicenameslist": lambda requester: requester.service,
     "aws:principaltype": _principal_type,
-    "aws:sourceidentity": lambda who: who.session.source_identity if who.session else None,
+    "aws:sourceidentity": lambda requester: (
+        requester.session.source_identity if requester.session else None
+    ),
     "aws:tokenissuetime": _token_issue_time,
-    "aws:userid": lambda who: "anonymous" if who.is_anonymous else who.user_id,
-    "aws:username": lambda who: who.name if who.identity and not who.identity.is_role else None,
-    ROOT_NAME: lambda who: who.name if who.identity is None else None,
+    "aws:userid": lambda requester: "anonymous" if requester.is_anonymous else requester.user_id,
+    "aws:username": lambda requester: (
+        requester.name if requester.identity and not requester.identity.is_role else None
+    ),
+    ROOT_NAME: lambda requester: requester.name if requester.identity is None else None,
 }

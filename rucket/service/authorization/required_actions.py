@@ -69,11 +69,11 @@ class Requirement(NamedTuple):
     rules: tuple[HeaderRule, ...] = ()
 
 
-def _admits_others(canned_acl: str) -> bool:
+def _grants_third_party_access(canned_acl: str) -> bool:
     return canned_acl not in ("", "private", "bucket-owner-read", "bucket-owner-full-control")
 
 
-def _names_an_etag(value: str) -> bool:
+def _is_specific_etag(value: str) -> bool:
     return value.strip() != "*"
 
 
@@ -84,16 +84,16 @@ def _is_true(value: str) -> bool:
 def _acl_rules(action: str, enforcement: Enforcement) -> tuple[HeaderRule, ...]:
     grants = ("full-control", "read", "read-acp", "write", "write-acp")
     return (
-        HeaderRule("x-amz-acl", action, enforcement, _admits_others),
+        HeaderRule("x-amz-acl", action, enforcement, _grants_third_party_access),
         *(HeaderRule(f"x-amz-grant-{name}", action, enforcement) for name in grants),
     )
 
 
-def _reading(header: str, applies: Callable[[str], bool] = lambda _: True) -> HeaderRule:
+def _read_rule(header: str, applies: Callable[[str], bool] = lambda _: True) -> HeaderRule:
     return HeaderRule(header, "s3:GetObject", Enforcement.READS_TARGET, applies)
 
 
-def _replica(action: str) -> HeaderRule:
+def _replica_rule(action: str) -> HeaderRule:
     return HeaderRule(
         "x-amz-replication-status", action, applies=lambda value: value.upper() == "REPLICA"
     )
@@ -105,9 +105,9 @@ _NEW_OBJECT: Final = (
     *_acl_rules("s3:PutObjectAcl", Enforcement.ATTRIBUTE),
     HeaderRule("x-amz-object-lock-mode", "s3:PutObjectRetention"),
     HeaderRule("x-amz-object-lock-legal-hold", "s3:PutObjectLegalHold"),
-    _replica("s3:ReplicateObject"),
+    _replica_rule("s3:ReplicateObject"),
 )
-_CONDITIONAL_WRITE: Final = (_reading("if-match"),)
+_CONDITIONAL_WRITE: Final = (_read_rule("if-match"),)
 _BYPASS: Final = HeaderRule(
     "x-amz-bypass-governance-retention",
     "s3:BypassGovernanceRetention",
@@ -115,9 +115,9 @@ _BYPASS: Final = HeaderRule(
     _is_true,
 )
 _DELETION: Final = (
-    _reading("if-match", _names_an_etag),
-    _reading("x-amz-if-match-size"),
-    _reading("x-amz-if-match-last-modified-time"),
+    _read_rule("if-match", _is_specific_etag),
+    _read_rule("x-amz-if-match-size"),
+    _read_rule("x-amz-if-match-last-modified-time"),
     _BYPASS,
 )
 _OBJECT_RESPONSE: Final = (
@@ -147,22 +147,22 @@ _HEADER_RULES: Final[dict[str, tuple[HeaderRule, ...]]] = {
         HeaderRule(TAGS_IN_BODY, "s3:TagResource"),
     ),
     "CreateMultipartUpload": _NEW_OBJECT,
-    "DeleteObject": (*_DELETION, _replica("s3:ReplicateDelete")),
+    "DeleteObject": (*_DELETION, _replica_rule("s3:ReplicateDelete")),
     "DeleteObjects": _DELETION,
     "GetObject": _OBJECT_RESPONSE,
     "HeadObject": _OBJECT_RESPONSE,
     "ListObjectsV2": (HeaderRule(OWNERS_IN_LISTING, "s3:GetObjectAcl", Enforcement.RESPONSE),),
     "PostObject": (*_NEW_OBJECT, *_CONDITIONAL_WRITE),
     "PutObject": (*_NEW_OBJECT, *_CONDITIONAL_WRITE),
-    "PutObjectLegalHold": (_replica("s3:ReplicateObject"),),
-    "PutObjectRetention": (_BYPASS, _replica("s3:ReplicateObject")),
-    "PutObjectTagging": (_replica("s3:ReplicateTags"),),
+    "PutObjectLegalHold": (_replica_rule("s3:ReplicateObject"),),
+    "PutObjectRetention": (_BYPASS, _replica_rule("s3:ReplicateObject")),
+    "PutObjectTagging": (_replica_rule("s3:ReplicateTags"),),
     "RenameObject": (
         _TAGS,
         *_CONDITIONAL_WRITE,
-        _reading("if-none-match", _names_an_etag),
-        _reading("if-modified-since"),
-        _reading("if-unmodified-since"),
+        _read_rule("if-none-match", _is_specific_etag),
+        _read_rule("if-modified-since"),
+        _read_rule("if-unmodified-since"),
     ),
 }
 

@@ -8,14 +8,14 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 from rucket.model.names import BUCKET_ARN_PREFIX
 from rucket.service.authorization.actions import ACTIONS, is_admin_action
 from rucket.service.authorization.admin_actions import ADMIN_RESOURCE, decide_admin_action
-from rucket.service.authorization.bucket_policy import Effect, Reach
+from rucket.service.authorization.bucket_policy import Effect, PrincipalMatch
 from rucket.service.authorization.decision import (
     BUCKET_POLICY,
     Access,
     Decision,
     Reason,
     ResourceVerdict,
-    apply_own_policies,
+    apply_requester_policies,
 )
 from rucket.service.authorization.identity_policy import decide_by_policies
 from rucket.service.authorization.policy_conditions import ROOT_NAME, ContextWithValues
@@ -62,15 +62,15 @@ class Evaluation(NamedTuple):
     is_within_boundary: bool | None
 
 
-class _WatchedContext:
+class _RecordingContext:
     """A `ConditionContext` that records which of the requested keys have no value."""
 
-    def __init__(self, known: ConditionContext) -> None:
-        self._known = known
+    def __init__(self, context: ConditionContext) -> None:
+        self._context = context
         self.missing: set[str] = set()
 
     def values(self, key: str) -> Sequence[str] | None:
-        values = self._known.values(key)
+        values = self._context.values(key)
         if values is None and key != ROOT_NAME:
             self.missing.add(key)
         return values
@@ -87,25 +87,27 @@ def evaluate(
     if requester.role_arn:
         requester = replace(requester, session=_SESSION)
     owner = dict.fromkeys(("aws:resourceaccount", "s3:resourceaccount"), scenario.owner_account_id)
-    known = _WatchedContext(
+    context = _RecordingContext(
         ContextWithValues(PrincipalContext(requester), {**owner, **scenario.values})
     )
-    access = Access(requester, _S3_ACTIONS.get(action.lower(), action), None, known)
+    access = Access(requester, _S3_ACTIONS.get(action.lower(), action), None, context)
     if is_admin_action(action):
         resource, decision = ADMIN_RESOURCE, decide_admin_action(settings, access)
     else:
         verdict = _verdict(scenario, access, resource)
-        decision = apply_own_policies(access, resource, known, verdict, Reason.NO_IDENTITY_POLICY)
+        decision = apply_requester_policies(
+            access, resource, context, verdict, Reason.NO_IDENTITY_POLICY
+        )
     is_within_boundary = None
     if requester.identity is not None and requester.identity.boundary is not None:
-        found = decide_by_policies((requester.identity.boundary,), action, resource, known)
+        found = decide_by_policies((requester.identity.boundary,), action, resource, context)
         is_within_boundary = found is not None and found.effect is Effect.ALLOW
-    return Evaluation(decision, sorted(known.missing), is_within_boundary)
+    return Evaluation(decision, sorted(context.missing), is_within_boundary)
 
 
 def _verdict(scenario: Scenario, access: Access, resource: str) -> ResourceVerdict:
     is_own = scenario.owner_account_id == access.requester.account_id
-    grant, reach = None, Reach.NONE
+    grant, reach = None, PrincipalMatch.NONE
     if scenario.bucket_policy is not None and resource.startswith(BUCKET_ARN_PREFIX):
         statement, reach = scenario.bucket_policy.evaluate_for(
             access.requester, access.action, resource.removeprefix(BUCKET_ARN_PREFIX), access.known

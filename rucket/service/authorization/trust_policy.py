@@ -18,17 +18,17 @@ from rucket.service.authorization.bucket_policy import (
     Statement,
     conditions_of,
     effect_of,
-    one_of,
+    element_or_negation,
+    parse_string_list,
     principals_of,
     read_statements,
-    texts_of,
 )
 from rucket.service.authorization.condition_keys import is_identity_policy_key
 from rucket.service.authorization.decision import (
     Decision,
     Reason,
     ResourceVerdict,
-    apply_own_policies,
+    apply_requester_policies,
     enforce,
 )
 from rucket.service.authorization.identity_policy import DOCUMENT_SIZE_BYTES_MAX, ActionPatterns
@@ -79,7 +79,7 @@ def decide_assume_role(access: Access, role_arn: str, trust_document: bytes) -> 
     trusted = _decision_by(statement)
     grant = trusted if trusted.is_allowed else None
     verdict = ResourceVerdict(trusted, account_id == requester.account_id, grant, reach)
-    return apply_own_policies(access, role_arn, known, verdict, Reason.NO_IDENTITY_POLICY)
+    return apply_requester_policies(access, role_arn, known, verdict, Reason.NO_IDENTITY_POLICY)
 
 
 def authorize_assume_role(access: Access, role_arn: str, trust_document: bytes) -> None:
@@ -109,9 +109,9 @@ def decide_web_identity(
             "aws:ResourceAccount": role_arn.split(":")[_ACCOUNT_FIELD],
         }
     ).known
-    for statement in _read(trust_document).statements_about(access.action):
+    for statement in _read(trust_document).statements_for(access.action):
         is_named = not statement.principals.names.isdisjoint(names) or (
-            statement.principals.is_everybody and statement.effect is Effect.DENY
+            statement.principals.is_wildcard and statement.effect is Effect.DENY
         )
         if is_named and statement.covers("", known, lookup(known)):
             return _decision_by(statement)
@@ -155,14 +155,14 @@ def _statement(number: int, item: dict[str, Any], *, has_variables: bool) -> Sta
         raise MalformedPolicy(f"A trust policy cannot contain {min(unknown)}.")
     if "Principal" not in item:
         raise MalformedPolicy("Every statement of a trust policy must contain a Principal.")
-    actions, excludes_actions = one_of(item, "Action")
+    actions, excludes_actions = element_or_negation(item, "Action")
     return Statement(
         number,
         item.get("Sid") or "",
         effect_of(item),
         principals_of(item["Principal"]),
         excludes_principals=False,
-        actions=ActionPatterns(texts_of(actions, "Action"), grants=False),
+        actions=ActionPatterns(parse_string_list(actions, "Action"), grants=False),
         excludes_actions=excludes_actions,
         # The statement always covers its role, which equals an empty NotResource.
         resources=(),

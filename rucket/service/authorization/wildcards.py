@@ -34,7 +34,7 @@ class _Variable(NamedTuple):
     default: str | None
 
 
-_Piece = str | _Variable | None
+_Token = str | _Variable | None
 """A literal string, a variable, or None for a ``?``."""
 
 
@@ -44,10 +44,10 @@ class _Run(NamedTuple):
     texts: tuple[tuple[int, str], ...]
     size: int  # In characters.
 
-    def is_at(self, text: str, position: int) -> bool:
+    def matches_at(self, text: str, position: int) -> bool:
         """Returns whether this run matches `text` at `position`."""
         return position + self.size <= len(text) and all(
-            text.startswith(piece, position + offset) for offset, piece in self.texts
+            text.startswith(token, position + offset) for offset, token in self.texts
         )
 
     def find(self, text: str, position: int) -> int:
@@ -56,8 +56,8 @@ class _Run(NamedTuple):
             found = _compile(self).search(text, position)
             return -1 if found is None else found.start()
         if self.texts:
-            offset, piece = self.texts[0]
-            found_at = text.find(piece, position + offset)
+            offset, token = self.texts[0]
+            found_at = text.find(token, position + offset)
             if found_at < 0:
                 return -1
             position = found_at - offset
@@ -68,9 +68,9 @@ class _Run(NamedTuple):
 def _compile(run: _Run) -> re.Pattern[str]:
     """Compiles a regular expression for a run that has ``?`` between its literals."""
     expression, position = "", 0
-    for offset, piece in run.texts:
-        expression += "." * (offset - position) + re.escape(piece)
-        position = offset + len(piece)
+    for offset, token in run.texts:
+        expression += "." * (offset - position) + re.escape(token)
+        position = offset + len(token)
     return re.compile(expression + "." * (run.size - position), re.DOTALL)
 
 
@@ -84,7 +84,7 @@ class Pattern:
         ignores_case: Whether matching is case-insensitive.
     """
 
-    __slots__ = ("_beginning", "_ignores_case", "_is_beginning", "_pieces", "_runs")
+    __slots__ = ("_ignores_case", "_is_prefix", "_prefix", "_runs", "_tokens")
 
     def __init__(
         self,
@@ -95,7 +95,7 @@ class Pattern:
         ignores_case: bool = False,
     ) -> None:
         self._ignores_case = ignores_case
-        self._pieces: list[list[_Piece]] = [[]]
+        self._tokens: list[list[_Token]] = [[]]
         position = 0
         for special in _SPECIAL.finditer(text):
             variable, wildcard = special.groups()
@@ -104,54 +104,54 @@ class Pattern:
             self._add(text[position : special.start()])
             position = special.end()
             if wildcard == _ANY:
-                self._pieces.append([])
+                self._tokens.append([])
             elif wildcard is not None:
-                self._pieces[-1].append(None)
+                self._tokens[-1].append(None)
             elif variable in _LITERALS:
                 self._add(variable)
             else:
                 default = _DEFAULT.search(variable)
                 name = variable[: default.start()] if default else variable
-                self._pieces[-1].append(_Variable(name.strip(), default[1] if default else None))
+                self._tokens[-1].append(_Variable(name.strip(), default[1] if default else None))
         self._add(text[position:])
-        first = self._pieces[0][0] if self._pieces[0] else None
-        self._beginning = first if isinstance(first, str) else ""
+        first = self._tokens[0][0] if self._tokens[0] else None
+        self._prefix = first if isinstance(first, str) else ""
         if ignores_case:
-            self._beginning = self._beginning.lower()
-        is_fixed = not any(isinstance(piece, _Variable) for run in self._pieces for piece in run)
-        self._runs = [self._run(pieces, None) for pieces in self._pieces] if is_fixed else None
+            self._prefix = self._prefix.lower()
+        is_fixed = not any(isinstance(token, _Variable) for run in self._tokens for token in run)
+        self._runs = [self._run(tokens, None) for tokens in self._tokens] if is_fixed else None
         # A fast path for prefix patterns such as bucket/*, which are the most common.
-        self._is_beginning = len(self._pieces) == 2 and self._pieces == [  # noqa: PLR2004 - the two sides of a single `*`
-            [self._beginning] if self._beginning else [],
+        self._is_prefix = len(self._tokens) == 2 and self._tokens == [  # noqa: PLR2004 - the two sides of a single `*`
+            [self._prefix] if self._prefix else [],
             [],
         ]
 
     def _add(self, text: str) -> None:
         if text:
-            self._pieces[-1].append(text)
+            self._tokens[-1].append(text)
 
     @property
     def prefix(self) -> str:
         """The text with which every match of a case-sensitive pattern starts."""
-        return self._beginning
+        return self._prefix
 
     @property
     def is_prefix(self) -> bool:
         """Whether every text that starts with `prefix` matches."""
-        return self._is_beginning
+        return self._is_prefix
 
-    def can_begin_with(self, text: str) -> bool:
+    def can_match_bucket(self, text: str) -> bool:
         """Returns whether the pattern can match a resource in the bucket named `text`.
 
         Variables are assumed to match anything.
         """
-        first = self._pieces[0]
-        known = "".join(piece for piece in first if isinstance(piece, str))
-        if None in first or any(isinstance(piece, _Variable) for piece in first):
+        first = self._tokens[0]
+        literal = "".join(token for token in first if isinstance(token, str))
+        if None in first or any(isinstance(token, _Variable) for token in first):
             return True
-        if len(self._pieces) == 1:
-            return known == text or known.startswith(f"{text}/")
-        return known.startswith(f"{text}/") or text.startswith(known)
+        if len(self._tokens) == 1:
+            return literal == text or literal.startswith(f"{text}/")
+        return literal.startswith(f"{text}/") or text.startswith(literal)
 
     def matches(self, text: str, find: Lookup | None = None) -> bool:
         """Returns whether all of `text` matches the pattern, using `find` to resolve variables.
@@ -160,20 +160,20 @@ class Pattern:
         """
         if self._ignores_case:
             text = text.lower()
-        if not text.startswith(self._beginning):
+        if not text.startswith(self._prefix):
             return False  # This check rejects most candidates.
-        if self._is_beginning:
+        if self._is_prefix:
             return True
         runs = self._runs
         if runs is None:
             runs = []
-            for pieces in self._pieces:
-                run = self._run(pieces, find)
+            for tokens in self._tokens:
+                run = self._run(tokens, find)
                 if run is None:
                     return False
                 runs.append(run)
         first, last = runs[0], runs[-1]
-        if first is None or last is None or not first.is_at(text, 0):
+        if first is None or last is None or not first.matches_at(text, 0):
             return False
         if len(runs) == 1:
             return first.size == len(text)
@@ -185,22 +185,22 @@ class Pattern:
                 return False
             position = found_at + run.size
         end = len(text) - last.size
-        return end >= position and last.is_at(text, end)
+        return end >= position and last.matches_at(text, end)
 
-    def _run(self, pieces: list[_Piece], find: Lookup | None) -> _Run | None:
+    def _run(self, tokens: list[_Token], find: Lookup | None) -> _Run | None:
         """Builds the part of a pattern between two ``*`` wildcards, with its variables resolved.
 
         Returns None if a variable has no value.
         """
         texts: list[tuple[int, str]] = []
         position, text = 0, ""
-        for piece in pieces:
-            if piece is None:
+        for token in tokens:
+            if token is None:
                 if text:
                     texts.append((position - len(text), text))
                 position, text = position + 1, ""
                 continue
-            value = piece if isinstance(piece, str) else _value(piece, find)
+            value = token if isinstance(token, str) else _value(token, find)
             if value is None:
                 return None
             value = value.lower() if self._ignores_case else value

@@ -26,7 +26,7 @@ if TYPE_CHECKING:
     from rucket.ports.index import Snapshot
     from rucket.service.gateway import ServiceContext
 
-FAILURES_SHOWN_MAX = 1000
+FAILURES_LISTED_MAX = 1000
 
 
 @dataclass(frozen=True, slots=True)
@@ -56,22 +56,22 @@ class TargetView:
     failures: list[FailureView]
 
 
-def see_replication(gateway: ServiceContext, name: str) -> list[TargetView]:
+def get_replication_status(context: ServiceContext, name: str) -> list[TargetView]:
     """Returns the replication status for each target in a bucket's rules.
 
     Raises:
         NoSuchBucket: The bucket does not exist.
     """
-    with gateway.index.snapshot() as snapshot:
+    with context.index.snapshot() as snapshot:
         bucket = existing_bucket(snapshot, name)
         rules = rules_of(bucket)
         return [
-            _see_target(snapshot, bucket.bucket_id, target)
+            _target_view(snapshot, bucket.bucket_id, target)
             for target in sorted(frozenset() if rules is None else rules.targets)
         ]
 
 
-def _see_target(snapshot: Snapshot, bucket_id: int, target: str) -> TargetView:
+def _target_view(snapshot: Snapshot, bucket_id: int, target: str) -> TargetView:
     position = stream_position(snapshot, stream_name(target))
     prefix = failures_prefix(bucket_id)
     return TargetView(
@@ -82,16 +82,16 @@ def _see_target(snapshot: Snapshot, bucket_id: int, target: str) -> TargetView:
             FailureView(
                 name.key,
                 format_version_id(name.version.hlc, name.version.version_id, is_null_version=False),
-                name.place_bucket,
+                name.destination_bucket,
                 failure.reason,
                 failure.failed_ms,
             )
-            for name, failure in failures_of(snapshot, target, prefix, b"", FAILURES_SHOWN_MAX)
+            for name, failure in failures_of(snapshot, target, prefix, b"", FAILURES_LISTED_MAX)
         ],
     )
 
 
-async def try_again(gateway: ServiceContext, name: str, *, compares_all: bool) -> list[str]:
+async def retry_replication(context: ServiceContext, name: str, *, compares_all: bool) -> list[str]:
     """Schedules a retry of the rejected versions, or a comparison of all versions with the targets.
 
     Returns the names of the targets.
@@ -99,21 +99,21 @@ async def try_again(gateway: ServiceContext, name: str, *, compares_all: bool) -
     Raises:
         NoSuchBucket: The bucket does not exist.
     """
-    with gateway.index.snapshot() as snapshot:
+    with context.index.snapshot() as snapshot:
         bucket = existing_bucket(snapshot, name)
         _, now_hlc = applied_position(snapshot)
     rules = rules_of(bucket)
     targets = sorted(frozenset() if rules is None else rules.targets)
     for target in targets:
-        look = PendingComparison(
+        comparison = PendingComparison(
             bucket.name,
             until_hlc=now_hlc,
             is_of_failures=not compares_all,
             refreshes=compares_all,
             sent_until_hlc=0 if compares_all else now_hlc,
         )
-        note = new_comparison(bucket.bucket_id, look, new_commit_id(gateway))
-        commit_id = new_commit_id(gateway)
+        note = new_comparison(bucket.bucket_id, comparison, new_commit_id(context))
+        commit_id = new_commit_id(context)
         command = NoteStream(commit_id, stream_name(target), None, (note,))
-        committed(await gateway.commits.commit(command))
+        committed(await context.commits.commit(command))
     return targets

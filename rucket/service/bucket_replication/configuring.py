@@ -27,45 +27,49 @@ PAST_RULES_MAX = 1000
 
 
 async def put_rules(
-    gateway: ServiceContext, bucket: BucketInfo, wanted: ReplicationConfiguration
+    context: ServiceContext, bucket: BucketInfo, configuration: ReplicationConfiguration
 ) -> None:
     """Durably sets a bucket's replication configuration, which the caller has validated.
 
     Raises:
         NoSuchBucket: The bucket has been deleted.
     """
-    targets = {rule.destination.place.target for rule in wanted.rule if _is_on(rule)}
-    with gateway.index.snapshot() as snapshot:
+    targets = {
+        rule.destination.parsed_bucket.target for rule in configuration.rule if _is_enabled(rule)
+    }
+    with context.index.snapshot() as snapshot:
         now = StreamPosition(*applied_position(snapshot))
         positions = {name: stream_position(snapshot, stream_name(name)) for name in targets}
-    before = find_configuration(bucket, REPLICATION, StoredReplication)
-    stored = StoredReplication(wanted.role, _spans(before, wanted, now.hlc, positions))
-    await buckets.put_configuration(gateway, bucket, REPLICATION, encode_configuration(stored))
+    previous = find_configuration(bucket, REPLICATION, StoredReplication)
+    stored = StoredReplication(
+        configuration.role, _spans(previous, configuration, now.hlc, positions)
+    )
+    await buckets.put_configuration(context, bucket, REPLICATION, encode_configuration(stored))
     to_compare = {
-        span.rule.destination.place.target
+        span.rule.destination.parsed_bucket.target
         for span in stored.span
-        if span.since_hlc == now.hlc and _is_on(span.rule) and span.rule.takes_existing
+        if span.since_hlc == now.hlc and _is_enabled(span.rule) and span.rule.replicates_existing
     }
-    with gateway.index.snapshot() as snapshot:
+    with context.index.snapshot() as snapshot:
         # An existing stream may have ended in the meantime. A stream that ends checks for rules
         # again.
         positions = {name: stream_position(snapshot, stream_name(name)) for name in targets}
     for name in sorted(targets):
         notes: tuple[StreamNote, ...] = ()
         if name in to_compare:
-            look = PendingComparison(bucket.name, until_hlc=now.hlc)
-            token = new_commit_id(gateway)
-            notes = (new_comparison(bucket.bucket_id, look, token),)
+            comparison = PendingComparison(bucket.name, until_hlc=now.hlc)
+            token = new_commit_id(context)
+            notes = (new_comparison(bucket.bucket_id, comparison, token),)
         position = now if positions[name] is None else None
         if notes or position:
-            commit_id = new_commit_id(gateway)
+            commit_id = new_commit_id(context)
             command = NoteStream(commit_id, stream_name(name), position, notes)
-            committed(await gateway.commits.commit(command))
+            committed(await context.commits.commit(command))
 
 
 def _spans(
-    before: StoredReplication | None,
-    wanted: ReplicationConfiguration,
+    previous: StoredReplication | None,
+    configuration: ReplicationConfiguration,
     now_hlc: int,
     positions: Mapping[str, StreamPosition | None],
 ) -> tuple[RuleSpan, ...]:
@@ -74,39 +78,43 @@ def _spans(
 
     A rule no longer applies once it is removed or its destination changes.
     """
-    known = {} if before is None else {_name(s.rule): s for s in before.span if s.until_hlc is None}
+    known = (
+        {}
+        if previous is None
+        else {_rule_key(s.rule): s for s in previous.span if s.until_hlc is None}
+    )
     current: list[RuleSpan] = []
     past: list[RuleSpan] = []
-    for rule in wanted.rule:
-        old = known.get(_name(rule)) if _is_on(rule) else None
-        if old is None or not _is_on(old.rule):
+    for rule in configuration.rule:
+        old = known.get(_rule_key(rule)) if _is_enabled(rule) else None
+        if old is None or not _is_enabled(old.rule):
             current.append(RuleSpan(rule, now_hlc))
         elif _scope(old.rule) == _scope(rule):
             current.append(RuleSpan(rule, old.since_hlc))
         else:
             current.append(RuleSpan(rule, now_hlc))
             past.append(RuleSpan(old.rule, old.since_hlc, now_hlc))
-    names = {_name(span.rule) for span in current if _is_on(span.rule)}
-    for span in () if before is None else before.span:
-        position = positions.get(span.rule.destination.place.target)
+    names = {_rule_key(span.rule) for span in current if _is_enabled(span.rule)}
+    for span in () if previous is None else previous.span:
+        position = positions.get(span.rule.destination.parsed_bucket.target)
         if (
             span.until_hlc is not None
-            and _name(span.rule) in names
+            and _rule_key(span.rule) in names
             and (position is None or position.hlc < span.until_hlc)
         ):
             past.append(span)
     return (*current, *past[:PAST_RULES_MAX])
 
 
-def _is_on(rule: ReplicationRule) -> bool:
+def _is_enabled(rule: ReplicationRule) -> bool:
     return rule.status == "Enabled"
 
 
-def _name(rule: ReplicationRule) -> tuple[str | None, str]:
+def _rule_key(rule: ReplicationRule) -> tuple[str | None, str]:
     """Returns the key that identifies a rule even after the rule has been edited."""
     return rule.id, rule.destination.bucket
 
 
 def _scope(rule: ReplicationRule) -> tuple[object, ...]:
     """Returns the properties that determine which objects a rule selects."""
-    return rule.required_prefix, rule.required_tags, rule.takes_existing
+    return rule.required_prefix, rule.required_tags, rule.replicates_existing

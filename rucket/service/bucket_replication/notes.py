@@ -20,15 +20,15 @@ import msgspec
 from rucket.model.names import ID_SIZE_BYTES
 from rucket.model.records import Record, VersionName
 from rucket.state.commands import StreamNote
-from rucket.state.rows import Codec, ordered, unordered
+from rucket.state.rows import Codec, decode_ordered, ordered
 from rucket.state.rules.stream_rules import stream_notes
 
 if TYPE_CHECKING:
     from rucket.ports.index import Snapshot
 
 STREAM_PREFIX: Final = "replication/"
-SCANS_MAX: Final = 1000
-_FAILURE, _LOOK, _ASIDE = b"f", b"l", b"a"
+COMPARISONS_MAX: Final = 1000
+_FAILURE, _COMPARISON, _DEFERRED = b"f", b"l", b"a"
 _NUMBER = struct.Struct(">Q")
 _BUCKET_END = len(_FAILURE) + _NUMBER.size
 
@@ -78,17 +78,17 @@ class PendingComparison(Record, frozen=True):
 
 
 FAILURE = Codec(Failure)
-LOOK = Codec(PendingComparison)
+COMPARISON = Codec(PendingComparison)
 
 
 @dataclass(frozen=True, slots=True)
-class FailureName:
+class FailureKey:
     """Identifies a failure by version and destination bucket."""
 
     bucket_id: int
     key: str
     version: VersionName
-    place_bucket: str
+    destination_bucket: str
 
     def encode(self) -> bytes:
         """Encodes the key of the failure note."""
@@ -97,7 +97,7 @@ class FailureName:
                 key_prefix(self.bucket_id, self.key),
                 _NUMBER.pack(self.version.hlc),
                 self.version.version_id,
-                self.place_bucket.encode(),
+                self.destination_bucket.encode(),
             )
         )
 
@@ -112,53 +112,54 @@ def failures_prefix(bucket_id: int | None = None) -> bytes:
     return _FAILURE if bucket_id is None else _FAILURE + _NUMBER.pack(bucket_id)
 
 
-def scans_prefix(bucket_id: int | None = None) -> bytes:
+def comparisons_prefix(bucket_id: int | None = None) -> bytes:
     """The key prefix of the comparison notes of a bucket, or of all buckets."""
-    return _LOOK if bucket_id is None else _LOOK + _NUMBER.pack(bucket_id)
+    return _COMPARISON if bucket_id is None else _COMPARISON + _NUMBER.pack(bucket_id)
 
 
-def decode_failure_name(note_key: bytes) -> FailureName:
+def decode_failure_key(note_key: bytes) -> FailureKey:
     """Decodes the key of a failure note."""
     (bucket_id,) = _NUMBER.unpack_from(note_key, len(_FAILURE))
-    key, end = unordered(note_key, _BUCKET_END)
+    key, end = decode_ordered(note_key, _BUCKET_END)
     (hlc,) = _NUMBER.unpack_from(note_key, end)
     end += _NUMBER.size
     version = VersionName(hlc, note_key[end : end + ID_SIZE_BYTES])
-    return FailureName(bucket_id, key, version, note_key[end + ID_SIZE_BYTES :].decode())
+    return FailureKey(bucket_id, key, version, note_key[end + ID_SIZE_BYTES :].decode())
 
 
 def failures_of(
     snapshot: Snapshot, target: str, prefix: bytes, after: bytes, limit: int
-) -> list[tuple[FailureName, Failure]]:
+) -> list[tuple[FailureKey, Failure]]:
     """Returns the failures whose note keys start with `prefix` and follow `after`."""
     notes = stream_notes(snapshot, stream_name(target), after, limit, prefix)
-    return [(decode_failure_name(key), FAILURE.decode(value)) for key, value in notes]
+    return [(decode_failure_key(key), FAILURE.decode(value)) for key, value in notes]
 
 
 def comparisons_of(
     snapshot: Snapshot, target: str, bucket_id: int | None = None
 ) -> list[tuple[bytes, int, PendingComparison]]:
     """Returns the pending comparisons as (note key, bucket ID, comparison)."""
-    prefix = scans_prefix(bucket_id)
-    notes = stream_notes(snapshot, stream_name(target), b"", SCANS_MAX, prefix)
+    prefix = comparisons_prefix(bucket_id)
+    notes = stream_notes(snapshot, stream_name(target), b"", COMPARISONS_MAX, prefix)
     return [
-        (key, _NUMBER.unpack_from(key, len(_LOOK))[0], LOOK.decode(value)) for key, value in notes
+        (key, _NUMBER.unpack_from(key, len(_COMPARISON))[0], COMPARISON.decode(value))
+        for key, value in notes
     ]
 
 
 def deferred_prefix(bucket_id: int | None = None, key: str | None = None) -> bytes:
     """The key prefix of the deferred-key notes of all buckets, a bucket, or a single key."""
     bucket = b"" if bucket_id is None else _NUMBER.pack(bucket_id)
-    return _ASIDE + bucket + (b"" if key is None else ordered(key))
+    return _DEFERRED + bucket + (b"" if key is None else ordered(key))
 
 
-def defer_key(bucket_id: int, look: PendingComparison) -> StreamNote:
+def defer_key(bucket_id: int, comparison: PendingComparison) -> StreamNote:
     """Builds the note that postpones the replication of a key.
 
     The comparison's `after` field is the key. The note covers its versions up to `until_hlc`.
     """
-    note_key = deferred_prefix(bucket_id, look.after) + _NUMBER.pack(look.since_hlc)
-    return StreamNote(note_key, LOOK.encode(look))
+    note_key = deferred_prefix(bucket_id, comparison.after) + _NUMBER.pack(comparison.since_hlc)
+    return StreamNote(note_key, COMPARISON.encode(comparison))
 
 
 def deferred_keys_of(
@@ -167,10 +168,13 @@ def deferred_keys_of(
     """Like `comparisons_of`, but returns the deferred keys."""
     notes = stream_notes(snapshot, stream_name(target), b"", limit, prefix)
     return [
-        (key, _NUMBER.unpack_from(key, len(_ASIDE))[0], LOOK.decode(value)) for key, value in notes
+        (key, _NUMBER.unpack_from(key, len(_DEFERRED))[0], COMPARISON.decode(value))
+        for key, value in notes
     ]
 
 
-def new_comparison(bucket_id: int, look: PendingComparison, token: bytes) -> StreamNote:
+def new_comparison(bucket_id: int, comparison: PendingComparison, token: bytes) -> StreamNote:
     """Builds the note that requests a comparison. `token` makes the note key unique."""
-    return StreamNote(scans_prefix(bucket_id) + token[: _NUMBER.size], LOOK.encode(look))
+    return StreamNote(
+        comparisons_prefix(bucket_id) + token[: _NUMBER.size], COMPARISON.encode(comparison)
+    )

@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Final
 from rucket.model.commit_ids import is_unreplicated_id
 from rucket.model.configurations import decode_configuration
 from rucket.model.records import REPLICA
-from rucket.model.replication import REPLICATION, Place, RuleSpan, StoredReplication
+from rucket.model.replication import REPLICATION, DestinationBucket, RuleSpan, StoredReplication
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -23,7 +23,7 @@ if TYPE_CHECKING:
     from rucket.model.records import BucketInfo, ObjectMetadata
     from rucket.model.replication import ReplicationRule
 
-NOWHERE: Final[Mapping[Place, ReplicationRule]] = {}
+NO_DESTINATIONS: Final[Mapping[DestinationBucket, ReplicationRule]] = {}
 
 
 class BucketRules:
@@ -33,36 +33,40 @@ class BucketRules:
 
     def __init__(self, stored: StoredReplication) -> None:
         enabled = [span for span in stored.span if span.rule.status == "Enabled"]
-        self.targets = frozenset(span.rule.destination.place.target for span in enabled)
-        self.takes_existing = any(span.rule.takes_existing for span in enabled)
+        self.targets = frozenset(span.rule.destination.parsed_bucket.target for span in enabled)
+        self.takes_existing = any(span.rule.replicates_existing for span in enabled)
         self._by_prefix: dict[str, list[RuleSpan]] = {}
         for span in sorted(enabled, key=_rank):
             self._by_prefix.setdefault(span.rule.required_prefix, []).append(span)
         self._lengths = sorted({len(prefix) for prefix in self._by_prefix})
 
-    def about(self, key: str, metadata: ObjectMetadata) -> Mapping[Place, ReplicationRule]:
+    def for_version(
+        self, key: str, metadata: ObjectMetadata
+    ) -> Mapping[DestinationBucket, ReplicationRule]:
         """Returns the winning rule for each destination of a version."""
         if is_replica(metadata):
-            return NOWHERE
-        matching = [span for span in self._below(key) if _matches(span, metadata)]
+            return NO_DESTINATIONS
+        matching = [span for span in self._matching_prefix(key) if _matches(span, metadata)]
         matching.sort(key=_rank)  # The last rule for a destination wins.
-        found = {span.rule.destination.place: span.rule for span in matching}
+        found = {span.rule.destination.parsed_bucket: span.rule for span in matching}
         if metadata.is_delete_marker:
-            return {place: rule for place, rule in found.items() if rule.takes_delete_markers}
+            return {place: rule for place, rule in found.items() if rule.replicates_delete_markers}
         return found
 
-    def about_changes(self, key: str, metadata: ObjectMetadata) -> Mapping[Place, ReplicationRule]:
+    def for_changes(
+        self, key: str, metadata: ObjectMetadata
+    ) -> Mapping[DestinationBucket, ReplicationRule]:
         """Returns the rule for each destination that receives a version's in-place changes."""
         if not is_replica(metadata):
-            return self.about(key, metadata)
+            return self.for_version(key, metadata)
         matching = [
             span
-            for span in self._below(key)
-            if span.until_hlc is None and span.rule.takes_changes_of_replicas
+            for span in self._matching_prefix(key)
+            if span.until_hlc is None and span.rule.replicates_replica_changes
         ]
-        return {span.rule.destination.place: span.rule for span in matching}
+        return {span.rule.destination.parsed_bucket: span.rule for span in matching}
 
-    def _below(self, key: str) -> list[RuleSpan]:
+    def _matching_prefix(self, key: str) -> list[RuleSpan]:
         return [
             span
             for length in self._lengths
@@ -100,7 +104,7 @@ def _rank(span: RuleSpan) -> tuple[bool, int]:
 def _matches(span: RuleSpan, metadata: ObjectMetadata) -> bool:
     """Returns whether a rule applies to a version whose key already matches the rule's prefix."""
     rule = span.rule
-    is_in_time = metadata.hlc > span.since_hlc or rule.takes_existing
+    is_in_time = metadata.hlc > span.since_hlc or rule.replicates_existing
     if not is_in_time or (span.until_hlc is not None and metadata.hlc > span.until_hlc):
         return False
     return all(metadata.tags.get(tag.key) == tag.value for tag in rule.required_tags)

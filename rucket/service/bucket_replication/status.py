@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Final
 from rucket.model.records import REPLICA
 from rucket.service.bucket_replication.notes import (
     STREAM_PREFIX,
-    FailureName,
+    FailureKey,
     comparisons_of,
     deferred_keys_of,
     deferred_prefix,
@@ -32,7 +32,7 @@ if TYPE_CHECKING:
     from collections.abc import Mapping
 
     from rucket.model.records import BucketInfo, ObjectMetadata
-    from rucket.model.replication import Place
+    from rucket.model.replication import DestinationBucket
     from rucket.ports.index import Snapshot
 
 _NOTES_MAX: Final = 1000
@@ -55,7 +55,8 @@ def replication_status(
     if rules is None or metadata.home_region not in ("", region):
         return None
     found = {
-        _status_at(snapshot, bucket, key, metadata, place) for place in rules.about(key, metadata)
+        _status_at(snapshot, bucket, key, metadata, destination)
+        for destination in rules.for_version(key, metadata)
     }
     return next((status for status in WORST_FIRST if status in found), None)
 
@@ -70,7 +71,7 @@ def awaits_replication(
     return replication_status(snapshot, bucket, key, metadata, region) in (PENDING, FAILED)
 
 
-def replicated_from_here(snapshot: Snapshot) -> dict[str, int]:
+def replication_watermarks(snapshot: Snapshot) -> dict[str, int]:
     """Returns, per target, the timestamp up to which all of this region's versions are
     replicated.
     """
@@ -80,12 +81,12 @@ def replicated_from_here(snapshot: Snapshot) -> dict[str, int]:
             continue
         target = stream.removeprefix(STREAM_PREFIX)
         failures = failures_of(snapshot, target, failures_prefix(), b"", _NOTES_MAX)
-        asides = deferred_keys_of(snapshot, target, deferred_prefix(), _NOTES_MAX)
-        looks = comparisons_of(snapshot, target)
-        stamps = [position.hlc, *(name.version.hlc - 1 for name, _ in failures)]
-        stamps += [look.sent_until_hlc for _, _, look in (*asides, *looks)]
-        is_known = max(len(failures), len(asides)) < _NOTES_MAX
-        found[target] = min(stamps) if is_known else 0
+        deferred = deferred_keys_of(snapshot, target, deferred_prefix(), _NOTES_MAX)
+        comparisons = comparisons_of(snapshot, target)
+        timestamps = [position.hlc, *(name.version.hlc - 1 for name, _ in failures)]
+        timestamps += [comparison.sent_until_hlc for _, _, comparison in (*deferred, *comparisons)]
+        is_known = max(len(failures), len(deferred)) < _NOTES_MAX
+        found[target] = min(timestamps) if is_known else 0
     return found
 
 
@@ -99,15 +100,19 @@ def awaits_replication_elsewhere(
     rules = rules_of(bucket)
     if rules is None or replicated is None:
         return False
-    places = rules.about(key, metadata)
-    return any(replicated.get(place.target, 0) < metadata.hlc for place in places)
+    destinations = rules.for_version(key, metadata)
+    return any(replicated.get(destination.target, 0) < metadata.hlc for destination in destinations)
 
 
 def _status_at(
-    snapshot: Snapshot, bucket: BucketInfo, key: str, metadata: ObjectMetadata, place: Place
+    snapshot: Snapshot,
+    bucket: BucketInfo,
+    key: str,
+    metadata: ObjectMetadata,
+    destination: DestinationBucket,
 ) -> str:
-    stream = stream_name(place.target)
-    failure = FailureName(bucket.bucket_id, key, name_of(metadata), place.bucket)
+    stream = stream_name(destination.target)
+    failure = FailureKey(bucket.bucket_id, key, name_of(metadata), destination.bucket)
     if stream_note(snapshot, stream, failure.encode()) is not None:
         return FAILED
     position = stream_position(snapshot, stream)
@@ -115,8 +120,10 @@ def _status_at(
         return PENDING
     if stream_notes(snapshot, stream, b"", 1, deferred_prefix(bucket.bucket_id, key)):
         return PENDING
-    is_looked_for = any(
-        metadata.hlc <= look.until_hlc and key > look.after and not look.is_of_failures
-        for _, _, look in comparisons_of(snapshot, place.target, bucket.bucket_id)
+    awaits_comparison = any(
+        metadata.hlc <= comparison.until_hlc
+        and key > comparison.after
+        and not comparison.is_of_failures
+        for _, _, comparison in comparisons_of(snapshot, destination.target, bucket.bucket_id)
     )
-    return PENDING if is_looked_for else COMPLETED
+    return PENDING if awaits_comparison else COMPLETED

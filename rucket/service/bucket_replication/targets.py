@@ -11,7 +11,7 @@ if TYPE_CHECKING:
     from collections.abc import Sequence
 
     from rucket.model.records import BucketInfo, ObjectMetadata
-    from rucket.model.replication import Place, ReplicationRule
+    from rucket.model.replication import DestinationBucket, ReplicationRule
 
 
 class TargetUnavailableError(OperatingError):
@@ -81,28 +81,34 @@ class ReplicaTarget(Protocol):
         ReplicaRefusedError: The target has rejected the request.
     """
 
-    async def put_version(self, source: SourceVersion, place: Place, rule: ReplicationRule) -> None:
+    async def put_version(
+        self, source: SourceVersion, destination: DestinationBucket, rule: ReplicationRule
+    ) -> None:
         """Stores a replica as the newest version of its key."""
         ...
 
-    async def put_delete_marker(self, source: SourceVersion, place: Place) -> None:
+    async def put_delete_marker(
+        self, source: SourceVersion, destination: DestinationBucket
+    ) -> None:
         """Adds a delete marker that mirrors the source's delete marker."""
         ...
 
-    async def change_version(self, source: SourceVersion, place: Place) -> None:
+    async def change_version(self, source: SourceVersion, destination: DestinationBucket) -> None:
         """Applies a version's in-place changes to its replica. Does nothing if there is no
         replica.
         """
         ...
 
     async def newest_of(
-        self, sources: Sequence[SourceVersion], place: Place
+        self, sources: Sequence[SourceVersion], destination: DestinationBucket
     ) -> SourceVersion | None:
         """Returns which of these versions is the newest at the target, or None if that is
         unknown.
         """
         ...
 
-    async def list_versions(self, place: Place, key: str) -> Sequence[TargetVersion]:
+    async def list_versions(
+        self, destination: DestinationBucket, key: str
+    ) -> Sequence[TargetVersion]:
         """Returns the target's versions of a key, newest first."""
         ...

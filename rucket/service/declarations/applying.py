@@ -27,59 +27,59 @@ _ROUNDS_MAX: Final = 8
 _logger = logging.getLogger(__name__)
 
 
-async def apply_declarations(gateway: ServiceContext, declarations: Declarations) -> None:
+async def apply_declarations(context: ServiceContext, declarations: Declarations) -> None:
     """Creates what is missing, and logs the items that differ or cannot be created.
 
     Raises:
         OperatingError: The node cannot read or commit now. The call can be repeated.
     """
-    await catch_up(gateway)
-    for title, review in _items(gateway, declarations):
-        await _apply(gateway, title, review)
-        await gateway.tasks.sleep(0)
+    await catch_up(context)
+    for title, review in _items(context, declarations):
+        await _apply(context, title, review)
+        await context.tasks.sleep(0)
 
 
-def is_anything_missing(gateway: ServiceContext, declarations: Declarations) -> bool:
+def is_anything_missing(context: ServiceContext, declarations: Declarations) -> bool:
     """Returns whether `apply_declarations` would try to commit anything."""
     try:
-        return any(review().steps for _, review in _items(gateway, declarations))
+        return any(review().steps for _, review in _items(context, declarations))
     except S3Error:
         return True
 
 
-async def catch_up(gateway: ServiceContext) -> None:
+async def catch_up(context: ServiceContext) -> None:
     """Waits until the local index has all acknowledged writes of the cluster."""
-    if gateway.cluster is not None:
-        await gateway.cluster.read_barrier()
+    if context.cluster is not None:
+        await context.cluster.read_barrier()
 
 
 def _items(
-    gateway: ServiceContext, declarations: Declarations
+    context: ServiceContext, declarations: Declarations
 ) -> list[tuple[str, Callable[[], Review]]]:
     """Returns the title and the comparison of each item. Dependencies come first."""
-    root = find_requester(gateway, gateway.settings.users[0].name)
+    root = find_requester(context, context.settings.users[0].name)
     assert root is not None, "the first configured user is the root user"
     return [
         *(
-            (f"bucket {each.name}", partial(review_bucket, gateway, root, each))
+            (f"bucket {each.name}", partial(review_bucket, context, root, each))
             for each in declarations.buckets
         ),
         *(
-            (f"policy {each.name}", partial(review_policy, gateway, root, each))
+            (f"policy {each.name}", partial(review_policy, context, root, each))
             for each in declarations.policies
         ),
         *(
-            (f"group {each.name}", partial(review_group, gateway, root, each))
+            (f"group {each.name}", partial(review_group, context, root, each))
             for each in declarations.groups
         ),
         *(
-            (f"user {each.name}", partial(review_user, gateway, root, each))
+            (f"user {each.name}", partial(review_user, context, root, each))
             for each in declarations.users
         ),
     ]
 
 
-async def _apply(gateway: ServiceContext, title: str, review_item: Callable[[], Review]) -> None:
+async def _apply(context: ServiceContext, title: str, review_item: Callable[[], Review]) -> None:
     reason = "Concurrent requests keep modifying the item."
     for _ in range(_ROUNDS_MAX):
         try:
@@ -99,7 +99,7 @@ async def _apply(gateway: ServiceContext, title: str, review_item: Callable[[], 
                         difference,
                     )
                 return
-        await catch_up(gateway)
+        await catch_up(context)
     _logger.error(
         "The declared %s could not be fully created. Fix the problem and restart the server. "
         "Cause: %s",

@@ -37,16 +37,16 @@ if TYPE_CHECKING:
 _ONLY_ACLS_BLOCKED: Final = PublicAccessBlock(block_public_acls=True, ignore_public_acls=True)
 
 
-def review_bucket(gateway: ServiceContext, root: Requester, declared: DeclaredBucket) -> Review:
+def review_bucket(context: ServiceContext, root: Requester, declared: DeclaredBucket) -> Review:
     """Returns what the bucket lacks, and where the bucket differs from its declaration."""
-    bucket = gateway.index.read(lambda snapshot: find_bucket(snapshot, declared.name))
+    bucket = context.index.read(lambda snapshot: find_bucket(snapshot, declared.name))
     if bucket is None:
-        return Review([Step("the bucket", partial(_create, gateway, root, declared))])
+        return Review([Step("the bucket", partial(_create, context, root, declared))])
     if bucket.owner_id != root.canonical_id:
         return Review(differences=["The bucket belongs to another account."])
     review = Review()
     if declared.is_versioned and not bucket.versioning:
-        enable = partial(put_versioning, gateway, bucket, VERSIONING_ENABLED)
+        enable = partial(put_versioning, context, bucket, VERSIONING_ENABLED)
         review.steps.append(Step("versioning", enable))
     elif declared.is_versioned and bucket.versioning != VERSIONING_ENABLED:
         review.differences.append("Versioning is suspended.")
@@ -55,10 +55,10 @@ def review_bucket(gateway: ServiceContext, root: Requester, declared: DeclaredBu
         if stored not in (None, CUSTOMER_KEYS_BLOCKED):
             if not _are_equal(name, stored, document):
                 review.differences.append(f"The bucket has a different {name} configuration.")
-        elif obstacle := _obstacle(bucket, declared, name):
-            review.differences.append(obstacle)
+        elif reason := _blocking_reason(bucket, declared, name):
+            review.differences.append(reason)
         else:
-            put = partial(put_configuration, gateway, bucket, name, document)
+            put = partial(put_configuration, context, bucket, name, document)
             review.steps.append(Step(f"the {name} configuration", put))
     return review
 
@@ -69,7 +69,7 @@ def _are_equal(name: str, stored: bytes | None, declared: bytes) -> bool:
     return stored == declared
 
 
-def _obstacle(bucket: BucketInfo, declared: DeclaredBucket, name: str) -> str:
+def _blocking_reason(bucket: BucketInfo, declared: DeclaredBucket, name: str) -> str:
     """Returns why a missing configuration must not be added, or an empty string."""
     if name == OBJECT_LOCK and bucket.versioning not in ("", VERSIONING_ENABLED):
         return "Object Lock cannot be enabled while versioning is suspended."
@@ -80,24 +80,24 @@ def _obstacle(bucket: BucketInfo, declared: DeclaredBucket, name: str) -> str:
     return ""
 
 
-async def _create(gateway: ServiceContext, root: Requester, declared: DeclaredBucket) -> None:
+async def _create(context: ServiceContext, root: Requester, declared: DeclaredBucket) -> None:
     """Creates the bucket and its configuration in one command, so that a crash cannot leave a
     bucket without its lock or policy.
     """
-    is_as_aws = gateway.settings.uses_aws_bucket_defaults
+    uses_aws_defaults = context.settings.uses_aws_bucket_defaults
     defaults = configurations_of_new_bucket(
-        root.canonical_id, NO_ACL, "", is_locked=False, is_as_aws=is_as_aws
+        root.canonical_id, NO_ACL, "", is_locked=False, uses_aws_defaults=uses_aws_defaults
     )
-    if is_as_aws and declared.is_public:
+    if uses_aws_defaults and declared.is_public:
         defaults[PUBLIC_ACCESS_BLOCK] = encode_configuration(_ONLY_ACLS_BLOCKED)
     command = CreateBucket(
-        commit_id=new_commit_id(gateway),
+        commit_id=new_commit_id(context),
         name=check_bucket_name(declared.name),
         owner_id=root.canonical_id,
         location="",
-        home_region=gateway.settings.region,
+        home_region=context.settings.region,
         versioning=VERSIONING_ENABLED if declared.is_versioned else "",
         configurations={**defaults, **declared.documents},
     )
-    if committed(await gateway.commits.commit(command)).existed:
+    if committed(await context.commits.commit(command)).existed:
         raise BucketAlreadyOwnedByYou(BucketName=declared.name)

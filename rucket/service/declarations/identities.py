@@ -40,9 +40,9 @@ _ID_SIZE_BYTES: Final = 10
 _NONCE_LENGTH: Final = 8
 
 
-def review_policy(gateway: ServiceContext, root: Requester, declared: DeclaredPolicy) -> Review:
+def review_policy(context: ServiceContext, root: Requester, declared: DeclaredPolicy) -> Review:
     """Returns the step that creates a missing policy, or reports a different document."""
-    with gateway.index.snapshot() as snapshot:
+    with context.index.snapshot() as snapshot:
         found = find_by_name(snapshot, root.account_id, RecordType.POLICY, declared.name)
         stored = None if found is None else kinds.DEFAULT_VERSION.get(snapshot, found.record_id)
     if found is not None:
@@ -50,26 +50,26 @@ def review_policy(gateway: ServiceContext, root: Requester, declared: DeclaredPo
         return Review(differences=[] if is_equal else ["The policy has a different document."])
     # Regions that create the same policy concurrently must create the same version.
     nonce = hashlib.sha256(declared.document).hexdigest()[:_NONCE_LENGTH]
-    version = PolicyVersion(1, nonce, declared.document, gateway.clock.wall_ms())
+    version = PolicyVersion(1, nonce, declared.document, context.clock.wall_ms())
     create = partial(
         iam_records.create_record,
-        gateway,
+        context,
         root,
         RecordType.POLICY,
         declared.name,
         facts=lambda policy_id: version_writes(policy_id, version, is_default=True),
-        record_id=_shared_id(gateway, "ANPA", declared.name),
+        record_id=_shared_id(context, "ANPA", declared.name),
     )
     return Review([Step("the policy", create)])
 
 
-def review_group(gateway: ServiceContext, root: Requester, declared: DeclaredGroup) -> Review:
+def review_group(context: ServiceContext, root: Requester, declared: DeclaredGroup) -> Review:
     """Returns the step that creates a group or attaches its missing policies.
 
     Raises:
         NoSuchEntity: A policy does not exist.
     """
-    with gateway.index.snapshot() as snapshot:
+    with context.index.snapshot() as snapshot:
         policy_ids = _policy_ids(snapshot, root, declared.policies)
         found = find_by_name(snapshot, root.account_id, RecordType.GROUP, declared.name)
 
@@ -77,20 +77,20 @@ def review_group(gateway: ServiceContext, root: Requester, declared: DeclaredGro
         return [kinds.ATTACHMENT.write(group_id, value=True, name=each) for each in policy_ids]
 
     if found is not None:
-        return Review(_add_missing(gateway, "policy attachments", attachments(found.record_id)))
+        return Review(_add_missing(context, "policy attachments", attachments(found.record_id)))
     create = partial(
         iam_records.create_record,
-        gateway,
+        context,
         root,
         RecordType.GROUP,
         declared.name,
         facts=attachments,
-        record_id=_shared_id(gateway, "AGPA", declared.name),
+        record_id=_shared_id(context, "AGPA", declared.name),
     )
     return Review([Step("the group", create)])
 
 
-def review_user(gateway: ServiceContext, root: Requester, declared: DeclaredUser) -> Review:
+def review_user(context: ServiceContext, root: Requester, declared: DeclaredUser) -> Review:
     """Returns what a user lacks, and where the user's key differs from its declaration.
 
     The key comes last, so that it never works without the Deny statements of the user's policies.
@@ -98,7 +98,7 @@ def review_user(gateway: ServiceContext, root: Requester, declared: DeclaredUser
     Raises:
         NoSuchEntity: A policy or group does not exist.
     """
-    with gateway.index.snapshot() as snapshot:
+    with context.index.snapshot() as snapshot:
         policy_ids = _policy_ids(snapshot, root, declared.policies)
         group_ids = [_group_id(snapshot, root, name) for name in declared.groups]
 
@@ -109,29 +109,29 @@ def review_user(gateway: ServiceContext, root: Requester, declared: DeclaredUser
             writes.append(kind.write(user_id, value=True, name=each))
         return writes
 
-    user = iam.find_iam_user(gateway, root.account_id, declared.name)
+    user = iam.find_iam_user(context, root.account_id, declared.name)
     if user is None:
-        user_id = _shared_id(gateway, "AIDA", declared.name)
-        create = partial(iam.create_iam_user, gateway, root, declared.name, "/", grants, user_id)
+        user_id = _shared_id(context, "AIDA", declared.name)
+        create = partial(iam.create_iam_user, context, root, declared.name, "/", grants, user_id)
         return Review([Step("the user", create)])
     subject = "policy attachments or group memberships"
-    review = Review(_add_missing(gateway, subject, grants(user.canonical_id)))
+    review = Review(_add_missing(context, subject, grants(user.canonical_id)))
     if declared.key is not None:
-        _review_key(gateway, user, declared.key, review)
+        _review_key(context, user, declared.key, review)
     return review
 
 
-def _review_key(gateway: ServiceContext, user: User, key: NewAccessKey, review: Review) -> None:
-    with gateway.index.snapshot() as snapshot:
+def _review_key(context: ServiceContext, user: User, key: NewAccessKey, review: Review) -> None:
+    with context.index.snapshot() as snapshot:
         stored = find_access_key(snapshot, key.access_key_id)
         is_service_key = find_service_key(snapshot, key.access_key_id) is not None
     if is_service_key or (stored is not None and stored.user_name != user.name):
         review.differences.append("The access key belongs to another user or to a service key.")
     elif stored is None:
-        add = partial(commit_access_key, gateway, user.name, key, user.created_hlc)
+        add = partial(commit_access_key, context, user.name, key, user.created_hlc)
         review.steps.append(Step("the access key", add))
     else:
-        if not _has_secret(gateway, stored, key.secret_access_key):
+        if not _has_secret(context, stored, key.secret_access_key):
             review.differences.append(
                 "The stored key has a different secret, so the declared secret does not work."
             )
@@ -141,22 +141,22 @@ def _review_key(gateway: ServiceContext, user: User, key: NewAccessKey, review: 
         review.differences.append("The user has been disabled.")
 
 
-def _has_secret(gateway: ServiceContext, stored: AccessKey, secret: str) -> bool:
+def _has_secret(context: ServiceContext, stored: AccessKey, secret: str) -> bool:
     try:
-        stored_secret = sealer_of(gateway.settings.sealing_key).open(stored)
+        stored_secret = sealer_of(context.settings.sealing_key).open(stored)
     except CorruptionError:
         return False  # One unreadable key must not keep the node from becoming ready.
     return hmac.compare_digest(stored_secret.encode(), secret.encode())
 
 
-def _add_missing(gateway: ServiceContext, subject: str, writes: list[EntityWrite]) -> list[Step]:
-    with gateway.index.snapshot() as snapshot:
+def _add_missing(context: ServiceContext, subject: str, writes: list[EntityWrite]) -> list[Step]:
+    with context.index.snapshot() as snapshot:
         missing = [
             write
             for write in writes
             if (stored := find_entity(snapshot, write.key)) is None or stored.value is None
         ]
-    return [Step(subject, partial(commit_writes, gateway, *missing))] if missing else []
+    return [Step(subject, partial(commit_writes, context, *missing))] if missing else []
 
 
 def _policy_ids(snapshot: Snapshot, root: Requester, names: Iterable[str]) -> list[str]:
@@ -176,15 +176,15 @@ def _group_id(snapshot: Snapshot, root: Requester, name: str) -> str:
     return group.record_id
 
 
-def _shared_id(gateway: ServiceContext, prefix: str, name: str) -> str:
+def _shared_id(context: ServiceContext, prefix: str, name: str) -> str:
     """Returns an unused ID that is the same in all regions, or "" if there is only one region.
 
     With random IDs, regions that start together would each create the record, and all but one of
     the records would be renamed. Regions keep deletion markers, so no ID is used twice.
     """
-    if not gateway.settings.other_regions:
+    if not context.settings.other_regions:
         return ""
-    with gateway.index.snapshot() as snapshot:
+    with context.index.snapshot() as snapshot:
         candidates = (_derived_id(prefix, name, number) for number in itertools.count())
         return next(
             each

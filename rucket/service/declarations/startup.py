@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Final
 from rucket.model.errors import OperatingError
 from rucket.service.declarations.applying import apply_declarations, catch_up, is_anything_missing
 from rucket.service.geo.incoming import RECEIVED_PREFIX
-from rucket.state.cluster_version import OLDEST, cluster_version
+from rucket.state.cluster_version import OLDEST_CLUSTER_VERSION, cluster_version
 from rucket.state.iam.kinds import IAM_VERSION
 from rucket.state.rules.stream_rules import stream_position
 
@@ -36,7 +36,7 @@ _logger = logging.getLogger(__name__)
 
 
 async def apply_at_startup(
-    gateway: ServiceContext,
+    context: ServiceContext,
     declarations: Declarations,
     regions: Sequence[PeerRegion],
     allow_readiness: Callable[[], None],
@@ -48,33 +48,33 @@ async def apply_at_startup(
             must wait for an upgrade or for another region, because a deployment waits for each node
             to be ready before it continues.
     """
-    reported_s = gateway.clock.monotonic_s()
+    reported_s = context.clock.monotonic_s()
     while True:
         try:
-            await _await_version(gateway, allow_readiness)
-            await _await_regions(gateway, declarations, regions, allow_readiness)
-            await apply_declarations(gateway, declarations)
+            await _await_version(context, allow_readiness)
+            await _await_regions(context, declarations, regions, allow_readiness)
+            await apply_declarations(context, declarations)
         except OperatingError as error:
-            if gateway.clock.monotonic_s() - reported_s >= _REPORT_INTERVAL_S:
-                reported_s = gateway.clock.monotonic_s()
+            if context.clock.monotonic_s() - reported_s >= _REPORT_INTERVAL_S:
+                reported_s = context.clock.monotonic_s()
                 _logger.warning(
                     "The declarations have not been applied yet and will be retried: %s", error
                 )
-            await gateway.tasks.sleep(_POLL_INTERVAL_S)
+            await context.tasks.sleep(_POLL_INTERVAL_S)
         else:
             _logger.info("Finished applying the declarations.")
             allow_readiness()
             return
 
 
-async def _await_version(gateway: ServiceContext, allow_readiness: Callable[[], None]) -> None:
-    await catch_up(gateway)
-    deadline_s = gateway.clock.monotonic_s() + NEW_CLUSTER_WAIT_S
-    while gateway.index.read(cluster_version) == OLDEST:
-        if gateway.cluster is None or gateway.clock.monotonic_s() >= deadline_s:
+async def _await_version(context: ServiceContext, allow_readiness: Callable[[], None]) -> None:
+    await catch_up(context)
+    deadline_s = context.clock.monotonic_s() + NEW_CLUSTER_WAIT_S
+    while context.index.read(cluster_version) == OLDEST_CLUSTER_VERSION:
+        if context.cluster is None or context.clock.monotonic_s() >= deadline_s:
             break
-        await gateway.tasks.sleep(_POLL_INTERVAL_S)
-    if (version := gateway.index.read(cluster_version)) >= IAM_VERSION:
+        await context.tasks.sleep(_POLL_INTERVAL_S)
+    if (version := context.index.read(cluster_version)) >= IAM_VERSION:
         return
     _logger.error(
         "Declarations require cluster version %d, but version %d is active. They will be "
@@ -84,12 +84,12 @@ async def _await_version(gateway: ServiceContext, allow_readiness: Callable[[], 
         version,
     )
     allow_readiness()
-    while gateway.index.read(cluster_version) < IAM_VERSION:
-        await gateway.tasks.sleep(_SLOW_POLL_INTERVAL_S)
+    while context.index.read(cluster_version) < IAM_VERSION:
+        await context.tasks.sleep(_SLOW_POLL_INTERVAL_S)
 
 
 async def _await_regions(
-    gateway: ServiceContext,
+    context: ServiceContext,
     declarations: Declarations,
     regions: Sequence[PeerRegion],
     allow_readiness: Callable[[], None],
@@ -100,15 +100,15 @@ async def _await_regions(
     therefore undo what an operator has changed elsewhere, such as the deactivation of a key. For
     that reason, only readiness has a time limit.
     """
-    started_s, reported_s = gateway.clock.monotonic_s(), None
-    peers = [_RegionProgress(gateway, region) for region in regions]
+    started_s, reported_s = context.clock.monotonic_s(), None
+    peers = [_RegionProgress(context, region) for region in regions]
     confirmation_count = 0
-    while peers and is_anything_missing(gateway, declarations):
+    while peers and is_anything_missing(context, declarations):
         awaited = [peer for peer in peers if not await peer.has_delivered()]
         confirmation_count = 0 if awaited else confirmation_count + 1
         if confirmation_count == _CONFIRMATIONS:
             return
-        now_s = gateway.clock.monotonic_s()
+        now_s = context.clock.monotonic_s()
         is_due = reported_s is None or now_s - reported_s >= _REPORT_INTERVAL_S
         overdue = [peer.region.name for peer in awaited if now_s - started_s >= peer.wait_s]
         if overdue and is_due:
@@ -119,15 +119,15 @@ async def _await_regions(
                 ", ".join(overdue),
             )
             allow_readiness()
-        await gateway.tasks.sleep(_POLL_INTERVAL_S if reported_s is None else _SLOW_POLL_INTERVAL_S)
+        await context.tasks.sleep(_POLL_INTERVAL_S if reported_s is None else _SLOW_POLL_INTERVAL_S)
 
 
 class _RegionProgress:
     """Tracks whether another region's changes to permissions have arrived in this region."""
 
-    def __init__(self, gateway: ServiceContext, region: PeerRegion) -> None:
+    def __init__(self, context: ServiceContext, region: PeerRegion) -> None:
         self.region = region
-        self._gateway = gateway
+        self._context = context
         self._needed_hlc: int | None = None
 
     @property
@@ -137,16 +137,16 @@ class _RegionProgress:
 
     async def has_delivered(self) -> bool:
         """Returns whether all changes from before the region became reachable have arrived."""
-        gateway, own_name = self._gateway, self._gateway.settings.region
-        with gateway.index.snapshot() as snapshot:
+        context, local_region = self._context, self._context.settings.region
+        with context.index.snapshot() as snapshot:
             # The other region's record is too optimistic if this region has lost data.
             received = stream_position(snapshot, RECEIVED_PREFIX + self.region.name)
         try:
-            handshake = await gateway.tasks.run_blocking(self.region.handshake, own_name)
+            handshake = await context.tasks.run_blocking(self.region.handshake, local_region)
         except OperatingError:
             self._needed_hlc = None
             return False
         if self._needed_hlc is None:
             self._needed_hlc = handshake.authorization_epoch
-        is_in_full_sync = own_name not in handshake.told
+        is_in_full_sync = local_region not in handshake.told
         return received is not None and received.hlc >= self._needed_hlc and not is_in_full_sync

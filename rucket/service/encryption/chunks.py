@@ -59,18 +59,18 @@ class StreamSealer:
             with this data key.
     """
 
-    __slots__ = ("_cipher", "_index", "_is_ended", "_piece_size_bytes", "_rest")
+    __slots__ = ("_buffered", "_cipher", "_index", "_is_ended", "_plaintext_size_bytes")
 
     def __init__(self, data_key: DataKey, stream_id: bytes = b"") -> None:
         self._cipher = _StreamCipher(data_key, stream_id)
-        self._piece_size_bytes = data_key.chunk_size_bytes - TAG_SIZE_BYTES
+        self._plaintext_size_bytes = data_key.chunk_size_bytes - TAG_SIZE_BYTES
         self._index = 0
-        self._rest: Buffer = b""
+        self._buffered: Buffer = b""
         self._is_ended = False
 
     def sealed_size_bytes(self, size_bytes: int) -> int:
         """Returns the encrypted size of a body of `size_bytes`."""
-        return stream_size_bytes(size_bytes, self._piece_size_bytes + TAG_SIZE_BYTES)
+        return stream_size_bytes(size_bytes, self._plaintext_size_bytes + TAG_SIZE_BYTES)
 
     def seal(self, plain: Buffer, *, is_last: bool) -> memoryview:
         """Appends `plain` to the buffered data and encrypts all complete chunks.
@@ -79,40 +79,40 @@ class StreamSealer:
         last-chunk flag.
         """
         assert not self._is_ended, "a second body under this key would use its nonces twice"
-        pieces = self._pieces(memoryview(plain), is_last=is_last)
+        pieces = self._split_plaintext(memoryview(plain), is_last=is_last)
         size_bytes = sum(map(len, pieces)) + TAG_SIZE_BYTES * len(pieces)
         sealed = memoryview(bytearray(size_bytes))
         start = 0
-        for place, piece in enumerate(pieces, 1):
+        for position, piece in enumerate(pieces, 1):
             end = start + len(piece) + TAG_SIZE_BYTES
             self._cipher.seal_into(
-                self._index, is_last and place == len(pieces), piece, sealed[start:end]
+                self._index, is_last and position == len(pieces), piece, sealed[start:end]
             )
             self._index += 1
             start = end
         self._is_ended = is_last
         return sealed
 
-    def _pieces(self, plain: memoryview, *, is_last: bool) -> list[Buffer]:
+    def _split_plaintext(self, plain: memoryview, *, is_last: bool) -> list[Buffer]:
         """Returns the plaintext of each chunk that can be encrypted now."""
-        size_bytes = self._piece_size_bytes
+        size_bytes = self._plaintext_size_bytes
         pieces: list[Buffer] = []
         start = 0
-        if len(self._rest):
-            start = min(size_bytes - len(self._rest), len(plain))
-            self._rest = bytes(self._rest) + plain[:start]
+        if len(self._buffered):
+            start = min(size_bytes - len(self._buffered), len(plain))
+            self._buffered = bytes(self._buffered) + plain[:start]
             if start == len(plain):
-                plain, start = memoryview(self._rest), 0
+                plain, start = memoryview(self._buffered), 0
             else:
-                pieces.append(self._rest)
+                pieces.append(self._buffered)
         while len(plain) - start > size_bytes:
             pieces.append(plain[start : start + size_bytes])
             start += size_bytes
-        self._rest = b""
+        self._buffered = b""
         if is_last:
             pieces.append(plain[start:])
         else:
-            self._rest = bytes(plain[start:])
+            self._buffered = bytes(plain[start:])
         return pieces
 
 
@@ -147,9 +147,9 @@ class StreamOpener:
     @property
     def sealed_span(self) -> tuple[int, int]:
         """The range of the needed chunks in the stream. The end may exceed the stream's size."""
-        piece_size = self._chunk_size_bytes - TAG_SIZE_BYTES
-        first = self._wanted.offset // piece_size
-        stop = max(first + 1, -(-self._wanted.end // piece_size))
+        plaintext_size = self._chunk_size_bytes - TAG_SIZE_BYTES
+        first = self._wanted.offset // plaintext_size
+        stop = max(first + 1, -(-self._wanted.end // plaintext_size))
         return first * self._chunk_size_bytes, stop * self._chunk_size_bytes
 
     def open(self, offset: int, sealed: Buffer) -> bytes:
@@ -169,9 +169,9 @@ class StreamOpener:
         assert not remainder, "chunks begin at multiples of their size"
         plain = [
             self._cipher.open(
-                first + place, first + place == self._last, view[start : start + chunk_size]
+                first + position, first + position == self._last, view[start : start + chunk_size]
             )
-            for place, start in enumerate(range(0, len(view), chunk_size))
+            for position, start in enumerate(range(0, len(view), chunk_size))
         ]
         return self._trimmed(first * (chunk_size - TAG_SIZE_BYTES), plain)
 

@@ -66,7 +66,7 @@ class KeyOrigin(NamedTuple):
     kms_key_arn: str = ""
 
 
-OWN_KEY: Final = KeyOrigin()
+SERVER_KEY_ORIGIN: Final = KeyOrigin()
 
 
 class MasterKey:
@@ -87,7 +87,9 @@ class MasterKey:
         self._key = key
         self.key_id = derive(key, _KEY_ID_INFO, KEY_ID_SIZE_BYTES)
 
-    def wrap(self, data_key: DataKey, random: Random, origin: KeyOrigin = OWN_KEY) -> bytes:
+    def wrap(
+        self, data_key: DataKey, random: Random, origin: KeyOrigin = SERVER_KEY_ORIGIN
+    ) -> bytes:
         """Wraps a data key and returns the encryption record. `origin` describes this master
         key.
         """
@@ -131,8 +133,10 @@ class MasterKey:
 
 def new_data_key(random: Random) -> DataKey:
     """Generates a data key with a new object ID."""
-    drawn = random.token_bytes(_NEW_KEY_SIZE_BYTES)
-    return DataKey(drawn[:OBJECT_ID_SIZE_BYTES], CHUNK_SIZE_BYTES, drawn[OBJECT_ID_SIZE_BYTES:])
+    random_bytes = random.token_bytes(_NEW_KEY_SIZE_BYTES)
+    return DataKey(
+        random_bytes[:OBJECT_ID_SIZE_BYTES], CHUNK_SIZE_BYTES, random_bytes[OBJECT_ID_SIZE_BYTES:]
+    )
 
 
 class KeyRing:
@@ -150,8 +154,8 @@ class KeyRing:
     @property
     def key_ids(self) -> tuple[bytes, ...]:
         """The IDs of all keys, starting with the active key."""
-        others = sorted(key_id for key_id in self._by_id if key_id != self.active.key_id)
-        return (self.active.key_id, *others)
+        previous_ids = sorted(key_id for key_id in self._by_id if key_id != self.active.key_id)
+        return (self.active.key_id, *previous_ids)
 
     def unwrap(self, encoded: bytes) -> DataKey:
         """Unwraps the data key in a record, using the matching key of the ring.

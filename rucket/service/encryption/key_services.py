@@ -38,14 +38,14 @@ class KeyServices(KeyService):
         return any(service.has_key(key_id) for service in self._services)
 
     @override
-    def new_key(self, key_id: str, context: bytes) -> tuple[bytes, bytes]:
-        return self._with(key_id).new_key(key_id, context)
+    def generate_key(self, key_id: str, context: bytes) -> tuple[bytes, bytes]:
+        return self._service_for(key_id).generate_key(key_id, context)
 
     @override
-    def open_key(self, key_id: str, sealed: bytes, context: bytes) -> bytes:
-        return self._with(key_id).open_key(key_id, sealed, context)
+    def decrypt_key(self, key_id: str, sealed: bytes, context: bytes) -> bytes:
+        return self._service_for(key_id).decrypt_key(key_id, sealed, context)
 
-    def _with(self, key_id: str) -> KeyService:
+    def _service_for(self, key_id: str) -> KeyService:
         for service in self._services:
             if service.has_key(key_id):
                 return service

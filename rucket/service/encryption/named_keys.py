@@ -47,13 +47,13 @@ class NamedKeys(KeyService):
         return key_id in self._ciphers
 
     @override
-    def new_key(self, key_id: str, context: bytes) -> tuple[bytes, bytes]:
+    def generate_key(self, key_id: str, context: bytes) -> tuple[bytes, bytes]:
         key = self._random.token_bytes(KEY_SIZE_BYTES)
         nonce = self._random.token_bytes(NONCE_SIZE_BYTES)
         return key, nonce + self._cipher(key_id).encrypt(nonce, key, key_id.encode() + context)
 
     @override
-    def open_key(self, key_id: str, sealed: bytes, context: bytes) -> bytes:
+    def decrypt_key(self, key_id: str, sealed: bytes, context: bytes) -> bytes:
         nonce, rest = sealed[:NONCE_SIZE_BYTES], sealed[NONCE_SIZE_BYTES:]
         try:
             return self._cipher(key_id).decrypt(nonce, rest, key_id.encode() + context)

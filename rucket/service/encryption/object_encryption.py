@@ -45,42 +45,42 @@ class Wrapping(NamedTuple):
     origin: KeyOrigin
 
 
-class _Shared:
+class _KeyCaches:
     """The key caches that all requests share.
 
     Attributes:
         data_keys: Recently used data keys, by encryption record.
-        opened: Master keys that the KMS has decrypted, by their encrypted form.
+        kms_keys: Master keys that the KMS has decrypted, by their encrypted form.
     """
 
-    __slots__ = ("data_keys", "opened")
+    __slots__ = ("data_keys", "kms_keys")
 
     def __init__(self) -> None:
         self.data_keys: OrderedDict[bytes, DataKey] = OrderedDict()
-        self.opened: OrderedDict[bytes, MasterKey] = OrderedDict()
+        self.kms_keys: OrderedDict[bytes, MasterKey] = OrderedDict()
 
 
 class ObjectEncryption:
     """The encryption settings and keys of a gateway. Without keys, bodies are stored unencrypted.
 
     Args:
-        is_on: Whether new objects are encrypted. Requires a key ring.
+        is_enabled: Whether new objects are encrypted. Requires a key ring.
     """
 
-    __slots__ = ("_customer_keys", "_ring", "_shared", "_wrapping", "is_on", "key_service")
+    __slots__ = ("_caches", "_customer_keys", "_ring", "_wrapping", "is_enabled", "key_service")
 
     def __init__(
         self,
         ring: KeyRing | None = None,
         *,
-        is_on: bool = False,
+        is_enabled: bool = False,
         key_service: KeyService | None = None,
     ) -> None:
-        assert ring is not None or not is_on, "encryption by default requires a master key"
+        assert ring is not None or not is_enabled, "encryption by default requires a master key"
         self._ring = ring
-        self.is_on = is_on
+        self.is_enabled = is_enabled
         self.key_service = key_service
-        self._shared = _Shared()
+        self._caches = _KeyCaches()
         self._wrapping: Wrapping | None = None
         self._customer_keys: dict[bytes, MasterKey] = {}
 
@@ -89,28 +89,28 @@ class ObjectEncryption:
         """The master keys."""
         return self._ring
 
-    def switched_on(self) -> ObjectEncryption:
+    def with_encryption_enabled(self) -> ObjectEncryption:
         """Returns a copy with encryption enabled, for a request that asks for encryption."""
-        return self._changed(is_on=True)
+        return self._copy_with(is_enabled=True)
 
-    def wrapping_under(self, wrapping: Wrapping) -> ObjectEncryption:
+    def with_wrapping(self, wrapping: Wrapping) -> ObjectEncryption:
         """Returns a copy that encrypts with a master key other than the server's own key."""
-        return self._changed(is_on=True, wrapping=wrapping)
+        return self._copy_with(is_enabled=True, wrapping=wrapping)
 
     def with_customer_keys(self, *keys: MasterKey) -> ObjectEncryption:
         """Returns a copy that can also decrypt objects with the customer keys of a request."""
-        return self._changed(is_on=self.is_on, wrapping=self._wrapping, keys=keys)
+        return self._copy_with(is_enabled=self.is_enabled, wrapping=self._wrapping, keys=keys)
 
-    def _changed(
+    def _copy_with(
         self,
         *,
-        is_on: bool,
+        is_enabled: bool,
         wrapping: Wrapping | None = None,
         keys: tuple[MasterKey, ...] = (),
     ) -> ObjectEncryption:
         other = ObjectEncryption(self._ring, key_service=self.key_service)
-        other.is_on = is_on
-        other._shared = self._shared
+        other.is_enabled = is_enabled
+        other._caches = self._caches
         other._wrapping = wrapping
         other._customer_keys = {**self._customer_keys, **{key.key_id: key for key in keys}}
         return other
@@ -120,32 +120,32 @@ class ObjectEncryption:
 
         Raises:
             KMSNotFoundException, CorruptionError, KeyServiceUnavailableError …: See
-                `KeyService.open_key`.
+                `KeyService.decrypt_key`.
         """
-        if record is None or record in self._shared.data_keys:
+        if record is None or record in self._caches.data_keys:
             return
         found = decode_encryption_record(record)
-        if found.method != SSE_KMS or found.sealed_key in self._shared.opened:
+        if found.method != SSE_KMS or found.sealed_key in self._caches.kms_keys:
             return
         if self.key_service is None:
             raise KMSNotFoundException(f"Key '{found.kms_key_id}' does not exist")
         key = await tasks.run_blocking(
-            self.key_service.open_key, found.kms_key_id, found.sealed_key, found.context
+            self.key_service.decrypt_key, found.kms_key_id, found.sealed_key, found.context
         )
-        self.note_opened(found.sealed_key, MasterKey(key))
+        self.cache_kms_key(found.sealed_key, MasterKey(key))
 
-    def note_opened(self, sealed_key: bytes, key: MasterKey) -> None:
+    def cache_kms_key(self, sealed_key: bytes, key: MasterKey) -> None:
         """Caches a master key from the KMS, to avoid another KMS request."""
-        self._shared.opened[sealed_key] = key
-        if len(self._shared.opened) > _DATA_KEYS_MAX:
-            self._shared.opened.popitem(last=False)
+        self._caches.kms_keys[sealed_key] = key
+        if len(self._caches.kms_keys) > _DATA_KEYS_MAX:
+            self._caches.kms_keys.popitem(last=False)
 
     def new_record(self, random: Random) -> bytes | None:
         """Returns an encryption record with a new data key, or None if encryption is disabled."""
-        if not self.is_on:
+        if not self.is_enabled:
             return None
         record, data_key = self._new_record(random)
-        self._remember(record, data_key)
+        self._cache_data_key(record, data_key)
         return record
 
     def new_object(self, random: Random) -> tuple[bytes, StreamSealer] | tuple[None, None]:
@@ -153,7 +153,7 @@ class ObjectEncryption:
 
         Both are None if encryption is disabled.
         """
-        if not self.is_on:
+        if not self.is_enabled:
             return None, None
         record, data_key = self._new_record(random)
         return record, StreamSealer(data_key)
@@ -175,7 +175,7 @@ class ObjectEncryption:
         stream_id = random.token_bytes(_STREAM_ID_SIZE_BYTES)
         return stream_id, StreamSealer(self._data_key(record), stream_id)
 
-    def under_active_key(self, record: bytes | None, random: Random) -> bytes | None:
+    def rewrap_with_active_key(self, record: bytes | None, random: Random) -> bytes | None:
         """Rewraps the data key in an encryption record with the active master key.
 
         This prevents a new row from reintroducing an old master key during a key rotation.
@@ -185,7 +185,7 @@ class ObjectEncryption:
         """
         if record is None or decode_encryption_record(record).method != SSE_S3:
             return record
-        return self._own_ring(record).rewrap(record, random)
+        return self._require_ring(record).rewrap(record, random)
 
     def for_copy(self, record: bytes, random: Random) -> bytes:
         """Returns the encryption record for a copy that shares the source's ciphertext.
@@ -197,10 +197,10 @@ class ObjectEncryption:
             InvalidRequest: The source requires a customer key.
         """
         if self._wrapping is None and decode_encryption_record(record).method == SSE_S3:
-            return self._own_ring(record).rewrap(record, random)
+            return self._require_ring(record).rewrap(record, random)
         return self._wrap(self._data_key(record), random)
 
-    def own_data_key(self, record: bytes | None) -> DataKey | None:
+    def sse_s3_data_key(self, record: bytes | None) -> DataKey | None:
         """Returns the data key of an SSE-S3 object, or None for any other object.
 
         Raises:
@@ -208,9 +208,9 @@ class ObjectEncryption:
         """
         if record is None or decode_encryption_record(record).method != SSE_S3:
             return None
-        return self._own_ring(record).unwrap(record)
+        return self._require_ring(record).unwrap(record)
 
-    def under_own_key(self, data_key: DataKey, random: Random) -> bytes | None:
+    def wrap_with_active_key(self, data_key: DataKey, random: Random) -> bytes | None:
         """Wraps an imported data key with the active master key. Returns None if there is no such
         key.
         """
@@ -244,7 +244,7 @@ class ObjectEncryption:
 
         SSE-C data keys are never cached, because only requests with the customer key may use them.
         """
-        data_key = self._shared.data_keys.get(record)
+        data_key = self._caches.data_keys.get(record)
         if data_key is not None:
             return data_key
         found = decode_encryption_record(record)
@@ -257,23 +257,23 @@ class ObjectEncryption:
                 )
             return key.unwrap(found)
         if found.method == SSE_KMS:
-            opened = self._shared.opened.get(found.sealed_key)
+            opened = self._caches.kms_keys.get(found.sealed_key)
             if opened is None:
                 raise EncryptionKeyError(found.kms_key_id)
             data_key = opened.unwrap(found)
         else:
-            data_key = self._own_ring(record).unwrap(record)
-        self._remember(record, data_key)
+            data_key = self._require_ring(record).unwrap(record)
+        self._cache_data_key(record, data_key)
         return data_key
 
-    def _remember(self, record: bytes, data_key: DataKey) -> None:
+    def _cache_data_key(self, record: bytes, data_key: DataKey) -> None:
         if self._wrapping is not None and self._wrapping.origin.method == SSE_C:
             return
-        self._shared.data_keys[record] = data_key
-        if len(self._shared.data_keys) > _DATA_KEYS_MAX:
-            self._shared.data_keys.popitem(last=False)
+        self._caches.data_keys[record] = data_key
+        if len(self._caches.data_keys) > _DATA_KEYS_MAX:
+            self._caches.data_keys.popitem(last=False)
 
-    def _own_ring(self, record: bytes) -> KeyRing:
+    def _require_ring(self, record: bytes) -> KeyRing:
         if self._ring is None:
             raise EncryptionKeyError(decode_encryption_record(record).key_id.hex())
         return self._ring
@@ -341,14 +341,14 @@ class ObjectOpener:
         """
         metadata = self._metadata
         chunk_size_bytes = self._data_key.chunk_size_bytes
-        left = list(reversed(content.extents))
+        remaining = list(reversed(content.extents))
         found: list[tuple[list[Extent], Stream]] = []
         streams = streams_of(metadata)
         for stream in streams:
             missing = stream_size_bytes(stream.size_bytes, chunk_size_bytes)
             extents: list[Extent] = []
-            while missing > 0 and left and not left[-1].offset:
-                extents.append(left.pop())
+            while missing > 0 and remaining and not remaining[-1].offset:
+                extents.append(remaining.pop())
                 missing -= extents[-1].size_bytes
                 if missing and extents[-1].size_bytes % chunk_size_bytes:
                     break
@@ -356,7 +356,7 @@ class ObjectOpener:
                 break
             found.append((extents, stream))
         size_bytes = sum(stream.size_bytes for stream in streams)
-        if left or len(found) != len(streams) or metadata.size_bytes != size_bytes:
+        if remaining or len(found) != len(streams) or metadata.size_bytes != size_bytes:
             raise CorruptionError(
                 "the extents of an object",
                 "the stored data layout does not match the object's encryption metadata",

@@ -11,9 +11,9 @@ from typing import TYPE_CHECKING
 from rucket.model.records import REPLICA
 from rucket.service.bucket_replication.status import COMPLETED, PENDING
 from rucket.service.geo.full_sync import FullSync
-from rucket.service.geo.stream_notes import FILLING_KEY, STREAM_PREFIX
+from rucket.service.geo.stream_notes import FULL_SYNC_KEY, STREAM_PREFIX
 from rucket.state.causality import newest_timestamp
-from rucket.state.rules.bucket_merging import joined_as
+from rucket.state.rules.bucket_merging import joined_region_name
 from rucket.state.rules.stream_rules import stream_note, stream_position
 
 if TYPE_CHECKING:
@@ -35,7 +35,7 @@ def arrival_status(
     ``COMPLETED``. A version written in another region has the status ``REPLICA``. The result is
     None without multi-region replication.
     """
-    if not settings.other_regions or not joined_as(snapshot):
+    if not settings.other_regions or not joined_region_name(snapshot):
         return None
     if metadata.home_region in settings.other_regions:
         return REPLICA.upper()
@@ -53,5 +53,7 @@ def has_passed(
     position = stream_position(snapshot, stream)
     if position is None or position.hlc < newest_timestamp(metadata):
         return False
-    filling = stream_note(snapshot, stream, FILLING_KEY)
-    return filling is None or FullSync.decode(filling).has_passed(bucket.name, key, metadata.hlc)
+    full_sync = stream_note(snapshot, stream, FULL_SYNC_KEY)
+    return full_sync is None or FullSync.decode(full_sync).has_passed(
+        bucket.name, key, metadata.hlc
+    )

@@ -31,37 +31,37 @@ class PlacementView(msgspec.Struct, frozen=True):
     reads: str
 
 
-def view_placement(gateway: ServiceContext, name: str) -> PlacementView:
+def view_placement(context: ServiceContext, name: str) -> PlacementView:
     """Returns a bucket's home region, consistency and read policy.
 
     Raises:
         NoSuchBucket: The bucket does not exist.
     """
-    bucket = gateway.index.read(lambda snapshot: existing_bucket(snapshot, name))
+    bucket = context.index.read(lambda snapshot: existing_bucket(snapshot, name))
     placement = placement_of(bucket)
-    home = home_of(gateway.settings, bucket)
+    home = home_of(context.settings, bucket)
     return PlacementView(name, home, placement.consistency, placement.reads)
 
 
-async def place_bucket(gateway: ServiceContext, name: str, change: PlacementChange) -> None:
+async def set_bucket_placement(context: ServiceContext, name: str, change: PlacementChange) -> None:
     """Changes a bucket's multi-region settings in all regions.
 
     Raises:
         NoSuchBucket: The bucket does not exist.
         InvalidArgument: The home region is unknown.
     """
-    regions = gateway.settings.region, *gateway.settings.other_regions
+    regions = context.settings.region, *context.settings.other_regions
     if change.home_region is not None and change.home_region not in regions:
         raise InvalidArgument(f"home_region must be one of {', '.join(regions)}.")
-    bucket = gateway.index.read(lambda snapshot: existing_bucket(snapshot, name))
-    wanted = {
+    bucket = context.index.read(lambda snapshot: existing_bucket(snapshot, name))
+    updates = {
         field: value
         for field in change.__struct_fields__
         if (value := getattr(change, field)) is not None
     }
-    changed = msgspec.structs.replace(placement_of(bucket), **wanted)
-    await put_configuration(gateway, bucket, PLACEMENT, encode_configuration(changed))
-    coordinator = coordinator_of(gateway)
+    changed = msgspec.structs.replace(placement_of(bucket), **updates)
+    await put_configuration(context, bucket, PLACEMENT, encode_configuration(changed))
+    coordinator = coordinator_of(context)
     if coordinator is not None:
         # A region that still follows the old settings would decide conditional writes by itself.
         await coordinator.keys.announce_bucket(name)

@@ -19,13 +19,13 @@ from rucket.service.s3.buckets import existing_bucket
 from rucket.service.s3.versions import commit_to_bucket
 from rucket.state.commands import ForgetHistory, ForgottenRow, PutObject
 from rucket.state.object_versions import find_version
-from rucket.state.registers import Kind, registers_of
+from rucket.state.registers import RegisterKind, registers_of
 from rucket.state.tombstones import conflicts_of, decode_history_key, find_conflict, history_key
 
 if TYPE_CHECKING:
     from rucket.service.gateway import ServiceContext
 
-SHOWN_MAX: Final = 1000
+CONFLICTS_PER_PAGE: Final = 1000
 _ID_SIZE_BYTES: Final = 8 + ID_SIZE_BYTES
 
 
@@ -80,7 +80,7 @@ class Conflicts(msgspec.Struct, frozen=True):
     users: tuple[RenamedUser, ...] = ()
 
 
-def list_conflicts(gateway: ServiceContext, bucket: str, after: str) -> Conflicts:
+def list_conflicts(context: ServiceContext, bucket: str, after: str) -> Conflicts:
     """Returns a page of conflicts for a bucket, or for all buckets."""
     try:
         position = bytes.fromhex(after)
@@ -88,10 +88,10 @@ def list_conflicts(gateway: ServiceContext, bucket: str, after: str) -> Conflict
         raise InvalidArgument(
             "The parameter `after` must be the marker that a previous page returned."
         ) from error
-    with gateway.index.snapshot() as snapshot:
-        found = conflicts_of(snapshot, position, SHOWN_MAX, bucket)
-        clashes = registers_of(snapshot, Kind.CLASH)
-        user_clashes = registers_of(snapshot, Kind.USER_CLASH)
+    with context.index.snapshot() as snapshot:
+        found = conflicts_of(snapshot, position, CONFLICTS_PER_PAGE, bucket)
+        clashes = registers_of(snapshot, RegisterKind.CLASH)
+        user_clashes = registers_of(snapshot, RegisterKind.USER_CLASH)
     views = []
     for row_key, conflict in found:
         bucket_name, key, version = decode_history_key(row_key)
@@ -109,13 +109,13 @@ def list_conflicts(gateway: ServiceContext, bucket: str, after: str) -> Conflict
             )
         )
     renamed = tuple(RenamedBucket(name, register.detail) for name, register in clashes)
-    next_after = found[-1][0].hex() if len(found) == SHOWN_MAX else ""
+    next_after = found[-1][0].hex() if len(found) == CONFLICTS_PER_PAGE else ""
     users = tuple(RenamedUser(name, register.detail) for name, register in user_clashes)
     return Conflicts(tuple(views), renamed, next_after, users)
 
 
 async def restore_conflict(
-    gateway: ServiceContext, bucket_name: str, key: str, conflict_id: str
+    context: ServiceContext, bucket_name: str, key: str, conflict_id: str
 ) -> None:
     """Restores a losing version by copying it to a new current version.
 
@@ -129,7 +129,7 @@ async def restore_conflict(
     if len(packed) != _ID_SIZE_BYTES:
         raise InvalidArgument("The conflict ID is not valid. Use an ID from the list of conflicts.")
     name = VersionName(int.from_bytes(packed[:8]), packed[8:])
-    with gateway.index.snapshot() as snapshot:
+    with context.index.snapshot() as snapshot:
         bucket = existing_bucket(snapshot, bucket_name)
         conflict = find_conflict(snapshot, bucket_name, key, name)
         found = None
@@ -141,17 +141,17 @@ async def restore_conflict(
         raise NoSuchVersion(Key=key)
     metadata, content = found
     command = PutObject(
-        new_commit_id(gateway),
+        new_commit_id(context),
         bucket.bucket_id,
         key,
-        msgspec.structs.replace(metadata, home_region=gateway.settings.region, history=None),
+        msgspec.structs.replace(metadata, home_region=context.settings.region, history=None),
         content,
         shares_blobs=bool(content.extents),
         bucket_name=bucket.name,
         is_copy=True,
         versioning=bucket.versioning,
     )
-    committed(await commit_to_bucket(gateway, command))
+    committed(await commit_to_bucket(context, command))
     forgotten = ForgottenRow(history_key(bucket_name, key, name), conflict.noted_hlc)
-    commit_id = new_commit_id(gateway)
-    committed(await gateway.commits.commit(ForgetHistory(commit_id, conflicts=(forgotten,))))
+    commit_id = new_commit_id(context)
+    committed(await context.commits.commit(ForgetHistory(commit_id, conflicts=(forgotten,))))

@@ -1,6 +1,6 @@
 """Handles the commits of a gateway process that must consult other regions first.
 
-- In the home region, a conditional write to a Global bucket goes to `HomeDecisions`.
+- In the home region, a conditional write to a Global bucket goes to `HomeRegionWrites`.
 - In any other region, the write is sent to the home region, and the result is pulled back.
 - A delete of a missing object first fetches the object if a client could know about it.
 
@@ -21,7 +21,7 @@ from rucket.model.commit_ids import is_unreplicated_id
 from rucket.model.errors import (
     CommitUnknownError,
     OperatingError,
-    RegionRefusesError,
+    RegionRejectedError,
     RegionUnreachableError,
     ServiceUnavailable,
 )
@@ -30,7 +30,7 @@ from rucket.model.records import Content, VersionName
 from rucket.model.region_messages import SentVersion
 from rucket.ports.commits import Commits
 from rucket.service.commits import new_commit_id
-from rucket.service.geo.home_decisions import HomeDecisions, KeyCommand, refs_of
+from rucket.service.geo.home_decisions import HomeRegionWrites, KeyCommand, refs_of
 from rucket.service.geo.key_sync import KeySync
 from rucket.service.geo.outgoing import SMALL_SIZE_BYTES_MAX, size_of
 from rucket.service.geo.placement import home_of, placement_of
@@ -74,30 +74,30 @@ class RegionCoordinator(Commits):
     """The `Commits` port of a gateway process in a multi-region deployment.
 
     Args:
-        gateway: A gateway whose commits replicate changes to ``Global`` buckets to a majority.
+        context: A gateway whose commits replicate changes to ``Global`` buckets to a majority.
     """
 
     def __init__(
-        self, gateway: ServiceContext, outgoing: OutgoingChanges, peers: Sequence[Peer]
+        self, context: ServiceContext, outgoing: OutgoingChanges, peers: Sequence[Peer]
     ) -> None:
-        self._gateway = gateway
+        self._context = context
         self._outgoing = outgoing
-        self.keys = KeySync(gateway, outgoing, peers)
-        self.decisions = HomeDecisions(gateway, self.keys)
+        self.keys = KeySync(context, outgoing, peers)
+        self.decisions = HomeRegionWrites(context, self.keys)
 
     @override
     async def commit(self, command: Record) -> Record:
-        gateway = self._gateway
+        context = self._context
         if not isinstance(command, KeyCommand):
-            return await gateway.commits.commit(command)
+            return await context.commits.commit(command)
         is_conditional = _is_conditional(command)
         if not is_conditional and not isinstance(command, DeleteObject):
-            return await gateway.commits.commit(command)
-        bucket = gateway.index.read(lambda snapshot: find_bucket(snapshot, command.bucket_name))
+            return await context.commits.commit(command)
+        bucket = context.index.read(lambda snapshot: find_bucket(snapshot, command.bucket_name))
         if bucket is None or bucket.bucket_id != command.bucket_id:
-            return await gateway.commits.commit(command)
+            return await context.commits.commit(command)
         if is_conditional and placement_of(bucket).consistency == "Global":
-            home = self.keys.peers.get(home_of(gateway.settings, bucket))
+            home = self.keys.peers.get(home_of(context.settings, bucket))
             if home is None:
                 return await self.decisions.commit(command)
             return await self._delegate(home, bucket, command)
@@ -106,15 +106,15 @@ class RegionCoordinator(Commits):
             bucket, refs_of(command)[0]
         ):
             return _STILL_REPLICATING
-        return await gateway.commits.commit(command)
+        return await context.commits.commit(command)
 
     @override
     async def sync(self) -> None:
-        await self._gateway.commits.sync()
+        await self._context.commits.sync()
 
     @override
     async def ready(self) -> bool:
-        return await self._gateway.commits.ready()
+        return await self._context.commits.ready()
 
     async def _delegate(self, home: Peer, bucket: BucketInfo, command: KeyCommand) -> Record:
         """Commit a command in the home region, and return once its effect is visible here."""
@@ -124,12 +124,12 @@ class RegionCoordinator(Commits):
             return _unreachable(home)
         if reply is None:
             # The home region runs an earlier release, in which each region decides alone.
-            return await self._gateway.commits.commit(command)
+            return await self._context.commits.commit(command)
         try:
             write = await self._prepare(home, bucket, command)
         except FileNotFoundError:
             return Conflicted()  # The source of a copy, or a part, was replaced in the meantime.
-        except (RegionRefusesError, RegionUnreachableError):
+        except (RegionRejectedError, RegionUnreachableError):
             return _unreachable(home)
         write = msgspec.structs.replace(write, origin=EVENT_ORIGIN.get())
         # From here on the write may have happened, so no error may claim otherwise.
@@ -162,7 +162,7 @@ class RegionCoordinator(Commits):
         metadata = msgspec.structs.replace(command.metadata, version_id=command.commit_id)
         sent = outgoing.with_key(SentVersion(0, command.key, metadata))
         if isinstance(command, PutObject) and size_of(content) <= SMALL_SIZE_BYTES_MAX:
-            data = await self._gateway.tasks.run_blocking(outgoing.read, content)
+            data = await self._context.tasks.run_blocking(outgoing.read, content)
             sent = msgspec.structs.replace(sent, data=data)
         else:
             upload_id = await send_pieces(home.messages, outgoing, home.region, metadata, content)
@@ -178,24 +178,24 @@ class RegionCoordinator(Commits):
         """Fetch a committed write from the home region, and release the data staged for it
         locally.
         """
-        gateway, refs = self._gateway, refs_of(command)
+        context, refs = self._context, refs_of(command)
         if isinstance(command, PutObject | CompleteMultipartUpload):
             name = VersionName(outcome.hlc, outcome.version_id)
-            with gateway.index.snapshot() as snapshot:
+            with context.index.snapshot() as snapshot:
                 has_arrived = find_version(snapshot, bucket.bucket_id, command.key, name)
             refs = [] if has_arrived else [*refs, ObjectRef(command.key, name)]
         if refs:
             await self.keys.pull(home, bucket.name, refs, waits_for_large=True)
         if isinstance(command, CompleteMultipartUpload):
-            place = bucket.bucket_id, command.key, command.upload_id
-            await gateway.commits.commit(AbortMultipartUpload(new_commit_id(gateway), *place))
+            upload_ref = bucket.bucket_id, command.key, command.upload_id
+            await context.commits.commit(AbortMultipartUpload(new_commit_id(context), *upload_ref))
         elif isinstance(command, PutObject) and not command.shares_blobs:
-            await discard(gateway, command.content)  # No command of this region references them.
+            await discard(context, command.content)  # No command of this region references them.
 
 
-def coordinator_of(gateway: ServiceContext) -> RegionCoordinator | None:
+def coordinator_of(context: ServiceContext) -> RegionCoordinator | None:
     """Return the coordinator of a gateway, or None if the gateway consults no other region."""
-    return gateway.commits if isinstance(gateway.commits, RegionCoordinator) else None
+    return context.commits if isinstance(context.commits, RegionCoordinator) else None
 
 
 def _is_conditional(command: KeyCommand) -> bool:

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from rucket.model.errors import RegionRefusesError
+from rucket.model.errors import RegionRejectedError
 from rucket.model.region_messages import Result
 from rucket.service.geo.sending import send_in_pieces
 
@@ -24,7 +24,9 @@ _CLOCK_WAITS_MAX: Final = int(TIMEOUT_S / RETRY_PAUSE_S)
 _TRANSFERS_MAX: Final = 3
 
 
-async def deliver(peer: Peer, outgoing: OutgoingChanges, told: OutgoingBatch) -> frozenset[Result]:
+async def deliver(
+    peer: Peer, outgoing: OutgoingChanges, outgoing_batch: OutgoingBatch
+) -> frozenset[Result]:
     """Send a batch, and the data of any large objects in it. Return the set of results.
 
     Raises:
@@ -32,20 +34,24 @@ async def deliver(peer: Peer, outgoing: OutgoingChanges, told: OutgoingBatch) ->
     """
     wait_count = transfer_count = 0
     while True:
-        response = await peer.call(peer.messages, TIMEOUT_S, peer.region.report, told.batch)
+        response = await peer.call(
+            peer.messages, TIMEOUT_S, peer.region.send_changes, outgoing_batch.batch
+        )
         results = list(response.results)
         if Result.AHEAD in results and wait_count < _CLOCK_WAITS_MAX:
             wait_count += 1
             await peer.messages.sleep(RETRY_PAUSE_S)
             continue
         try:
-            for place, result in enumerate(results):
+            for index, result in enumerate(results):
                 if result is Result.WANTED:
-                    await send_in_pieces(peer.messages, outgoing, peer.region, told.alone(place))
-                    results[place] = Result.TAKEN
+                    await send_in_pieces(
+                        peer.messages, outgoing, peer.region, outgoing_batch.extract_version(index)
+                    )
+                    results[index] = Result.TAKEN
         except FileNotFoundError:
             pass  # The version was deleted here in the meantime, so its result stays WANTED.
-        except RegionRefusesError:
+        except RegionRejectedError:
             # The stream shares the transfer and may have finished it first.
             transfer_count += 1
             if transfer_count < _TRANSFERS_MAX:

@@ -26,7 +26,7 @@ from rucket.state.changes import (
 )
 from rucket.state.entities import key_of_entity_row
 from rucket.state.object_versions import name_of
-from rucket.state.registers import Kind, registers_of
+from rucket.state.registers import RegisterKind, registers_of
 from rucket.state.rows import (
     BUCKET,
     OBJECT,
@@ -65,7 +65,7 @@ class _Stage(enum.IntEnum):
     ONLY_ENTITIES = 10
 
 
-_FOLLOWING: Final = {
+_NEXT_STAGE: Final = {
     _Stage.USERS: _Stage.REMOVED_USERS,
     _Stage.REMOVED_USERS: _Stage.ACCESS_KEYS,
     _Stage.ACCESS_KEYS: _Stage.REMOVED_ACCESS_KEYS,
@@ -100,7 +100,7 @@ class FullSync(Record, frozen=True):
     told_from_hlc: int = 0
 
     @classmethod
-    def of_entities(cls, since_hlc: int) -> FullSync:
+    def entities_only(cls, since_hlc: int) -> FullSync:
         """Returns a sync of entities only, for a region that has all other data."""
         return cls(_Stage.ONLY_ENTITIES, since_hlc=since_hlc)
 
@@ -125,13 +125,13 @@ class FullSync(Record, frozen=True):
         with index.snapshot() as snapshot:
             match self.stage:
                 case _Stage.VERSIONS:
-                    changes, following = self._in_buckets(snapshot)
+                    changes, following = self._scan_versions(snapshot)
                 case _Stage.CONFLICTS | _Stage.TOMBSTONES:
-                    changes, following = self._of_history(snapshot)
+                    changes, following = self._scan_history(snapshot)
                 case _Stage.ENTITIES | _Stage.ONLY_ENTITIES:
-                    changes, following = self._of_entities(snapshot)
+                    changes, following = self._scan_entities(snapshot)
                 case _:
-                    changes, following = self._of_names(snapshot)
+                    changes, following = self._scan_names(snapshot)
         if following is not None:
             following = msgspec.structs.replace(
                 following, since_hlc=self.since_hlc, told_from_hlc=self.told_from_hlc
@@ -146,7 +146,7 @@ class FullSync(Record, frozen=True):
             return (bucket, key) <= (self.bucket, self.after.decode())
         return self.stage in (_Stage.CONFLICTS, _Stage.ONLY_ENTITIES)
 
-    def _then(self, last: bytes | None) -> FullSync | None:
+    def _advance(self, last: bytes | None) -> FullSync | None:
         """Returns the position after the given row key, or the start of the next stage for None."""
         if last is not None:
             return msgspec.structs.replace(self, after=last)
@@ -156,20 +156,22 @@ class FullSync(Record, frozen=True):
             return FullSync(_Stage.BUCKETS, knows_removals=True)
         if self.stage is _Stage.CONFLICTS:
             return None if self.knows_removals else FullSync(_Stage.TOMBSTONES)
-        return FullSync(_FOLLOWING[self.stage], knows_removals=self.knows_removals)
+        return FullSync(_NEXT_STAGE[self.stage], knows_removals=self.knows_removals)
 
-    def _of_names(self, snapshot: Snapshot) -> tuple[list[Change], FullSync | None]:
-        makes: dict[_Stage, tuple[type[UserChange | AccessKeyChange | BucketChange], Table | Kind]]
-        makes = {
+    def _scan_names(self, snapshot: Snapshot) -> tuple[list[Change], FullSync | None]:
+        sources_by_stage: dict[
+            _Stage, tuple[type[UserChange | AccessKeyChange | BucketChange], Table | RegisterKind]
+        ]
+        sources_by_stage = {
             _Stage.USERS: (UserChange, Table.USERS),
-            _Stage.REMOVED_USERS: (UserChange, Kind.USER),
+            _Stage.REMOVED_USERS: (UserChange, RegisterKind.USER),
             _Stage.ACCESS_KEYS: (AccessKeyChange, Table.ACCESS_KEYS),
-            _Stage.REMOVED_ACCESS_KEYS: (AccessKeyChange, Kind.ACCESS_KEY),
+            _Stage.REMOVED_ACCESS_KEYS: (AccessKeyChange, RegisterKind.ACCESS_KEY),
             _Stage.BUCKETS: (BucketChange, Table.BUCKETS),
-            _Stage.REMOVED_BUCKETS: (BucketChange, Kind.BUCKET),
+            _Stage.REMOVED_BUCKETS: (BucketChange, RegisterKind.BUCKET),
         }
-        make, source = makes[self.stage]
-        if isinstance(source, Kind):
+        change_type, source = sources_by_stage[self.stage]
+        if isinstance(source, RegisterKind):
             registers = registers_of(snapshot, source, self.after.decode())
             names = [name for name, register in registers if register.is_removed]
             last = registers[-1][0].encode() if registers else None
@@ -177,41 +179,41 @@ class FullSync(Record, frozen=True):
             is_last = last is None and self.stage is _Stage.REMOVED_ACCESS_KEYS
             if is_last and snapshot.scan(Table.ENTITIES, b"", None, 1):
                 return [], msgspec.structs.replace(self, stage=_Stage.ENTITIES, after=b"")
-            return [make(name) for name in names], self._then(last)
+            return [change_type(name) for name in names], self._advance(last)
         start = self.after + b"\0" if self.after else b""
         rows = snapshot.scan(source, start, None, _ROWS_PER_STEP)
         last = rows[-1][0] if len(rows) == _ROWS_PER_STEP else None
-        return [make(key.decode()) for key, _ in rows], self._then(last)
+        return [change_type(key.decode()) for key, _ in rows], self._advance(last)
 
-    def _of_entities(self, snapshot: Snapshot) -> tuple[list[Change], FullSync | None]:
+    def _scan_entities(self, snapshot: Snapshot) -> tuple[list[Change], FullSync | None]:
         start = self.after + b"\0" if self.after else b""
         rows = snapshot.scan(Table.ENTITIES, start, None, _ROWS_PER_STEP)
         last = rows[-1][0] if len(rows) == _ROWS_PER_STEP else None
-        return [EntityChange(key_of_entity_row(key)) for key, _ in rows], self._then(last)
+        return [EntityChange(key_of_entity_row(key)) for key, _ in rows], self._advance(last)
 
-    def _in_buckets(self, snapshot: Snapshot) -> tuple[list[Change], FullSync | None]:
+    def _scan_versions(self, snapshot: Snapshot) -> tuple[list[Change], FullSync | None]:
         bucket = find_bucket(snapshot, self.bucket) if self.bucket else None
         if bucket is None:
             start = self.bucket.encode() + b"\0" if self.bucket else b""
             rows = snapshot.scan(Table.BUCKETS, start, None, 1)
             if not rows:
-                return [], self._then(None)
+                return [], self._advance(None)
             bucket = BUCKET.decode(rows[0][1])
         after = self.after.decode() if bucket.name == self.bucket else ""
-        names, last = _versions_behind(snapshot, bucket.bucket_id, after)
+        names, last = _versions_after(snapshot, bucket.bucket_id, after)
         changes: list[Change] = [
             VersionChange(bucket.bucket_id, bucket.name, *name) for name in names
         ]
         if last:
-            place = bucket.name, last.encode()
-            return changes, FullSync(self.stage, *place, self.knows_removals)
+            cursor = bucket.name, last.encode()
+            return changes, FullSync(self.stage, *cursor, self.knows_removals)
         following = snapshot.scan(Table.BUCKETS, bucket.name.encode() + b"\0", None, 1)
         if not following:
-            return changes, self._then(None)
+            return changes, self._advance(None)
         name = BUCKET.decode(following[0][1]).name
         return changes, FullSync(self.stage, name, knows_removals=self.knows_removals)
 
-    def _of_history(self, snapshot: Snapshot) -> tuple[list[Change], FullSync | None]:
+    def _scan_history(self, snapshot: Snapshot) -> tuple[list[Change], FullSync | None]:
         changes: list[Change] = []
         if self.stage is _Stage.CONFLICTS:
             conflicts = conflicts_of(snapshot, self.after, _ROWS_PER_STEP)
@@ -221,17 +223,17 @@ class FullSync(Record, frozen=True):
                 if conflict.is_hidden and bucket is not None:
                     changes.append(VersionChange(bucket.bucket_id, bucket_name, key, version))
             last = conflicts[-1][0] if len(conflicts) == _ROWS_PER_STEP else None
-            return changes, self._then(last)
+            return changes, self._advance(last)
         start = self.after + b"\0" if self.after else b""
         rows = snapshot.scan(Table.TOMBSTONES, start, None, _ROWS_PER_STEP)
         for row_key, _ in rows:
             bucket_name, key, version = decode_history_key(row_key)
             changes.append(RemovalChange(0, bucket_name, key, version))
         last = rows[-1][0] if len(rows) == _ROWS_PER_STEP else None
-        return changes, self._then(last)
+        return changes, self._advance(last)
 
 
-def _versions_behind(
+def _versions_after(
     snapshot: Snapshot, bucket_id: int, after: str
 ) -> tuple[list[tuple[str, VersionName]], str]:
     """Returns all versions of the next batch of object keys, and the last key in that batch.
@@ -246,13 +248,13 @@ def _versions_behind(
     current = [(key_of_object_row(key), name_of(OBJECT.decode(value))) for key, value in rows]
     start = (prefix_end(versions_prefix(bucket_id, after)) or b"") if after else prefix
     rows = snapshot.scan(Table.OBJECT_VERSIONS, start, stop, _ROWS_PER_STEP)
-    others = [name_of_version_row(key) for key, _ in rows]
-    ends = [names[-1][0] for names in (current, others) if len(names) == _ROWS_PER_STEP]
+    noncurrent = [name_of_version_row(key) for key, _ in rows]
+    ends = [names[-1][0] for names in (current, noncurrent) if len(names) == _ROWS_PER_STEP]
     if not ends:
-        return current + others, ""
+        return current + noncurrent, ""
     last = min(ends)
-    if others and others[-1][0] == last:
+    if noncurrent and noncurrent[-1][0] == last:
         start, stop = rows[-1][0] + b"\0", prefix_end(versions_prefix(bucket_id, last))
         rest = snapshot.scan(Table.OBJECT_VERSIONS, start, stop, sys.maxsize)
-        others += [name_of_version_row(key) for key, _ in rest]
-    return [name for name in current + others if name[0] <= last], last
+        noncurrent += [name_of_version_row(key) for key, _ in rest]
+    return [name for name in current + noncurrent if name[0] <= last], last

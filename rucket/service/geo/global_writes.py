@@ -29,7 +29,7 @@ if TYPE_CHECKING:
     from rucket.service.geo.outgoing import OutgoingBatch, OutgoingChanges
 
 WAIT_S_MAX: Final = 20.0
-_CHANGES_FOR_HOME: Final = frozenset({Result.TAKEN})
+_ACCEPTED_BY_HOME: Final = frozenset({Result.TAKEN})
 
 
 class GlobalWrites:
@@ -44,17 +44,17 @@ class GlobalWrites:
         self,
         index: IndexReader,
         outgoing: OutgoingChanges,
-        others: Sequence[Peer],
+        peers: Sequence[Peer],
         tasks: Tasks,
         settings: ServiceSettings,
     ) -> None:
         self._index = index
         self._outgoing = outgoing
-        self._others = others
+        self._peers = peers
         self._tasks = tasks
         self._settings = settings
 
-    async def spread(self, command: Record, hlc: int) -> None:
+    async def replicate(self, command: Record, hlc: int) -> None:
         """Waits until enough regions have the changes of a command.
 
         Raises:
@@ -69,34 +69,34 @@ class GlobalWrites:
             return
         home_region = home_of(self._settings, bucket)
         is_global = placement_of(bucket).consistency == "Global"
-        homes = [other for other in self._others if other.name == home_region]
-        is_for_home = bool(homes) and _locks(command)
+        homes = [other for other in self._peers if other.name == home_region]
+        is_for_home = bool(homes) and _changes_object_lock(command)
         changes = changes_of(command, hlc) if is_global or is_for_home else ()
         if not changes:
             return
-        response = await self._tasks.run_blocking(
-            partial(self._outgoing.report, changes, with_data=True)
+        batch = await self._tasks.run_blocking(
+            partial(self._outgoing.build_batch, changes, with_data=True)
         )
-        if is_for_home and not await self._reaches(homes, 1, response, _CHANGES_FOR_HOME):
+        if is_for_home and not await self._deliver_to_quorum(homes, 1, batch, _ACCEPTED_BY_HOME):
             raise CommitUnknownError(
                 f"the home region {home_region} has not confirmed this Object Lock change"
             )
-        majority = majority_of(self._others)
-        if is_global and not await self._reaches(self._others, majority, response, MERGED):
+        majority = majority_of(self._peers)
+        if is_global and not await self._deliver_to_quorum(self._peers, majority, batch, MERGED):
             raise CommitUnknownError("too few regions are reachable to form a majority")
 
-    async def _reaches(
-        self, peers: Sequence[Peer], needed: int, told: OutgoingBatch, results: frozenset[Result]
+    async def _deliver_to_quorum(
+        self, peers: Sequence[Peer], needed: int, batch: OutgoingBatch, results: frozenset[Result]
     ) -> bool:
         """Return whether enough regions confirmed the changes in time."""
 
         async def send(peer: Peer) -> bool:
-            return await deliver(peer, self._outgoing, told) <= results
+            return await deliver(peer, self._outgoing, batch) <= results
 
         return await reach_quorum(self._tasks, peers, needed, send, WAIT_S_MAX)
 
 
-def _locks(command: Record) -> bool:
+def _changes_object_lock(command: Record) -> bool:
     """Returns whether a command changes the lock of a version that other regions may already
     have.
     """

@@ -22,7 +22,7 @@ from typing import TYPE_CHECKING, Final
 
 import msgspec
 
-from rucket.model.errors import CommitUnknownError, RegionRefusesError, ServiceUnavailable
+from rucket.model.errors import CommitUnknownError, RegionRejectedError, ServiceUnavailable
 from rucket.model.key_messages import ObjectRef, WriteDecision
 from rucket.model.records import Content, MultipartUpload
 from rucket.model.region_messages import MalformedMessageError
@@ -31,7 +31,7 @@ from rucket.service.geo.delivery import MERGED
 from rucket.service.geo.incoming import IncomingChanges, upload_name
 from rucket.service.geo.key_sync import PULL_TIMEOUT_S
 from rucket.service.geo.peers import majority_of, reach_quorum
-from rucket.service.geo.placement import is_at_home
+from rucket.service.geo.placement import is_home_region
 from rucket.service.notifications.origins import caused_by
 from rucket.service.s3.ingest import committing, discard
 from rucket.state.changes import changes_of
@@ -85,19 +85,19 @@ def refs_of(command: KeyCommand) -> list[ObjectRef]:
     return [ObjectRef(command.key, command.version if isinstance(command, DeleteObject) else None)]
 
 
-class HomeDecisions:
+class HomeRegionWrites:
     """Commits conditional writes to the ``Global`` buckets whose home is this region.
 
     Args:
-        gateway: A gateway whose commits replicate changes to a majority, without special handling
+        context: A gateway whose commits replicate changes to a majority, without special handling
             of conditions.
     """
 
-    def __init__(self, gateway: ServiceContext, keys: KeySync) -> None:
-        self._gateway = gateway
+    def __init__(self, context: ServiceContext, keys: KeySync) -> None:
+        self._context = context
         self._keys = keys
         self._peers = list(keys.peers.values())
-        self._incoming = IncomingChanges(gateway)
+        self._incoming = IncomingChanges(context)
 
     async def commit(self, command: KeyCommand) -> Record:
         """Commit a conditional write from a client of this region.
@@ -117,12 +117,12 @@ class HomeDecisions:
         return await caused_by(write.origin, self._respond(write))
 
     async def _respond(self, write: ConditionalWrite) -> WriteDecision:
-        command, gateway = _decode(write), self._gateway
-        if gateway.cluster is not None:
-            await gateway.cluster.read_barrier()
-        bucket = gateway.index.read(lambda snapshot: find_bucket(snapshot, command.bucket_name))
+        command, context = _decode(write), self._context
+        if context.cluster is not None:
+            await context.cluster.read_barrier()
+        bucket = context.index.read(lambda snapshot: find_bucket(snapshot, command.bucket_name))
         if bucket is None or bucket.owner_id != write.owner_id:
-            raise RegionRefusesError(f"bucket {command.bucket_name} has not been replicated yet")
+            raise RegionRejectedError(f"bucket {command.bucket_name} has not been replicated yet")
         command = msgspec.structs.replace(command, bucket_id=bucket.bucket_id)
         outcome: Record
         if isinstance(command, PutObject | CompleteMultipartUpload):
@@ -140,7 +140,7 @@ class HomeDecisions:
     ) -> Record:
         stored = await self._incoming.store(sent)
         if stored is None:
-            raise RegionRefusesError(
+            raise RegionRejectedError(
                 "the object's data transfer expired before the write was committed"
             )
         metadata, content = stored
@@ -152,10 +152,10 @@ class HomeDecisions:
         else:
             command = msgspec.structs.replace(command, shares_blobs=bool(sent.upload_id))
             new_blobs = Content() if sent.upload_id else content
-            with committing(self._gateway, command, new_blobs) as stamped:
+            with committing(self._context, command, new_blobs) as stamped:
                 outcome = await self.commit(stamped)
                 if not isinstance(outcome, Committed):
-                    await discard(self._gateway, new_blobs)
+                    await discard(self._context, new_blobs)
         if sent.upload_id:
             # A committed version holds references of its own to the blobs of the transfer.
             await self._abort(TRANSFERS_ID, upload_name(sent.metadata), sent.upload_id)
@@ -167,53 +167,55 @@ class HomeDecisions:
 
         The empty upload has the ID of the original, so a repeated request gets the same response.
         """
-        gateway, place = self._gateway, (command.bucket_id, command.key)
-        with gateway.index.snapshot() as snapshot:
+        context, object_ref = self._context, (command.bucket_id, command.key)
+        with context.index.snapshot() as snapshot:
             is_repeated = find_completed_upload(snapshot, command.upload_id) is not None
-            refusal = write_refusal(command.condition, find_object(snapshot, *place), command.key)
+            refusal = write_refusal(
+                command.condition, find_object(snapshot, *object_ref), command.key
+            )
         if is_repeated:
             return await self._commit_and_confirm(command)
         if refusal is not None:
             return refusal
         # An upload ID is also a commit ID, so it cannot be created again after a rejected attempt.
-        for upload_id in (command.upload_id, new_commit_id(gateway)):
+        for upload_id in (command.upload_id, new_commit_id(context)):
             upload = MultipartUpload(upload_id, 0, command.metadata.owner_id, command.metadata)
-            await gateway.commits.commit(CreateMultipartUpload(upload_id, *place, upload))
-            with gateway.index.snapshot() as snapshot:
-                if find_upload(snapshot, *place, upload_id) is not None:
+            await context.commits.commit(CreateMultipartUpload(upload_id, *object_ref, upload))
+            with context.index.snapshot() as snapshot:
+                if find_upload(snapshot, *object_ref, upload_id) is not None:
                     break
                 if find_completed_upload(snapshot, upload_id) is not None:
                     break
         command = msgspec.structs.replace(command, upload_id=upload_id)
         outcome = await self._commit_and_confirm(command)
         if not isinstance(outcome, Committed):
-            await self._abort(*place, upload_id)
+            await self._abort(*object_ref, upload_id)
         return outcome
 
     async def _abort(self, bucket_id: int, key: str, upload_id: bytes) -> None:
-        command = AbortMultipartUpload(new_commit_id(self._gateway), bucket_id, key, upload_id)
-        await self._gateway.commits.commit(command)
+        command = AbortMultipartUpload(new_commit_id(self._context), bucket_id, key, upload_id)
+        await self._context.commits.commit(command)
 
     async def _read_majority(self, command: KeyCommand) -> Rejected | None:
         """Fetch the command's keys from a majority of the regions, or return a rejection on
         failure.
         """
-        gateway = self._gateway
+        context = self._context
 
         async def pull(peer: Peer) -> bool:
             reply = await self._keys.pull(peer, command.bucket_name, refs_of(command))
-            return reply is None or reply.home_region == gateway.settings.region
+            return reply is None or reply.home_region == context.settings.region
 
         needed = majority_of(self._peers)
-        is_read = await reach_quorum(gateway.tasks, self._peers, needed, pull, PULL_TIMEOUT_S)
-        bucket = gateway.index.read(lambda snapshot: find_bucket(snapshot, command.bucket_name))
-        if bucket is not None and not is_at_home(gateway.settings, bucket):
+        is_read = await reach_quorum(context.tasks, self._peers, needed, pull, PULL_TIMEOUT_S)
+        bucket = context.index.read(lambda snapshot: find_bucket(snapshot, command.bucket_name))
+        if bucket is not None and not is_home_region(context.settings, bucket):
             return _NOT_HOME
         return None if is_read else _NO_MAJORITY
 
     async def _commit_and_confirm(self, command: KeyCommand) -> Record:
-        gateway = self._gateway
-        outcome = await gateway.commits.commit(command)
+        context = self._context
+        outcome = await context.commits.commit(command)
         if not isinstance(outcome, Committed):
             return outcome
         if isinstance(command, CompleteMultipartUpload):
@@ -225,10 +227,10 @@ class HomeDecisions:
             reply = await self._keys.confirm(peer, command.bucket_name, changes)
             if reply is None:
                 return True
-            return reply.home_region == gateway.settings.region and MERGED.issuperset(reply.results)
+            return reply.home_region == context.settings.region and MERGED.issuperset(reply.results)
 
         needed = majority_of(self._peers)
-        if not await reach_quorum(gateway.tasks, self._peers, needed, confirm, PULL_TIMEOUT_S):
+        if not await reach_quorum(context.tasks, self._peers, needed, confirm, PULL_TIMEOUT_S):
             raise CommitUnknownError(
                 "a conditional write was not confirmed by a majority of the regions"
             )

@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, Final
 import msgspec
 
 from rucket.model.encryption import SSE_S3, decode_encryption_record
-from rucket.model.errors import RegionRefusesError
+from rucket.model.errors import RegionRejectedError
 from rucket.model.hlc import REMOTE_SKEW_MS_MAX, physical_ms_of
 from rucket.model.records import AccessKey, Content, Extent, ObjectMetadata, Stream
 from rucket.model.region_messages import (
@@ -33,7 +33,7 @@ from rucket.model.region_messages import (
 from rucket.ports.index import Table
 from rucket.service.commits import new_commit_id
 from rucket.service.encryption.key_ring import DataKey
-from rucket.service.identity.key_wrapping import imported
+from rucket.service.identity.key_wrapping import import_entity
 from rucket.service.identity.sealed_secrets import sealer_of
 from rucket.service.s3.ingest import committing, discard, store_small_blob
 from rucket.state.causality import newest_timestamp
@@ -65,9 +65,9 @@ from rucket.state.rows import (
     ordered,
     prefix_end,
 )
-from rucket.state.rules.bucket_merging import is_news
-from rucket.state.rules.stream_rules import OF_OTHER_LOGS
-from rucket.state.rules.version_merging import Need, need_of
+from rucket.state.rules.bucket_merging import is_merge_needed
+from rucket.state.rules.stream_rules import REMOTE_LOG_PREFIX
+from rucket.state.rules.version_merging import MergeNeed, merge_need_of
 
 if TYPE_CHECKING:
     from rucket.model.records import BucketState, MultipartUpload, Record
@@ -75,7 +75,7 @@ if TYPE_CHECKING:
     from rucket.ports.index import Snapshot
     from rucket.service.gateway import ServiceContext
 
-RECEIVED_PREFIX: Final = OF_OTHER_LOGS
+RECEIVED_PREFIX: Final = REMOTE_LOG_PREFIX
 """The prefix of the stream names that record the progress of other regions."""
 
 _ATTEMPTS_MAX: Final = 20
@@ -92,61 +92,63 @@ _NEEDS_KEY: Final = (
 class IncomingChanges:
     """Applies incoming batches in a region that has joined multi-region replication."""
 
-    def __init__(self, gateway: ServiceContext) -> None:
-        self._gateway = gateway
+    def __init__(self, context: ServiceContext) -> None:
+        self._context = context
 
-    async def observe(self, batch: Batch) -> BatchResponse:
+    async def apply(self, batch: Batch) -> BatchResponse:
         """Durably applies all changes of a batch, except those that are ahead of the local clock.
 
         Raises:
-            RegionRefusesError: The batch cannot be accepted. The message explains the remedy.
+            RegionRejectedError: The batch cannot be accepted. The message explains the remedy.
             OperatingError: A local failure occurred, such as a full disk.
         """
         if batch.told is not None:
             name = RECEIVED_PREFIX + batch.region
-            await self._gateway.commits.commit(NoteStream(self._new_id(), name, batch.told))
-        now_ms = self._gateway.clock.wall_ms()
+            await self._context.commits.commit(NoteStream(self._new_id(), name, batch.told))
+        now_ms = self._context.clock.wall_ms()
         ahead_ms = max((_timestamp_ms(batch, each) - now_ms for each in batch.changes), default=0)
         if 0 <= ahead_ms <= REMOTE_SKEW_MS_MAX:
-            await self._gateway.tasks.sleep((ahead_ms + 1) / _MS_PER_S)
+            await self._context.tasks.sleep((ahead_ms + 1) / _MS_PER_S)
         results: list[Result] = [Result.TAKEN] * len(batch.changes)
-        await self._take_all(batch, SentRemoval, results)
-        late = await self._take_buckets(batch, results)
-        is_user_late = False
-        for place, change in enumerate(batch.changes):
+        await self._apply_all(batch, SentRemoval, results)
+        deferred = await self._apply_buckets(batch, results)
+        is_user_deferred = False
+        for index, change in enumerate(batch.changes):
             if isinstance(change, SentUser | SentAccessKey):
                 # A key that is merged before its user is permanently dropped, so the key must wait
                 # too.
                 needs_user = isinstance(change, SentAccessKey) and bool(change.secret)
-                waits = is_user_late and needs_user
-                results[place] = Result.AHEAD if waits else await self._take_user(change)
-                is_user_late |= results[place] is Result.AHEAD
-            elif isinstance(change, SentVersion | SentBucket) and change.bucket in late:
-                results[place] = Result.AHEAD
-        await self._take_entities(batch, results)
-        await self._take_all(batch, SentVersion, results)
+                waits = is_user_deferred and needs_user
+                results[index] = Result.AHEAD if waits else await self._apply_user(change)
+                is_user_deferred |= results[index] is Result.AHEAD
+            elif isinstance(change, SentVersion | SentBucket) and change.bucket in deferred:
+                results[index] = Result.AHEAD
+        await self._apply_entities(batch, results)
+        await self._apply_all(batch, SentVersion, results)
         return BatchResponse(tuple(results), max(0, ahead_ms))
 
-    async def _take_all(
+    async def _apply_all(
         self, batch: Batch, kind: type[SentVersion | SentRemoval], results: list[Result]
     ) -> None:
         """Applies the changes of a given type concurrently, skipping those already postponed."""
-        taking = {
-            place: self._gateway.tasks.spawn(self._take(batch, change), "change of a region")
-            for place, change in enumerate(batch.changes)
-            if isinstance(change, kind) and results[place] is Result.TAKEN
+        pending = {
+            index: self._context.tasks.spawn(
+                self._apply_change(batch, change), "change of a region"
+            )
+            for index, change in enumerate(batch.changes)
+            if isinstance(change, kind) and results[index] is Result.TAKEN
         }
         error: Exception | None = None
-        for place, task in taking.items():
+        for index, task in pending.items():
             try:
-                results[place] = await task
+                results[index] = await task
             except Exception as raised:  # noqa: BLE001 -- raised once all have ended
                 error = raised
         if error is not None:
             raise error
 
     def _new_id(self) -> bytes:
-        return new_commit_id(self._gateway)
+        return new_commit_id(self._context)
 
     async def _commit(self, command: Record) -> Committed | None:
         """Commits a command with retries.
@@ -154,14 +156,14 @@ class IncomingChanges:
         Returns None if the change is ahead of the local clock or its bucket is not ready.
         """
         for _ in range(_ATTEMPTS_MAX):
-            outcome = await self._gateway.commits.commit(command)
+            outcome = await self._context.commits.commit(command)
             if isinstance(outcome, Committed):
                 return outcome
-            await self._gateway.tasks.sleep(_PAUSE_S)
+            await self._context.tasks.sleep(_PAUSE_S)
             command = msgspec.structs.replace(command, commit_id=self._new_id())
         return None
 
-    async def _take_buckets(self, batch: Batch, results: list[Result]) -> set[int]:
+    async def _apply_buckets(self, batch: Batch, results: list[Result]) -> set[int]:
         """Merges the buckets and returns the indexes of those that must be retried later."""
         needed = {change.bucket for change in batch.changes if isinstance(change, SentVersion)}
         waiting = {
@@ -169,38 +171,41 @@ class IncomingChanges:
             for change, result in zip(batch.changes, results, strict=True)
             if isinstance(change, SentRemoval) and result is Result.AHEAD
         }
-        late = {place for place, state in enumerate(batch.buckets) if state.name in waiting}
-        for place, state in enumerate(batch.buckets):
-            if place in late:
+        deferred = {index for index, state in enumerate(batch.buckets) if state.name in waiting}
+        for index, state in enumerate(batch.buckets):
+            if index in deferred:
                 continue
-            is_needed = place in needed
-            with self._gateway.index.snapshot() as snapshot:
-                has_news = is_news(snapshot, state, is_needed=is_needed)
-            if not has_news:
+            is_needed = index in needed
+            with self._context.index.snapshot() as snapshot:
+                has_changes = is_merge_needed(snapshot, state, is_needed=is_needed)
+            if not has_changes:
                 continue
             command = MergeBucket(self._new_id(), state, is_needed)
             if self._is_ahead(_bucket_ms(state)) or await self._commit(command) is None:
-                late.add(place)
-        return late
+                deferred.add(index)
+        return deferred
 
-    async def _take_user(self, change: SentUser | SentAccessKey) -> Result:
+    async def _apply_user(self, change: SentUser | SentAccessKey) -> Result:
         if self._is_ahead(physical_ms_of(change.changed_hlc)):
             return Result.AHEAD
         command: Record
         if isinstance(change, SentUser):
-            what = change.name, change.user, change.changed_hlc, change.removed
+            user_fields = change.name, change.user, change.changed_hlc, change.removed
             # Facts that this cluster version does not support are resent after the upgrade.
-            version = self._gateway.index.read(cluster_version)
+            version = self._context.index.read(cluster_version)
             facts = tuple(fact for fact in change.facts if is_storable(fact, version))
-            command = MergeUser(self._new_id(), *what, facts)
+            command = MergeUser(self._new_id(), *user_fields, facts)
         else:
             access_key = None
             if change.secret:
-                place = change.access_key_id, change.user_name
-                sealer = sealer_of(self._gateway.settings.sealing_key)
-                sealed = sealer.seal(change.secret, *place, self._gateway.random)
+                key_identity = change.access_key_id, change.user_name
+                sealer = sealer_of(self._context.settings.sealing_key)
+                sealed = sealer.seal(change.secret, *key_identity, self._context.random)
                 access_key = AccessKey(
-                    *place, sealed, change.created_hlc, user_created_hlc=change.user_created_hlc
+                    *key_identity,
+                    sealed,
+                    change.created_hlc,
+                    user_created_hlc=change.user_created_hlc,
                 )
             command = MergeAccessKey(
                 self._new_id(),
@@ -211,48 +216,52 @@ class IncomingChanges:
             )
         return Result.AHEAD if await self._commit(command) is None else Result.TAKEN
 
-    async def _take_entities(self, batch: Batch, results: list[Result]) -> None:
+    async def _apply_entities(self, batch: Batch, results: list[Result]) -> None:
         """Merges the entities of a batch that differ from the stored entities.
 
         Raises:
-            RegionRefusesError: This cluster version cannot store an entity.
+            RegionRejectedError: This cluster version cannot store an entity.
         """
         sent = [
-            (at, imported(each.entity, self._gateway.settings.sealing_key))
-            for at, each in enumerate(batch.changes)
+            (position, import_entity(each.entity, self._context.settings.sealing_key))
+            for position, each in enumerate(batch.changes)
             if isinstance(each, SentEntity)
         ]
         if not sent:
             return
-        with self._gateway.index.snapshot() as snapshot:
+        with self._context.index.snapshot() as snapshot:
             version = cluster_version(snapshot)
-            new = [(at, each) for at, each in sent if find_entity(snapshot, each.key) != each]
+            new = [
+                (position, each)
+                for position, each in sent
+                if find_entity(snapshot, each.key) != each
+            ]
         for _, entity in new:
             if not is_storable(entity, version):
-                raise RegionRefusesError(
+                raise RegionRejectedError(
                     f"the receiving region has cluster version {version}, which does not support "
                     f"records of kind {entity.key.kind}. Upgrade that region and finalize the "
                     "upgrade"
                 )
         for start in range(0, len(new), _ENTITIES_PER_COMMAND):
-            some = dict(new[start : start + _ENTITIES_PER_COMMAND])
-            newest_ms = physical_ms_of(max(entity.newest_hlc for entity in some.values()))
-            command = MergeEntities(self._new_id(), tuple(some.values()))
+            entities = dict(new[start : start + _ENTITIES_PER_COMMAND])
+            newest_ms = physical_ms_of(max(entity.newest_hlc for entity in entities.values()))
+            command = MergeEntities(self._new_id(), tuple(entities.values()))
             if self._is_ahead(newest_ms) or await self._commit(command) is None:
                 # The rest must wait too, because an IAM record must not overtake its facts.
-                for place, _ in new[start:]:
-                    results[place] = Result.AHEAD
+                for index, _ in new[start:]:
+                    results[index] = Result.AHEAD
                 return
 
-    def _is_ahead(self, stamp_ms: int) -> bool:
-        return stamp_ms > self._gateway.clock.wall_ms()
+    def _is_ahead(self, timestamp_ms: int) -> bool:
+        return timestamp_ms > self._context.clock.wall_ms()
 
-    async def _take(self, batch: Batch, change: SentVersion | SentRemoval) -> Result:
+    async def _apply_change(self, batch: Batch, change: SentVersion | SentRemoval) -> Result:
         if self._is_ahead(_timestamp_ms(batch, change)):
             return Result.AHEAD
         if isinstance(change, SentRemoval):
-            return await self._take_removal(change)
-        result = await self._take_version(batch.buckets[change.bucket], change)
+            return await self._apply_removal(change)
+        result = await self._apply_version(batch.buckets[change.bucket], change)
         if change.upload_id and result in (Result.TAKEN, Result.GONE):
             await self._end_transfers(change)
         return result
@@ -262,12 +271,12 @@ class IncomingChanges:
         transfer.
         """
         name = upload_name(sent.metadata)
-        for upload in self._gateway.index.read(lambda snapshot: transfers_of(snapshot, name)):
+        for upload in self._context.index.read(lambda snapshot: transfers_of(snapshot, name)):
             command = AbortMultipartUpload(self._new_id(), TRANSFERS_ID, name, upload.upload_id)
-            await self._gateway.commits.commit(command)
+            await self._context.commits.commit(command)
 
-    async def _take_removal(self, change: SentRemoval) -> Result:
-        bucket = self._gateway.index.read(lambda rows: find_bucket(rows, change.bucket_name))
+    async def _apply_removal(self, change: SentRemoval) -> Result:
+        bucket = self._context.index.read(lambda rows: find_bucket(rows, change.bucket_name))
         command = MergeRemoval(
             self._new_id(),
             2**63 if bucket is None else bucket.bucket_id,
@@ -278,22 +287,22 @@ class IncomingChanges:
         )
         return Result.AHEAD if await self._commit(command) is None else Result.TAKEN
 
-    async def _take_version(self, state: BucketState, sent: SentVersion) -> Result:
-        gateway = self._gateway
-        with gateway.index.snapshot() as snapshot:
+    async def _apply_version(self, state: BucketState, sent: SentVersion) -> Result:
+        context = self._context
+        with context.index.snapshot() as snapshot:
             bucket = find_bucket(snapshot, state.name)
             if bucket is None or state.bucket is None:
                 return Result.NOT_NOW
             if bucket.owner_id != state.bucket.owner_id:
                 return Result.CLASHES
-            place = bucket.bucket_id, bucket.name, sent.key
-            need = need_of(snapshot, place, sent.metadata)
-            if need is Need.NOTHING:
+            object_ref = bucket.bucket_id, bucket.name, sent.key
+            need = merge_need_of(snapshot, object_ref, sent.metadata)
+            if need is MergeNeed.NOTHING:
                 name = name_of(sent.metadata)
                 found = find_version(snapshot, bucket.bucket_id, sent.key, name)
                 return Result.GONE if found is None else Result.TAKEN
         metadata, content = sent.metadata, Content()
-        if need is Need.ALL and not metadata.is_delete_marker:
+        if need is MergeNeed.ALL and not metadata.is_delete_marker:
             found = await self.store(sent)
             if found is None:
                 return Result.WANTED
@@ -302,7 +311,7 @@ class IncomingChanges:
         metadata = msgspec.structs.replace(metadata, placement_group=group)
         command = MergeVersion(
             self._new_id(),
-            *place,
+            *object_ref,
             metadata,
             content,
             upload_id=sent.upload_id if content.extents else b"",
@@ -313,19 +322,19 @@ class IncomingChanges:
 
     async def _merge(self, command: MergeVersion, *, is_uploaded: bool) -> Result:
         content = Content() if is_uploaded else command.content
-        with committing(self._gateway, command, content) as stamped:
+        with committing(self._context, command, content) as stamped:
             return await self._commit_version(stamped, content)
 
     async def _commit_version(self, command: MergeVersion, content: Content) -> Result:
         for _ in range(_ATTEMPTS_MAX):
-            outcome = await self._gateway.commits.commit(command)
+            outcome = await self._context.commits.commit(command)
             if isinstance(outcome, Committed):
                 if outcome.existed:
-                    await discard(self._gateway, content)
+                    await discard(self._context, content)
                 return Result.TAKEN
-            await self._gateway.tasks.sleep(_PAUSE_S)
+            await self._context.tasks.sleep(_PAUSE_S)
             command = msgspec.structs.replace(command, commit_id=self._new_id())
-        await discard(self._gateway, content)
+        await discard(self._context, content)
         return Result.NOT_NOW
 
     async def store(self, sent: SentVersion) -> tuple[ObjectMetadata, Content] | None:
@@ -334,28 +343,28 @@ class IncomingChanges:
         Returns None if the data is missing.
         """
         if sent.upload_id:
-            return await self._uploaded(sent)
-        return None if sent.data is None else await self._kept(sent, sent.data)
+            return await self._find_transferred(sent)
+        return None if sent.data is None else await self._store_data(sent, sent.data)
 
-    async def _kept(self, sent: SentVersion, data: bytes) -> tuple[ObjectMetadata, Content]:
+    async def _store_data(self, sent: SentVersion, data: bytes) -> tuple[ObjectMetadata, Content]:
         """Stores received data according to this region's own storage and encryption settings."""
-        gateway = self._gateway
-        metadata = self.with_own_key(sent)
-        if metadata.encryption is None and gateway.encryption.is_on:
-            record, sealer = gateway.encryption.new_object(gateway.random)
+        context = self._context
+        metadata = self.with_local_key(sent)
+        if metadata.encryption is None and context.encryption.is_enabled:
+            record, sealer = context.encryption.new_object(context.random)
             assert sealer is not None, "encryption is enabled"
             data = bytes(sealer.seal(data, is_last=True))
             metadata = msgspec.structs.replace(metadata, encryption=record)
-        if len(data) <= gateway.settings.inline_size_bytes_max:
+        if len(data) <= context.settings.inline_size_bytes_max:
             return metadata, Content(inline=data)
-        blob_id = await store_small_blob(gateway, metadata.storage_class, data)
+        blob_id = await store_small_blob(context, metadata.storage_class, data)
         return metadata, Content(extents=(Extent(blob_id, len(data)),))
 
-    def with_own_key(self, sent: SentVersion) -> ObjectMetadata:
+    def with_local_key(self, sent: SentVersion) -> ObjectMetadata:
         """Returns a version's metadata with the data key wrapped by a local master key.
 
         Raises:
-            RegionRefusesError: This region has no master key.
+            RegionRejectedError: This region has no master key.
         """
         metadata, key = sent.metadata, sent.data_key
         if metadata.encryption is None or key is None:
@@ -364,19 +373,19 @@ class IncomingChanges:
             "only SSE-S3 objects are sent with a data key"
         )
         data_key = DataKey(key.object_id, key.chunk_size_bytes, key.key)
-        record = self._gateway.encryption.under_own_key(data_key, self._gateway.random)
+        record = self._context.encryption.wrap_with_active_key(data_key, self._context.random)
         if record is None:
-            raise RegionRefusesError(_NEEDS_KEY)
+            raise RegionRejectedError(_NEEDS_KEY)
         return msgspec.structs.replace(metadata, encryption=record)
 
-    async def _uploaded(self, sent: SentVersion) -> tuple[ObjectMetadata, Content] | None:
+    async def _find_transferred(self, sent: SentVersion) -> tuple[ObjectMetadata, Content] | None:
         """Returns the content that was transferred in pieces, or None if the transfer is
         missing.
         """
         name = upload_name(sent.metadata)
         extents: list[Extent] = []
         streams: list[Stream] = []
-        with self._gateway.index.snapshot() as snapshot:
+        with self._context.index.snapshot() as snapshot:
             upload = find_upload(snapshot, TRANSFERS_ID, name, sent.upload_id)
             if upload is None:
                 return None
@@ -386,7 +395,7 @@ class IncomingChanges:
                 assert row is not None, "the row was listed in this snapshot"
                 extents += CONTENT.decode(row[1]).extents
                 streams.append(Stream(part.stream_id, part.size_bytes))
-        metadata = self.with_own_key(sent)
+        metadata = self.with_local_key(sent)
         if upload.template.encryption is not None:  # The pieces were encrypted on arrival.
             metadata = msgspec.structs.replace(
                 metadata, encryption=upload.template.encryption, streams=tuple(streams)

@@ -15,16 +15,16 @@ from rucket.ports.index import Table
 from rucket.service.commits import committed, new_commit_id
 from rucket.state.commands import JoinRegions
 from rucket.state.recount import all_rows
-from rucket.state.registers import Kind, find_register
+from rucket.state.registers import RegisterKind, find_register
 from rucket.state.rows import BUCKET, USER
-from rucket.state.rules.bucket_merging import joined_as
+from rucket.state.rules.bucket_merging import joined_region_name
 
 if TYPE_CHECKING:
     from rucket.ports.index import Snapshot
     from rucket.service.gateway import ServiceContext
 
 
-class Joining(msgspec.Struct, frozen=True):
+class JoinResult(msgspec.Struct, frozen=True):
     """The existing buckets and users that a joining region contributes.
 
     Attributes:
@@ -39,53 +39,53 @@ class Joining(msgspec.Struct, frozen=True):
     is_planned: bool
 
 
-async def join_if_new(gateway: ServiceContext) -> bool:
+async def join_if_new(context: ServiceContext) -> bool:
     """Joins if the region has no existing data. Returns whether the region is now joined."""
-    with gateway.index.snapshot() as snapshot:
-        if joined_as(snapshot):
+    with context.index.snapshot() as snapshot:
+        if joined_region_name(snapshot):
             return True
-        buckets, users = _from_before(snapshot)
+        buckets, users = _preexisting_names(snapshot)
         if buckets or users:
             return False
-    await _join(gateway)
+    await _join(context)
     return True
 
 
-async def join(gateway: ServiceContext, *, is_planned: bool) -> Joining:
+async def join(context: ServiceContext, *, is_planned: bool) -> JoinResult:
     """Joins the region with all of its existing data.
 
     Raises:
         InvalidRequest: No other regions are configured, or the region has already joined.
     """
-    if not gateway.settings.other_regions:
+    if not context.settings.other_regions:
         raise InvalidRequest(
             "No other regions are configured on this server. Add a [geo] section to the settings."
         )
-    with gateway.index.snapshot() as snapshot:
-        if joined_as(snapshot):
+    with context.index.snapshot() as snapshot:
+        if joined_region_name(snapshot):
             raise InvalidRequest("This region has already joined the other regions.")
-        buckets, users = _from_before(snapshot)
+        buckets, users = _preexisting_names(snapshot)
     if not is_planned:
-        await _join(gateway)
-    return Joining(gateway.settings.region, buckets, users, is_planned)
+        await _join(context)
+    return JoinResult(context.settings.region, buckets, users, is_planned)
 
 
-async def _join(gateway: ServiceContext) -> None:
-    commit_id = new_commit_id(gateway)
-    committed(await gateway.commits.commit(JoinRegions(commit_id, gateway.settings.region)))
+async def _join(context: ServiceContext) -> None:
+    commit_id = new_commit_id(context)
+    committed(await context.commits.commit(JoinRegions(commit_id, context.settings.region)))
 
 
-def _from_before(snapshot: Snapshot) -> tuple[tuple[str, ...], tuple[str, ...]]:
+def _preexisting_names(snapshot: Snapshot) -> tuple[tuple[str, ...], tuple[str, ...]]:
     """Returns the buckets and users that were created without multi-region replication."""
     buckets = tuple(
         name
         for name in _names(snapshot, Table.BUCKETS)
-        if find_register(snapshot, Kind.BUCKET, name) is None
+        if find_register(snapshot, RegisterKind.BUCKET, name) is None
     )
     users = tuple(
         name
         for name in _names(snapshot, Table.USERS)
-        if find_register(snapshot, Kind.USER, name) is None
+        if find_register(snapshot, RegisterKind.USER, name) is None
     )
     return buckets, users
 

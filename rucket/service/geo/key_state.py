@@ -40,7 +40,7 @@ def tombstones_of(
     else:
         names = [NULL_VERSION, ref.version]
     found = {name: find_tombstone(snapshot, bucket_name, ref.key, name) for name in names}
-    return {name: stone for name, stone in found.items() if stone is not None}
+    return {name: tombstone for name, tombstone in found.items() if tombstone is not None}
 
 
 def removals_of(snapshot: Snapshot, bucket: BucketInfo, ref: ObjectRef) -> list[Change]:
@@ -77,11 +77,11 @@ def may_lack_changes(snapshot: Snapshot, region: str, bucket: BucketInfo, ref: O
     position, state = stream_position(snapshot, stream), bucket_state(snapshot, bucket.name)
     if position is None or state is None:
         return True
-    stones = tombstones_of(snapshot, bucket.name, ref).values()
-    if len(stones) >= _TOMBSTONES_PER_KEY_MAX:
+    tombstones = tombstones_of(snapshot, bucket.name, ref).values()
+    if len(tombstones) >= _TOMBSTONES_PER_KEY_MAX:
         return True  # The tombstone of an older version may be more recent than any of these.
     timestamps = [state.hlc, state.versioning_hlc, *state.changed.values()]
-    timestamps += [stone.hlc for stone in stones if stone.region != region]
+    timestamps += [tombstone.hlc for tombstone in tombstones if tombstone.region != region]
     if max(timestamps) > position.hlc:
         return True
     found = find_version(snapshot, bucket.bucket_id, ref.key, ref.version)

@@ -21,7 +21,7 @@ from typing import TYPE_CHECKING, Final
 
 import msgspec
 
-from rucket.model.errors import OperatingError, RegionRefusesError, RegionUnreachableError
+from rucket.model.errors import OperatingError, RegionRejectedError, RegionUnreachableError
 from rucket.model.key_messages import OBJECTS_PER_REQUEST_MAX, KeyReply, KeyRequest, ObjectRef
 from rucket.model.region_messages import Result, SentRemoval, SentVersion
 from rucket.service.geo.delivery import MERGED, RETRY_PAUSE_S, TIMEOUT_S, deliver
@@ -33,7 +33,7 @@ from rucket.service.geo.placement import home_of, placement_of
 from rucket.state.changes import BucketChange, VersionChange
 from rucket.state.object_versions import find_version, name_of
 from rucket.state.rows import find_bucket
-from rucket.state.rules.bucket_merging import joined_as
+from rucket.state.rules.bucket_merging import joined_region_name
 from rucket.state.tombstones import find_tombstone
 
 if TYPE_CHECKING:
@@ -79,11 +79,11 @@ class KeySync:
     """
 
     def __init__(
-        self, gateway: ServiceContext, outgoing: OutgoingChanges, peers: Sequence[Peer]
+        self, context: ServiceContext, outgoing: OutgoingChanges, peers: Sequence[Peer]
     ) -> None:
-        self._gateway = gateway
+        self._context = context
         self._outgoing = outgoing
-        self._incoming = IncomingChanges(gateway)
+        self._incoming = IncomingChanges(context)
         self._skipped_until_s: dict[str, float] = {}
         self._relays: set[tuple[str, Change]] = set()
         self.peers = {peer.name: peer for peer in peers}
@@ -102,21 +102,21 @@ class KeySync:
             # The peer usually has most versions, so the first pass carries no data.
             wanted: list[Change] = []
             for start in range(0, len(changes), _CHANGES_PER_MESSAGE):
-                some = changes[start : start + _CHANGES_PER_MESSAGE]
-                reported = await self._encode(some)
+                subset = changes[start : start + _CHANGES_PER_MESSAGE]
+                encoded = await self._encode(subset)
                 response = await peer.call(
-                    peer.messages, TIMEOUT_S, peer.region.report, reported.batch
+                    peer.messages, TIMEOUT_S, peer.region.send_changes, encoded.batch
                 )
-                results = zip(reported.sources, response.results, strict=True)
-                wanted += [some[source] for source, result in results if result not in MERGED]
+                results = zip(encoded.sources, response.results, strict=True)
+                wanted += [subset[source] for source, result in results if result not in MERGED]
             while wanted:
-                reported = await self._encode(wanted, with_data=True)
-                if not await deliver(peer, self._outgoing, reported) <= MERGED:
+                encoded = await self._encode(wanted, with_data=True)
+                if not await deliver(peer, self._outgoing, encoded) <= MERGED:
                     return False
-                wanted = wanted[reported.change_count :]
+                wanted = wanted[encoded.change_count :]
             return True
 
-        if not await reach_quorum(self._gateway.tasks, [peer], 1, send, TIMEOUT_S):
+        if not await reach_quorum(self._context.tasks, [peer], 1, send, TIMEOUT_S):
             raise RegionUnreachableError(f"region {peer.name} did not confirm the changes")
 
     async def pull(
@@ -145,9 +145,9 @@ class KeySync:
         self._check_joined()
         reply = None
         for start in range(0, max(len(refs), 1), _KEYS_PER_ROUND):
-            some = refs[start : start + _KEYS_PER_ROUND]
+            subset = refs[start : start + _KEYS_PER_ROUND]
             reply = await self._pull(
-                peer, bucket_name, some, timeout_s, waits_for_large=waits_for_large
+                peer, bucket_name, subset, timeout_s, waits_for_large=waits_for_large
             )
             if reply is None:
                 break
@@ -162,22 +162,22 @@ class KeySync:
         *,
         waits_for_large: bool,
     ) -> KeyReply | None:
-        clock = self._gateway.clock
+        clock = self._context.clock
         started_s, pause_s, with_data = clock.monotonic_s(), 0.0, False
         settled: set[ObjectRef] = set()
         missing = self._unsettled(bucket_name, refs, settled)
         wanted: tuple[ObjectRef, ...] = ()
         while True:
-            reported = await self._encode(self._changes(bucket_name, refs, removals_of))
-            request = KeyRequest(reported.batch, bucket_name, tuple(missing), with_data, wanted)
+            encoded = await self._encode(self._changes(bucket_name, refs, removals_of))
+            request = KeyRequest(encoded.batch, bucket_name, tuple(missing), with_data, wanted)
             reply = await peer.call(peer.messages, timeout_s, peer.region.read_keys, request)
             if reply is None:
                 return None
             merged = await self._merge(reply.batch)
-            late = [change for change, result in merged if result is not Result.TAKEN]
-            versions = [each for each in late if isinstance(each, SentVersion)]
+            unmerged = [change for change, result in merged if result is not Result.TAKEN]
+            versions = [each for each in unmerged if isinstance(each, SentVersion)]
             sizes = [version.metadata.size_bytes for version in versions]
-            is_merged = not late and MERGED.issuperset(reply.results)
+            is_merged = not unmerged and MERGED.issuperset(reply.results)
             if is_merged:
                 settled.update(missing[: reply.object_count], _versions_in(reply.batch))
                 # A tombstone can uncover an older version, which the peer may have deleted too.
@@ -193,7 +193,7 @@ class KeySync:
                 wanted = _written_elsewhere(merged, peer.name)[:_RELAYS_MAX]
             with_data = min(sizes, default=math.inf) <= SMALL_SIZE_BYTES_MAX
             if not (is_merged and reply.object_count):
-                await self._gateway.tasks.sleep(pause_s)
+                await self._context.tasks.sleep(pause_s)
                 pause_s = min(pause_s + RETRY_PAUSE_S / 2, _POLL_PAUSE_S_MAX)
 
     async def confirm(
@@ -209,13 +209,13 @@ class KeySync:
 
     async def respond(self, request: KeyRequest) -> KeyReply:
         """Respond to a pull or a confirmation request from another region."""
-        gateway = self._gateway
-        if gateway.cluster is not None:
-            await gateway.cluster.read_barrier()
+        context = self._context
+        if context.cluster is not None:
+            await context.cluster.read_barrier()
         results = tuple(result for _, result in await self._merge(request.batch))
         changes: list[Change] = []
         ends = []
-        with gateway.index.snapshot() as snapshot:
+        with context.index.snapshot() as snapshot:
             bucket = find_bucket(snapshot, request.bucket_name)
             if bucket is not None:
                 changes.append(BucketChange(bucket.name))
@@ -223,17 +223,17 @@ class KeySync:
                 changes += [] if bucket is None else state_of(snapshot, bucket, ref)
                 ends.append(len(changes))
         self._start_relays(request)
-        reported = await self._encode(changes, with_data=request.with_data)
+        encoded = await self._encode(changes, with_data=request.with_data)
         # A version without a message was replaced or is unreadable, so its key must be read again.
-        sent = set(reported.sources)
+        sent = set(encoded.sources)
         unsent = (
-            place
-            for place, change in enumerate(changes)
-            if isinstance(change, VersionChange) and place not in sent
+            index
+            for index, change in enumerate(changes)
+            if isinstance(change, VersionChange) and index not in sent
         )
-        covered = min(next(unsent, len(changes)), reported.change_count)
-        home = "" if bucket is None else home_of(gateway.settings, bucket)
-        return KeyReply(results, reported.batch, sum(end <= covered for end in ends), home)
+        covered = min(next(unsent, len(changes)), encoded.change_count)
+        home = "" if bucket is None else home_of(context.settings, bucket)
+        return KeyReply(results, encoded.batch, sum(end <= covered for end in ends), home)
 
     def _start_relays(self, request: KeyRequest) -> None:
         """Start relaying the requested versions. The peer repeats its request until they arrive."""
@@ -244,7 +244,7 @@ class KeySync:
             is_new = isinstance(change, VersionChange) and (peer.name, change) not in self._relays
             if is_new and len(self._relays) < _RELAYS_MAX:
                 self._relays.add((peer.name, change))
-                self._gateway.tasks.spawn(self._relay(peer, change), "relay version")
+                self._context.tasks.spawn(self._relay(peer, change), "relay version")
 
     async def _relay(self, peer: Peer, change: Change) -> None:
         try:
@@ -262,7 +262,7 @@ class KeySync:
         Returns:
             False if another region has the object and it did not arrive in time.
         """
-        with self._gateway.index.snapshot() as snapshot:
+        with self._context.index.snapshot() as snapshot:
             if find_version(snapshot, bucket.bucket_id, ref.key, ref.version) is not None:
                 return True
         peers, placement = list(self.peers.values()), placement_of(bucket)
@@ -273,7 +273,7 @@ class KeySync:
         elif placement.reads == "Nearest":
             return True
         else:
-            home = home_of(self._gateway.settings, bucket)
+            home = home_of(self._context.settings, bucket)
             peers = [peer for peer in peers if peer.name == home]
             needed = len(peers)
         return await self._pull_if_reachable(peers, needed, bucket.name, [ref])
@@ -287,7 +287,7 @@ class KeySync:
         self, peers: Sequence[Peer], needed: int, bucket_name: str, refs: Sequence[ObjectRef]
     ) -> bool:
         """Pull from up to `needed` peers. Return False if a known change is still missing."""
-        clock, is_complete = self._gateway.clock, True
+        clock, is_complete = self._context.clock, True
 
         async def pull(peer: Peer) -> bool:
             nonlocal is_complete
@@ -305,12 +305,12 @@ class KeySync:
                 raise
             return True
 
-        await reach_quorum(self._gateway.tasks, peers, needed, pull, PULL_TIMEOUT_S)
+        await reach_quorum(self._context.tasks, peers, needed, pull, PULL_TIMEOUT_S)
         return is_complete
 
     def _check_joined(self) -> None:
-        if not self._gateway.index.read(joined_as):
-            raise RegionRefusesError(
+        if not self._context.index.read(joined_region_name):
+            raise RegionRejectedError(
                 "this region has not joined the other regions. Run `rucket geo join`"
             )
 
@@ -320,7 +320,7 @@ class KeySync:
         Nothing is returned for a deleted bucket. The replication stream sends that deletion after
         the deletions of the bucket's objects.
         """
-        with self._gateway.index.snapshot() as snapshot:
+        with self._context.index.snapshot() as snapshot:
             bucket = find_bucket(snapshot, bucket_name)
             if bucket is None:
                 return []
@@ -330,43 +330,43 @@ class KeySync:
     def _unsettled(
         self, bucket_name: str, refs: Sequence[ObjectRef], settled: set[ObjectRef]
     ) -> list[ObjectRef]:
-        with self._gateway.index.snapshot() as snapshot:
+        with self._context.index.snapshot() as snapshot:
             bucket = find_bucket(snapshot, bucket_name)
             newest = [] if bucket is None else newest_versions(snapshot, bucket, refs)
         return [ref for ref in dict.fromkeys([*refs, *newest]) if ref not in settled]
 
     async def _encode(self, changes: Sequence[Change], *, with_data: bool = False) -> OutgoingBatch:
         """Encode the changes to one bucket. If object data is included, not all changes may fit."""
-        return await self._gateway.tasks.run_blocking(self._encode_now, changes, with_data)
+        return await self._context.tasks.run_blocking(self._encode_now, changes, with_data)
 
     def _encode_now(self, changes: Sequence[Change], with_data: bool) -> OutgoingBatch:  # noqa: FBT001
-        reported = self._outgoing.report(changes, with_data=with_data)
+        encoded = self._outgoing.build_batch(changes, with_data=with_data)
         # `report` limits a batch by the size of its bodies, even when it leaves the bodies out.
-        while not with_data and (count := reported.change_count) < len(changes):
-            more = self._outgoing.report(changes[count:], with_data=False)
+        while not with_data and (count := encoded.change_count) < len(changes):
+            more = self._outgoing.build_batch(changes[count:], with_data=False)
             batch = msgspec.structs.replace(
-                reported.batch,
-                buckets=more.batch.buckets or reported.batch.buckets,
-                changes=reported.batch.changes + more.batch.changes,
+                encoded.batch,
+                buckets=more.batch.buckets or encoded.batch.buckets,
+                changes=encoded.batch.changes + more.batch.changes,
             )
-            sources = reported.sources + [count + source for source in more.sources]
-            reported = OutgoingBatch(
-                batch, reported.contents + more.contents, sources, count + more.change_count
+            sources = encoded.sources + [count + source for source in more.sources]
+            encoded = OutgoingBatch(
+                batch, encoded.contents + more.contents, sources, count + more.change_count
             )
-        return reported
+        return encoded
 
     async def _merge(self, batch: Batch) -> list[tuple[SentChange, Result]]:
         """Merge a batch. The result of a change that needs no further attempt is TAKEN."""
-        with self._gateway.index.snapshot() as snapshot:
+        with self._context.index.snapshot() as snapshot:
             new = [
-                place for place, each in enumerate(batch.changes) if not _is_known(snapshot, each)
+                index for index, each in enumerate(batch.changes) if not _is_known(snapshot, each)
             ]
-        changes = tuple(batch.changes[place] for place in new)
-        response = await self._incoming.observe(msgspec.structs.replace(batch, changes=changes))
+        changes = tuple(batch.changes[index] for index in new)
+        response = await self._incoming.apply(msgspec.structs.replace(batch, changes=changes))
         results = [Result.TAKEN] * len(batch.changes)
-        for place, result in zip(new, response.results, strict=True):
+        for index, result in zip(new, response.results, strict=True):
             if result not in MERGED:
-                results[place] = result
+                results[index] = result
         return list(zip(batch.changes, results, strict=True))
 
 

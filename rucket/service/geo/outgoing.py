@@ -24,8 +24,8 @@ from rucket.model.region_messages import (
     SentRemoval,
     SentVersion,
 )
-from rucket.service.geo.sent_users import deletion_of_namesakes, sent_user
-from rucket.service.identity.key_wrapping import exported
+from rucket.service.geo.sent_users import deletion_of_previous_users, sent_user
+from rucket.service.identity.key_wrapping import export_entity
 from rucket.service.identity.sealed_secrets import sealer_of
 from rucket.state.changes import (
     AccessKeyChange,
@@ -39,11 +39,11 @@ from rucket.state.changes import (
     find_removal,
 )
 from rucket.state.entities import find_entity
-from rucket.state.iam.kinds import with_restrictions
+from rucket.state.iam.kinds import entities_to_replicate
 from rucket.state.object_versions import name_of
 from rucket.state.rows import find_access_key, find_user
 from rucket.state.rules.bucket_merging import bucket_state
-from rucket.state.tombstones import winner_over
+from rucket.state.tombstones import conflict_winner
 from rucket.state.users.user_merging import access_key_changed_hlc
 
 if TYPE_CHECKING:
@@ -89,19 +89,19 @@ class OutgoingBatch(NamedTuple):
     sources: list[int]
     change_count: int
 
-    def is_small(self, place: int) -> bool:
+    def is_small(self, index: int) -> bool:
         """Returns whether a version's data is small enough to include in a batch."""
-        content = self.contents[place]
+        content = self.contents[index]
         return content is None or size_of(content) <= SMALL_SIZE_BYTES_MAX
 
-    def alone(self, place: int) -> LargeVersion:
+    def extract_version(self, index: int) -> LargeVersion:
         """Extracts a version into a batch of its own."""
-        sent, content = self.batch.changes[place], self.contents[place]
+        sent, content = self.batch.changes[index], self.contents[index]
         assert isinstance(sent, SentVersion), "only object versions have data"
         assert content is not None, "delete markers have no data"
         bucket = self.batch.buckets[sent.bucket]
-        alone = msgspec.structs.replace(sent, bucket=0, data=None)
-        return LargeVersion(Batch(self.batch.region, (bucket,), (alone,)), content)
+        version = msgspec.structs.replace(sent, bucket=0, data=None)
+        return LargeVersion(Batch(self.batch.region, (bucket,), (version,)), content)
 
 
 class OutgoingChanges:
@@ -112,7 +112,7 @@ class OutgoingChanges:
         sealing_key: The key that encrypts the stored secret access keys.
 
     Attributes:
-        missed_count: The number of versions that were skipped because they were unreadable.
+        unreadable_count: The number of versions that were skipped because they were unreadable.
     """
 
     def __init__(
@@ -128,37 +128,37 @@ class OutgoingChanges:
         self._blobs = blobs
         self._encryption = encryption
         self._sealing_key = sealing_key
-        self.missed_count = 0
+        self.unreadable_count = 0
 
-    def miss(self, error: OperatingError) -> None:
+    def record_unreadable(self, error: OperatingError) -> None:
         """Records that a version is unreadable, so that it does not block later changes."""
-        self.missed_count += 1
+        self.unreadable_count += 1
         _logger.error("cannot replicate a version to other regions: %s. Run `rucket verify`", error)
 
-    def report(self, changes: Sequence[Change], *, with_data: bool) -> OutgoingBatch:
+    def build_batch(self, changes: Sequence[Change], *, with_data: bool) -> OutgoingBatch:
         """Builds messages for as many changes as fit in a batch. Deleted versions are skipped."""
-        found = _Found(self._region, self._sealing_key)
+        builder = _BatchBuilder(self._region, self._sealing_key)
         count = 0
         with self._index.snapshot() as snapshot:
             for source, change in enumerate(changes):
-                found.look_up(snapshot, change, source)
+                builder.add_change(snapshot, change, source)
                 count += 1
-                if found.size_bytes > _BATCH_SIZE_BYTES_MAX or len(found.sent) > _CHANGES_MAX:
+                if builder.size_bytes > _BATCH_SIZE_BYTES_MAX or len(builder.sent) > _CHANGES_MAX:
                     break
         sent = [
-            self._with_bytes(each, content, with_data=with_data)
-            for each, content in zip(found.sent, found.contents, strict=True)
+            self._attach_data(each, content, with_data=with_data)
+            for each, content in zip(builder.sent, builder.contents, strict=True)
         ]
-        kept = [place for place, each in enumerate(sent) if each is not None]
+        included = [index for index, each in enumerate(sent) if each is not None]
         batch = Batch(
             self._region,
-            tuple(found.buckets.values()),
+            tuple(builder.buckets.values()),
             tuple(each for each in sent if each is not None),
         )
-        contents = [found.contents[place] for place in kept]
-        return OutgoingBatch(batch, contents, [found.sources[place] for place in kept], count)
+        contents = [builder.contents[index] for index in included]
+        return OutgoingBatch(batch, contents, [builder.sources[index] for index in included], count)
 
-    def _with_bytes(
+    def _attach_data(
         self, sent: SentChange, content: Content | None, *, with_data: bool
     ) -> SentChange | None:
         if content is None or not isinstance(sent, SentVersion):
@@ -171,7 +171,7 @@ class OutgoingChanges:
         except FileNotFoundError:
             return None  # The version was replaced or deleted, and that change will be sent later.
         except (CorruptionError, DeviceError, EncryptionKeyError) as error:
-            self.miss(error)
+            self.record_unreadable(error)
             return None
 
     def with_key(self, sent: SentVersion) -> SentVersion:
@@ -179,7 +179,7 @@ class OutgoingChanges:
 
         The stored data key is wrapped with a local master key, which the other region may not have.
         """
-        key = self._encryption.own_data_key(sent.metadata.encryption)
+        key = self._encryption.sse_s3_data_key(sent.metadata.encryption)
         if key is None:
             return sent
         return msgspec.structs.replace(
@@ -217,7 +217,7 @@ def size_of(content: Content) -> int:
     return len(content.inline or b"") + sum(extent.size_bytes for extent in content.extents)
 
 
-class _Found:
+class _BatchBuilder:
     """Collects the changed rows, without object data."""
 
     def __init__(self, region: str, sealing_key: bytes) -> None:
@@ -237,7 +237,7 @@ class _Found:
         if content is not None and size_of(content) <= SMALL_SIZE_BYTES_MAX:
             self.size_bytes += size_of(content)
 
-    def look_up(self, snapshot: Snapshot, change: Change, source: int) -> None:
+    def add_change(self, snapshot: Snapshot, change: Change, source: int) -> None:
         """Adds the messages for a change."""
         match change:
             case VersionChange():
@@ -246,13 +246,13 @@ class _Found:
                     return
                 if state.bucket.bucket_id != change.bucket_id:
                     return  # The bucket was deleted or renamed, which is replicated separately.
-                bucket = self._place_of(state)
+                bucket = self._bucket_index(state)
                 for metadata, content in find_changed_versions(snapshot, change):
-                    has_bytes = None if metadata.is_delete_marker else content
-                    place = change.bucket_name, change.key, name_of(metadata)
-                    winner = winner_over(snapshot, *place)
+                    version_content = None if metadata.is_delete_marker else content
+                    version_ref = change.bucket_name, change.key, name_of(metadata)
+                    winner = conflict_winner(snapshot, *version_ref)
                     sent = SentVersion(bucket, change.key, metadata, winner=winner)
-                    self._add(sent, source, has_bytes)
+                    self._add(sent, source, version_content)
             case RemovalChange():
                 removal = find_removal(snapshot, change)
                 if removal is not None:
@@ -260,17 +260,17 @@ class _Found:
             case BucketChange():
                 state = find_changed_bucket(snapshot, change)
                 if state is not None:
-                    self._add(SentBucket(self._place_of(state)), source)
+                    self._add(SentBucket(self._bucket_index(state)), source)
             case UserChange():
                 if (user := sent_user(snapshot, change)) is not None:
-                    if (deletion := deletion_of_namesakes(user)) is not None:
+                    if (deletion := deletion_of_previous_users(user)) is not None:
                         self._add(deletion, source)
                     self._add(user, source)
                     self.size_bytes += len(msgspec.msgpack.encode(user))
             case EntityChange():
                 if (entity := find_entity(snapshot, change.key)) is not None:
-                    for each in with_restrictions(snapshot, entity):
-                        self._add(SentEntity(exported(each, self._sealing_key)), source)
+                    for each in entities_to_replicate(snapshot, entity):
+                        self._add(SentEntity(export_entity(each, self._sealing_key)), source)
                         self.size_bytes += len(each.value or b"")
             case AccessKeyChange():
                 self._add(self._access_key(snapshot, change.access_key_id), source)
@@ -278,7 +278,7 @@ class _Found:
     def _state(self, snapshot: Snapshot, name: str) -> BucketState | None:
         return self.buckets.get(name) or bucket_state(snapshot, name)
 
-    def _place_of(self, state: BucketState) -> int:
+    def _bucket_index(self, state: BucketState) -> int:
         """Adds a bucket to the batch if necessary, and returns its index."""
         self.buckets.setdefault(state.name, state)
         return list(self.buckets).index(state.name)

@@ -37,7 +37,7 @@ class RegionCommits(Commits):
         outcome = await self._commits.commit(command)
         if self._global_writes is not None and isinstance(outcome, Committed):
             try:
-                await self._global_writes.spread(command, outcome.hlc)
+                await self._global_writes.replicate(command, outcome.hlc)
             except CommitUnknownError:
                 raise
             except OperatingError as error:

@@ -10,12 +10,12 @@ if TYPE_CHECKING:
     from rucket.model.records import BucketInfo
     from rucket.service.gateway import ServiceSettings
 
-AS_USUAL: Final = BucketPlacement()
+DEFAULT_PLACEMENT: Final = BucketPlacement()
 
 
 def placement_of(bucket: BucketInfo) -> BucketPlacement:
     """Returns a bucket's multi-region settings, or the defaults."""
-    return find_configuration(bucket, PLACEMENT, BucketPlacement) or AS_USUAL
+    return find_configuration(bucket, PLACEMENT, BucketPlacement) or DEFAULT_PLACEMENT
 
 
 def home_of(settings: ServiceSettings, bucket: BucketInfo) -> str:
@@ -28,7 +28,7 @@ def home_of(settings: ServiceSettings, bucket: BucketInfo) -> str:
     return home if home in regions else min(regions)
 
 
-def is_at_home(settings: ServiceSettings, bucket: BucketInfo) -> bool:
+def is_home_region(settings: ServiceSettings, bucket: BucketInfo) -> bool:
     """Returns whether this region is the bucket's home region. This is always true for a lone
     region.
     """

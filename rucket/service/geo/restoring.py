@@ -39,7 +39,7 @@ from rucket.service.geo.full_sync import FullSync
 from rucket.service.geo.incoming import IncomingChanges, upload_name
 from rucket.service.geo.outgoing import OutgoingChanges
 from rucket.service.geo.sending import pieces_of
-from rucket.service.geo.uploads import open_upload, take_piece
+from rucket.service.geo.uploads import open_upload, store_piece
 from rucket.state.cluster_version import cluster_version
 from rucket.state.commands import (
     AbortMultipartUpload,
@@ -48,9 +48,9 @@ from rucket.state.commands import (
     NoteStream,
     StreamNote,
 )
-from rucket.state.entity_kinds import newest_version_stored
+from rucket.state.entity_kinds import required_cluster_version
 from rucket.state.rows import TRANSFERS_ID
-from rucket.state.rules.bucket_merging import joined_as
+from rucket.state.rules.bucket_merging import joined_region_name
 from rucket.state.rules.stream_rules import stream_note
 
 if TYPE_CHECKING:
@@ -72,9 +72,9 @@ _PROGRESS_KEY: Final = b"progress"
 _JOINED_AS: Final = "restoring"
 _REFUSED: Final = frozenset({Result.WANTED, Result.NOT_NOW, Result.CLASHES})
 _SETTLED: Final = frozenset({Result.TAKEN, Result.GONE})
-_SMALL_AT_ONCE: Final = 10
-_LARGE_AT_ONCE: Final = 3
-_PIECES_AT_ONCE: Final = 3
+_SMALL_CONCURRENCY: Final = 10
+_LARGE_CONCURRENCY: Final = 3
+_PIECE_CONCURRENCY: Final = 3
 _AHEAD_MS_MAX: Final = 60_000
 _PAUSE_S: Final = 0.05
 _VERSION_WAIT_S: Final = 10.0
@@ -131,12 +131,12 @@ class RestoreReport:
 class _BackupChanges(OutgoingChanges):
     """Reads the changes from a backup. A missing master key aborts the restore."""
 
-    def __init__(self, source: RestoreSource, gateway: ServiceContext) -> None:
-        super().__init__("", source.index, source.blobs, gateway.encryption, source.sealing_key)
+    def __init__(self, source: RestoreSource, context: ServiceContext) -> None:
+        super().__init__("", source.index, source.blobs, context.encryption, source.sealing_key)
         self.problems: list[str] = []
 
     @override
-    def miss(self, error: OperatingError) -> None:
+    def record_unreadable(self, error: OperatingError) -> None:
         if isinstance(error, EncryptionKeyError):
             raise error
         self.problems.append(str(error))
@@ -150,13 +150,13 @@ class Restore:
     """
 
     def __init__(
-        self, gateway: ServiceContext, source: RestoreSource, progress: Callable[[int], None]
+        self, context: ServiceContext, source: RestoreSource, progress: Callable[[int], None]
     ) -> None:
-        self._gateway = gateway
+        self._context = context
         self._source = source
         self._progress = progress
-        self._incoming = IncomingChanges(gateway)
-        self._changes = _BackupChanges(source, gateway)
+        self._incoming = IncomingChanges(context)
+        self._changes = _BackupChanges(source, context)
         self._report = RestoreReport()
 
     async def run(self) -> RestoreReport:
@@ -166,76 +166,76 @@ class Restore:
             ConfigurationError: The cluster is not empty or lacks a key. Nothing was changed.
             OperatingError: A read or write failed. Run the restore again.
         """
-        run = self._gateway.tasks.run_blocking
+        run = self._context.tasks.run_blocking
         await self._await_cluster_version()
-        filling: FullSync | None = await self._begin()
-        while filling is not None:
-            changes, following = await run(filling.next, self._source.index)
+        full_sync: FullSync | None = await self._begin()
+        while full_sync is not None:
+            changes, following = await run(full_sync.next, self._source.index)
             await self._restore(changes)
             if following is not None:
-                await self._note(following)
-            filling = following
+                await self._save_progress(following)
+            full_sync = following
         commit_id = self._new_id()
-        committed(await self._gateway.commits.commit(JoinRegions(commit_id, "")))
-        committed(await self._gateway.commits.commit(EndStream(self._new_id(), STREAM)))
+        committed(await self._context.commits.commit(JoinRegions(commit_id, "")))
+        committed(await self._context.commits.commit(EndStream(self._new_id(), STREAM)))
         return self._report
 
     def _new_id(self) -> bytes:
-        return new_commit_id(self._gateway)
+        return new_commit_id(self._context)
 
     async def _await_cluster_version(self) -> None:
         """Waits until the cluster can store the backup's entities. A new cluster needs a moment."""
-        gateway = self._gateway
-        needed = await gateway.tasks.run_blocking(self._source.index.read, newest_version_stored)
-        deadline_s = gateway.clock.monotonic_s() + _VERSION_WAIT_S
-        while (version := gateway.index.read(cluster_version)) < needed:
-            if gateway.clock.monotonic_s() >= deadline_s:
+        context = self._context
+        needed = await context.tasks.run_blocking(self._source.index.read, required_cluster_version)
+        deadline_s = context.clock.monotonic_s() + _VERSION_WAIT_S
+        while (version := context.index.read(cluster_version)) < needed:
+            if context.clock.monotonic_s() >= deadline_s:
                 raise ConfigurationError(
                     f"the backup needs cluster version {needed}, but this cluster has version "
                     f"{version}. Start all nodes with this release, run `rucket cluster "
                     "finish-upgrade`, and restore again"
                 )
-            await gateway.tasks.sleep(_PAUSE_S)
+            await context.tasks.sleep(_PAUSE_S)
 
     async def _begin(self) -> FullSync:
-        if self._gateway.cluster is not None:
-            await self._gateway.cluster.read_barrier()
-        with self._gateway.index.snapshot() as snapshot:
-            noted = stream_note(snapshot, STREAM, _PROGRESS_KEY)
+        if self._context.cluster is not None:
+            await self._context.cluster.read_barrier()
+        with self._context.index.snapshot() as snapshot:
+            saved = stream_note(snapshot, STREAM, _PROGRESS_KEY)
             has_rows = any(
                 snapshot.scan(table, b"", None, 1)
                 for table in (Table.BUCKETS, Table.USERS, Table.ACCESS_KEYS)
             )
-            joined = joined_as(snapshot)
-        if noted is None:
+            joined = joined_region_name(snapshot)
+        if saved is None:
             if has_rows:
                 raise ConfigurationError(
                     "this cluster isn't empty. A restore requires a cluster without buckets and "
                     "users. Start a cluster with new data directories"
                 )
-            if joined or self._gateway.settings.other_regions:
+            if joined or self._context.settings.other_regions:
                 raise ConfigurationError(
                     "this cluster replicates with other regions. Restore into a cluster without "
                     "[geo], and add the other regions afterwards"
                 )
-            filling = FullSync()
-            await self._note(filling)
+            full_sync = FullSync()
+            await self._save_progress(full_sync)
             commit_id = self._new_id()
-            committed(await self._gateway.commits.commit(JoinRegions(commit_id, _JOINED_AS)))
-            return filling
-        known = msgspec.msgpack.decode(noted, type=RestoreProgress)
-        if known.backup != self._source.name:
+            committed(await self._context.commits.commit(JoinRegions(commit_id, _JOINED_AS)))
+            return full_sync
+        progress = msgspec.msgpack.decode(saved, type=RestoreProgress)
+        if progress.backup != self._source.name:
             raise ConfigurationError(
                 "an earlier restore into this cluster was interrupted. Complete the restore of "
-                f"{known.backup}, or start a cluster with new data directories"
+                f"{progress.backup}, or start a cluster with new data directories"
             )
         if not joined:
             commit_id = self._new_id()
-            committed(await self._gateway.commits.commit(JoinRegions(commit_id, _JOINED_AS)))
-        self._report = RestoreReport(*known.counts, known.left_out)
-        return FullSync.decode(known.filling)
+            committed(await self._context.commits.commit(JoinRegions(commit_id, _JOINED_AS)))
+        self._report = RestoreReport(*progress.counts, progress.left_out)
+        return FullSync.decode(progress.filling)
 
-    async def _note(self, filling: FullSync) -> None:
+    async def _save_progress(self, full_sync: FullSync) -> None:
         report = self._report
         counts = (
             report.bucket_count,
@@ -243,94 +243,101 @@ class Restore:
             report.access_key_count,
             report.version_count,
         )
-        noted = RestoreProgress(self._source.name, filling.encode(), counts, report.left_out_count)
-        note = StreamNote(_PROGRESS_KEY, msgspec.msgpack.encode(noted))
+        saved = RestoreProgress(
+            self._source.name, full_sync.encode(), counts, report.left_out_count
+        )
+        note = StreamNote(_PROGRESS_KEY, msgspec.msgpack.encode(saved))
         command = NoteStream(self._new_id(), STREAM, None, (note,))
-        committed(await self._gateway.commits.commit(command))
+        committed(await self._context.commits.commit(command))
 
     async def _restore(self, changes: Sequence[Change]) -> None:
-        teller, report = self._changes, self._report
+        backup_changes, report = self._changes, self._report
         while changes:
-            reported = await self._gateway.tasks.run_blocking(self._notify, changes)
-            small = [place for place in range(len(reported.contents)) if reported.is_small(place)]
-            sent = await self._with_bytes(reported, small)
-            await self._take(msgspec.structs.replace(reported.batch, changes=tuple(sent)))
-            large = [reported.alone(place) for place in {*range(len(reported.contents))} - {*small}]
+            outgoing = await self._context.tasks.run_blocking(self._build_batch, changes)
+            small = [index for index in range(len(outgoing.contents)) if outgoing.is_small(index)]
+            sent = await self._attach_data(outgoing, small)
+            await self._apply(msgspec.structs.replace(outgoing.batch, changes=tuple(sent)))
+            large = [
+                outgoing.extract_version(index)
+                for index in {*range(len(outgoing.contents))} - {*small}
+            ]
             await for_each_concurrently(
-                self._gateway.tasks, large, self._restore_large, _LARGE_AT_ONCE
+                self._context.tasks, large, self._restore_large, _LARGE_CONCURRENCY
             )
-            report.problems += teller.problems
-            report.left_out_count += len(teller.problems)
-            teller.problems.clear()
+            report.problems += backup_changes.problems
+            report.left_out_count += len(backup_changes.problems)
+            backup_changes.problems.clear()
             self._progress(report.version_count)
-            changes = changes[reported.change_count :]
+            changes = changes[outgoing.change_count :]
 
-    def _notify(self, changes: Sequence[Change]) -> OutgoingBatch:
-        return self._changes.report(changes, with_data=False)
+    def _build_batch(self, changes: Sequence[Change]) -> OutgoingBatch:
+        return self._changes.build_batch(changes, with_data=False)
 
-    async def _with_bytes(self, told: OutgoingBatch, places: Sequence[int]) -> list[SentChange]:
+    async def _attach_data(
+        self, outgoing: OutgoingBatch, indexes: Sequence[int]
+    ) -> list[SentChange]:
         """Returns the selected changes of a batch with their data, omitting unreadable versions."""
         found: dict[int, SentChange | None] = {}
 
-        async def read(place: int) -> None:
-            found[place] = await self._read(told, place)
+        async def read(index: int) -> None:
+            found[index] = await self._read(outgoing, index)
 
-        await for_each_concurrently(self._gateway.tasks, places, read, _SMALL_AT_ONCE)
-        return [each for place in places if (each := found[place]) is not None]
+        await for_each_concurrently(self._context.tasks, indexes, read, _SMALL_CONCURRENCY)
+        return [each for index in indexes if (each := found[index]) is not None]
 
-    async def _read(self, told: OutgoingBatch, place: int) -> SentChange | None:
-        sent, content = told.batch.changes[place], told.contents[place]
+    async def _read(self, outgoing: OutgoingBatch, index: int) -> SentChange | None:
+        sent, content = outgoing.batch.changes[index], outgoing.contents[index]
         if content is None or not isinstance(sent, SentVersion):
             return sent
         try:
-            data = await self._gateway.tasks.run_blocking(self._changes.read, content)
+            data = await self._context.tasks.run_blocking(self._changes.read, content)
         except CorruptionError as error:
-            self._leave_out(told.batch, sent, error)
+            self._record_skipped(outgoing.batch, sent, error)
             return None
         return msgspec.structs.replace(sent, data=data)
 
-    def _leave_out(self, batch: Batch, sent: SentVersion, error: CorruptionError) -> None:
+    def _record_skipped(self, batch: Batch, sent: SentVersion, error: CorruptionError) -> None:
         name = f"{batch.buckets[sent.bucket].name}/{sent.key}"
         version_id = sent.metadata.version_id.hex()
         self._changes.problems.append(f"{name}, version {version_id}: {error}")
 
     async def _restore_large(self, version: LargeVersion) -> None:
         """Restores a version in pieces, reusing pieces from an interrupted run."""
-        gateway, batch = self._gateway, version.batch
+        context, batch = self._context, version.batch
         (sent,) = batch.changes
         assert isinstance(sent, SentVersion), "only object versions have data"
-        response = await self._incoming.observe(batch)
+        response = await self._incoming.apply(batch)
         if response.results[0] in _SETTLED:  # An interrupted run has already restored the version.
             self._count(sent)
             return
         name = upload_name(sent.metadata)
-        state = await open_upload(gateway, UploadRequest(name, sent.metadata))
-        there = frozenset(state.numbers)
+        state = await open_upload(context, UploadRequest(name, sent.metadata))
+        received = frozenset(state.numbers)
         missing = [
             (number, piece)
             for number, piece in enumerate(pieces_of(version.content), 1)
-            if number not in there
+            if number not in received
         ]
 
         async def restore_piece(numbered: tuple[int, Piece]) -> None:
             number, piece = numbered
-            data = await gateway.tasks.run_blocking(self._changes.read_range, *piece)
-            await take_piece(gateway, name, state.upload_id, number, data)
+            data = await context.tasks.run_blocking(self._changes.read_range, *piece)
+            await store_piece(context, name, state.upload_id, number, data)
 
         try:
-            await for_each_concurrently(gateway.tasks, missing, restore_piece, _PIECES_AT_ONCE)
+            await for_each_concurrently(context.tasks, missing, restore_piece, _PIECE_CONCURRENCY)
         except CorruptionError as error:
-            self._leave_out(batch, sent, error)
-            place = TRANSFERS_ID, name, state.upload_id
-            await gateway.commits.commit(AbortMultipartUpload(self._new_id(), *place))
+            self._record_skipped(batch, sent, error)
+            upload_ref = TRANSFERS_ID, name, state.upload_id
+            await context.commits.commit(AbortMultipartUpload(self._new_id(), *upload_ref))
             return
-        whole = msgspec.structs.replace(sent, upload_id=state.upload_id)
-        await self._take(msgspec.structs.replace(batch, changes=(whole,)))
+        completed = msgspec.structs.replace(sent, upload_id=state.upload_id)
+        await self._apply(msgspec.structs.replace(batch, changes=(completed,)))
 
-    async def _take(self, batch: Batch) -> None:
+    async def _apply(self, batch: Batch) -> None:
         """Applies a batch to the cluster, retrying changes that are ahead of the clock."""
         while True:
-            response = await self._incoming.observe(batch)
+            response = await self._incoming.apply(batch)
             if response.ahead_ms > _AHEAD_MS_MAX:
                 raise ConfigurationError(
                     f"the backup has timestamps that are {response.ahead_ms // _MS_PER_S} s ahead "
@@ -353,7 +360,7 @@ class Restore:
             if not ahead:
                 return
             batch = msgspec.structs.replace(batch, changes=tuple(ahead))
-            await self._gateway.tasks.sleep(_PAUSE_S + response.ahead_ms / _MS_PER_S)
+            await self._context.tasks.sleep(_PAUSE_S + response.ahead_ms / _MS_PER_S)
 
     def _count(self, change: SentChange) -> None:
         report = self._report

@@ -15,7 +15,7 @@ from rucket.model.errors import (
     DeviceError,
     EncryptionKeyError,
     OperatingError,
-    RegionRefusesError,
+    RegionRejectedError,
 )
 from rucket.model.region_messages import Result, SentVersion, UploadRequest
 from rucket.service.geo.incoming import upload_name
@@ -28,7 +28,7 @@ if TYPE_CHECKING:
     from rucket.ports.tasks import Task, Tasks
     from rucket.service.geo.outgoing import LargeVersion, OutgoingBatch, OutgoingChanges
 
-AT_ONCE: Final = 3
+CONCURRENT_TRANSFERS_MAX: Final = 3
 WAITING_MAX: Final = 1000
 PIECE_SIZE_BYTES: Final = 8 * 1024 * 1024
 PIECE_COUNT_MAX: Final = 60_000
@@ -59,24 +59,24 @@ def pieces_of(content: Content) -> Iterator[Piece]:
 async def send_pieces(
     tasks: Tasks,
     outgoing: OutgoingChanges,
-    other: PeerRegion,
+    peer: PeerRegion,
     metadata: ObjectMetadata,
     content: Content,
     sender: str = "",
 ) -> bytes:
     """Send the pieces of a version that the other region lacks. Return the ID of the transfer."""
     name = upload_name(metadata)
-    state = await tasks.run_blocking(other.open_upload, UploadRequest(name, metadata, sender))
-    there = frozenset(state.numbers)
+    state = await tasks.run_blocking(peer.open_upload, UploadRequest(name, metadata, sender))
+    received = frozenset(state.numbers)
     for number, piece in enumerate(pieces_of(content), 1):
-        if number not in there:
+        if number not in received:
             data = await tasks.run_blocking(outgoing.read_range, *piece)
-            await tasks.run_blocking(other.send_piece, name, state.upload_id, number, data)
+            await tasks.run_blocking(peer.send_piece, name, state.upload_id, number, data)
     return state.upload_id
 
 
 async def send_in_pieces(
-    tasks: Tasks, outgoing: OutgoingChanges, other: PeerRegion, version: LargeVersion
+    tasks: Tasks, outgoing: OutgoingChanges, peer: PeerRegion, version: LargeVersion
 ) -> None:
     """Sends a version in pieces, skipping pieces that have already arrived.
 
@@ -87,13 +87,13 @@ async def send_in_pieces(
     (sent,) = version.batch.changes
     assert isinstance(sent, SentVersion), "only object versions have data"
     sender = version.batch.region
-    upload_id = await send_pieces(tasks, outgoing, other, sent.metadata, version.content, sender)
-    whole = msgspec.structs.replace(sent, upload_id=upload_id)
-    batch = msgspec.structs.replace(version.batch, changes=(whole,))
-    response = await tasks.run_blocking(other.report, batch)
+    upload_id = await send_pieces(tasks, outgoing, peer, sent.metadata, version.content, sender)
+    completed = msgspec.structs.replace(sent, upload_id=upload_id)
+    batch = msgspec.structs.replace(version.batch, changes=(completed,))
+    response = await tasks.run_blocking(peer.send_changes, batch)
     if response.results not in ((Result.TAKEN,), (Result.GONE,)):
-        raise RegionRefusesError(
-            f"region {other.name} has not received all pieces of a large object"
+        raise RegionRejectedError(
+            f"region {peer.name} has not received all pieces of a large object"
         )
 
 
@@ -105,16 +105,16 @@ class _Upload(NamedTuple):
 class Uploads:
     """Manages the transfers of versions that are sent in pieces."""
 
-    def __init__(self, tasks: Tasks, outgoing: OutgoingChanges, other: PeerRegion) -> None:
+    def __init__(self, tasks: Tasks, outgoing: OutgoingChanges, peer: PeerRegion) -> None:
         self._tasks = tasks
         self._outgoing = outgoing
-        self._other = other
+        self._peer = peer
         self._waiting: deque[_Upload] = deque()
         self._running: dict[int, tuple[_Upload, Task[None]]] = {}
         self._number = 0
         self._error: OperatingError | None = None
 
-    def settled(self, position: StreamPosition) -> StreamPosition:
+    def resume_position(self, position: StreamPosition) -> StreamPosition:
         """Returns `position`, or the stream position of the oldest unfinished transfer if
         earlier.
         """
@@ -128,7 +128,7 @@ class Uploads:
         if error is not None:
             raise error
 
-    async def add(self, told: OutgoingBatch, place: int, position: StreamPosition) -> None:
+    async def add(self, batch: OutgoingBatch, index: int, position: StreamPosition) -> None:
         """Queues the transfer of a version that was sent without data. Waits if the queue is full.
 
         Args:
@@ -137,11 +137,11 @@ class Uploads:
         while len(self._waiting) >= WAITING_MAX:
             await self._tasks.sleep(_PAUSE_S)
             self.check()
-        self._waiting.append(_Upload(told.alone(place), position))
+        self._waiting.append(_Upload(batch.extract_version(index), position))
         self._start()
 
     def _start(self) -> None:
-        while self._waiting and len(self._running) < AT_ONCE:
+        while self._waiting and len(self._running) < CONCURRENT_TRANSFERS_MAX:
             upload = self._waiting.popleft()
             self._number += 1
             task = self._tasks.spawn(self._run(self._number, upload), "send version")
@@ -149,9 +149,9 @@ class Uploads:
 
     async def _run(self, number: int, upload: _Upload) -> None:
         try:
-            await send_in_pieces(self._tasks, self._outgoing, self._other, upload.version)
+            await send_in_pieces(self._tasks, self._outgoing, self._peer, upload.version)
         except (CorruptionError, DeviceError, EncryptionKeyError) as error:
-            self._outgoing.miss(error)
+            self._outgoing.record_unreadable(error)
         except OperatingError as error:
             self._error = error
             return  # The transfer counts as pending until the stream rewinds.
@@ -161,7 +161,7 @@ class Uploads:
         self._start()
 
     @property
-    def are_over(self) -> bool:
+    def is_idle(self) -> bool:
         """Whether all transfers are complete."""
         return not self._running and not self._waiting
 

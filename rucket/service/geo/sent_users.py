@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 
 from rucket.model.region_messages import SentUser
 from rucket.state.iam.user_facts import DELETION, stored_facts
-from rucket.state.registers import Kind, changes_noted
+from rucket.state.registers import RegisterKind, recorded_changes
 from rucket.state.rows import find_access_key, find_user, find_user_name
 from rucket.state.users.user_merging import user_changed_hlc
 from rucket.state.users.user_view import is_converted
@@ -29,7 +29,10 @@ def sent_user(snapshot: Snapshot, change: UserChange) -> SentUser | None:
         name = key.user_name
     if not name:
         return None
-    user, removed = find_user(snapshot, name), changes_noted(snapshot, Kind.USER_REMOVAL, name)
+    user, removed = (
+        find_user(snapshot, name),
+        recorded_changes(snapshot, RegisterKind.USER_REMOVAL, name),
+    )
     facts = []
     if user is not None and is_converted(snapshot, user.canonical_id):
         facts = stored_facts(snapshot, user.canonical_id)
@@ -40,7 +43,7 @@ def sent_user(snapshot: Snapshot, change: UserChange) -> SentUser | None:
     return SentUser(name, user, changed_hlc, removed, tuple(facts))
 
 
-def deletion_of_namesakes(sent: SentUser) -> SentUser | None:
+def deletion_of_previous_users(sent: SentUser) -> SentUser | None:
     """Returns a message that deletes earlier users of the same name, or None if there were none.
 
     This message must be sent first. A region below cluster version 4 deletes a user only when it

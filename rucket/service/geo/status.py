@@ -13,7 +13,7 @@ from rucket.model.hlc import physical_ms_of
 from rucket.ports.index import Table
 from rucket.service.geo.full_sync import FullSync
 from rucket.service.geo.stream_notes import (
-    FILLING_KEY,
+    FULL_SYNC_KEY,
     STATE_KEY,
     STREAM_PREFIX,
     StreamState,
@@ -22,7 +22,7 @@ from rucket.service.geo.stream_notes import (
 from rucket.state.changes import changes_of
 from rucket.state.commands import CompleteMultipartUpload, PutObject, decode_command
 from rucket.state.rows import applied_position
-from rucket.state.rules.bucket_merging import joined_as
+from rucket.state.rules.bucket_merging import joined_region_name
 from rucket.state.rules.stream_rules import stream_note, stream_position
 
 if TYPE_CHECKING:
@@ -75,22 +75,22 @@ class GeoView(msgspec.Struct, frozen=True):
     regions: tuple[OtherRegionView, ...]
 
 
-async def view_regions(gateway: ServiceContext) -> GeoView:
+async def view_regions(context: ServiceContext) -> GeoView:
     """Returns the replication status of this region and of each other region."""
-    return await gateway.tasks.run_blocking(_view, gateway)
+    return await context.tasks.run_blocking(_view, context)
 
 
-def _view(gateway: ServiceContext) -> GeoView:
-    assert gateway.offloading_index is not None, (
+def _view(context: ServiceContext) -> GeoView:
+    assert context.offloading_index is not None, (
         "every gateway process has an offloading index reader"
     )
-    assert gateway.open_log is not None, "every gateway process can open the log"
-    seen = gateway.offloading_index.read(partial(_poll, gateway.settings.other_regions))
-    with closing(gateway.open_log()) as log:
-        return _describe(gateway, seen, log)
+    assert context.open_log is not None, "every gateway process can open the log"
+    index_state = context.offloading_index.read(partial(_poll, context.settings.other_regions))
+    with closing(context.open_log()) as log:
+        return _describe(context, index_state, log)
 
 
-class _Seen(NamedTuple):
+class _IndexState(NamedTuple):
     """The stream state read from the index.
 
     `streams` maps each region to its position, its state, and the time since which it has needed a
@@ -103,26 +103,26 @@ class _Seen(NamedTuple):
     streams: dict[str, tuple[StreamPosition | None, StreamState, int]]
 
 
-def _poll(names: Sequence[str], snapshot: ReadSnapshot) -> _Seen:
+def _poll(names: Sequence[str], snapshot: ReadSnapshot) -> _IndexState:
     streams = {}
     for name in names:
         note = stream_note(snapshot, STREAM_PREFIX + name, STATE_KEY)
         state = StreamState("starting") if note is None else decode_state(note)
-        filling = stream_note(snapshot, STREAM_PREFIX + name, FILLING_KEY)
-        since_hlc = 0 if filling is None else FullSync.decode(filling).since_hlc
+        full_sync = stream_note(snapshot, STREAM_PREFIX + name, FULL_SYNC_KEY)
+        since_hlc = 0 if full_sync is None else FullSync.decode(full_sync).since_hlc
         streams[name] = stream_position(snapshot, STREAM_PREFIX + name), state, since_hlc
     conflicts = snapshot.scan(Table.CONFLICTS, b"", None, _CONFLICTS_COUNTED_MAX)
     applied, _ = applied_position(snapshot)
-    return _Seen(applied, bool(joined_as(snapshot)), len(conflicts), streams)
+    return _IndexState(applied, bool(joined_region_name(snapshot)), len(conflicts), streams)
 
 
-def _describe(gateway: ServiceContext, seen: _Seen, log: LogReader) -> GeoView:
-    now_ms = gateway.clock.wall_ms()
+def _describe(context: ServiceContext, index_state: _IndexState, log: LogReader) -> GeoView:
+    now_ms = context.clock.wall_ms()
     regions = []
-    for name, (position, state, filled_since_hlc) in seen.streams.items():
-        count, size_bytes, since_ms = _waiting(log, position, seen.applied)
+    for name, (position, state, sync_since_hlc) in index_state.streams.items():
+        count, size_bytes, since_ms = _measure_backlog(log, position, index_state.applied)
         found_ms = [since_ms] if count else []
-        found_ms += [physical_ms_of(filled_since_hlc)] if filled_since_hlc else []
+        found_ms += [physical_ms_of(sync_since_hlc)] if sync_since_hlc else []
         lag_s = max(0.0, (now_ms - min(found_ms, default=now_ms)) / _MS_PER_S)
         regions.append(
             OtherRegionView(
@@ -136,10 +136,14 @@ def _describe(gateway: ServiceContext, seen: _Seen, log: LogReader) -> GeoView:
                 state.ahead_ms,
             )
         )
-    return GeoView(gateway.settings.region, seen.is_joined, seen.conflict_count, tuple(regions))
+    return GeoView(
+        context.settings.region, index_state.is_joined, index_state.conflict_count, tuple(regions)
+    )
 
 
-def _waiting(log: LogReader, position: StreamPosition | None, applied: int) -> tuple[int, int, int]:
+def _measure_backlog(
+    log: LogReader, position: StreamPosition | None, applied: int
+) -> tuple[int, int, int]:
     """Returns the number and total size of the undelivered changes, and the time of the oldest.
 
     Large backlogs are estimated.

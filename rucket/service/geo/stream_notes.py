@@ -11,7 +11,7 @@ from rucket.service.region_support import REGION_STREAM_PREFIX
 
 STREAM_PREFIX: Final = REGION_STREAM_PREFIX
 STATE_KEY: Final = b"state"
-FILLING_KEY: Final = b"filling"
+FULL_SYNC_KEY: Final = b"filling"
 SENT_KEY: Final = b"told"
 WITHHELD_KEY: Final = b"withheld"
 """The other region's cluster version at the time when entities were first withheld from it."""

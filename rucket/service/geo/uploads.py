@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from rucket.model.errors import RegionRefusesError
+from rucket.model.errors import RegionRejectedError
 from rucket.model.records import MultipartUpload, ObjectMetadata, Part
 from rucket.model.region_messages import UploadState
 from rucket.ports.index import Table
@@ -28,16 +28,16 @@ if TYPE_CHECKING:
     from rucket.service.s3.ingest import Digest, Hasher
 
 
-async def open_upload(gateway: ServiceContext, request: UploadRequest) -> UploadState:
+async def open_upload(context: ServiceContext, request: UploadRequest) -> UploadState:
     """Opens or resumes the transfer of a version, and reports which pieces have already arrived."""
     name = upload_name(request.metadata)
-    with gateway.index.snapshot() as snapshot:
+    with context.index.snapshot() as snapshot:
         for started in transfers_of(snapshot, name):
             if started.initiator_id == request.sender:
                 parts = all_rows(snapshot, Table.PARTS, started.upload_id)
                 numbers = tuple(part_number_of_row(key) for key, _ in parts)
                 return UploadState(started.upload_id, numbers)
-    is_sealed = request.metadata.encryption is None and gateway.encryption.is_on
+    is_sealed = request.metadata.encryption is None and context.encryption.is_enabled
     template = ObjectMetadata(
         b"",
         0,
@@ -45,39 +45,39 @@ async def open_upload(gateway: ServiceContext, request: UploadRequest) -> Upload
         "",
         "",
         storage_class=request.metadata.storage_class,
-        encryption=gateway.encryption.new_record(gateway.random) if is_sealed else None,
+        encryption=context.encryption.new_record(context.random) if is_sealed else None,
     )
-    upload_id = new_commit_id(gateway)
+    upload_id = new_commit_id(context)
     upload = MultipartUpload(upload_id, 0, request.sender, template)
-    outcome = await gateway.commits.commit(
+    outcome = await context.commits.commit(
         CreateMultipartUpload(upload_id, TRANSFERS_ID, name, upload)
     )
     if not isinstance(outcome, Committed):
-        raise RegionRefusesError(
+        raise RegionRejectedError(
             "the receiving region has not joined the other regions. Run `rucket geo join` in "
             "that region"
         )
     return UploadState(upload_id)
 
 
-async def take_piece(
-    gateway: ServiceContext, name: str, upload_id: bytes, number: int, data: bytes
+async def store_piece(
+    context: ServiceContext, name: str, upload_id: bytes, number: int, data: bytes
 ) -> bool:
     """Durably stores a piece. Returns False if the transfer has ended."""
-    upload = gateway.index.read(
+    upload = context.index.read(
         lambda snapshot: find_upload(snapshot, TRANSFERS_ID, name, upload_id)
     )
     if upload is None:
         return False
     template = upload.template
-    stream_id, sealer = gateway.encryption.new_part(template.encryption, gateway.random)
+    stream_id, sealer = context.encryption.new_part(template.encryption, context.random)
     ingested = await ingest(
-        gateway, _Piece(data), template.storage_class, may_be_inline=False, sealer=sealer
+        context, _Piece(data), template.storage_class, may_be_inline=False, sealer=sealer
     )
     part = Part(0, len(data), "", stream_id=stream_id)
-    commit_id = new_commit_id(gateway)
+    commit_id = new_commit_id(context)
     command = PutPart(commit_id, TRANSFERS_ID, name, upload_id, number, part, ingested.content)
-    return isinstance(await commit_new_blobs(gateway, command, ingested.content), Committed)
+    return isinstance(await commit_new_blobs(context, command, ingested.content), Committed)
 
 
 class _Piece:

@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING
 
 import msgspec
 
-from rucket.service.geo.stream_notes import FILLING_KEY, SENT_KEY, STREAM_PREFIX
+from rucket.service.geo.stream_notes import FULL_SYNC_KEY, SENT_KEY, STREAM_PREFIX
 from rucket.state.rules.stream_rules import stream_note, stream_position
 
 if TYPE_CHECKING:
@@ -24,28 +24,28 @@ if TYPE_CHECKING:
     from rucket.ports.index import Snapshot
 
 
-def replicated_from_region(snapshot: Snapshot, others: Sequence[str]) -> dict[str, int]:
+def replicated_from_region(snapshot: Snapshot, other_regions: Sequence[str]) -> dict[str, int]:
     """Returns, per region, the timestamp up to which that region has received all local changes.
 
     Regions in a full sync are omitted.
     """
     found = {}
-    for name in others:
+    for name in other_regions:
         position = stream_position(snapshot, STREAM_PREFIX + name)
         if (
             position is not None
-            and stream_note(snapshot, STREAM_PREFIX + name, FILLING_KEY) is None
+            and stream_note(snapshot, STREAM_PREFIX + name, FULL_SYNC_KEY) is None
         ):
             found[name] = position.hlc
     return found
 
 
-def replicated_by_all(snapshot: Snapshot, others: Sequence[str]) -> int:
+def replicated_by_all(snapshot: Snapshot, other_regions: Sequence[str]) -> int:
     """Returns the timestamp up to which all regions have replicated everything, or 0 if unknown."""
-    reported = [replicated_from_region(snapshot, others)]
-    for name in others:
+    reported = [replicated_from_region(snapshot, other_regions)]
+    for name in other_regions:
         note = stream_note(snapshot, STREAM_PREFIX + name, SENT_KEY)
         reported.append({} if note is None else msgspec.msgpack.decode(note, type=dict[str, int]))
-    if any(len(stamps) < len(others) for stamps in reported):
+    if any(len(timestamps) < len(other_regions) for timestamps in reported):
         return 0
-    return min((min(stamps.values()) for stamps in reported if stamps), default=0)
+    return min((min(timestamps.values()) for timestamps in reported if timestamps), default=0)

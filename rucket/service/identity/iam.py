@@ -35,7 +35,7 @@ from rucket.service.identity.iam_commits import (
     require_support,
     root_created_hlc_of,
 )
-from rucket.service.identity.iam_validation import LONG_NAME, PATH, SHORT_NAME, checked
+from rucket.service.identity.iam_validation import LONG_NAME, PATH, SHORT_NAME, validate_parameter
 from rucket.service.identity.user_administration import (
     NewAccessKey,
     commit_access_key,
@@ -53,7 +53,7 @@ from rucket.state.commands import (
     PutUser,
 )
 from rucket.state.iam import links, user_facts
-from rucket.state.iam.indexing import has_iam_records
+from rucket.state.iam.indexing import supports_iam_records
 from rucket.state.iam.preconditions import check_user_deletion
 from rucket.state.iam.quotas import ACCESS_KEYS_MAX
 from rucket.state.iam.user_facts import INACTIVE_KEY, INLINE_POLICY, POLICIES_SIZE_BYTES_MAX
@@ -63,8 +63,8 @@ from rucket.state.rows import (
     access_key_attribute,
     find_access_key,
     find_user,
-    name_below,
     prefix_end,
+    qualified_user_name,
 )
 from rucket.state.users.user_view import find_user_by_id
 
@@ -93,13 +93,15 @@ class UserPage(NamedTuple):
     next_after: str | None
 
 
-def find_iam_user(gateway: ServiceContext, account_id: str, name: str) -> User | None:
+def find_iam_user(context: ServiceContext, account_id: str, name: str) -> User | None:
     """Looks up an account's IAM user by name."""
-    return gateway.index.read(lambda snapshot: find_user(snapshot, name_below(account_id, name)))
+    return context.index.read(
+        lambda snapshot: find_user(snapshot, qualified_user_name(account_id, name))
+    )
 
 
 def list_iam_users(
-    gateway: ServiceContext, account_id: str, *, path_prefix: str, after: str, limit: int
+    context: ServiceContext, account_id: str, *, path_prefix: str, after: str, limit: int
 ) -> UserPage:
     """Lists a page of the IAM users whose paths start with a given prefix.
 
@@ -110,7 +112,7 @@ def list_iam_users(
     start = prefix + after.encode() + b"\0" if after else prefix
     found: list[User] = []
     examined_bytes = 0
-    with gateway.index.snapshot() as snapshot:
+    with context.index.snapshot() as snapshot:
         while examined_bytes < _EXAMINED_BYTES_MAX:
             rows = snapshot.scan(Table.USERS, start, prefix_end(prefix), _USERS_PER_SLICE)
             users = USER.decode_all([value for _, value in rows])
@@ -125,7 +127,7 @@ def list_iam_users(
 
 
 async def create_iam_user(
-    gateway: ServiceContext,
+    context: ServiceContext,
     requester: Requester,
     name: str,
     path: str,
@@ -143,106 +145,110 @@ async def create_iam_user(
         ValidationError: The name or path is invalid.
         EntityAlreadyExists: The name is already in use.
     """
-    checked("UserName", name, SHORT_NAME)
-    checked("Path", path, PATH)
+    validate_parameter("UserName", name, SHORT_NAME)
+    validate_parameter("Path", path, PATH)
     root_id = requester.canonical_id
-    _refuse_name_of_root(gateway, root_id, name)
+    _reject_root_name(context, root_id, name)
     user = User(
-        name=name_below(requester.account_id, name),
-        canonical_id=user_id or new_id(gateway, "AIDA"),
+        name=qualified_user_name(requester.account_id, name),
+        canonical_id=user_id or new_id(context, "AIDA"),
         display_name=name,
         iam=IamUser(root_id, name, path),
     )
     writes = tuple(facts(user.canonical_id))
     command: PutUser | CreateIamUser
-    if gateway.index.read(has_iam_records) or writes:
-        require_support(gateway, writes)
-        root_hlc = gateway.index.read(lambda snapshot: root_created_hlc_of(snapshot, root_id))
-        command = CreateIamUser(new_commit_id(gateway), user, writes, root_hlc)
+    if context.index.read(supports_iam_records) or writes:
+        require_support(context, writes)
+        root_hlc = context.index.read(lambda snapshot: root_created_hlc_of(snapshot, root_id))
+        command = CreateIamUser(new_commit_id(context), user, writes, root_hlc)
     else:
-        command = PutUser(new_commit_id(gateway), user, must_be_new=True)
+        command = PutUser(new_commit_id(context), user, must_be_new=True)
     try:
-        committed(await gateway.commits.commit(command))
+        committed(await context.commits.commit(command))
     except UserAlreadyExists as error:
         raise EntityAlreadyExists(f"User with name {name} already exists.") from error
-    return gateway.index.read(lambda snapshot: find_user_by_id(snapshot, user.canonical_id)) or user
+    return context.index.read(lambda snapshot: find_user_by_id(snapshot, user.canonical_id)) or user
 
 
-async def delete_iam_user(gateway: ServiceContext, user: User) -> None:
+async def delete_iam_user(context: ServiceContext, user: User) -> None:
     """Deletes an IAM user, who must have no access keys or policies.
 
     Raises:
         DeleteConflict: The user still has access keys or policies.
         NoSuchEntity: The user no longer exists.
     """
-    with gateway.index.snapshot() as snapshot:
+    with context.index.snapshot() as snapshot:
         check_user_deletion(snapshot, user)
-        is_checked_in_apply = has_iam_records(snapshot)
+        is_checked_in_apply = supports_iam_records(snapshot)
     command: DeleteUser | DeleteIamUser
     if is_checked_in_apply:
-        if writes := _keep_namesakes_apart(gateway, user):
-            committed(await gateway.commits.commit(PutEntities(new_commit_id(gateway), writes)))
-        command = DeleteIamUser(new_commit_id(gateway), user.name, user.canonical_id)
+        if writes := _pin_conflicting_names(context, user):
+            committed(await context.commits.commit(PutEntities(new_commit_id(context), writes)))
+        command = DeleteIamUser(new_commit_id(context), user.name, user.canonical_id)
     else:
-        command = DeleteUser(new_commit_id(gateway), user.name)
+        command = DeleteUser(new_commit_id(context), user.name)
     try:
-        committed(await gateway.commits.commit(command))
+        committed(await context.commits.commit(command))
     except NoSuchUser as error:
         raise NoSuchEntity from error
 
 
-async def rename_iam_user(gateway: ServiceContext, user: User, name: str, path: str = "") -> None:
+async def rename_iam_user(context: ServiceContext, user: User, name: str, path: str = "") -> None:
     """Renames an IAM user, and changes the path unless `path` is empty. The ID stays the same.
 
     Raises:
         EntityAlreadyExists: The name is already in use.
     """
     assert user.iam is not None, "root users are not renamed"
-    _refuse_name_of_root(gateway, user.iam.root_id, checked("NewUserName", name, SHORT_NAME))
+    _reject_root_name(
+        context, user.iam.root_id, validate_parameter("NewUserName", name, SHORT_NAME)
+    )
     user_id = user.canonical_id
     writes = [
         user_facts.USER_NAME.write(user_id, name),
         user_facts.DISPLAY_NAME.write(user_id, name),
     ]
     if path:
-        writes.append(user_facts.PATH.write(user_id, checked("NewPath", path, PATH)))
-    await commit_writes(gateway, *_keep_namesakes_apart(gateway, user), *writes)
+        writes.append(user_facts.PATH.write(user_id, validate_parameter("NewPath", path, PATH)))
+    await commit_writes(context, *_pin_conflicting_names(context, user), *writes)
 
 
-def _keep_namesakes_apart(gateway: ServiceContext, user: User) -> tuple[EntityWrite, ...]:
+def _pin_conflicting_names(context: ServiceContext, user: User) -> tuple[EntityWrite, ...]:
     """Returns writes that make the suffixed names of other users permanent after a name conflict.
 
     Otherwise, one of those users would take over the name when this user gives it up.
     """
     account_id, _, name = user.name.partition("/")
-    with gateway.index.snapshot() as snapshot:
+    with context.index.snapshot() as snapshot:
         user_ids = links.claimants(snapshot, account_id, links.USER, name)
-        others = [find_user_by_id(snapshot, each) for each in user_ids if each != user.canonical_id]
+        conflicting = [
+            find_user_by_id(snapshot, each) for each in user_ids if each != user.canonical_id
+        ]
     return tuple(
         user_facts.USER_NAME.write(other.canonical_id, other.iam.name)
-        for other in others
+        for other in conflicting
         if other is not None and other.iam is not None
     )
 
 
-async def move_iam_user(gateway: ServiceContext, user: User, path: str) -> None:
+async def move_iam_user(context: ServiceContext, user: User, path: str) -> None:
     """Changes the path of an IAM user."""
-    checked("NewPath", path, PATH)
-    await _change(gateway, user, lambda iam: msgspec.structs.replace(iam, path=path))
+    validate_parameter("NewPath", path, PATH)
+    await _update_user(context, user, lambda iam: msgspec.structs.replace(iam, path=path))
 
 
 # --- Policies
-async def put_policy(gateway: ServiceContext, user: User, name: str, document: bytes) -> None:
+async def put_policy(context: ServiceContext, user: User, name: str, document: bytes) -> None:
     """Adds or replaces an inline policy, which takes effect with the next request.
 
     Raises:
         MalformedPolicyDocument: The document is invalid.
         LimitExceeded: The user's policies would exceed the total size limit.
     """
-    checked("PolicyName", name, LONG_NAME)
+    validate_parameter("PolicyName", name, LONG_NAME)
     try:
         policy = check_identity_policy(document)
-        check_keys_for_version(policy, gateway.index.read(cluster_version))
+        check_keys_for_version(policy, context.index.read(cluster_version))
     except MalformedPolicy as error:
         raise MalformedPolicyDocument(error.message) from error
 
@@ -256,10 +262,10 @@ async def put_policy(gateway: ServiceContext, user: User, name: str, document: b
             )
         return msgspec.structs.replace(iam, policies=policies)
 
-    await _change(gateway, user, with_policy, [INLINE_POLICY.key(user.canonical_id, name)])
+    await _update_user(context, user, with_policy, [INLINE_POLICY.key(user.canonical_id, name)])
 
 
-async def delete_policy(gateway: ServiceContext, user: User, name: str) -> None:
+async def delete_policy(context: ServiceContext, user: User, name: str) -> None:
     """Deletes an inline policy.
 
     Raises:
@@ -272,10 +278,10 @@ async def delete_policy(gateway: ServiceContext, user: User, name: str) -> None:
         policies = {kept: document for kept, document in iam.policies.items() if kept != name}
         return msgspec.structs.replace(iam, policies=policies)
 
-    await _change(gateway, user, without_policy)
+    await _update_user(context, user, without_policy)
 
 
-async def attach_policy(gateway: ServiceContext, user: User, arn: str) -> None:
+async def attach_policy(context: ServiceContext, user: User, arn: str) -> None:
     """Attaches a managed policy to a user.
 
     Raises:
@@ -288,10 +294,10 @@ async def attach_policy(gateway: ServiceContext, user: User, arn: str) -> None:
         managed = tuple(dict.fromkeys((*iam.managed_policies, arn)))
         return msgspec.structs.replace(iam, managed_policies=managed)
 
-    await _change(gateway, user, with_policy)
+    await _update_user(context, user, with_policy)
 
 
-async def detach_policy(gateway: ServiceContext, user: User, arn: str) -> None:
+async def detach_policy(context: ServiceContext, user: User, arn: str) -> None:
     """Detaches a managed policy from a user.
 
     Raises:
@@ -304,14 +310,14 @@ async def detach_policy(gateway: ServiceContext, user: User, arn: str) -> None:
         managed = tuple(kept for kept in iam.managed_policies if kept != arn)
         return msgspec.structs.replace(iam, managed_policies=managed)
 
-    await _change(gateway, user, without_policy)
+    await _update_user(context, user, without_policy)
 
 
 # --- Access keys
-def access_keys_of(gateway: ServiceContext, user: User) -> list[AccessKey]:
+def access_keys_of(context: ServiceContext, user: User) -> list[AccessKey]:
     """Returns the access keys of a user, ordered by ID."""
     prefix = access_key_attribute(user.name)
-    with gateway.index.snapshot() as snapshot:
+    with context.index.snapshot() as snapshot:
         rows = snapshot.scan(
             Table.USER_ATTRIBUTES, prefix, prefix_end(prefix), ACCESS_KEYS_MAX * _ATTEMPTS_MAX
         )
@@ -319,97 +325,97 @@ def access_keys_of(gateway: ServiceContext, user: User) -> list[AccessKey]:
     return [ACCESS_KEY.decode(value) for value in found if value is not None]
 
 
-async def add_access_key(gateway: ServiceContext, user: User) -> NewAccessKey:
+async def add_access_key(context: ServiceContext, user: User) -> NewAccessKey:
     """Creates an access key for a user.
 
     Raises:
         LimitExceeded: The user already has two keys, which is enough for key rotation.
     """
-    if len(access_keys_of(gateway, user)) >= ACCESS_KEYS_MAX:
+    if len(access_keys_of(context, user)) >= ACCESS_KEYS_MAX:
         raise LimitExceeded(f"Cannot exceed quota for AccessKeysPerUser: {ACCESS_KEYS_MAX}")
-    access_key = new_access_key(gateway)
-    created_hlc = user.created_hlc if gateway.index.read(has_iam_records) else 0
+    access_key = new_access_key(context)
+    created_hlc = user.created_hlc if context.index.read(supports_iam_records) else 0
     try:
-        await commit_access_key(gateway, user.name, access_key, created_hlc)
+        await commit_access_key(context, user.name, access_key, created_hlc)
     except NoSuchUser as error:
         raise NoSuchEntity from error
     return access_key
 
 
-async def switch_access_key(
-    gateway: ServiceContext, user: User, access_key_id: str, *, is_active: bool
+async def set_access_key_active(
+    context: ServiceContext, user: User, access_key_id: str, *, is_active: bool
 ) -> None:
     """Activates or deactivates an access key.
 
     Raises:
         NoSuchEntity: The user has no such key.
     """
-    _check_has_key(gateway, user, access_key_id)
+    _check_has_key(context, user, access_key_id)
 
-    def switched(iam: IamUser) -> IamUser:
-        others = tuple(kept for kept in iam.inactive_access_key_ids if kept != access_key_id)
-        inactive = others if is_active else (*others, access_key_id)
+    def with_status(iam: IamUser) -> IamUser:
+        other_key_ids = tuple(kept for kept in iam.inactive_access_key_ids if kept != access_key_id)
+        inactive = other_key_ids if is_active else (*other_key_ids, access_key_id)
         return msgspec.structs.replace(iam, inactive_access_key_ids=inactive)
 
-    restated = [] if is_active else [INACTIVE_KEY.key(user.canonical_id, access_key_id)]
-    await _change(gateway, user, switched, restated)
+    forced_keys = [] if is_active else [INACTIVE_KEY.key(user.canonical_id, access_key_id)]
+    await _update_user(context, user, with_status, forced_keys)
 
 
-async def remove_access_key(gateway: ServiceContext, user: User, access_key_id: str) -> None:
+async def remove_access_key(context: ServiceContext, user: User, access_key_id: str) -> None:
     """Deletes an access key.
 
     Raises:
         NoSuchEntity: The user has no such key.
     """
-    _check_has_key(gateway, user, access_key_id)
-    command = DeleteAccessKey(new_commit_id(gateway), user.name, access_key_id)
-    committed(await gateway.commits.commit(command))
+    _check_has_key(context, user, access_key_id)
+    command = DeleteAccessKey(new_commit_id(context), user.name, access_key_id)
+    committed(await context.commits.commit(command))
     if user.iam is not None and access_key_id in user.iam.inactive_access_key_ids:
 
         def without_key(iam: IamUser) -> IamUser:
             kept = tuple(each for each in iam.inactive_access_key_ids if each != access_key_id)
             return msgspec.structs.replace(iam, inactive_access_key_ids=kept)
 
-        await _change(gateway, user, without_key)
+        await _update_user(context, user, without_key)
 
 
-def _check_has_key(gateway: ServiceContext, user: User, access_key_id: str) -> None:
-    found = gateway.index.read(lambda snapshot: find_access_key(snapshot, access_key_id))
+def _check_has_key(context: ServiceContext, user: User, access_key_id: str) -> None:
+    found = context.index.read(lambda snapshot: find_access_key(snapshot, access_key_id))
     if found is None or found.user_name != user.name:
         raise NoSuchEntity(f"The Access Key with id {access_key_id} cannot be found.")
 
 
 # --- Shared helpers
-async def _change(
-    gateway: ServiceContext,
+async def _update_user(
+    context: ServiceContext,
     user: User,
     edit: Callable[[IamUser], IamUser],
-    restated: Collection[EntityKey] = (),
+    forced_keys: Collection[EntityKey] = (),
 ) -> None:
     """Applies an edit to the current state of a user, retrying after concurrent changes.
 
     Args:
-        restated: See `commit_user_change`.
+        forced_keys: See `commit_user_change`.
 
     Raises:
         NoSuchEntity: The user no longer exists.
         ConcurrentModification: Every attempt conflicted with another change.
     """
     for _ in range(_ATTEMPTS_MAX):
-        found = gateway.index.read(lambda snapshot: find_user_by_id(snapshot, user.canonical_id))
+        found = context.index.read(lambda snapshot: find_user_by_id(snapshot, user.canonical_id))
         if found is None or found.iam is None:
             raise NoSuchEntity
         changed = msgspec.structs.replace(found, iam=edit(found.iam))
         try:
-            if await commit_user_change(gateway, found, changed, restated):
+            if await commit_user_change(context, found, changed, forced_keys):
                 return
         except (NoSuchUser, NoSuchAccessKey) as error:
             raise NoSuchEntity from error
     raise ConcurrentModification
 
 
-def _refuse_name_of_root(gateway: ServiceContext, root_id: str, name: str) -> None:
+def _reject_root_name(context: ServiceContext, root_id: str, name: str) -> None:
     """Rejects the name of the account's root user, which would make policies ambiguous."""
-    root_name = gateway.index.read(lambda rows: user_name_of(gateway.settings, rows, root_id))
+    root_name = context.index.read(lambda rows: user_name_of(context.settings, rows, root_id))
     if name.lower() == root_name.lower():
         raise EntityAlreadyExists(f"The root user of the account is named {name}.")

@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     from rucket.service.gateway import ServiceContext
 
 _ID_RANDOM_BYTES: Final = 10
-_RESTRICTING: Final = frozenset(
+_RESTRICTING_KINDS: Final = frozenset(
     kind.number
     for kind in (
         user_facts.USER_NAME,
@@ -35,9 +35,9 @@ _RESTRICTING: Final = frozenset(
 """The user attributes that can restrict a user and that a region on an older version ignores."""
 
 
-def new_id(gateway: ServiceContext, prefix: str) -> str:
+def new_id(context: ServiceContext, prefix: str) -> str:
     """Generates the ID of a user or record."""
-    return prefix + base64.b32encode(gateway.random.token_bytes(_ID_RANDOM_BYTES)).decode()
+    return prefix + base64.b32encode(context.random.token_bytes(_ID_RANDOM_BYTES)).decode()
 
 
 def root_created_hlc_of(snapshot: Snapshot, root_id: str) -> int:
@@ -47,32 +47,34 @@ def root_created_hlc_of(snapshot: Snapshot, root_id: str) -> int:
     return 0 if root is None else root.created_hlc
 
 
-def require_support(gateway: ServiceContext, writes: Sequence[EntityWrite]) -> None:
+def require_support(context: ServiceContext, writes: Sequence[EntityWrite]) -> None:
     """Checks that this cluster can store the writes and that all regions would enforce them.
 
     Raises:
         InvalidRequest: An upgrade has not been finalized.
     """
-    with gateway.index.snapshot() as snapshot:
+    with context.index.snapshot() as snapshot:
         require_version(snapshot, IAM_VERSION)
-        behind = regions_without_iam_records(snapshot, gateway.settings.other_regions)
-    if behind and any(each.key.kind in _RESTRICTING and each.value is not None for each in writes):
+        outdated_regions = regions_without_iam_records(snapshot, context.settings.other_regions)
+    if outdated_regions and any(
+        each.key.kind in _RESTRICTING_KINDS and each.value is not None for each in writes
+    ):
         raise InvalidRequest(
-            f"Region {behind[0]} would not enforce this change, because it has not been "
+            f"Region {outdated_regions[0]} would not enforce this change, because it has not been "
             "upgraded. Upgrade that region to this release, finalize the upgrade, and try again."
         )
 
 
-async def commit_writes(gateway: ServiceContext, *writes: EntityWrite) -> None:
+async def commit_writes(context: ServiceContext, *writes: EntityWrite) -> None:
     """Commits writes atomically.
 
     Raises:
         S3Error: A precondition has failed (`rucket.state.iam.preconditions`).
     """
-    require_support(gateway, writes)
+    require_support(context, writes)
     if not writes:
         return
     try:
-        committed(await gateway.commits.commit(PutEntities(new_commit_id(gateway), writes)))
+        committed(await context.commits.commit(PutEntities(new_commit_id(context), writes)))
     except NoSuchUser as error:
         raise NoSuchEntity("The user was deleted while the request was in progress.") from error

@@ -17,7 +17,7 @@ if TYPE_CHECKING:
     from rucket.ports.index import Snapshot
     from rucket.service.authorization.requester import Requester
     from rucket.service.gateway import ServiceContext
-    from rucket.state.iam.lookups import Found
+    from rucket.state.iam.lookups import ResolvedRecord
 
 PAGE_SIZE_MAX: Final = 100
 """The page size limit, which bounds the time per request.
@@ -35,7 +35,7 @@ _ID_PREFIXES: Final = {
 
 
 async def create_record(
-    gateway: ServiceContext,
+    context: ServiceContext,
     requester: Requester,
     record_type: RecordType,
     name: str,
@@ -43,7 +43,7 @@ async def create_record(
     path: str = "/",
     facts: Callable[[str], Sequence[EntityWrite]] = lambda _: (),
     record_id: str = "",
-) -> Found:
+) -> ResolvedRecord:
     """Creates an IAM record and its initial attributes atomically, in the requester's account.
 
     Args:
@@ -53,45 +53,51 @@ async def create_record(
     Raises:
         EntityAlreadyExists, LimitExceeded, NoSuchEntity: A precondition has failed.
     """
-    record_id = record_id or new_id(gateway, _ID_PREFIXES[record_type])
+    record_id = record_id or new_id(context, _ID_PREFIXES[record_type])
     root_id = requester.canonical_id
-    root_created_hlc = gateway.index.read(lambda snapshot: root_created_hlc_of(snapshot, root_id))
+    root_created_hlc = context.index.read(lambda snapshot: root_created_hlc_of(snapshot, root_id))
     record = IamRecord(record_type, requester.account_id, root_id, root_created_hlc, name, path)
-    await commit_writes(gateway, *facts(record_id), kinds.RECORD.write(record_id, record))
-    with gateway.index.snapshot() as snapshot:
+    await commit_writes(context, *facts(record_id), kinds.RECORD.write(record_id, record))
+    with context.index.snapshot() as snapshot:
         found = find_record(snapshot, record_id)
     if found is None:
         raise NoSuchEntity(f"The {record_type} was deleted by another request.")
     return found
 
 
-async def delete_record(gateway: ServiceContext, found: Found) -> None:
+async def delete_record(context: ServiceContext, found: ResolvedRecord) -> None:
     """Deletes a record.
 
     Raises:
         DeleteConflict: The record is in use, or still has policies or versions.
     """
     deletion = kinds.DELETED.write(found.record_id, value=True)
-    await commit_writes(gateway, *_keep_namesakes_apart(gateway, found), deletion)
+    await commit_writes(context, *_pin_conflicting_names(context, found), deletion)
 
 
-async def update_group(gateway: ServiceContext, group: Found, name: str, path: str) -> None:
+async def update_group(
+    context: ServiceContext, group: ResolvedRecord, name: str, path: str
+) -> None:
     """Changes the name and the path of a group. An empty value leaves the attribute unchanged."""
     writes = [kinds.PATH.write(group.record_id, path)] if path else []
     if name and name != group.name:
-        writes += [*_keep_namesakes_apart(gateway, group), kinds.NAME.write(group.record_id, name)]
-    await commit_writes(gateway, *writes)
+        writes += [*_pin_conflicting_names(context, group), kinds.NAME.write(group.record_id, name)]
+    await commit_writes(context, *writes)
 
 
-def _keep_namesakes_apart(gateway: ServiceContext, found: Found) -> list[EntityWrite]:
+def _pin_conflicting_names(context: ServiceContext, found: ResolvedRecord) -> list[EntityWrite]:
     """Returns writes that make the suffixed names of other records permanent after a name conflict.
 
     Otherwise, one of those records would take over the name when this record gives it up.
     """
-    with gateway.index.snapshot() as snapshot:
+    with context.index.snapshot() as snapshot:
         record_ids = links.claimants(snapshot, found.account_id, found.type, found.name)
-        others = [find_record(snapshot, each) for each in record_ids if each != found.record_id]
-    return [kinds.NAME.write(other.record_id, other.name) for other in others if other is not None]
+        conflicting = [
+            find_record(snapshot, each) for each in record_ids if each != found.record_id
+        ]
+    return [
+        kinds.NAME.write(other.record_id, other.name) for other in conflicting if other is not None
+    ]
 
 
 def list_records(
@@ -101,14 +107,14 @@ def list_records(
     *,
     after: str,
     limit: int,
-    is_wanted: Callable[[Found], bool],
-) -> tuple[list[Found], str | None]:
+    predicate: Callable[[ResolvedRecord], bool],
+) -> tuple[list[ResolvedRecord], str | None]:
     """Returns a page of records in name order, and the marker for the next page, if any."""
     claims = links.names_after(snapshot, account_id, record_type, after, _EXAMINED_MAX + 1)
-    page: list[Found] = []
+    page: list[ResolvedRecord] = []
     for count, claim in enumerate(claims):
         found = find_record(snapshot, claim.owner_id)
-        is_listed = found is not None and is_wanted(found)
+        is_listed = found is not None and predicate(found)
         if count == _EXAMINED_MAX or (is_listed and len(page) == min(limit, PAGE_SIZE_MAX)):
             return page, links.position_of(claims[count - 1])
         if found is not None and is_listed:

@@ -45,7 +45,7 @@ _TAG_KEY_LENGTH_MAX: Final = 128
 _TAG_VALUE_LENGTH_MAX: Final = 256
 
 
-def checked(parameter: str, text: str, pattern: re.Pattern[str]) -> str:
+def validate_parameter(parameter: str, text: str, pattern: re.Pattern[str]) -> str:
     """Validates a parameter's value against a pattern and returns the value.
 
     Raises:

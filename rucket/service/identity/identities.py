@@ -26,7 +26,7 @@ if TYPE_CHECKING:
     from rucket.model.records import IamUser
     from rucket.ports.index import Snapshot
     from rucket.service.authorization_cache import AuthorizationCache
-    from rucket.state.iam.lookups import Found
+    from rucket.state.iam.lookups import ResolvedRecord
 
 Policies = tuple[NamedPolicy, ...]
 
@@ -42,10 +42,12 @@ def identity_of_user(
     return Identity(user_id, iam.path, (*inline, *granted), boundary)
 
 
-def identity_of_role(cache: AuthorizationCache, snapshot: Snapshot, role: Found) -> Identity:
+def identity_of_role(
+    cache: AuthorizationCache, snapshot: Snapshot, role: ResolvedRecord
+) -> Identity:
     """Builds the `Identity` of a role, including the role's policies."""
     boundary = _boundary(cache, snapshot, kinds.BOUNDARY.get(snapshot, role.record_id))
-    policies = _of_record(cache, snapshot, role)
+    policies = _record_policies(cache, snapshot, role)
     return Identity(role.record_id, role.path, policies, boundary, is_role=True)
 
 
@@ -58,8 +60,12 @@ def granted_by(
     """Returns the given managed policies and then the given groups' policies, without
     duplicates.
     """
-    policies = [each for policy_id in policy_ids for each in _managed(cache, snapshot, policy_id)]
-    policies += [each for group_id in group_ids for each in _of_group(cache, snapshot, group_id)]
+    policies = [
+        each for policy_id in policy_ids for each in _managed_policy(cache, snapshot, policy_id)
+    ]
+    policies += [
+        each for group_id in group_ids for each in _group_policies(cache, snapshot, group_id)
+    ]
     return tuple(dict.fromkeys(policies))
 
 
@@ -69,7 +75,7 @@ def suspended_policies(
     """Returns the policies that the disabled groups among the given groups grant once enabled."""
     disabled = [each for each in group_ids if kinds.GROUP_DISABLED.get(snapshot, each)]
     groups = [group for each in disabled if (group := find_record(snapshot, each)) is not None]
-    return tuple(policy for group in groups for policy in _of_record(cache, snapshot, group))
+    return tuple(policy for group in groups for policy in _record_policies(cache, snapshot, group))
 
 
 def document_of(snapshot: Snapshot, policy_id: str) -> bytes | None:
@@ -80,7 +86,7 @@ def document_of(snapshot: Snapshot, policy_id: str) -> bytes | None:
     return None if version is None else version.document
 
 
-def _managed(cache: AuthorizationCache, snapshot: Snapshot, policy_id: str) -> Policies:
+def _managed_policy(cache: AuthorizationCache, snapshot: Snapshot, policy_id: str) -> Policies:
     if is_built_in(policy_id):
         return (NamedPolicy(policy_id, MANAGED_POLICIES.get(policy_id, DENY_ALL)),)
 
@@ -94,19 +100,21 @@ def _managed(cache: AuthorizationCache, snapshot: Snapshot, policy_id: str) -> P
     return cache.get(snapshot, ("policy", policy_id), find)
 
 
-def _of_group(cache: AuthorizationCache, snapshot: Snapshot, group_id: str) -> Policies:
+def _group_policies(cache: AuthorizationCache, snapshot: Snapshot, group_id: str) -> Policies:
     def find(snapshot: Snapshot) -> Policies:
         group = find_referenced(snapshot, group_id)
         if group is None:
             return (NamedPolicy(f"group/{group_id}", DENY_ALL),)
-        policies = _of_record(cache, snapshot, group)
+        policies = _record_policies(cache, snapshot, group)
         is_inactive = group.is_deleted or kinds.GROUP_DISABLED.get(snapshot, group_id)
         return _denials_of(policies) if is_inactive else policies
 
     return cache.get(snapshot, ("group", group_id), find)
 
 
-def _of_record(cache: AuthorizationCache, snapshot: Snapshot, found: Found) -> Policies:
+def _record_policies(
+    cache: AuthorizationCache, snapshot: Snapshot, found: ResolvedRecord
+) -> Policies:
     inline = [
         NamedPolicy(f"{found.type}/{found.name}/{name}", document)
         for name, document in values_of(snapshot, kinds.INLINE_POLICY, found.record_id).items()
@@ -122,17 +130,17 @@ def _boundary(
         return None
     if not is_built_in(policy_id) and find_record(snapshot, policy_id) is None:
         return NamedPolicy(f"policy/{policy_id}", DENY_ALL)
-    return _managed(cache, snapshot, policy_id)[0]
+    return _managed_policy(cache, snapshot, policy_id)[0]
 
 
 def _denials_of(policies: Policies) -> Policies:
     """Returns the policies without their Allow statements."""
-    kept = []
+    deny_only = []
     for policy in policies:
         parsed = json.loads(policy.document)
         statements = parsed["Statement"]
         statements = statements if isinstance(statements, list) else [statements]
         if denials := [each for each in statements if each["Effect"] != "Allow"]:
             document = json.dumps({**parsed, "Statement": denials}).encode()
-            kept.append(NamedPolicy(policy.source, document))
-    return tuple(kept)
+            deny_only.append(NamedPolicy(policy.source, document))
+    return tuple(deny_only)

@@ -16,7 +16,7 @@ from rucket.service.audit.changes import AUDITED_REQUEST
 from rucket.service.commits import new_commit_id
 from rucket.state.cluster_version import cluster_version
 from rucket.state.commands import PutEntities
-from rucket.state.key_uses import KEY_USE, KEY_USES_VERSION, KeyUse, instance_of, is_news
+from rucket.state.key_uses import KEY_USE, KEY_USES_VERSION, KeyUse, instance_of, is_newer_use
 
 if TYPE_CHECKING:
     from rucket.model.entities import EntityWrite
@@ -34,11 +34,11 @@ _RETRY_S: Final = 10.0
 _logger = logging.getLogger(__name__)
 
 
-def note_authenticated(
-    gateway: ServiceContext, requester: Requester, access_key_id: str, service: str = "s3"
+def record_authenticated(
+    context: ServiceContext, requester: Requester, access_key_id: str, service: str = "s3"
 ) -> None:
     """Records that a request's signature has been verified. Repeated calls are harmless."""
-    gateway.singleton(KeyUseRecorder).note(access_key_id, service)
+    context.singleton(KeyUseRecorder).record(access_key_id, service)
     if (request := AUDITED_REQUEST.get()) is not None:
         request.authenticated(requester, access_key_id)
 
@@ -46,19 +46,19 @@ def note_authenticated(
 class KeyUseRecorder:
     """Records when stored access keys were last used to sign requests to this gateway."""
 
-    def __init__(self, gateway: ServiceContext) -> None:
-        self._gateway = gateway
-        self._configured = frozenset(user.access_key_id for user in gateway.settings.users)
+    def __init__(self, context: ServiceContext) -> None:
+        self._context = context
+        self._configured = frozenset(user.access_key_id for user in context.settings.users)
         self._minute = 0
         self._seen: set[str] = set()
         self._pending: dict[str, tuple[int, str]] = {}
         self._wakeup: Promise[None] | None = None
 
-    def note(self, access_key_id: str, service: str) -> None:
+    def record(self, access_key_id: str, service: str) -> None:
         """Records in memory that a key is being used now."""
         if access_key_id in self._configured:
             return
-        now_ms = self._gateway.clock.wall_ms()
+        now_ms = self._context.clock.wall_ms()
         if now_ms // _MINUTE_MS != self._minute or len(self._seen) >= _KEYS_MAX:
             self._minute, self._seen = now_ms // _MINUTE_MS, set()
         elif access_key_id in self._seen:
@@ -72,7 +72,7 @@ class KeyUseRecorder:
 
     async def run(self) -> NoReturn:
         """Commits the pending usage records in a loop until the task is cancelled."""
-        tasks = self._gateway.tasks
+        tasks = self._context.tasks
         while True:
             if not self._pending:
                 self._wakeup = wakeup = tasks.promise()
@@ -94,34 +94,34 @@ class KeyUseRecorder:
         Raises:
             OperatingError: The commit failed. The records remain pending.
         """
-        gateway = self._gateway
+        context = self._context
         while batch := dict(islice(self._pending.items(), _KEYS_PER_COMMIT_MAX)):
-            with gateway.index.snapshot() as snapshot:
+            with context.index.snapshot() as snapshot:
                 writes = self._writes(snapshot, batch)
             if writes:
-                await gateway.commits.commit(PutEntities(new_commit_id(gateway), writes))
+                await context.commits.commit(PutEntities(new_commit_id(context), writes))
             for access_key_id, use in batch.items():
                 if self._pending.get(access_key_id) == use:
                     del self._pending[access_key_id]
             if self._pending:
-                await gateway.tasks.sleep(0)
+                await context.tasks.sleep(0)
 
     async def close(self, timeout_s: float) -> None:
         """Tries to commit the remaining usage records before the gateway stops."""
         with suppress(OperatingError, TimeoutError):
-            await self._gateway.tasks.within(timeout_s, self.flush())
+            await self._context.tasks.within(timeout_s, self.flush())
 
     def _writes(
         self, snapshot: Snapshot, batch: dict[str, tuple[int, str]]
     ) -> tuple[EntityWrite, ...]:
         if cluster_version(snapshot) < KEY_USES_VERSION:
             return ()
-        region, writes = self._gateway.settings.region, []
+        region, writes = self._context.settings.region, []
         for access_key_id, (used_ms, service) in batch.items():
             instance = instance_of(snapshot, access_key_id)
             if instance is None:  # Temporary credentials, or a key that has been deleted.
                 continue
             use = KeyUse(instance, used_ms, service)
-            if is_news(use, KEY_USE.get(snapshot, access_key_id, region)):
+            if is_newer_use(use, KEY_USE.get(snapshot, access_key_id, region)):
                 writes.append(KEY_USE.write(access_key_id, use, region))
         return tuple(writes)

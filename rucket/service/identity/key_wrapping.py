@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Any, Final
 import msgspec
 from cryptography.hazmat.primitives.keywrap import InvalidUnwrap, aes_key_unwrap, aes_key_wrap
 
-from rucket.model.errors import CorruptionError, RegionRefusesError, UnknownFormatError
+from rucket.model.errors import CorruptionError, RegionRejectedError, UnknownFormatError
 from rucket.state.service_keys import SERVICE_KEY
 from rucket.state.session_kinds import SESSION_KEY
 
@@ -47,28 +47,28 @@ def unwrap_key(wrapped: bytes, sealing_key: bytes) -> bytes:
         ) from error
 
 
-def exported(entity: Entity, sealing_key: bytes) -> Entity:
+def export_entity(entity: Entity, sealing_key: bytes) -> Entity:
     """Returns a stored entity of any kind in the form that is sent to another region.
 
     Raises:
         CorruptionError: See `unwrap_key`.
     """
-    return _converted(entity, unwrap_key, sealing_key)
+    return _convert_secret(entity, unwrap_key, sealing_key)
 
 
-def imported(entity: Entity, sealing_key: bytes) -> Entity:
+def import_entity(entity: Entity, sealing_key: bytes) -> Entity:
     """Returns a received entity of any kind in the form that this region stores.
 
     Raises:
-        RegionRefusesError: The entity is a malformed session key or service key.
+        RegionRejectedError: The entity is a malformed session key or service key.
     """
     try:
-        return _converted(entity, wrap_key, sealing_key)
+        return _convert_secret(entity, wrap_key, sealing_key)
     except (CorruptionError, UnknownFormatError, ValueError) as error:
-        raise RegionRefusesError(f"the key {entity.key.owner} cannot be decoded") from error
+        raise RegionRejectedError(f"the key {entity.key.owner} cannot be decoded") from error
 
 
-def _converted(
+def _convert_secret(
     entity: Entity, convert: Callable[[bytes, bytes], bytes], sealing_key: bytes
 ) -> Entity:
     kind = _WITH_SECRET.get(entity.key.kind)

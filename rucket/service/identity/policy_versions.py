@@ -52,10 +52,10 @@ def version_id_of(snapshot: Snapshot, policy_id: str, version: PolicyVersion) ->
     return f"v{version.number}" if is_first else f"v{version.name}"
 
 
-def new_version(gateway: ServiceContext, number: int, document: bytes) -> PolicyVersion:
+def new_version(context: ServiceContext, number: int, document: bytes) -> PolicyVersion:
     """Builds a policy version with a random nonce and the current time."""
-    nonce = gateway.random.token_bytes(_NONCE_BYTES).hex()
-    return PolicyVersion(number, nonce, document, gateway.clock.wall_ms())
+    nonce = context.random.token_bytes(_NONCE_BYTES).hex()
+    return PolicyVersion(number, nonce, document, context.clock.wall_ms())
 
 
 def version_writes(
@@ -67,7 +67,7 @@ def version_writes(
 
 
 async def add_version(
-    gateway: ServiceContext, policy_id: str, document: bytes, *, is_default: bool
+    context: ServiceContext, policy_id: str, document: bytes, *, is_default: bool
 ) -> PolicyVersion:
     """Adds a version with the next number.
 
@@ -77,10 +77,10 @@ async def add_version(
             first.
     """
     for _ in range(_ATTEMPTS_MAX):
-        with gateway.index.snapshot() as snapshot:
-            version = new_version(gateway, newest_version_number(snapshot, policy_id) + 1, document)
+        with context.index.snapshot() as snapshot:
+            version = new_version(context, newest_version_number(snapshot, policy_id) + 1, document)
         try:
-            await commit_writes(gateway, *version_writes(policy_id, version, is_default=is_default))
+            await commit_writes(context, *version_writes(policy_id, version, is_default=is_default))
         except ConcurrentModification:
             continue
         return version

@@ -23,24 +23,24 @@ T = TypeVar("T")
 BUILT_IN_PREFIX = "arn:aws:iam::aws:policy/"
 
 
-def cached(gateway: ServiceContext, key: Hashable, find: Callable[[Snapshot], T]) -> T:
+def cached(context: ServiceContext, key: Hashable, find: Callable[[Snapshot], T]) -> T:
     """Runs `find`, or returns its earlier result if no user, key or entity has changed since."""
-    return gateway.index.read(lambda snapshot: gateway.identities.get(snapshot, key, find))
+    return context.index.read(lambda snapshot: context.identities.get(snapshot, key, find))
 
 
-def resolve_user(gateway: ServiceContext, user_id: str) -> Requester | None:
+def resolve_user(context: ServiceContext, user_id: str) -> Requester | None:
     """Returns the user with a canonical ID, or None if the user is deleted or disabled."""
-    return cached(gateway, ("user", user_id), lambda rows: requester_by_id(gateway, rows, user_id))
+    return cached(context, ("user", user_id), lambda rows: requester_by_id(context, rows, user_id))
 
 
-def resolve_role(gateway: ServiceContext, role_id: str) -> Requester | None:
+def resolve_role(context: ServiceContext, role_id: str) -> Requester | None:
     """Returns a role as a requester with no session, or None if the role or account is unusable."""
 
     def find(snapshot: Snapshot) -> Requester | None:
         role = find_record(snapshot, role_id)
         if role is None or role.type is not RecordType.ROLE or not role.is_usable:
             return None
-        root = enabled_root(gateway.settings, snapshot, role.root_id)
+        root = enabled_root(context.settings, snapshot, role.root_id)
         if root is None:
             return None
         return Requester(
@@ -48,22 +48,22 @@ def resolve_role(gateway: ServiceContext, role_id: str) -> Requester | None:
             role.name,
             root.display_name,
             account_id=role.account_id,
-            identity=identity_of_role(gateway.identities, snapshot, role),
+            identity=identity_of_role(context.identities, snapshot, role),
             tags=tuple(tags_of(snapshot, role_id).items()),
         )
 
-    return cached(gateway, ("role", role_id), find)
+    return cached(context, ("role", role_id), find)
 
 
 def resolve_grants(
-    gateway: ServiceContext, policy_ids: tuple[str, ...], group_ids: tuple[str, ...]
+    context: ServiceContext, policy_ids: tuple[str, ...], group_ids: tuple[str, ...]
 ) -> Policies:
     """Returns the given managed policies and the policies of the given groups.
 
     An unknown ID resolves to a policy that denies everything.
     """
-    return gateway.index.read(
-        lambda snapshot: granted_by(gateway.identities, snapshot, policy_ids, group_ids)
+    return context.index.read(
+        lambda snapshot: granted_by(context.identities, snapshot, policy_ids, group_ids)
     )
 
 

@@ -32,14 +32,14 @@ def open_secret(sealed: bytes, access_key_id: str, sealing_key: bytes) -> str:
         CorruptionError: The secret was modified, belongs to another key, or was sealed with a
             different sealing key.
     """
-    what = f"the secret of service key {access_key_id}"
+    subject = f"the secret of service key {access_key_id}"
     try:
-        opened = unwrap_key(sealed, sealing_key)
+        plaintext = unwrap_key(sealed, sealing_key)
     except CorruptionError as error:
-        raise CorruptionError(what, "decryption with this node's sealing key failed") from error
-    if not opened.startswith(_digest(access_key_id)):
-        raise CorruptionError(what, "the stored secret belongs to another access key")
-    return opened[_DIGEST_BYTES:].rstrip(b"\0").decode()
+        raise CorruptionError(subject, "decryption with this node's sealing key failed") from error
+    if not plaintext.startswith(_digest(access_key_id)):
+        raise CorruptionError(subject, "the stored secret belongs to another access key")
+    return plaintext[_DIGEST_BYTES:].rstrip(b"\0").decode()
 
 
 def _digest(access_key_id: str) -> bytes:

@@ -18,7 +18,7 @@ from rucket.ports.index import Table
 from rucket.service.authorization.identity_policy import check_identity_policy
 from rucket.service.commits import committed, new_commit_id
 from rucket.service.identity.service_key_secrets import seal_secret
-from rucket.service.identity.user_administration import check_text
+from rucket.service.identity.user_administration import check_field
 from rucket.service.identity.users import has_owner, user_created_hlc
 from rucket.state.cluster_version import cluster_version
 from rucket.state.commands import PutEntities
@@ -62,7 +62,7 @@ class KeyProperties(msgspec.Struct, frozen=True):
     expires_ms: int | None = None
     is_disabled: bool | None = None
 
-    def given(self) -> dict[str, object]:
+    def specified_fields(self) -> dict[str, object]:
         """Returns the fields that are not None."""
         fields = msgspec.structs.asdict(self)
         return {field: value for field, value in fields.items() if value is not None}
@@ -72,7 +72,7 @@ _DEFAULTS: Final = KeyProperties("", "", b"", 0, is_disabled=False)
 
 
 async def create_service_key(
-    gateway: ServiceContext, user_id: str, new: NewAccessKey, properties: KeyProperties
+    context: ServiceContext, user_id: str, new: NewAccessKey, properties: KeyProperties
 ) -> None:
     """Creates a service key for the user who has the given canonical ID.
 
@@ -82,41 +82,43 @@ async def create_service_key(
         EntityAlreadyExists: Another key has the ID.
         LimitExceeded: The user has too many keys.
     """
-    settings, key_id = gateway.settings, new.access_key_id
-    check_text("access_key_id", key_id)
-    check_text("secret_access_key", new.secret_access_key)
-    _check(gateway, properties)
+    settings, key_id = context.settings, new.access_key_id
+    check_field("access_key_id", key_id)
+    check_field("secret_access_key", new.secret_access_key)
+    _check(context, properties)
     if any(user.access_key_id == key_id for user in settings.users):
         raise EntityAlreadyExists(ID_TAKEN.message)
-    with gateway.index.snapshot() as snapshot:
+    with context.index.snapshot() as snapshot:
         _check_capacity(snapshot, user_id)
         created_hlc = user_created_hlc(settings, snapshot, user_id)
     record = ServiceKeyRecord(
         seal_secret(new.secret_access_key, key_id, settings.sealing_key),
-        gateway.random.token_bytes(_INSTANCE_BYTES).hex(),
+        context.random.token_bytes(_INSTANCE_BYTES).hex(),
         user_id,
         created_hlc or 0,
-        gateway.clock.wall_ms(),
+        context.clock.wall_ms(),
     )
-    writes = _property_writes(key_id, record, _DEFAULTS.given() | properties.given())
+    writes = _property_writes(
+        key_id, record, _DEFAULTS.specified_fields() | properties.specified_fields()
+    )
     writes += [SERVICE_KEY.write(key_id, record), OWNED_KEY.write(user_id, True, key_id)]  # noqa: FBT003
-    await _commit(gateway, writes)
+    await _commit(context, writes)
 
 
 async def update_service_key(
-    gateway: ServiceContext, key: ServiceKey, properties: KeyProperties, secret: str | None
+    context: ServiceContext, key: ServiceKey, properties: KeyProperties, secret: str | None
 ) -> None:
     """Updates the given properties of a service key, and replaces its secret if one is given.
 
     Raises:
         InvalidArgument, MalformedPolicy: A value is invalid, or there is nothing to change.
     """
-    _check(gateway, properties)
+    _check(context, properties)
     key_id = key.access_key_id
-    writes = _property_writes(key_id, key.record, properties.given())
+    writes = _property_writes(key_id, key.record, properties.specified_fields())
     if secret is not None:
-        check_text("secret_access_key", secret)
-        sealed = seal_secret(secret, key_id, gateway.settings.sealing_key)
+        check_field("secret_access_key", secret)
+        sealed = seal_secret(secret, key_id, context.settings.sealing_key)
         writes.append(SERVICE_KEY.write(key_id, msgspec.structs.replace(key.record, secret=sealed)))
     if not writes:
         raise InvalidArgument("The request changes nothing. Set at least one field.")
@@ -124,17 +126,17 @@ async def update_service_key(
         # Every write of this property ends the key's sessions, so enabling twice must not write.
         writes = [write for write in writes if write.key.kind != PROPERTIES["is_disabled"].number]
     if writes:
-        await _commit(gateway, writes)
+        await _commit(context, writes)
 
 
-async def delete_service_key(gateway: ServiceContext, key: ServiceKey) -> None:
+async def delete_service_key(context: ServiceContext, key: ServiceKey) -> None:
     """Deletes a key, which also ends the sessions that it has started."""
     key_id = key.access_key_id
-    with gateway.index.snapshot() as snapshot:
+    with context.index.snapshot() as snapshot:
         regions = [entity.key.name for entity in KEY_USE.entities_of(snapshot, key_id)]
     writes = _property_writes(key_id, key.record, dict.fromkeys(PROPERTIES))
     writes += [SERVICE_KEY.write(key_id, None), OWNED_KEY.write(key.record.user_id, None, key_id)]
-    await _commit(gateway, writes + [KEY_USE.write(key_id, None, region) for region in regions])
+    await _commit(context, writes + [KEY_USE.write(key_id, None, region) for region in regions])
 
 
 def list_service_keys(
@@ -162,27 +164,27 @@ def list_service_keys(
     return keys, key_ids[-1] if len(rows) > limit else ""
 
 
-async def all_service_keys(gateway: ServiceContext, user_id: str) -> list[ServiceKey]:
+async def all_service_keys(context: ServiceContext, user_id: str) -> list[ServiceKey]:
     """Returns all service keys of a user in ID order."""
     keys: list[ServiceKey] = []
     after = ""
     while True:
-        with gateway.index.snapshot() as snapshot:
+        with context.index.snapshot() as snapshot:
             page, after = list_service_keys(snapshot, user_id, after, _KEYS_PER_SLICE)
-            keys += [key for key in page if has_owner(gateway.settings, snapshot, key)]
+            keys += [key for key in page if has_owner(context.settings, snapshot, key)]
         if not after:
             return keys
-        await gateway.tasks.sleep(0)
+        await context.tasks.sleep(0)
 
 
-def _check(gateway: ServiceContext, properties: KeyProperties) -> None:
+def _check(context: ServiceContext, properties: KeyProperties) -> None:
     for field, length_max in _TEXT_LENGTHS_MAX.items():
         text = getattr(properties, field) or ""
         if len(text) > length_max or _CONTROL_CHARACTER.search(text):
             raise InvalidArgument(
                 f"The {field} must have at most {length_max} characters and no control characters."
             )
-    if properties.expires_ms and properties.expires_ms <= gateway.clock.wall_ms():
+    if properties.expires_ms and properties.expires_ms <= context.clock.wall_ms():
         raise InvalidArgument("The expiration is in the past. Choose a later time.")
     if properties.policy:
         if len(properties.policy) > POLICY_SIZE_BYTES_MAX:
@@ -211,5 +213,5 @@ def _property_writes(
     return [PROPERTIES[name].write(key_id, each, record.instance) for name, each in values.items()]
 
 
-async def _commit(gateway: ServiceContext, writes: Iterable[EntityWrite]) -> None:
-    committed(await gateway.commits.commit(PutEntities(new_commit_id(gateway), tuple(writes))))
+async def _commit(context: ServiceContext, writes: Iterable[EntityWrite]) -> None:
+    committed(await context.commits.commit(PutEntities(new_commit_id(context), tuple(writes))))

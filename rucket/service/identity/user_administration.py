@@ -31,7 +31,7 @@ from rucket.service.identity.sealed_secrets import sealer_of
 from rucket.service.identity.users import derived_account_id, new_account_id
 from rucket.service.node_versions import require_version
 from rucket.state.commands import DeleteAccessKey, DeleteUser, PutAccessKey, PutEntities, PutUser
-from rucket.state.entities import has_entities
+from rucket.state.entities import supports_entities
 from rucket.state.iam.user_facts import DISABLED, writes_between
 from rucket.state.outcomes import Committed
 from rucket.state.rows import (
@@ -52,17 +52,17 @@ if TYPE_CHECKING:
     from rucket.service.gateway import ConfiguredUser, ServiceContext
 
 USERS_PER_SLICE = 500
-BUCKETS_NAMED_MAX = 10
-KNOWS_DISABLED_USERS = 3
+BUCKETS_LISTED_MAX = 10
+DISABLED_USERS_VERSION = 3
 """The first cluster version that supports disabling users."""
-ACCESS_KEYS_SHOWN_MAX = 100
+ACCESS_KEYS_LISTED_MAX = 100
 
 _ACCESS_KEY_PREFIX = "RKIA"
 _ACCESS_KEY_RANDOM_BYTES = 10
 _SECRET_RANDOM_BYTES = 30
 _CANONICAL_ID_RANDOM_BYTES = 32
 
-_TEXTS = {
+_FIELD_PATTERNS = {
     "name": re.compile(r"[A-Za-z0-9_+=,.@-]{1,64}"),
     "canonical_id": re.compile(r"[A-Za-z0-9_+=,.@:-]{1,128}"),
     "display_name": re.compile(r"[^\x00-\x1f\x7f\ud800-\udfff]{1,256}"),
@@ -106,13 +106,13 @@ class UserRequest:
     email: str = ""
 
 
-async def list_users(gateway: ServiceContext) -> list[UserView]:
+async def list_users(context: ServiceContext) -> list[UserView]:
     """Returns the configured users in configuration order, then the stored users by name."""
-    views = [_configured_view(user) for user in gateway.settings.users]
+    views = [_configured_view(user) for user in context.settings.users]
     configured_names = {view.name for view in views}
     start = b""
     while True:
-        with gateway.index.snapshot() as snapshot:
+        with context.index.snapshot() as snapshot:
             rows = snapshot.scan(Table.USERS, start, None, USERS_PER_SLICE)
             users = [USER.decode(value) for _, value in rows]
             found = [_view(snapshot, user) for user in users if user.iam is None]
@@ -122,24 +122,24 @@ async def list_users(gateway: ServiceContext) -> list[UserView]:
         # The IAM users of an account are adjacent, and there may be very many of them.
         account_id, slash, _ = rows[-1][0].partition(b"/")
         start = account_id + b"0" if slash else rows[-1][0] + b"\0"  # "0" follows "/".
-        await gateway.tasks.sleep(0)
+        await context.tasks.sleep(0)
 
 
-def get_user(gateway: ServiceContext, name: str) -> UserView:
+def get_user(context: ServiceContext, name: str) -> UserView:
     """Looks up a user by name.
 
     Raises:
         NoSuchUser: The user does not exist.
     """
-    configured = _configured_user(gateway, name)
+    configured = _configured_user(context, name)
     if configured is not None:
         return _configured_view(configured)
-    with gateway.index.snapshot() as snapshot:
+    with context.index.snapshot() as snapshot:
         return _view(snapshot, _existing_user(snapshot, name))
 
 
 async def create_user(
-    gateway: ServiceContext, request: UserRequest, access_key: NewAccessKey | None
+    context: ServiceContext, request: UserRequest, access_key: NewAccessKey | None
 ) -> UserView:
     """Creates a user and, optionally, a first access key.
 
@@ -149,40 +149,40 @@ async def create_user(
         InvalidArgument: A field is invalid.
         UserAlreadyExists: Another user has the same name, ID, email address or access key.
     """
-    canonical_id = request.canonical_id or _new_canonical_id(gateway, request.name)
+    canonical_id = request.canonical_id or _new_canonical_id(context, request.name)
     user = User(
         name=request.name,
         canonical_id=canonical_id,
         display_name=request.display_name or request.name,
         email=request.email,
-        account_id=gateway.index.read(lambda snapshot: new_account_id(snapshot, canonical_id)),
+        account_id=context.index.read(lambda snapshot: new_account_id(snapshot, canonical_id)),
     )
-    _check_user(gateway, user)
+    _check_user(context, user)
     if access_key is not None:
-        _check_access_key(gateway, access_key)
-    committed(await gateway.commits.commit(PutUser(new_commit_id(gateway), user, must_be_new=True)))
+        _check_access_key(context, access_key)
+    committed(await context.commits.commit(PutUser(new_commit_id(context), user, must_be_new=True)))
     if access_key is not None:
         try:
-            await commit_access_key(gateway, user.name, access_key)
+            await commit_access_key(context, user.name, access_key)
         except S3Error:
-            await gateway.commits.commit(DeleteUser(new_commit_id(gateway), user.name))
+            await context.commits.commit(DeleteUser(new_commit_id(context), user.name))
             raise
-    return get_user(gateway, user.name)
+    return get_user(context, user.name)
 
 
-def _new_canonical_id(gateway: ServiceContext, name: str) -> str:
+def _new_canonical_id(context: ServiceContext, name: str) -> str:
     """Generates a canonical ID.
 
     With multiple regions, the ID is derived from the name, so that concurrent creations of the same
     name produce the same user.
     """
-    if gateway.settings.other_regions:
+    if context.settings.other_regions:
         return hashlib.sha256(f"rucket user:{name}".encode()).hexdigest()
-    return gateway.random.token_bytes(_CANONICAL_ID_RANDOM_BYTES).hex()
+    return context.random.token_bytes(_CANONICAL_ID_RANDOM_BYTES).hex()
 
 
 async def update_user(
-    gateway: ServiceContext,
+    context: ServiceContext,
     name: str,
     display_name: str | None,
     email: str | None,
@@ -195,33 +195,33 @@ async def update_user(
         InvalidArgument, NoSuchUser, UserFromConfig, UserAlreadyExists: The update is not allowed.
         InvalidRequest: The cluster version does not support disabling users.
     """
-    _refuse_configured(gateway, name)
-    with gateway.index.snapshot() as snapshot:
+    _refuse_configured(context, name)
+    with context.index.snapshot() as snapshot:
         user = _existing_user(snapshot, name)
         if is_disabled is not None:
-            require_version(snapshot, KNOWS_DISABLED_USERS)
+            require_version(snapshot, DISABLED_USERS_VERSION)
     changed = msgspec.structs.replace(
         user,
         display_name=user.display_name if display_name is None else display_name,
         email=user.email if email is None else email,
         is_disabled=user.is_disabled if is_disabled is None else is_disabled,
     )
-    _check_user(gateway, changed)
-    restated = [DISABLED.key(user.canonical_id)] if is_disabled else []
-    if not await commit_user_change(gateway, user, changed, restated):
+    _check_user(context, changed)
+    forced_keys = [DISABLED.key(user.canonical_id)] if is_disabled else []
+    if not await commit_user_change(context, user, changed, forced_keys):
         raise ConditionalRequestConflict(f"Another request has changed user {name}. Try again.")
-    return get_user(gateway, name)
+    return get_user(context, name)
 
 
 async def commit_user_change(
-    gateway: ServiceContext, before: User, after: User, restated: Collection[EntityKey] = ()
+    context: ServiceContext, before: User, after: User, forced_keys: Collection[EntityKey] = ()
 ) -> bool:
     """Commits the attributes that differ between the old and the new record of a user.
 
     Before cluster version 4, the whole record is committed instead.
 
     Args:
-        restated: the attributes that the request sets explicitly and that can restrict the user.
+        forced_keys: the attributes that the request sets explicitly and that can restrict the user.
             They are written even if they are unchanged.
 
     Returns:
@@ -231,80 +231,80 @@ async def commit_user_change(
         S3Error: the change was rejected, for example with NoSuchUser.
     """
     command: PutUser | PutEntities
-    if not gateway.index.read(has_entities):
-        command = PutUser(new_commit_id(gateway), after)
-    elif writes := writes_between(before, after, restated):
-        command = PutEntities(new_commit_id(gateway), writes)
+    if not context.index.read(supports_entities):
+        command = PutUser(new_commit_id(context), after)
+    elif writes := writes_between(before, after, forced_keys):
+        command = PutEntities(new_commit_id(context), writes)
     else:
         return True
-    return isinstance(committed_or_conflicted(await gateway.commits.commit(command)), Committed)
+    return isinstance(committed_or_conflicted(await context.commits.commit(command)), Committed)
 
 
-async def delete_user(gateway: ServiceContext, name: str) -> None:
+async def delete_user(context: ServiceContext, name: str) -> None:
     """Deletes a user, the user's access keys, and the account's IAM users.
 
     Raises:
         NoSuchUser, UserFromConfig, UserOwnsBuckets: The user cannot be deleted.
     """
-    _refuse_configured(gateway, name)
-    with gateway.index.snapshot() as snapshot:
+    _refuse_configured(context, name)
+    with context.index.snapshot() as snapshot:
         user = _existing_user(snapshot, name)
         account_id = _view(snapshot, user).account_id
         owned = owner_prefix(user.canonical_id)
         rows = snapshot.scan(
-            Table.BUCKETS_BY_OWNER, owned, prefix_end(owned), BUCKETS_NAMED_MAX + 1
+            Table.BUCKETS_BY_OWNER, owned, prefix_end(owned), BUCKETS_LISTED_MAX + 1
         )
     if rows:
-        names = [row_key[len(owned) :].decode() for row_key, _ in rows[:BUCKETS_NAMED_MAX]]
-        more = " and more" if len(rows) > BUCKETS_NAMED_MAX else ""
+        names = [row_key[len(owned) :].decode() for row_key, _ in rows[:BUCKETS_LISTED_MAX]]
+        more = " and more" if len(rows) > BUCKETS_LISTED_MAX else ""
         raise UserOwnsBuckets(
             f"User {name} owns the buckets {', '.join(names)}{more}. Delete them, or transfer "
             "them to another user with `rucket admin bucket give`."
         )
-    committed(await gateway.commits.commit(DeleteUser(new_commit_id(gateway), name)))
+    committed(await context.commits.commit(DeleteUser(new_commit_id(context), name)))
     # Delete the IAM users. The account can no longer create new users.
-    below = f"{account_id}/".encode()
-    while names := gateway.index.read(lambda snapshot: _some_names(snapshot, below)):
+    iam_prefix = f"{account_id}/".encode()
+    while names := context.index.read(lambda snapshot: _next_user_names(snapshot, iam_prefix)):
         for each in names:
-            await gateway.commits.commit(DeleteUser(new_commit_id(gateway), each))
+            await context.commits.commit(DeleteUser(new_commit_id(context), each))
 
 
-def _some_names(snapshot: Snapshot, prefix: bytes) -> list[str]:
+def _next_user_names(snapshot: Snapshot, prefix: bytes) -> list[str]:
     rows = snapshot.scan(Table.USERS, prefix, prefix_end(prefix), USERS_PER_SLICE)
     return [row_key.decode() for row_key, _ in rows]
 
 
-async def create_access_key(gateway: ServiceContext, name: str, access_key: NewAccessKey) -> None:
+async def create_access_key(context: ServiceContext, name: str, access_key: NewAccessKey) -> None:
     """Adds an access key to a user.
 
     Raises:
         InvalidArgument, NoSuchUser, UserFromConfig, UserAlreadyExists: The key cannot be added.
     """
-    _refuse_configured(gateway, name)
-    _check_access_key(gateway, access_key)
-    await commit_access_key(gateway, name, access_key)
+    _refuse_configured(context, name)
+    _check_access_key(context, access_key)
+    await commit_access_key(context, name, access_key)
 
 
-async def delete_access_key(gateway: ServiceContext, name: str, access_key_id: str) -> None:
+async def delete_access_key(context: ServiceContext, name: str, access_key_id: str) -> None:
     """Deletes an access key.
 
     Raises:
         NoSuchUser, NoSuchAccessKey, UserFromConfig: The key cannot be deleted.
     """
-    _refuse_configured(gateway, name)
-    with gateway.index.snapshot() as snapshot:
+    _refuse_configured(context, name)
+    with context.index.snapshot() as snapshot:
         _existing_user(snapshot, name)
     committed(
-        await gateway.commits.commit(DeleteAccessKey(new_commit_id(gateway), name, access_key_id))
+        await context.commits.commit(DeleteAccessKey(new_commit_id(context), name, access_key_id))
     )
 
 
 def new_access_key(
-    gateway: ServiceContext, access_key_id: str = "", secret_access_key: str = ""
+    context: ServiceContext, access_key_id: str = "", secret_access_key: str = ""
 ) -> NewAccessKey:
     """Builds an access key, generating random values for the fields that are not given."""
-    identifier = gateway.random.token_bytes(_ACCESS_KEY_RANDOM_BYTES)
-    secret = gateway.random.token_bytes(_SECRET_RANDOM_BYTES)
+    identifier = context.random.token_bytes(_ACCESS_KEY_RANDOM_BYTES)
+    secret = context.random.token_bytes(_SECRET_RANDOM_BYTES)
     return NewAccessKey(
         access_key_id or _ACCESS_KEY_PREFIX + base64.b32encode(identifier).decode(),
         # Avoid +, / and -, so that the secret needs no quoting in shells, URLs and command lines.
@@ -313,7 +313,7 @@ def new_access_key(
 
 
 async def commit_access_key(
-    gateway: ServiceContext, name: str, access_key: NewAccessKey, user_created_hlc: int = 0
+    context: ServiceContext, name: str, access_key: NewAccessKey, user_created_hlc: int = 0
 ) -> None:
     """Commits an access key for a user, with the secret encrypted.
 
@@ -324,19 +324,19 @@ async def commit_access_key(
     Raises:
         NoSuchUser, UserAlreadyExists: The user does not exist, or the key ID is in use.
     """
-    sealed = sealer_of(gateway.settings.sealing_key).seal(
-        access_key.secret_access_key, access_key.access_key_id, name, gateway.random
+    sealed = sealer_of(context.settings.sealing_key).seal(
+        access_key.secret_access_key, access_key.access_key_id, name, context.random
     )
     row = AccessKey(access_key.access_key_id, name, sealed, user_created_hlc=user_created_hlc)
-    committed(await gateway.commits.commit(PutAccessKey(new_commit_id(gateway), row)))
+    committed(await context.commits.commit(PutAccessKey(new_commit_id(context), row)))
 
 
-def _check_user(gateway: ServiceContext, user: User) -> None:
+def _check_user(context: ServiceContext, user: User) -> None:
     for attribute in ("name", "canonical_id", "display_name", "email"):
         text: str = getattr(user, attribute)
         if text or attribute != "email":
-            check_text(attribute, text)
-    for configured in gateway.settings.users:
+            check_field(attribute, text)
+    for configured in context.settings.users:
         taken = {
             "name": configured.name == user.name,
             "canonical_id": configured.canonical_id == user.canonical_id,
@@ -349,31 +349,33 @@ def _check_user(gateway: ServiceContext, user: User) -> None:
                 )
 
 
-def _check_access_key(gateway: ServiceContext, access_key: NewAccessKey) -> None:
-    check_text("access_key_id", access_key.access_key_id)
-    check_text("secret_access_key", access_key.secret_access_key)
-    with gateway.index.snapshot() as snapshot:
+def _check_access_key(context: ServiceContext, access_key: NewAccessKey) -> None:
+    check_field("access_key_id", access_key.access_key_id)
+    check_field("secret_access_key", access_key.secret_access_key)
+    with context.index.snapshot() as snapshot:
         is_taken = find_access_key(snapshot, access_key.access_key_id) is not None
         is_taken = is_taken or find_service_key(snapshot, access_key.access_key_id) is not None
     if is_taken or any(
         configured.access_key_id == access_key.access_key_id
-        for configured in gateway.settings.users
+        for configured in context.settings.users
     ):
         raise UserAlreadyExists("The access key id belongs to another user.")
 
 
-def check_text(name: str, text: str) -> None:
+def check_field(name: str, text: str) -> None:
     """Raises InvalidArgument unless `text` is valid for the field called `name`."""
-    if _TEXTS[name].fullmatch(text) is None:
-        raise InvalidArgument(f"{name} must match {_TEXTS[name].pattern}", ArgumentName=name)
+    if _FIELD_PATTERNS[name].fullmatch(text) is None:
+        raise InvalidArgument(
+            f"{name} must match {_FIELD_PATTERNS[name].pattern}", ArgumentName=name
+        )
 
 
-def _configured_user(gateway: ServiceContext, name: str) -> ConfiguredUser | None:
-    return next((user for user in gateway.settings.users if user.name == name), None)
+def _configured_user(context: ServiceContext, name: str) -> ConfiguredUser | None:
+    return next((user for user in context.settings.users if user.name == name), None)
 
 
-def _refuse_configured(gateway: ServiceContext, name: str) -> None:
-    if _configured_user(gateway, name) is not None:
+def _refuse_configured(context: ServiceContext, name: str) -> None:
+    if _configured_user(context, name) is not None:
         raise UserFromConfig
 
 
@@ -398,7 +400,7 @@ def _configured_view(user: ConfiguredUser) -> UserView:
 
 def _view(snapshot: Snapshot, user: User) -> UserView:
     prefix = access_key_attribute(user.name)
-    rows = snapshot.scan(Table.USER_ATTRIBUTES, prefix, prefix_end(prefix), ACCESS_KEYS_SHOWN_MAX)
+    rows = snapshot.scan(Table.USER_ATTRIBUTES, prefix, prefix_end(prefix), ACCESS_KEYS_LISTED_MAX)
     return UserView(
         name=user.name,
         canonical_id=user.canonical_id,

@@ -43,50 +43,50 @@ class Credentials:
     expires_ms: int = 0
 
 
-def find_credentials(gateway: ServiceContext, access_key_id: str) -> Credentials | None:
+def find_credentials(context: ServiceContext, access_key_id: str) -> Credentials | None:
     """Returns the credentials of an access key, or None if the key is unknown or inactive.
 
     Raises:
         CorruptionError: The secret cannot be decrypted.
     """
-    configured = _configured_credentials(gateway.settings).get(access_key_id)
+    configured = _configured_credentials(context.settings).get(access_key_id)
     if configured is not None:
         return configured
 
     def find(snapshot: Snapshot) -> Credentials | None:
         access_key = find_access_key(snapshot, access_key_id)
         if access_key is None:
-            return _service_key_credentials(gateway, snapshot, access_key_id)
+            return _service_key_credentials(context, snapshot, access_key_id)
         user = find_user(snapshot, access_key.user_name)
         if user is None or user.is_disabled:
             return None
         if user.iam is not None and access_key_id in user.iam.inactive_access_key_ids:
             return None
-        requester = _stored_requester(gateway, snapshot, user)
+        requester = _stored_requester(context, snapshot, user)
         if requester is None:
             return None
-        return Credentials(requester, sealer_of(gateway.settings.sealing_key).open(access_key))
+        return Credentials(requester, sealer_of(context.settings.sealing_key).open(access_key))
 
     key = "access-key", access_key_id
-    found = gateway.index.read(lambda snapshot: gateway.identities.get(snapshot, key, find))
-    if found is not None and found.expires_ms and found.expires_ms <= gateway.clock.wall_ms():
+    found = context.index.read(lambda snapshot: context.identities.get(snapshot, key, find))
+    if found is not None and found.expires_ms and found.expires_ms <= context.clock.wall_ms():
         return None
     return found
 
 
 def _service_key_credentials(
-    gateway: ServiceContext, snapshot: Snapshot, access_key_id: str
+    context: ServiceContext, snapshot: Snapshot, access_key_id: str
 ) -> Credentials | None:
     key = find_service_key(snapshot, access_key_id)
-    if key is None or key.is_disabled or not has_owner(gateway.settings, snapshot, key):
+    if key is None or key.is_disabled or not has_owner(context.settings, snapshot, key):
         return None
-    requester = requester_by_id(gateway, snapshot, key.record.user_id)
+    requester = requester_by_id(context, snapshot, key.record.user_id)
     if requester is None:
         return None
     if key.policy:
         requester = requester.narrowed(NamedPolicy(f"service-key/{access_key_id}", key.policy))
     session = Session(SessionKind.SERVICE_KEY, key.name, key.record.created_ms)
-    secret = open_secret(key.record.secret, access_key_id, gateway.settings.sealing_key)
+    secret = open_secret(key.record.secret, access_key_id, context.settings.sealing_key)
     return Credentials(replace(requester, session=session), secret, expires_ms=key.expires_ms)
 
 
@@ -115,21 +115,21 @@ def _configured_credentials(settings: ServiceSettings) -> dict[str, Credentials]
     }
 
 
-def find_requester(gateway: ServiceContext, name: str) -> Requester | None:
+def find_requester(context: ServiceContext, name: str) -> Requester | None:
     """Returns the named user as a requester, or None. IAM users are named ``123456789012/name``."""
-    for configured in gateway.settings.users:
+    for configured in context.settings.users:
         if configured.name == name:
             return _configured_requester(configured)
-    with gateway.index.snapshot() as snapshot:
+    with context.index.snapshot() as snapshot:
         user = find_user(snapshot, name.lower() if "/" in name else name)
-        return None if user is None else _stored_requester(gateway, snapshot, user)
+        return None if user is None else _stored_requester(context, snapshot, user)
 
 
-def requester_by_id(gateway: ServiceContext, snapshot: Snapshot, user_id: str) -> Requester | None:
+def requester_by_id(context: ServiceContext, snapshot: Snapshot, user_id: str) -> Requester | None:
     """Looks up a user by canonical ID and returns a requester, or None if deleted or disabled."""
-    user = _find_by_id(gateway.settings, snapshot, user_id)
+    user = _find_by_id(context.settings, snapshot, user_id)
     if isinstance(user, User):
-        return None if user.is_disabled else _stored_requester(gateway, snapshot, user)
+        return None if user.is_disabled else _stored_requester(context, snapshot, user)
     return None if user is None else _configured_requester(user)
 
 
@@ -228,11 +228,11 @@ def _configured_requester(user: ConfiguredUser) -> Requester:
     )
 
 
-def _stored_requester(gateway: ServiceContext, snapshot: Snapshot, user: User) -> Requester | None:
+def _stored_requester(context: ServiceContext, snapshot: Snapshot, user: User) -> Requester | None:
     """Returns a user as a requester, or None for an IAM user of a deleted or disabled account."""
     if user.iam is None:
         return _requester(user)
-    root = enabled_root(gateway.settings, snapshot, user.iam.root_id)
+    root = enabled_root(context.settings, snapshot, user.iam.root_id)
     if root is None:
         return None
     return Requester(
@@ -240,7 +240,7 @@ def _stored_requester(gateway: ServiceContext, snapshot: Snapshot, user: User) -
         user.iam.name,
         root.display_name,
         account_id=user.name.partition("/")[0],
-        identity=identity_of_user(gateway.identities, snapshot, user.canonical_id, user.iam),
+        identity=identity_of_user(context.identities, snapshot, user.canonical_id, user.iam),
         tags=tuple(tags_of_user(snapshot, user.canonical_id).items()),
     )
 

@@ -7,7 +7,7 @@ from typing import Any, Final
 
 from rucket.model.errors import MalformedPolicy
 from rucket.service.authorization.actions import OBJECT_ACTIONS
-from rucket.service.authorization.bucket_policy import one_of, texts_of
+from rucket.service.authorization.bucket_policy import element_or_negation, parse_string_list
 from rucket.service.authorization.condition_keys import PROVIDED_KEYS, TAG_KEYS
 from rucket.service.authorization.wildcards import Pattern
 from rucket.service.minio.s3_action_translation import matched_by
@@ -46,23 +46,23 @@ class KeyTranslation:
         claims: The claims that were kept, because their absence can only prevent a grant.
     """
 
-    def __init__(self, given: dict[str, Any], *, allows: bool) -> None:
+    def __init__(self, original: dict[str, Any], *, allows: bool) -> None:
         self.unknown: set[str] = set()
         self.claims: set[str] = set()
         self._unknown_count = 0
-        self._given = given
+        self._original = original
         self._allows = allows
-        self.statement = {name: value for name, value in given.items() if name != "Condition"}
-        if "Resource" in given:
-            resources = texts_of(given["Resource"], "Resource")
+        self.statement = {name: value for name, value in original.items() if name != "Condition"}
+        if "Resource" in original:
+            resources = parse_string_list(original["Resource"], "Resource")
             self.statement["Resource"] = self._values(resources, keeps_claims=allows)
-        if "NotResource" in given:
-            resources = texts_of(given["NotResource"], "NotResource")
+        if "NotResource" in original:
+            resources = parse_string_list(original["NotResource"], "NotResource")
             self.statement["NotResource"] = self._values(resources, keeps_claims=False)
             if self.unknown:
                 del self.statement["NotResource"]
                 self.statement["Resource"] = ["*"]
-        for operator, name, value in _conditions_of(given):
+        for operator, name, value in _conditions_of(original):
             keeps_claims = allows and _NEEDS_VALUE.fullmatch(operator) is not None
             self._add_condition(operator, name, value, keeps_claims=keeps_claims)
 
@@ -70,13 +70,13 @@ class KeyTranslation:
         count = self._unknown_count
         values = self._values(value, keeps_claims=keeps_claims)
         key = self._key(name, keeps_claims=keeps_claims)
-        others = self.statement.get("Condition", {}).get(operator, {})
-        if key is None or key in others or self._could_allow_more(operator, key.lower(), values):
+        existing = self.statement.get("Condition", {}).get(operator, {})
+        if key is None or key in existing or self._could_allow_more(operator, key.lower(), values):
             self.unknown.add(f"{operator} {name}")
         elif count == self._unknown_count:
             if key.lower() == "s3:x-amz-copy-source":  # Rucket's value has no leading slash.
                 values = [text.lstrip("/") for text in _texts(values)]
-            self.statement.setdefault("Condition", {})[operator] = {**others, key: values}
+            self.statement.setdefault("Condition", {})[operator] = {**existing, key: values}
 
     def _could_allow_more(self, operator: str, key: str, values: Any) -> bool:
         """Returns whether a condition can let a request through that MinIO refuses."""
@@ -90,7 +90,7 @@ class KeyTranslation:
         is_null = operator == "Null"
         holds_if_missing = "true" in map(str.lower, texts) if is_null else "Not" in operator
         if key == "s3:prefix":  # Rucket also sets this key when an object is read.
-            return holds_if_missing != self._allows and _covers_objects(self._given)
+            return holds_if_missing != self._allows and _covers_objects(self._original)
         if (value := _VALUE_IF_MISSING.get(key)) is not None:
             is_affected = is_null or any(
                 Pattern(text, has_variables=False, ignores_case=True).matches(value)
@@ -132,8 +132,10 @@ def _texts(values: Any) -> list[str]:
 
 
 def _covers_objects(statement: dict[str, Any]) -> bool:
-    actions, excludes = one_of(statement, "Action")
-    has_actions = excludes or not OBJECT_ACTIONS.isdisjoint(matched_by(texts_of(actions, "Action")))
+    actions, excludes = element_or_negation(statement, "Action")
+    has_actions = excludes or not OBJECT_ACTIONS.isdisjoint(
+        matched_by(parse_string_list(actions, "Action"))
+    )
     resources = _texts(statement.get("Resource", "*"))
     return has_actions and any(character in each for each in resources for character in "/*?")
 

@@ -14,7 +14,12 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple, TypeAlias
 from rucket.model.errors import MalformedPolicy
 from rucket.model.names import BUCKET_ARN_PREFIX
 from rucket.service.authorization.actions import ACTIONS, BUCKET_ACTIONS, is_admin_action
-from rucket.service.authorization.bucket_policy import Effect, effect_of, one_of, texts_of
+from rucket.service.authorization.bucket_policy import (
+    Effect,
+    effect_of,
+    element_or_negation,
+    parse_string_list,
+)
 from rucket.service.authorization.identity_policy import check_identity_policy
 from rucket.service.minio import admin_action_translation as admin
 from rucket.service.minio import s3_action_translation as s3
@@ -100,47 +105,47 @@ class _Translator:
         self._is_bucket_policy = is_bucket_policy
         self.notes: list[str] = []
         self.losses: list[str] = []
-        self._kept: list[Statement] = []
+        self._explicit: list[Statement] = []
         self._implied: list[Statement] = []
         self._number = 0
 
     def statements(self) -> list[Statement]:
         """Returns the translated statements, with unique statement IDs."""
         seen: set[str] = set()
-        for statement in self._kept:
+        for statement in self._explicit:
             sid = statement.get("Sid")
             if not isinstance(sid, str) or sid in seen:
                 statement.pop("Sid", None)
             elif sid:
                 seen.add(sid)
-        present = {_identity(each) for each in self._kept}
+        present = {_identity(each) for each in self._explicit}
         implied = {_identity(each): each for each in self._implied}
         added = [each for identity, each in implied.items() if identity not in present]
         sids = (f"{_IMPLIED_SID}{n}" for n in range(1, len(added) + len(seen) + 1))
         unused = (sid for sid in sids if sid not in seen)
-        statements = self._kept + [{"Sid": next(unused), **each} for each in added]
+        statements = self._explicit + [{"Sid": next(unused), **each} for each in added]
         # IAM has no empty policy. This statement names a service that does not exist.
         return statements or [{"Effect": "Allow", "Action": ["none:Nothing"], "Resource": ["*"]}]
 
-    def add(self, number: int, given: Statement) -> None:
+    def add(self, number: int, original: Statement) -> None:
         """Translates a statement."""
-        if _is_implied(given):
-            self._kept.append(given)
+        if _is_implied(original):
+            self._explicit.append(original)
             return
         self._number = number
-        given.pop("Principal", None)  # MinIO ignores it in an identity policy.
-        allows = effect_of(given) is Effect.ALLOW
-        actions, excludes = one_of(given, "Action")
-        texts = texts_of(actions, "Action")
-        statement = self._with_known_keys(given, allows=allows)
+        original.pop("Principal", None)  # MinIO ignores it in an identity policy.
+        allows = effect_of(original) is Effect.ALLOW
+        actions, excludes = element_or_negation(original, "Action")
+        texts = parse_string_list(actions, "Action")
+        statement = self._with_known_keys(original, allows=allows)
         if statement is None:
             return
         if not excludes:
-            administering = [*filter(is_admin_action, texts)]
-            if administering and statement.get("Resource") == ["*"]:
-                administering += [text for text in texts if text.startswith("iam:")]
-            self._add_admin(statement, administering, allows=allows)
-            texts = [text for text in texts if text not in administering]
+            admin_patterns = [*filter(is_admin_action, texts)]
+            if admin_patterns and statement.get("Resource") == ["*"]:
+                admin_patterns += [text for text in texts if text.startswith("iam:")]
+            self._add_admin(statement, admin_patterns, allows=allows)
+            texts = [text for text in texts if text not in admin_patterns]
             if not texts or (not _has_resource(statement) and self._are_for_kms(texts)):
                 return
             statement = statement | {"Action": texts}
@@ -155,8 +160,8 @@ class _Translator:
         self.notes.append(f"Statement {self._number}: Rucket does not support KMS actions.")
         return True
 
-    def _with_known_keys(self, given: Statement, *, allows: bool) -> Statement | None:
-        keys = KeyTranslation(given, allows=allows)
+    def _with_known_keys(self, original: Statement, *, allows: bool) -> Statement | None:
+        keys = KeyTranslation(original, allows=allows)
         if keys.claims:
             self.notes.append(
                 f"Statement {self._number} uses {', '.join(sorted(keys.claims))}, which Rucket "
@@ -181,10 +186,10 @@ class _Translator:
             actions += equivalents
         if actions:
             sid = {"Sid": statement["Sid"]} if "Sid" in statement else {}
-            self._kept.append(sid | _like(statement, sorted(actions), ["*"]))
+            self._explicit.append(sid | _derive_statement(statement, sorted(actions), ["*"]))
 
     def _add_allow(self, statement: Statement, texts: list[str], *, excludes: bool) -> None:
-        resources, excludes_resources = one_of(statement, "Resource")
+        resources, excludes_resources = element_or_negation(statement, "Resource")
         covers_buckets = not excludes_resources and all(
             "/" not in each or (_WHOLE_BUCKET.fullmatch(each) and not self._is_bucket_policy)
             for each in resources
@@ -207,7 +212,7 @@ class _Translator:
             statement = self._restricted(statement, texts, granted)
             if not statement:
                 return
-        self._kept.append(statement)
+        self._explicit.append(statement)
         if not excludes and (implied := granted - s3.matched_by(texts)):
             self._imply(statement, implied)
         if not excludes_resources and granted & BUCKET_ACTIONS:
@@ -219,8 +224,8 @@ class _Translator:
         """Replaces the patterns that would match more than the granted actions."""
         if "s3:*" in texts and granted != ACTIONS:
             excluded = [*sorted(ACTIONS - granted), *_OTHER_SERVICES]
-            others = {name: value for name, value in statement.items() if name != "Action"}
-            return others | {"NotAction": excluded}
+            other_elements = {name: value for name, value in statement.items() if name != "Action"}
+            return other_elements | {"NotAction": excluded}
         kept: list[str] = []
         for text in texts:
             matched = s3.matched_by([text])
@@ -233,8 +238,8 @@ class _Translator:
         return statement | {"Action": _unique(kept)} if kept else {}
 
     def _add_deny(self, statement: Statement, texts: list[str], *, excludes: bool) -> None:
-        resources, excludes_resources = one_of(statement, "Resource")
-        self._kept.append(statement)
+        resources, excludes_resources = element_or_negation(statement, "Resource")
+        self._explicit.append(statement)
         matched = ACTIONS - s3.matched_by(texts) if excludes else s3.matched_by(texts)
         denied = s3.denied_with(matched)
         self._imply(statement, denied - matched)
@@ -271,10 +276,12 @@ class _Translator:
     ) -> None:
         actions = sorted(actions)
         if actions and resources != []:
-            self._implied.append(_like(statement, actions, resources))
+            self._implied.append(_derive_statement(statement, actions, resources))
 
 
-def _like(statement: Statement, actions: list[str], resources: list[str] | None) -> Statement:
+def _derive_statement(
+    statement: Statement, actions: list[str], resources: list[str] | None
+) -> Statement:
     """Returns a statement with the same effect and conditions. Without `resources`, it also has
     the same resources.
     """

@@ -25,11 +25,11 @@ from rucket.service.identity import iam
 from rucket.service.identity.sealed_secrets import sealer_of
 from rucket.service.identity.user_administration import (
     NewAccessKey,
-    check_text,
+    check_field,
     commit_access_key,
     commit_user_change,
 )
-from rucket.state.iam.indexing import has_iam_records
+from rucket.state.iam.indexing import supports_iam_records
 from rucket.state.iam.quotas import ACCESS_KEYS_MAX
 from rucket.state.iam.user_facts import DISABLED
 from rucket.state.rows import find_access_key
@@ -53,7 +53,7 @@ def check_user(name: str, secret: str) -> None:
             "are allowed."
         )
     try:
-        check_text("secret_access_key", secret)
+        check_field("secret_access_key", secret)
     except InvalidArgument as error:
         raise InvalidArgument(
             "A secret key must have 8 to 128 printable ASCII characters, and must not start or end "
@@ -61,7 +61,7 @@ def check_user(name: str, secret: str) -> None:
         ) from error
 
 
-def refuse_other_case(kind: str, name: str, stored_name: str) -> None:
+def reject_case_conflict(kind: str, name: str, stored_name: str) -> None:
     """Raises EntityAlreadyExists if a name differs from an existing name only in case.
 
     MinIO distinguishes such names and IAM does not. Treating them as the same name would give one
@@ -74,7 +74,7 @@ def refuse_other_case(kind: str, name: str, stored_name: str) -> None:
         )
 
 
-async def put_user(gateway: ServiceContext, requester: Requester, name: str, secret: str) -> User:
+async def put_user(context: ServiceContext, requester: Requester, name: str, secret: str) -> User:
     """Creates a user in the requester's account, or replaces the secret of an existing user.
 
     Raises:
@@ -83,32 +83,32 @@ async def put_user(gateway: ServiceContext, requester: Requester, name: str, sec
             user's name only in case.
     """
     check_user(name, secret)
-    user = await ensure_user(gateway, requester, name)
+    user = await ensure_user(context, requester, name)
     assert user.iam is not None, "only IAM users are found"
-    refuse_other_case("user", name, user.iam.name)
-    await put_access_key(gateway, user, NewAccessKey(name, secret))
+    reject_case_conflict("user", name, user.iam.name)
+    await put_access_key(context, user, NewAccessKey(name, secret))
     return user
 
 
-async def ensure_user(gateway: ServiceContext, requester: Requester, name: str) -> User:
+async def ensure_user(context: ServiceContext, requester: Requester, name: str) -> User:
     """Returns the IAM user with a name, ignoring case. A missing user is created without a key.
 
     Raises:
         EntityAlreadyExists: The name is another user's access key ID, or the root user's name.
     """
-    user = iam.find_iam_user(gateway, requester.account_id, name)
+    user = iam.find_iam_user(context, requester.account_id, name)
     if user is None:
-        _refuse_foreign_key(gateway, name, f"{requester.account_id}/{name.lower()}")
+        _refuse_foreign_key(context, name, f"{requester.account_id}/{name.lower()}")
         try:
-            user = await iam.create_iam_user(gateway, requester, name, "/")
+            user = await iam.create_iam_user(context, requester, name, "/")
         except EntityAlreadyExists:
-            user = iam.find_iam_user(gateway, requester.account_id, name)
+            user = iam.find_iam_user(context, requester.account_id, name)
             if user is None:
                 raise
     return user
 
 
-async def put_access_key(gateway: ServiceContext, user: User, key: NewAccessKey) -> None:
+async def put_access_key(context: ServiceContext, user: User, key: NewAccessKey) -> None:
     """Gives an IAM user an access key, or replaces the secret of that key.
 
     A replacement deletes the key and creates it again, which ends the key's sessions. The key is
@@ -120,52 +120,52 @@ async def put_access_key(gateway: ServiceContext, user: User, key: NewAccessKey)
         LimitExceeded: The user has two other keys.
     """
     key_id = key.access_key_id
-    check_text("access_key_id", key_id)
-    check_text("secret_access_key", key.secret_access_key)
-    sealer = sealer_of(gateway.settings.sealing_key)
+    check_field("access_key_id", key_id)
+    check_field("secret_access_key", key.secret_access_key)
+    sealer = sealer_of(context.settings.sealing_key)
     for _ in range(_ATTEMPTS_MAX):
-        _refuse_foreign_key(gateway, key_id, user.name)
-        keys = {each.access_key_id: each for each in iam.access_keys_of(gateway, user)}
+        _refuse_foreign_key(context, key_id, user.name)
+        keys = {each.access_key_id: each for each in iam.access_keys_of(context, user)}
         if key_id in keys:
             if hmac.compare_digest(sealer.open(keys[key_id]), key.secret_access_key):
                 return
             with suppress(NoSuchEntity, NoSuchAccessKey):
-                await iam.remove_access_key(gateway, user, key_id)
+                await iam.remove_access_key(context, user, key_id)
         elif len(keys) >= ACCESS_KEYS_MAX:
             raise LimitExceeded(
                 f"The user already has {ACCESS_KEYS_MAX} access keys. Delete one of them first."
             )
-        created_hlc = user.created_hlc if gateway.index.read(has_iam_records) else 0
+        created_hlc = user.created_hlc if context.index.read(supports_iam_records) else 0
         # A concurrent request may create the key first. The next attempt compares its secret.
         with suppress(UserAlreadyExists, LimitExceeded):
-            await commit_access_key(gateway, user.name, key, created_hlc)
+            await commit_access_key(context, user.name, key, created_hlc)
             return
     raise ConcurrentModification
 
 
-async def set_user_disabled(gateway: ServiceContext, user: User, *, is_disabled: bool) -> None:
+async def set_user_disabled(context: ServiceContext, user: User, *, is_disabled: bool) -> None:
     """Disables or enables a user, including the user's service keys and sessions.
 
     Raises:
         NoSuchEntity: The user no longer exists.
     """
-    restated = [DISABLED.key(user.canonical_id)] if is_disabled else []
+    forced_keys = [DISABLED.key(user.canonical_id)] if is_disabled else []
     for _ in range(_ATTEMPTS_MAX):
-        found = gateway.index.read(lambda snapshot: find_user_by_id(snapshot, user.canonical_id))
+        found = context.index.read(lambda snapshot: find_user_by_id(snapshot, user.canonical_id))
         if found is None:
             raise NoSuchEntity("The user was deleted while the request was in progress.")
         changed = msgspec.structs.replace(found, is_disabled=is_disabled)
-        if await commit_user_change(gateway, found, changed, restated):
+        if await commit_user_change(context, found, changed, forced_keys):
             return
     raise ConcurrentModification
 
 
-def _refuse_foreign_key(gateway: ServiceContext, key_id: str, user_name: str) -> None:
-    with gateway.index.snapshot() as snapshot:
+def _refuse_foreign_key(context: ServiceContext, key_id: str, user_name: str) -> None:
+    with context.index.snapshot() as snapshot:
         key = find_access_key(snapshot, key_id)
         is_taken = find_service_key(snapshot, key_id) is not None
     is_taken |= key is not None and key.user_name != user_name
-    if is_taken or any(each.access_key_id == key_id for each in gateway.settings.users):
+    if is_taken or any(each.access_key_id == key_id for each in context.settings.users):
         raise EntityAlreadyExists(
             f"The access key {key_id} belongs to another user or to a service key. Choose another "
             "name."

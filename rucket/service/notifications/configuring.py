@@ -28,7 +28,7 @@ from rucket.model.notifications import (
     RequestedRule,
     StoredNotifications,
     is_delivered,
-    selects,
+    matches_event,
 )
 from rucket.service.node_versions import await_startup_version
 from rucket.service.notifications.targets import is_minio_arn, resolve_target, usable_targets
@@ -74,23 +74,23 @@ _UNREPORTED_EVENTS: Final = frozenset(
 
 
 async def put_notifications(
-    gateway: ServiceContext, bucket: BucketInfo, wanted: NotificationConfiguration
+    context: ServiceContext, bucket: BucketInfo, configuration: NotificationConfiguration
 ) -> None:
     """Replaces a bucket's rules. An empty configuration removes them. Durable on return.
 
     Raises:
         S3Error: See `check_notifications`.
     """
-    if wanted != NotificationConfiguration():
-        await await_startup_version(gateway)
-        stored = encode_configuration(check_notifications(gateway, bucket, wanted))
-        await buckets.put_configuration(gateway, bucket, NOTIFICATION, stored)
+    if configuration != NotificationConfiguration():
+        await await_startup_version(context)
+        stored = encode_configuration(check_notifications(context, bucket, configuration))
+        await buckets.put_configuration(context, bucket, NOTIFICATION, stored)
     elif NOTIFICATION in bucket.configurations:
-        await buckets.put_configuration(gateway, bucket, NOTIFICATION, None)
+        await buckets.put_configuration(context, bucket, NOTIFICATION, None)
 
 
 def check_notifications(
-    gateway: ServiceContext, bucket: BucketInfo, wanted: NotificationConfiguration
+    context: ServiceContext, bucket: BucketInfo, configuration: NotificationConfiguration
 ) -> StoredNotifications:
     """Validates a configuration and returns its stored form.
 
@@ -99,30 +99,30 @@ def check_notifications(
         OperationNotImplemented: A rule asks for an event that Rucket does not report.
         InvalidRequest: The cluster has not been upgraded completely.
     """
-    with gateway.index.snapshot() as snapshot:
+    with context.index.snapshot() as snapshot:
         version = cluster_version(snapshot)
-        usable = usable_targets(gateway.settings, snapshot, bucket.owner_id)
+        usable = usable_targets(context.settings, snapshot, bucket.owner_id)
     if version < NOTIFICATIONS_VERSION:
         raise InvalidRequest(
             f"Bucket notifications require cluster version {NOTIFICATIONS_VERSION}. Upgrade all "
             "nodes and finalize the upgrade first."
         )
-    return check_rules(wanted, usable)
+    return check_rules(configuration, usable)
 
 
 def check_rules(
-    wanted: NotificationConfiguration, usable: Sequence[NotificationTarget]
+    configuration: NotificationConfiguration, usable: Sequence[NotificationTarget]
 ) -> StoredNotifications:
     """Like `check_notifications`, for given targets and without the cluster version."""
-    named = NotificationConfiguration(
-        tuple(map(_with_id, wanted.topic_configuration)),
-        tuple(map(_with_id, wanted.queue_configuration)),
-        tuple(map(_with_id, wanted.cloud_function_configuration)),
+    with_ids = NotificationConfiguration(
+        tuple(map(_with_id, configuration.topic_configuration)),
+        tuple(map(_with_id, configuration.queue_configuration)),
+        tuple(map(_with_id, configuration.cloud_function_configuration)),
     )
     requested: list[tuple[str, RequestedRule]] = [
-        *((each.topic, each) for each in named.topic_configuration),
-        *((each.queue, each) for each in named.queue_configuration),
-        *((each.cloud_function, each) for each in named.cloud_function_configuration),
+        *((each.topic, each) for each in with_ids.topic_configuration),
+        *((each.queue, each) for each in with_ids.queue_configuration),
+        *((each.cloud_function, each) for each in with_ids.cloud_function_configuration),
     ]
     if len(requested) > RULES_MAX:
         raise InvalidArgument(f"A bucket can have at most {RULES_MAX} notification rules.")
@@ -148,7 +148,7 @@ def check_rules(
                 ArgumentName="Id",
                 ArgumentValue=first.id,
             )
-    return StoredNotifications(named, tuple(rule for _, rule in checked))
+    return StoredNotifications(with_ids, tuple(rule for _, rule in checked))
 
 
 def _with_id(rule: R) -> R:
@@ -229,8 +229,8 @@ def _overlap(first: NotificationRule, second: NotificationRule) -> bool:
         (first.prefix.startswith(second.prefix) or second.prefix.startswith(first.prefix))
         and (first.suffix.endswith(second.suffix) or second.suffix.endswith(first.suffix))
         and any(
-            selects(one, other) or selects(other, one)
-            for one in first.events
-            for other in second.events
+            matches_event(first_event, second_event) or matches_event(second_event, first_event)
+            for first_event in first.events
+            for second_event in second.events
         )
     )

@@ -57,7 +57,7 @@ class Admission(NamedTuple):
 
 
 async def readmit(
-    gateway: ServiceContext, admission: Admission, plan: WritePlan, command: PutObject
+    context: ServiceContext, admission: Admission, plan: WritePlan, command: PutObject
 ) -> tuple[BucketInfo, PutObject]:
     """Authorizes a request again after `apply` rejected it because its epoch was stale.
 
@@ -70,46 +70,46 @@ async def readmit(
     try:
         renewed = await admission.renew()
         command = msgspec.structs.replace(
-            command, commit_id=new_commit_id(gateway), authorization_epoch=0
+            command, commit_id=new_commit_id(context), authorization_epoch=0
         )
         if not admission.is_provisional:
             # The first plan was current when the request arrived, so it remains a valid choice.
             return plan.bucket, command
-        has_old_holders = bool(command.content.extents) and gateway.index.read(
+        has_stale_placement = bool(command.content.extents) and context.index.read(
             lambda snapshot: membership_changed_since(snapshot, admission.epoch)
         )
-        if has_old_holders or renewed.encryption is not plan.encryption:
-            command = await _store_again(gateway, command, plan.encryption, renewed.encryption)
+        if has_stale_placement or renewed.encryption is not plan.encryption:
+            command = await _rewrite_body(context, command, plan.encryption, renewed.encryption)
     except Exception:
-        await discard(gateway, command.content)
+        await discard(context, command.content)
         raise
-    return renewed.bucket, _following_plan(command, renewed)
+    return renewed.bucket, _apply_plan(command, renewed)
 
 
-async def _store_again(
-    gateway: ServiceContext, command: PutObject, old: ObjectEncryption, new: ObjectEncryption
+async def _rewrite_body(
+    context: ServiceContext, command: PutObject, old: ObjectEncryption, new: ObjectEncryption
 ) -> PutObject:
     """Rewrites the stored body with new encryption settings and the current blob placement."""
     metadata = command.metadata
-    whole, opener = ByteSpan(0, metadata.size_bytes), old.opener(metadata)
+    full_span, opener = ByteSpan(0, metadata.size_bytes), old.opener(metadata)
     try:
-        body = await open_content(gateway.blobs, gateway.tasks, command.content, whole, opener)
+        body = await open_content(context.blobs, context.tasks, command.content, full_span, opener)
     except FileNotFoundError as error:
         raise DeviceUnavailableError(
             "the cluster changed during a PUT, and the uploaded data could not be read back: "
             f"{error}. Nothing was stored, so repeat the write"
         ) from error
     payload = StoredPayload(body, metadata.size_bytes, ())
-    record, sealer = new.new_object(gateway.random)
+    record, sealer = new.new_object(context.random)
     async with payload:
-        ingested = await ingest(gateway, payload, metadata.storage_class, sealer=sealer)
-    await discard(gateway, command.content)
-    etag = entity_tag(ingested.md5, record, gateway.random)
+        ingested = await ingest(context, payload, metadata.storage_class, sealer=sealer)
+    await discard(context, command.content)
+    etag = entity_tag(ingested.md5, record, context.random)
     metadata = msgspec.structs.replace(metadata, etag=etag, encryption=record)
     return msgspec.structs.replace(command, metadata=metadata, content=ingested.content)
 
 
-def _following_plan(command: PutObject, plan: WritePlan) -> PutObject:
+def _apply_plan(command: PutObject, plan: WritePlan) -> PutObject:
     """Updates a command with the bucket, owner, ACL and locks of a new plan, keeping its body."""
     bucket, stored = plan.bucket, command.metadata
     metadata = msgspec.structs.replace(

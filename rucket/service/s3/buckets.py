@@ -31,7 +31,7 @@ from rucket.service.authorization.decision import (
 from rucket.service.commits import committed, new_commit_id
 from rucket.service.identity.users import ACCOUNT_ID_LENGTH, account_id_of, is_user
 from rucket.service.s3.new_objects import NO_ACL, configurations_of_new_bucket
-from rucket.service.s3.resource_account import learn_owner_account
+from rucket.service.s3.resource_account import resolve_owner_account
 from rucket.state.commands import (
     CreateBucket,
     DeleteBucket,
@@ -112,18 +112,18 @@ def authorized_bucket(snapshot: Snapshot, access: Access, name: str) -> BucketIn
         AccessDenied: The request is not allowed.
     """
     bucket = existing_bucket(snapshot, name)
-    learn_owner_account(snapshot, access, bucket)
+    resolve_owner_account(snapshot, access, bucket)
     authorize(access, bucket)
     return bucket
 
 
-def head_bucket(gateway: ServiceContext, access: Access, name: str) -> BucketInfo:
+def head_bucket(context: ServiceContext, access: Access, name: str) -> BucketInfo:
     """Like `authorized_bucket`, but takes its own snapshot."""
-    return gateway.index.read(lambda snapshot: authorized_bucket(snapshot, access, name))
+    return context.index.read(lambda snapshot: authorized_bucket(snapshot, access, name))
 
 
 async def create_bucket(
-    gateway: ServiceContext,
+    context: ServiceContext,
     requester: Requester,
     name: str,
     location_constraint: str,
@@ -151,9 +151,9 @@ async def create_bucket(
         BucketAlreadyOwnedByYou: The requester owns the bucket, and the request differs or has tags.
     """
     checked_name = check_bucket_name(name)
-    here = gateway.settings.region
-    if location_constraint not in ("", here, *gateway.settings.other_regions):
-        if not gateway.settings.accepts_any_region:
+    local_region = context.settings.region
+    if location_constraint not in ("", local_region, *context.settings.other_regions):
+        if not context.settings.accepts_any_region:
             raise IllegalLocationConstraintException(
                 f"The {location_constraint} location constraint is incompatible for the region "
                 "specific endpoint this request was sent to.",
@@ -165,20 +165,20 @@ async def create_bucket(
         acl,
         object_ownership,
         is_locked=is_locked,
-        is_as_aws=gateway.settings.uses_aws_bucket_defaults,
+        uses_aws_defaults=context.settings.uses_aws_bucket_defaults,
     )
     if tagging is not None:
         configurations[TAGGING] = encode_configuration(tagging)
     command = CreateBucket(
-        commit_id=new_commit_id(gateway),
+        commit_id=new_commit_id(context),
         name=checked_name,
         owner_id=requester.canonical_id,
         location=location_constraint,
-        home_region=location_constraint or here,
+        home_region=location_constraint or local_region,
         versioning=VERSIONING_ENABLED if is_locked else "",
         configurations=configurations,
     )
-    outcome = committed(await gateway.commits.commit(command))
+    outcome = committed(await context.commits.commit(command))
     if not outcome.existed:
         return
     requested = {
@@ -186,16 +186,16 @@ async def create_bucket(
         OBJECT_LOCK: is_locked,
         OWNERSHIP: bool(object_ownership),
     }
-    with gateway.index.snapshot() as snapshot:
+    with context.index.snapshot() as snapshot:
         bucket = existing_bucket(snapshot, checked_name)
     wanted = msgspec.structs.replace(bucket, configurations=configurations)
     if tagging is not None or any(
-        requested[name] and not _are_alike(bucket, wanted, name) for name in requested
+        requested[name] and not _same_configuration(bucket, wanted, name) for name in requested
     ):
         raise BucketAlreadyOwnedByYou(BucketName=checked_name)
 
 
-def _are_alike(bucket: BucketInfo, other: BucketInfo, name: str) -> bool:
+def _same_configuration(bucket: BucketInfo, other: BucketInfo, name: str) -> bool:
     """Returns whether two buckets have the same effective value for a configuration."""
     found, wanted = bucket.configurations.get(name), other.configurations.get(name)
     if name == ACL:
@@ -206,23 +206,23 @@ def _are_alike(bucket: BucketInfo, other: BucketInfo, name: str) -> bool:
     return found is not None  # The default retention is configured later.
 
 
-async def delete_bucket(gateway: ServiceContext, access: Access, name: str) -> None:
+async def delete_bucket(context: ServiceContext, access: Access, name: str) -> None:
     """Deletes an empty bucket and aborts its incomplete uploads.
 
     Raises:
         NoSuchBucket, AccessDenied, BucketNotEmpty: Under the same conditions as in S3.
     """
-    bucket = head_bucket(gateway, access, name)
+    bucket = head_bucket(context, access, name)
     command = DeleteBucket(
-        commit_id=new_commit_id(gateway),
+        commit_id=new_commit_id(context),
         bucket_id=bucket.bucket_id,
         name=bucket.name,
     )
-    committed(await gateway.commits.commit(command))
+    committed(await context.commits.commit(command))
 
 
 async def put_configuration(
-    gateway: ServiceContext, bucket: BucketInfo, configuration: str, document: bytes | None
+    context: ServiceContext, bucket: BucketInfo, configuration: str, document: bytes | None
 ) -> None:
     """Sets a configuration document, or deletes it if `document` is None. Durable on return.
 
@@ -235,16 +235,16 @@ async def put_configuration(
         NoSuchBucket: The bucket has been deleted.
     """
     command = PutBucketConfiguration(
-        commit_id=new_commit_id(gateway),
+        commit_id=new_commit_id(context),
         bucket_id=bucket.bucket_id,
         bucket_name=bucket.name,
         configuration=configuration,
         document=document,
     )
-    committed(await gateway.commits.commit(command))
+    committed(await context.commits.commit(command))
 
 
-async def put_versioning(gateway: ServiceContext, bucket: BucketInfo, versioning: str) -> None:
+async def put_versioning(context: ServiceContext, bucket: BucketInfo, versioning: str) -> None:
     """Enables or suspends versioning on a bucket. Durable on return.
 
     Raises:
@@ -252,15 +252,15 @@ async def put_versioning(gateway: ServiceContext, bucket: BucketInfo, versioning
         InvalidBucketState: The bucket has Object Lock, so versioning cannot be suspended.
     """
     command = PutBucketVersioning(
-        commit_id=new_commit_id(gateway),
+        commit_id=new_commit_id(context),
         bucket_id=bucket.bucket_id,
         bucket_name=bucket.name,
         versioning=versioning,
     )
-    committed(await gateway.commits.commit(command))
+    committed(await context.commits.commit(command))
 
 
-def location_constraint_of(gateway: ServiceContext, bucket: BucketInfo) -> str:
+def location_constraint_of(context: ServiceContext, bucket: BucketInfo) -> str:
     """Returns the location that GetBucketLocation reports.
 
     This is the location given at creation, or else the region. As in S3, us-east-1 is reported as
@@ -268,14 +268,14 @@ def location_constraint_of(gateway: ServiceContext, bucket: BucketInfo) -> str:
     """
     if bucket.location:
         return bucket.location
-    region = gateway.settings.region
-    if gateway.settings.other_regions:
+    region = context.settings.region
+    if context.settings.other_regions:
         region = bucket.home_region or region
     return "" if region == _DEFAULT_REGION else region
 
 
 async def list_buckets(
-    gateway: ServiceContext,
+    context: ServiceContext,
     requester: Requester,
     *,
     prefix: str,
@@ -288,14 +288,14 @@ async def list_buckets(
     Only names greater than `after` are returned. An empty string disables the respective filter.
     The caller has authorized the request.
     """
-    if region not in ("", gateway.settings.region):
+    if region not in ("", context.settings.region):
         return BucketPage([], None)
     owned = owner_prefix(requester.canonical_id)
     stop = prefix_end(owned + prefix.encode())
     start = owned + max(prefix.encode(), after.encode() + b"\0" if after else b"")
     buckets: list[BucketInfo] = []
     while True:
-        with gateway.index.snapshot() as snapshot:
+        with context.index.snapshot() as snapshot:
             rows = snapshot.scan(Table.BUCKETS_BY_OWNER, start, stop, BUCKETS_PER_SLICE)
             names = [row_key[len(owned) :].decode() for row_key, _ in rows]
             found = [bucket for name in names if (bucket := find_bucket(snapshot, name))]
@@ -305,18 +305,18 @@ async def list_buckets(
         if len(rows) < BUCKETS_PER_SLICE:
             return BucketPage(buckets, None)
         start = rows[-1][0] + b"\0"
-        await gateway.tasks.sleep(0)
+        await context.tasks.sleep(0)
 
 
-async def every_bucket(gateway: ServiceContext) -> AsyncIterator[BucketInfo]:
+async def iter_buckets(context: ServiceContext) -> AsyncIterator[BucketInfo]:
     """Yields all buckets, ordered by name."""
     start = b""
     while True:
-        with gateway.index.snapshot() as snapshot:
+        with context.index.snapshot() as snapshot:
             rows = snapshot.scan(Table.BUCKETS, start, None, BUCKETS_PER_SLICE)
         for _, value in rows:
             yield BUCKET.decode(value)
         if len(rows) < BUCKETS_PER_SLICE:
             return
         start = rows[-1][0] + b"\0"
-        await gateway.tasks.sleep(0)
+        await context.tasks.sleep(0)

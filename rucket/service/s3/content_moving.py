@@ -28,7 +28,7 @@ if TYPE_CHECKING:
     from rucket.ports.blobs import BlobReader, Blobs, BlobWriter
     from rucket.service.gateway import ServiceContext
 
-UNNAMED_S_MAX: Final = 10 * 60.0
+UNCOMMITTED_S_MAX: Final = 10 * 60.0
 """The interval at which copied blobs are committed, so that they are not mistaken for orphans.
 
 See `rucket.jobs.garbage`.
@@ -38,7 +38,7 @@ _PIECE_SIZE_BYTES: Final = 1024 * 1024
 
 
 async def move_to_class(
-    gateway: ServiceContext, bucket: BucketInfo, key: str, version: VersionName, storage_class: str
+    context: ServiceContext, bucket: BucketInfo, key: str, version: VersionName, storage_class: str
 ) -> None:
     """Moves a version to another storage class. Durable on return.
 
@@ -46,69 +46,74 @@ async def move_to_class(
         ConditionalRequestConflict: The version was changed or deleted concurrently.
         CorruptionError, DeviceError, StorageFullError: The data could not be read or written.
     """
-    place = bucket.bucket_id, key, version
-    with gateway.readers.begin():
-        with gateway.index.snapshot() as snapshot:
-            found = find_version(snapshot, *place)
+    version_ref = bucket.bucket_id, key, version
+    with context.readers.begin():
+        with context.index.snapshot() as snapshot:
+            found = find_version(snapshot, *version_ref)
         if found is None or found[0].is_delete_marker:
             raise ConditionalRequestConflict
         metadata, content = found
-        extents, unnamed = list(content.extents), list[Extent]()
-        named_s = gateway.clock.monotonic_s()
+        extents, uncommitted = list(content.extents), list[Extent]()
+        committed_s = context.clock.monotonic_s()
         for number, extent in enumerate(content.extents):
-            if gateway.blobs.is_placed_for(BlobId(extent.blob_id), storage_class):
+            if context.blobs.is_placed_for(BlobId(extent.blob_id), storage_class):
                 continue
             try:
-                extents[number] = await copy_extent(gateway, extent, storage_class)
+                extents[number] = await copy_extent(context, extent, storage_class)
             except BaseException as error:
-                await discard(gateway, Content(extents=tuple(unnamed)))
+                await discard(context, Content(extents=tuple(uncommitted)))
                 if isinstance(error, FileNotFoundError):
-                    _explain_missing(gateway, place, content, error)
+                    _raise_for_missing_blob(context, version_ref, content, error)
                 raise
-            unnamed.append(extents[number])
-            if gateway.clock.monotonic_s() - named_s >= UNNAMED_S_MAX:
+            uncommitted.append(extents[number])
+            if context.clock.monotonic_s() - committed_s >= UNCOMMITTED_S_MAX:
                 moved = msgspec.structs.replace(content, extents=tuple(extents))
-                await _commit(gateway, place, content, moved, metadata.storage_class, unnamed)
-                content, unnamed, named_s = moved, [], gateway.clock.monotonic_s()
+                await _commit(
+                    context, version_ref, content, moved, metadata.storage_class, uncommitted
+                )
+                content, uncommitted, committed_s = moved, [], context.clock.monotonic_s()
         moved = msgspec.structs.replace(content, extents=tuple(extents))
-        await _commit(gateway, place, content, moved, storage_class, unnamed)
+        await _commit(context, version_ref, content, moved, storage_class, uncommitted)
 
 
 async def _commit(
-    gateway: ServiceContext,
-    place: tuple[int, str, VersionName],
+    context: ServiceContext,
+    version_ref: tuple[int, str, VersionName],
     expected: Content,
     content: Content,
     storage_class: str,
-    unnamed: Sequence[Extent],
+    uncommitted: Sequence[Extent],
 ) -> None:
-    """Commits the version's new content. `unnamed` lists the extents that are not yet
+    """Commits the version's new content. `uncommitted` lists the extents that are not yet
     referenced.
     """
-    commit_id = new_commit_id(gateway)
-    command = MoveContent(commit_id, *place, expected, content, storage_class)
-    committed(await commit_new_blobs(gateway, command, Content(extents=tuple(unnamed))))
+    commit_id = new_commit_id(context)
+    command = MoveContent(commit_id, *version_ref, expected, content, storage_class)
+    committed(await commit_new_blobs(context, command, Content(extents=tuple(uncommitted))))
 
 
-def _explain_missing(
-    gateway: ServiceContext, place: tuple[int, str, VersionName], content: Content, error: Exception
+def _raise_for_missing_blob(
+    context: ServiceContext,
+    version_ref: tuple[int, str, VersionName],
+    content: Content,
+    error: Exception,
 ) -> NoReturn:
     """Raises the appropriate error for a missing blob.
 
     This is a conflict error if the version was replaced or deleted, and a corruption error
     otherwise.
     """
-    with gateway.index.snapshot() as snapshot:
-        found = find_version(snapshot, *place)
+    with context.index.snapshot() as snapshot:
+        found = find_version(snapshot, *version_ref)
     if found is None or found[1] != content:
         raise ConditionalRequestConflict from error
     raise CorruptionError(
-        f"object {place[1]}", f"a blob of the object is missing: {error}"
+        f"object {version_ref[1]}", f"a blob of the object is missing: {error}"
     ) from error
 
 
 async def copy_extent(
-    gateway: ServiceContext,
+    context: ServiceContext,
     extent: Extent,
     storage_class: str,
     pause_after: Callable[[int], float] = lambda _: 0.0,
@@ -122,27 +127,27 @@ async def copy_extent(
         CorruptionError, DeviceError, StorageFullError: The source could not be read, or the copy
             could not be written.
     """
-    begun_hlc = applied_hlc(gateway)
-    copy = _ExtentCopy(gateway.blobs, extent, storage_class)
+    begun_hlc = applied_hlc(context)
+    copy = _ExtentCopy(context.blobs, extent, storage_class)
     work: BlockingWork[int] | None = None
     try:
         while copy.blob_id is None:
-            work = BlockingWork(gateway.tasks, "copy blob", None, copy.step)
+            work = BlockingWork(context.tasks, "copy blob", None, copy.step)
             size_bytes = await work.result()
-            await gateway.tasks.sleep(pause_after(size_bytes))
+            await context.tasks.sleep(pause_after(size_bytes))
     except BaseException:
-        gateway.tasks.spawn(_give_up(gateway, copy, work), "abort copy")
+        context.tasks.spawn(_abort_copy(context, copy, work), "abort copy")
         raise
-    gateway.new_blobs.add(copy.blob_id, begun_hlc)
+    context.new_blobs.add(copy.blob_id, begun_hlc)
     return Extent(copy.blob_id, extent.size_bytes)
 
 
-async def _give_up(
-    gateway: ServiceContext, copy: _ExtentCopy, work: BlockingWork[int] | None
+async def _abort_copy(
+    context: ServiceContext, copy: _ExtentCopy, work: BlockingWork[int] | None
 ) -> None:
     if work is not None:
-        await work.ended()
-    await gateway.tasks.run_blocking(copy.discard)
+        await work.wait()
+    await context.tasks.run_blocking(copy.discard)
 
 
 class _ExtentCopy:

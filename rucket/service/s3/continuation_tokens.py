@@ -17,14 +17,14 @@ import hashlib
 from rucket.model.errors import InvalidArgument
 
 _FORMAT_VERSION = 1
-_CHECK_SIZE_BYTES = 6
-_HEADER_SIZE_BYTES = 1 + _CHECK_SIZE_BYTES
+_CHECKSUM_SIZE_BYTES = 6
+_HEADER_SIZE_BYTES = 1 + _CHECKSUM_SIZE_BYTES
 
 
 def make_token(after: str) -> str:
     """Creates the token for the page that follows `after`."""
     payload = after.encode()
-    token = bytes([_FORMAT_VERSION]) + _check(payload) + payload
+    token = bytes([_FORMAT_VERSION]) + _checksum(payload) + payload
     return base64.urlsafe_b64encode(token).decode().rstrip("=")
 
 
@@ -41,14 +41,16 @@ def read_token(token: str) -> str:
         after = payload.decode()
     except (UnicodeError, binascii.Error) as error:
         raise _invalid(token) from error
-    if decoded[:1] != bytes([_FORMAT_VERSION]) or decoded[1:_HEADER_SIZE_BYTES] != _check(payload):
+    if decoded[:1] != bytes([_FORMAT_VERSION]) or decoded[1:_HEADER_SIZE_BYTES] != _checksum(
+        payload
+    ):
         raise _invalid(token)
     return after
 
 
-def _check(payload: bytes) -> bytes:
+def _checksum(payload: bytes) -> bytes:
     return hashlib.blake2b(
-        payload, digest_size=_CHECK_SIZE_BYTES, person=b"rucket listing"
+        payload, digest_size=_CHECKSUM_SIZE_BYTES, person=b"rucket listing"
     ).digest()
 
 

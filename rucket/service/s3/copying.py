@@ -32,7 +32,7 @@ from rucket.model.hlc import HlcTimestamp
 from rucket.model.names import BlobId
 from rucket.model.records import Checksum, Content, Extent, ObjectMetadata, Part
 from rucket.service.commits import committed_or_conflicted, new_commit_id
-from rucket.service.index_prefetch import fetch
+from rucket.service.index_prefetch import prefetch
 from rucket.service.reading import (
     ByteSpan,
     Piece,
@@ -116,7 +116,7 @@ class PartPlan:
 
 
 async def copy_object(
-    gateway: ServiceContext,
+    context: ServiceContext,
     find_source: FindSource,
     bucket: BucketInfo,
     key: str,
@@ -134,26 +134,26 @@ async def copy_object(
         ConditionalRequestConflict: The source changed during every attempt.
         CorruptionError: The source had to be read and is corrupt.
     """
-    reader = _SourceReader(gateway, encryption or gateway.encryption)
-    with gateway.readers.begin():
-        await fetch(gateway, find_source)
+    reader = _SourceReader(context, encryption or context.encryption)
+    with context.readers.begin():
+        await prefetch(context, find_source)
         for _ in range(COPY_ATTEMPTS_MAX):
-            with gateway.index.snapshot() as snapshot:
+            with context.index.snapshot() as snapshot:
                 source, content = find_source(snapshot)
             plan = plan_copy(source)
-            check_object_fits(gateway, bucket, key, condition, source.size_bytes)
-            await reader.encryption.load_key(source.encryption, gateway.tasks)
+            check_object_fits(context, bucket, key, condition, source.size_bytes)
+            await reader.encryption.load_key(source.encryption, context.tasks)
             copied = await _copy_content(reader, source, content, plan)
             if copied is None:
                 continue
             command = PutObject(
-                commit_id=new_commit_id(gateway),
+                commit_id=new_commit_id(context),
                 bucket_id=bucket.bucket_id,
                 key=key,
                 metadata=msgspec.structs.replace(
                     copied.metadata,
                     placement_group=placement_group(bucket.bucket_id, key),
-                    home_region=gateway.settings.region,
+                    home_region=context.settings.region,
                 ),
                 content=copied.content,
                 condition=condition,
@@ -162,7 +162,7 @@ async def copy_object(
                 is_copy=True,
                 versioning=bucket.versioning,
             )
-            outcome = committed_or_conflicted(await _commit(gateway, command, copied.ingested))
+            outcome = committed_or_conflicted(await _commit(context, command, copied.ingested))
             if isinstance(outcome, Committed):
                 return StoredObject(
                     copied.metadata.etag,
@@ -196,36 +196,36 @@ async def _copy_content(
     The data is rewritten if encryption is added or removed, or if the storage class uses other
     devices.
     """
-    gateway = reader.gateway
+    context = reader.context
     computation = None if plan.new_checksum is None else plan.new_checksum()
     hashers: list[Hasher] = [] if computation is None else [computation]
-    whole = ByteSpan(0, source.size_bytes)
+    full_span = ByteSpan(0, source.size_bytes)
     etag, streams = source.etag, source.streams
     ingested: Ingested | None = None
-    is_shared = is_placed_for(gateway.blobs, content, plan.metadata.storage_class)
-    if is_shared and (source.encryption is not None) == reader.encryption.is_on:
+    is_shared = is_placed_for(context.blobs, content, plan.metadata.storage_class)
+    if is_shared and (source.encryption is not None) == reader.encryption.is_enabled:
         encryption = None
         if source.encryption is not None:
-            encryption = reader.encryption.for_copy(source.encryption, gateway.random)
+            encryption = reader.encryption.for_copy(source.encryption, context.random)
         md5 = hashlib.md5(usedforsecurity=False)
         is_hidden = hides_content(encryption)
         is_md5_known = not source.parts and not hides_content(source.encryption)
         if not is_md5_known and not is_hidden:
             hashers.append(md5)
-        if hashers and not await reader.scan(source, content, whole, hashers):
+        if hashers and not await reader.scan(source, content, full_span, hashers):
             return None
         if is_hidden or not is_md5_known:
-            etag = entity_tag(md5.digest(), encryption, gateway.random)
+            etag = entity_tag(md5.digest(), encryption, context.random)
         if source.parts:
             streams = streams_of(source) if source.parts[0].stream_id else ()
     else:
-        encryption, sealer = reader.encryption.new_object(gateway.random)
-        payload = await reader.payload(source, content, whole, hashers)
+        encryption, sealer = reader.encryption.new_object(context.random)
+        payload = await reader.payload(source, content, full_span, hashers)
         if payload is None:
             return None
         async with payload:
-            ingested = await ingest(gateway, payload, plan.metadata.storage_class, sealer=sealer)
-        etag = entity_tag(ingested.md5, encryption, gateway.random)
+            ingested = await ingest(context, payload, plan.metadata.storage_class, sealer=sealer)
+        etag = entity_tag(ingested.md5, encryption, context.random)
         content, streams = ingested.content, ()
     metadata = msgspec.structs.replace(
         plan.metadata,
@@ -245,14 +245,14 @@ def is_placed_for(blobs: Blobs, content: Content, storage_class: str) -> bool:
     )
 
 
-async def _commit(gateway: ServiceContext, command: Record, ingested: Ingested | None) -> Record:
+async def _commit(context: ServiceContext, command: Record, ingested: Ingested | None) -> Record:
     if ingested is None:
-        return await commit_to_bucket(gateway, command)
-    return await commit_new_blobs(gateway, command, ingested.content)
+        return await commit_to_bucket(context, command)
+    return await commit_new_blobs(context, command, ingested.content)
 
 
 async def copy_part(
-    gateway: ServiceContext,
+    context: ServiceContext,
     find_source: FindSource,
     plan: PartPlan,
     encryption: ObjectEncryption | None = None,
@@ -265,27 +265,27 @@ async def copy_part(
         ConditionalRequestConflict: The source changed during every attempt.
         CorruptionError: The source is corrupt.
     """
-    reader = _SourceReader(gateway, encryption or gateway.encryption)
-    with gateway.readers.begin():
-        await fetch(gateway, find_source)
+    reader = _SourceReader(context, encryption or context.encryption)
+    with context.readers.begin():
+        await prefetch(context, find_source)
         for _ in range(COPY_ATTEMPTS_MAX):
-            with gateway.index.snapshot() as snapshot:
+            with context.index.snapshot() as snapshot:
                 source, content = find_source(snapshot)
                 template = pending_upload(snapshot, plan.name).template
             span = plan.select(source)
             name = plan.name
-            check_part_fits(gateway, name.bucket, name.upload_id, plan.part_number, span.size_bytes)
+            check_part_fits(context, name.bucket, name.upload_id, plan.part_number, span.size_bytes)
             for record in (source.encryption, template.encryption):
-                await reader.encryption.load_key(record, gateway.tasks)
+                await reader.encryption.load_key(record, context.tasks)
             copied = await _copy_part_content(reader, (source, content), span, plan, template)
             if copied is None:
                 continue
             part, content, ingested = copied
             command = msgspec.structs.replace(
-                put_part_command(gateway, plan.name, plan.part_number, part, content),
+                put_part_command(context, plan.name, plan.part_number, part, content),
                 shares_blobs=ingested is None and bool(content.extents),
             )
-            outcome = committed_or_conflicted(await _commit(gateway, command, ingested))
+            outcome = committed_or_conflicted(await _commit(context, command, ingested))
             if isinstance(outcome, Committed):
                 return StoredObject(
                     part.etag,
@@ -308,36 +308,36 @@ async def _copy_part_content(
     A part must have its own stream if encrypted, is never inline, and must be on the devices of its
     storage class.
     """
-    gateway, (source, content) = reader.gateway, found
+    context, (source, content) = reader.context, found
     computation = plan.new_checksum()
     is_shared = content.inline is None and is_placed_for(
-        gateway.blobs, content, template.storage_class
+        context.blobs, content, template.storage_class
     )
     if is_shared and source.encryption is None and template.encryption is None:
-        described = _described_already(source, span, computation.algorithm)
-        if described is None:
+        shared_part = _part_from_source(source, span, computation.algorithm)
+        if shared_part is None:
             md5 = hashlib.md5(usedforsecurity=False)
             if not await reader.scan(source, content, span, [md5, computation]):
                 return None
-            described = Part(0, span.size_bytes, md5.hexdigest(), computation.checksum())
+            shared_part = Part(0, span.size_bytes, md5.hexdigest(), computation.checksum())
         extents = tuple(
             Extent(part.blob_id, part.size_bytes, part.offset) for part in blob_spans(content, span)
         )
-        return described, Content(extents=extents), None
+        return shared_part, Content(extents=extents), None
     payload = await reader.payload(source, content, span, [computation])
     if payload is None:
         return None
-    stream_id, sealer = reader.encryption.new_part(template.encryption, gateway.random)
+    stream_id, sealer = reader.encryption.new_part(template.encryption, context.random)
     async with payload:
         ingested = await ingest(
-            gateway, payload, template.storage_class, may_be_inline=False, sealer=sealer
+            context, payload, template.storage_class, may_be_inline=False, sealer=sealer
         )
-    etag = entity_tag(ingested.md5, template.encryption, gateway.random)
+    etag = entity_tag(ingested.md5, template.encryption, context.random)
     part = Part(0, span.size_bytes, etag, computation.checksum(), stream_id=stream_id)
     return part, ingested.content, ingested
 
 
-def _described_already(source: ObjectMetadata, span: ByteSpan, algorithm: str) -> Part | None:
+def _part_from_source(source: ObjectMetadata, span: ByteSpan, algorithm: str) -> Part | None:
     """Reuses the source's ETag and checksum if the part is an entire single-part object."""
     is_whole = span == ByteSpan(0, source.size_bytes) and not source.parts
     checksum = source.checksum
@@ -352,10 +352,10 @@ class _SourceReader:
     A blob that is still missing on a retry is reported as corruption.
     """
 
-    def __init__(self, gateway: ServiceContext, encryption: ObjectEncryption) -> None:
-        self.gateway = gateway
+    def __init__(self, context: ServiceContext, encryption: ObjectEncryption) -> None:
+        self.context = context
         self.encryption = encryption
-        self._names_missed: set[bytes] = set()
+        self._missing_blob_ids: set[bytes] = set()
 
     async def scan(
         self,
@@ -368,16 +368,16 @@ class _SourceReader:
         stale.
         """
 
-        def take(piece: Piece) -> None:
+        def update_hashers(piece: Piece) -> None:
             for hasher in hashers:
                 hasher.update(piece)
 
-        gateway = self.gateway
+        context = self.context
         opener = self.encryption.opener(source)
         try:
-            await scan_content(gateway.blobs, gateway.tasks, content, span, take, opener)
+            await scan_content(context.blobs, context.tasks, content, span, update_hashers, opener)
         except FileNotFoundError as error:
-            self._note_missing(content, error)
+            self._record_missing(content, error)
             return False
         return True
 
@@ -389,19 +389,19 @@ class _SourceReader:
         hashers: Sequence[Hasher],
     ) -> StoredPayload | None:
         """Opens the data in `span` for rewriting. Returns None if a blob is missing."""
-        gateway = self.gateway
+        context = self.context
         opener = self.encryption.opener(source)
         try:
-            body = await open_content(gateway.blobs, gateway.tasks, content, span, opener)
+            body = await open_content(context.blobs, context.tasks, content, span, opener)
         except FileNotFoundError as error:
-            self._note_missing(content, error)
+            self._record_missing(content, error)
             return None
         return StoredPayload(body, span.size_bytes, hashers)
 
-    def _note_missing(self, content: Content, error: FileNotFoundError) -> None:
-        names = {extent.blob_id for extent in content.extents}
-        if names & self._names_missed:
+    def _record_missing(self, content: Content, error: FileNotFoundError) -> None:
+        blob_ids = {extent.blob_id for extent in content.extents}
+        if blob_ids & self._missing_blob_ids:
             raise CorruptionError(
                 "an object", f"a blob of the object is missing: {error}"
             ) from error
-        self._names_missed |= names
+        self._missing_blob_ids |= blob_ids

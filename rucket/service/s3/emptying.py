@@ -41,16 +41,16 @@ class EmptyingStep(NamedTuple):
         outcomes: Each entry that was deleted (None) or refused (the error).
         kept_count: The entries that were written after the job began, and the delete markers that
             still hide a version.
-        following: The position of the next step, or None at the end.
+        next_cursor: The position of the next step, or None at the end.
     """
 
     outcomes: list[tuple[ListedVersion, S3Error | None]]
     kept_count: int
-    following: Cursor | None
+    next_cursor: Cursor | None
 
 
 async def empty_step(
-    gateway: ServiceContext,
+    context: ServiceContext,
     selection: Selection,
     cursor: Cursor,
     authorize: Callable[[ListedVersion, Deletion], Deletion],
@@ -61,8 +61,8 @@ async def empty_step(
         authorize: Raises S3Error if the requester may not delete an entry. Otherwise it returns
             the deletion with the requester's details.
     """
-    gateway.index.read(lambda snapshot: require_version(snapshot, REVISIONS_VERSION))
-    entries, kept_count, following = await _next_entries(gateway, selection, cursor)
+    context.index.read(lambda snapshot: require_version(snapshot, REVISIONS_VERSION))
+    entries, kept_count, next_cursor = await _next_entries(context, selection, cursor)
     outcomes: list[tuple[ListedVersion, S3Error | None]] = []
     allowed: list[tuple[ListedVersion, Deletion]] = []
     for number, entry in enumerate(entries, 1):
@@ -71,52 +71,52 @@ async def empty_step(
             continue
         try:
             deletion = authorize(entry, _deletion_of(selection, entry))
-            _check_keeps_older_versions(gateway, selection, entry)
+            _check_keeps_older_versions(context, selection, entry)
             allowed.append((entry, deletion))
         except S3Error as error:
             outcomes.append((entry, error))
         if number % _ENTRIES_PER_SLICE == 0:
-            await gateway.tasks.sleep(0)  # Evaluating a policy for each key can be slow.
-    results = await delete_objects(gateway, selection.bucket, [each for _, each in allowed])
+            await context.tasks.sleep(0)  # Evaluating a policy for each key can be slow.
+    results = await delete_objects(context, selection.bucket, [each for _, each in allowed])
     for (entry, _), result in zip(allowed, results, strict=True):
         if isinstance(result, PreconditionFailed):
             kept_count += 1
         elif not isinstance(result, NoSuchKey):  # Another client has already deleted the entry.
             outcomes.append((entry, result if isinstance(result, S3Error) else None))
-    return EmptyingStep(outcomes, kept_count, following)
+    return EmptyingStep(outcomes, kept_count, next_cursor)
 
 
 async def _next_entries(
-    gateway: ServiceContext, selection: Selection, cursor: Cursor
+    context: ServiceContext, selection: Selection, cursor: Cursor
 ) -> tuple[list[ListedVersion], int, Cursor | None]:
     """Returns the entries of this step, the number of kept delete markers and the next position."""
-    entries, has_more = await read_entries(gateway, selection, cursor, ENTRIES_PER_STEP + 1)
+    entries, has_more = await read_entries(context, selection, cursor, ENTRIES_PER_STEP + 1)
     if selection.all_versions and selection.bucket.versioning and not cursor.is_last_pass:
-        following = (
+        next_cursor = (
             cursor.after(entries[-1]) if has_more else Cursor(cursor.as_of, is_last_pass=True)
         )
-        return [entry for entry in entries if not entry.is_latest], 0, following
+        return [entry for entry in entries if not entry.is_latest], 0, next_cursor
     # The extra entry shows whether the last delete marker of this step hides a version.
-    own = entries[:-1] if has_more else entries
+    step_entries = entries[:-1] if has_more else entries
     keys_with_history = {entry.key for entry in entries if not entry.is_latest}
-    newest = [entry for entry in own if entry.is_latest]
-    wanted = [
+    newest = [entry for entry in step_entries if entry.is_latest]
+    deletable = [
         entry
         for entry in newest
         if not (entry.metadata.is_delete_marker and entry.key in keys_with_history)
     ]
-    position = Cursor(cursor.as_of, own[-1].key, is_last_pass=True) if has_more else None
-    return wanted, len(newest) - len(wanted), position
+    position = Cursor(cursor.as_of, step_entries[-1].key, is_last_pass=True) if has_more else None
+    return deletable, len(newest) - len(deletable), position
 
 
 def _check_keeps_older_versions(
-    gateway: ServiceContext, selection: Selection, entry: ListedVersion
+    context: ServiceContext, selection: Selection, entry: ListedVersion
 ) -> None:
     """Refuses a delete marker that would replace a noncurrent version, which was not counted."""
     bucket = selection.bucket
     if selection.all_versions or bucket.versioning != VERSIONING_SUSPENDED:
         return
-    with gateway.index.snapshot() as snapshot:
+    with context.index.snapshot() as snapshot:
         if has_other_null_version(snapshot, bucket.bucket_id, entry.key, entry.metadata):
             raise InvalidBucketState(
                 "Versioning is suspended, so deleting this object would also permanently delete "

@@ -40,7 +40,7 @@ from rucket.service.upload_memory import UNCOUNTED_BYTES_MAX
 from rucket.state.authorization_epoch import STALE_AUTHORIZATION
 from rucket.state.outcomes import Committed
 from rucket.state.rows import applied_position
-from rucket.state.rules.abandoned_blobs import TOO_LATE
+from rucket.state.rules.abandoned_blobs import UPLOAD_EXPIRED
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Iterator, Sequence
@@ -63,7 +63,7 @@ At this size, hashing takes as long as handing the work to a thread.
 """
 
 _LAST_BUFFER_SIZE_BYTES_MAX = BUFFER_SIZE_BYTES + BUFFER_SIZE_BYTES // 4
-_SIDE_BY_SIDE_BYTES_MIN = 256 * 1024
+_PARALLEL_BYTES_MIN = 256 * 1024
 """The buffer size from which hashing and writing in parallel outweighs two extra thread hops."""
 
 _MD5_SIZE_BYTES: Final = 16
@@ -145,7 +145,7 @@ class Ingested(msgspec.Struct, frozen=True):
 
 
 async def ingest(
-    gateway: ServiceContext,
+    context: ServiceContext,
     payload: Payload,
     storage_class: str,
     *,
@@ -165,45 +165,45 @@ async def ingest(
         S3Error: The body is incomplete or fails verification. Nothing is left behind.
         StorageFullError, DeviceError: The body could not be written. Nothing is left behind.
     """
-    _check_size(gateway, payload.size_bytes or 0)
-    buffer, is_last = await _gather(payload, payload.size_bytes, gateway.upload_memory)
-    inline_size_bytes_max = gateway.settings.inline_size_bytes_max
+    _check_size(context, payload.size_bytes or 0)
+    buffer, is_last = await _receive_buffer(payload, payload.size_bytes, context.upload_memory)
+    inline_size_bytes_max = context.settings.inline_size_bytes_max
     if not may_be_inline:
         inline_size_bytes_max = 0 if sealer is None else -1
     size_bytes = len(buffer)
     if not is_last or size_bytes > SMALL_SIZE_BYTES_MAX:
-        begun_hlc = applied_hlc(gateway)
-        sink = _BlobSink(gateway.blobs, storage_class, payload, sealer)
-        blob_id, size_bytes = await _ingest_blob(gateway, payload, sink, buffer, is_last=is_last)
-        gateway.new_blobs.add(blob_id, begun_hlc)
-        content = Content(extents=(Extent(blob_id, sink.kept_size_bytes),))
+        begun_hlc = applied_hlc(context)
+        sink = _BlobSink(context.blobs, storage_class, payload, sealer)
+        blob_id, size_bytes = await _ingest_blob(context, payload, sink, buffer, is_last=is_last)
+        context.new_blobs.add(blob_id, begun_hlc)
+        content = Content(extents=(Extent(blob_id, sink.stored_size_bytes),))
         return Ingested(content, size_bytes, payload.md5.digest())
     for hasher in payload.hashers():
         hasher.update(buffer)
     payload.verify()
-    kept = buffer if sealer is None else sealer.seal(buffer, is_last=True)
+    stored = buffer if sealer is None else sealer.seal(buffer, is_last=True)
     if size_bytes > inline_size_bytes_max:
-        blob_id = await store_small_blob(gateway, storage_class, kept)
-        content = Content(extents=(Extent(blob_id, len(kept)),))
+        blob_id = await store_small_blob(context, storage_class, stored)
+        content = Content(extents=(Extent(blob_id, len(stored)),))
     else:
-        content = Content(inline=bytes(kept)) if may_be_inline else Content()
+        content = Content(inline=bytes(stored)) if may_be_inline else Content()
     return Ingested(content, size_bytes, payload.md5.digest())
 
 
-def applied_hlc(gateway: ServiceContext) -> int:
+def applied_hlc(context: ServiceContext) -> int:
     """Returns the timestamp of the newest applied command. Call this before creating a blob."""
-    return gateway.index.read(applied_position)[1]
+    return context.index.read(applied_position)[1]
 
 
-async def store_small_blob(gateway: ServiceContext, storage_class: str, data: Buffer) -> BlobId:
+async def store_small_blob(context: ServiceContext, storage_class: str, data: Buffer) -> BlobId:
     """Stores a new blob, which the caller must commit or discard. See `BlobBatcher.store`."""
-    begun_hlc = applied_hlc(gateway)
-    blob_id = await gateway.blob_batcher.store(storage_class, data)
-    gateway.new_blobs.add(blob_id, begun_hlc)
+    begun_hlc = applied_hlc(context)
+    blob_id = await context.blob_batcher.store(storage_class, data)
+    context.new_blobs.add(blob_id, begun_hlc)
     return blob_id
 
 
-async def commit_new_blobs(gateway: ServiceContext, command: Record, content: Content) -> Record:
+async def commit_new_blobs(context: ServiceContext, command: Record, content: Content) -> Record:
     """Commits a command that references the new blobs in `content` or has inline data.
 
     If the commit certainly failed, the blobs are deleted. If the outcome is unknown, for example
@@ -216,25 +216,25 @@ async def commit_new_blobs(gateway: ServiceContext, command: Record, content: Co
             was not committed.
     """
     if not content.extents:
-        return await commit_to_bucket(gateway, command)
+        return await commit_to_bucket(context, command)
     blob_ids = _blob_ids(content)
-    begun_hlc = gateway.new_blobs.begun_hlc(blob_ids)
+    begun_hlc = context.new_blobs.begun_hlc(blob_ids)
     try:
         stamped = msgspec.structs.replace(command, blobs_begun_hlc=begun_hlc)
-        outcome = await commit_to_bucket(gateway, stamped)
+        outcome = await commit_to_bucket(context, stamped)
         if isinstance(outcome, Committed):
             return outcome
         if outcome != STALE_AUTHORIZATION:
-            await discard(gateway, content)
+            await discard(context, content)
     except _NOT_COMMITTED:
-        await discard(gateway, content)
+        await discard(context, content)
         raise
     finally:
-        gateway.new_blobs.take(blob_ids)  # As in `committing`, the blobs may be referenced now.
+        context.new_blobs.untrack(blob_ids)  # As in `committing`, the blobs may be referenced now.
     if outcome == STALE_AUTHORIZATION:
         for blob_id in blob_ids:
-            gateway.new_blobs.add(blob_id, begun_hlc)
-    if outcome == TOO_LATE:
+            context.new_blobs.add(blob_id, begun_hlc)
+    if outcome == UPLOAD_EXPIRED:
         raise DeviceUnavailableError(
             f"blob {content.extents[0].blob_id.hex()} was removed as an orphan before the write "
             "was committed, because of a long pause or a clock jump. Nothing was stored, so "
@@ -244,38 +244,40 @@ async def commit_new_blobs(gateway: ServiceContext, command: Record, content: Co
 
 
 @contextmanager
-def committing(gateway: ServiceContext, command: C, content: Content) -> Iterator[C]:
+def committing(context: ServiceContext, command: C, content: Content) -> Iterator[C]:
     """Yields the command for the caller to commit, with a timestamp that predates its new blobs.
 
     After the block, the blobs may be referenced, so `discard` no longer deletes them.
     """
     blob_ids = _blob_ids(content)
     try:
-        begun_hlc = gateway.new_blobs.begun_hlc(blob_ids)
+        begun_hlc = context.new_blobs.begun_hlc(blob_ids)
         yield msgspec.structs.replace(command, blobs_begun_hlc=begun_hlc)
     finally:
-        gateway.new_blobs.take(blob_ids)
+        context.new_blobs.untrack(blob_ids)
 
 
-async def discard(gateway: ServiceContext, content: Content) -> None:
+async def discard(context: ServiceContext, content: Content) -> None:
     """Deletes blobs that this process has written and that no command will ever reference."""
-    blob_ids = gateway.new_blobs.take(_blob_ids(content))
+    blob_ids = context.new_blobs.untrack(_blob_ids(content))
     if blob_ids:
-        await _removed(_discard(gateway, blob_ids))
+        await _await_removal(_discard(context, blob_ids))
 
 
-async def _discard(gateway: ServiceContext, blob_ids: Sequence[BlobId]) -> None:
-    with gateway.index.snapshot() as snapshot:
+async def _discard(context: ServiceContext, blob_ids: Sequence[BlobId]) -> None:
+    with context.index.snapshot() as snapshot:
         permit = removal.permit_uncommitted(snapshot, blob_ids)
-    for device, part in permit.by_device(gateway.blobs.device_of).items():
-        await _removed(gateway.tasks.run_near_device(device, removal.remove, gateway.blobs, part))
+    for device, part in permit.by_device(context.blobs.device_of).items():
+        await _await_removal(
+            context.tasks.run_cacheable_on_device(device, removal.remove, context.blobs, part)
+        )
 
 
 def _blob_ids(content: Content) -> list[BlobId]:
     return [BlobId(extent.blob_id) for extent in content.extents]
 
 
-async def _removed(removing: Awaitable[None]) -> None:
+async def _await_removal(removing: Awaitable[None]) -> None:
     """Awaits the removal of an unreferenced blob, and only logs a failure.
 
     The blob then becomes an orphan for maintenance to remove, and the request's result is
@@ -287,13 +289,13 @@ async def _removed(removing: Awaitable[None]) -> None:
         _logger.warning("cannot remove an orphaned blob at the moment: %s", error)
 
 
-def _check_size(gateway: ServiceContext, size_bytes: int) -> None:
-    size_bytes_max = gateway.settings.body_size_bytes_max
+def _check_size(context: ServiceContext, size_bytes: int) -> None:
+    size_bytes_max = context.settings.body_size_bytes_max
     if size_bytes > size_bytes_max:
         raise EntityTooLarge(ProposedSize=str(size_bytes), MaxSizeAllowed=str(size_bytes_max))
 
 
-async def _gather(
+async def _receive_buffer(
     payload: Payload, size_bytes_left: int | None, memory: UploadMemory
 ) -> tuple[bytearray, bool]:
     """Receives the next buffer and counts it against the memory limit.
@@ -327,36 +329,38 @@ async def _gather(
 
 
 async def _ingest_blob(
-    gateway: ServiceContext, payload: Payload, sink: _BlobSink, buffer: bytearray, *, is_last: bool
+    context: ServiceContext, payload: Payload, sink: _BlobSink, buffer: bytearray, *, is_last: bool
 ) -> tuple[BlobId, int]:
     """Streams the body into a blob. Returns the blob ID and the body size."""
-    memory = gateway.upload_memory
+    memory = context.upload_memory
     size_bytes = 0
     held = [len(buffer)]  # The sizes of the live buffers.
-    works: list[BlockingWork[None]] = []
+    pending: list[BlockingWork[None]] = []
     try:
         while True:
             size_bytes += len(buffer)
-            _check_size(gateway, size_bytes)
-            await _done(works)
+            _check_size(context, size_bytes)
+            await _wait_all(pending)
             if len(held) > 1:
                 memory.release(held.pop(0))
-            works = _begin(gateway, sink, buffer, is_last=is_last)
+            pending = _start_processing(context, sink, buffer, is_last=is_last)
             if is_last:
                 break
             if memory.is_full:
-                await _done(works)
-                works, buffer = [], bytearray()
+                await _wait_all(pending)
+                pending, buffer = [], bytearray()
                 memory.release(held.pop())
-            left = None if payload.size_bytes is None else payload.size_bytes - size_bytes
-            buffer, is_last = await _gather(payload, left, memory)
+            remaining_bytes = (
+                None if payload.size_bytes is None else payload.size_bytes - size_bytes
+            )
+            buffer, is_last = await _receive_buffer(payload, remaining_bytes, memory)
             held.append(len(buffer))
-        await _done(works)
+        await _wait_all(pending)
         if sink.blob_id is None:
-            works = [BlockingWork(gateway.tasks, "finish blob", sink.device, sink.finish)]
-            await _done(works)
+            pending = [BlockingWork(context.tasks, "finish blob", sink.device, sink.finish)]
+            await _wait_all(pending)
     except BaseException:
-        gateway.tasks.spawn(_abort(gateway, sink, works, held), "abort blob")
+        context.tasks.spawn(_abort(context, sink, pending, held), "abort blob")
         raise
     for each in held:
         memory.release(each)
@@ -364,35 +368,35 @@ async def _ingest_blob(
     return sink.blob_id, size_bytes
 
 
-def _begin(
-    gateway: ServiceContext, sink: _BlobSink, buffer: bytearray, *, is_last: bool
+def _start_processing(
+    context: ServiceContext, sink: _BlobSink, buffer: bytearray, *, is_last: bool
 ) -> list[BlockingWork[None]]:
     """Starts processing a buffer. All earlier buffers must be finished."""
-    tasks = gateway.tasks
-    if len(buffer) < _SIDE_BY_SIDE_BYTES_MIN:
-        return [BlockingWork(tasks, "write blob", sink.device, sink.take, buffer, is_last)]
+    tasks = context.tasks
+    if len(buffer) < _PARALLEL_BYTES_MIN:
+        return [BlockingWork(tasks, "write blob", sink.device, sink.process, buffer, is_last)]
     return [
         BlockingWork(tasks, "write blob", sink.device, sink.write, buffer, is_last),
         BlockingWork(tasks, "hash blob", None, sink.hash, buffer),
     ]
 
 
-async def _done(works: Sequence[BlockingWork[None]]) -> None:
-    for work in works:
+async def _wait_all(pending: Sequence[BlockingWork[None]]) -> None:
+    for work in pending:
         await work.result()
 
 
 async def _abort(
-    gateway: ServiceContext,
+    context: ServiceContext,
     sink: _BlobSink,
-    works: Sequence[BlockingWork[None]],
+    pending: Sequence[BlockingWork[None]],
     held: Sequence[int],
 ) -> None:
-    for work in works:
-        await work.ended()
+    for work in pending:
+        await work.wait()
     for size_bytes in held:
-        gateway.upload_memory.release(size_bytes)
-    await _removed(clean_up(gateway.tasks, sink.device, sink.discard))
+        context.upload_memory.release(size_bytes)
+    await _await_removal(clean_up(context.tasks, sink.device, sink.discard))
 
 
 class _BlobSink:
@@ -403,7 +407,7 @@ class _BlobSink:
     Attributes:
         blob_id: The ID of the blob, set once the blob is durable.
         device: The device whose threads must run the calls.
-        kept_size_bytes: The number of bytes written.
+        stored_size_bytes: The number of bytes written.
     """
 
     __slots__ = (
@@ -414,7 +418,7 @@ class _BlobSink:
         "_writer",
         "blob_id",
         "device",
-        "kept_size_bytes",
+        "stored_size_bytes",
     )
 
     def __init__(
@@ -425,7 +429,7 @@ class _BlobSink:
         sealer: StreamSealer | None,
     ) -> None:
         self.blob_id: BlobId | None = None
-        self.kept_size_bytes = 0
+        self.stored_size_bytes = 0
         self.device = blobs.device_for(storage_class)
         self._sealer = sealer
         self._blobs = blobs
@@ -433,7 +437,7 @@ class _BlobSink:
         self._payload = payload
         self._writer: BlobWriter | None = None
 
-    def take(self, data: bytearray, is_last: bool) -> None:  # noqa: FBT001 - a port calls it
+    def process(self, data: bytearray, is_last: bool) -> None:  # noqa: FBT001 - a port calls it
         """Hashes and writes `data`, and finishes the blob after the last buffer."""
         self.hash(data)
         self.write(data, is_last)
@@ -454,7 +458,7 @@ class _BlobSink:
             size_bytes_expected = len(view) if is_last else self._expected_size_bytes(len(data))
             self._writer = self._blobs.create(self._storage_class, size_bytes_expected, self.device)
         self._writer.write(view)
-        self.kept_size_bytes += len(view)
+        self.stored_size_bytes += len(view)
 
     def finish(self) -> None:
         """Verifies the hashes, and makes the blob durable."""

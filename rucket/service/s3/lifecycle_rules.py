@@ -36,14 +36,14 @@ class RankedVersion:
         noncurrent_since_ms: The time at which a newer version was created. None for the newest
             version.
         newer_noncurrent_count: The number of newer noncurrent versions.
-        is_alone: Whether this is the only version of the key.
+        is_only_version: Whether this is the only version of the key.
     """
 
     key: str
     metadata: ObjectMetadata
     noncurrent_since_ms: int | None
     newer_noncurrent_count: int
-    is_alone: bool
+    is_only_version: bool
 
 
 class BucketRules:
@@ -61,7 +61,7 @@ class BucketRules:
             self._by_prefix.setdefault(_prefix(rule), []).append(rule)
         self._lengths = sorted({len(prefix) for prefix in self._by_prefix})
 
-    def about(self, version: RankedVersion) -> list[LifecycleRule]:
+    def for_version(self, version: RankedVersion) -> list[LifecycleRule]:
         """Returns the rules that apply to a version."""
         return [
             rule
@@ -71,7 +71,9 @@ class BucketRules:
             if _matches(rule, version)
         ]
 
-    def lets_change(self, rule: LifecycleRule, version: RankedVersion, storage_class: str) -> bool:
+    def allows_transition(
+        self, rule: LifecycleRule, version: RankedVersion, storage_class: str
+    ) -> bool:
         """Returns whether a version meets the minimum size for a transition by this rule."""
         if self._minimum_size is None or version.metadata.size_bytes >= _SMALL_SIZE_BYTES:
             return True
@@ -107,14 +109,14 @@ def expiration_of(bucket: BucketInfo, key: str, metadata: ObjectMetadata) -> tup
     stored = bucket.configurations.get(LIFECYCLE)
     if stored is None:
         return None
-    listed = RankedVersion(key, metadata, None, 0, is_alone=True)
+    listed = RankedVersion(key, metadata, None, 0, is_only_version=True)
     found = []
-    for rule in sorted(rules_of(stored).about(listed), key=lambda rule: -len(_prefix(rule))):
+    for rule in sorted(rules_of(stored).for_version(listed), key=lambda rule: -len(_prefix(rule))):
         if rule.expiration is None:
             continue
         if rule.expiration.days is not None:
-            moment_ms = due_ms(physical_ms_of(metadata.hlc), rule.expiration.days)
-            found.append((moment_ms, rule.id or ""))
+            due_at_ms = due_ms(physical_ms_of(metadata.hlc), rule.expiration.days)
+            found.append((due_at_ms, rule.id or ""))
         elif rule.expiration.date is not None:
             found.append((parse_iso8601(rule.expiration.date) or 0, rule.id or ""))
     return min(found, key=lambda item: item[0]) if found else None
@@ -129,25 +131,25 @@ def abort_of(bucket: BucketInfo, key: str, initiated_ms: int) -> tuple[int, str]
         (due_ms(initiated_ms, rule.abort_incomplete_multipart_upload.days_after_initiation), rule)
         for rule in rules_of(stored).enabled
         if rule.abort_incomplete_multipart_upload is not None
-        and is_about_keys_alone(rule)
-        and is_below(rule, key)
+        and filters_by_key_only(rule)
+        and matches_prefix(rule, key)
     ]
     if not found:
         return None
-    moment_ms, rule = min(found, key=lambda item: item[0])
-    return moment_ms, rule.id or ""
+    due_at_ms, rule = min(found, key=lambda item: item[0])
+    return due_at_ms, rule.id or ""
 
 
 def _matches(rule: LifecycleRule, version: RankedVersion) -> bool:
     """Returns whether a rule's filter matches a version."""
-    if not is_below(rule, version.key):
+    if not matches_prefix(rule, version.key):
         return False
     found = rule.filter
     if found is None:
         return True
     tags = () if found.tag is None else (found.tag,)
-    return _holds(found, tags, version.metadata) and (
-        found.and_ is None or _holds(found.and_, found.and_.tag, version.metadata)
+    return _matches_tags_and_size(found, tags, version.metadata) and (
+        found.and_ is None or _matches_tags_and_size(found.and_, found.and_.tag, version.metadata)
     )
 
 
@@ -155,22 +157,22 @@ def _prefix(rule: LifecycleRule) -> str:
     """Returns the prefix under which a rule is indexed."""
     if rule.filter is None:
         return rule.prefix or ""
-    both = rule.filter.and_
-    return rule.filter.prefix or (both and both.prefix) or ""
+    and_filter = rule.filter.and_
+    return rule.filter.prefix or (and_filter and and_filter.prefix) or ""
 
 
-def is_below(rule: LifecycleRule, key: str) -> bool:
+def matches_prefix(rule: LifecycleRule, key: str) -> bool:
     """Returns whether a key matches every prefix that a rule specifies."""
     found = rule.filter
     if found is None:
         return key.startswith(rule.prefix or "")
-    both = found.and_
+    and_filter = found.and_
     return key.startswith(found.prefix or "") and (
-        both is None or key.startswith(both.prefix or "")
+        and_filter is None or key.startswith(and_filter.prefix or "")
     )
 
 
-def is_about_keys_alone(rule: LifecycleRule) -> bool:
+def filters_by_key_only(rule: LifecycleRule) -> bool:
     """Returns whether a rule filters by key only. Incomplete uploads have no tags or size yet."""
     found = rule.filter
     return found is None or not any(
@@ -180,15 +182,15 @@ def is_about_keys_alone(rule: LifecycleRule) -> bool:
     )
 
 
-def _holds(
+def _matches_tags_and_size(
     found: LifecycleFilter | LifecycleAnd, tags: Sequence[Tag], metadata: ObjectMetadata
 ) -> bool:
     """Returns whether a version matches the tags and size range. Delete markers have neither."""
-    least, most = found.object_size_greater_than, found.object_size_less_than
+    lower_bound, upper_bound = found.object_size_greater_than, found.object_size_less_than
     if metadata.is_delete_marker:
-        return not tags and least is None and most is None
+        return not tags and lower_bound is None and upper_bound is None
     return (
         all(metadata.tags.get(tag.key) == tag.value for tag in tags)
-        and (least is None or metadata.size_bytes > least)
-        and (most is None or metadata.size_bytes < most)
+        and (lower_bound is None or metadata.size_bytes > lower_bound)
+        and (upper_bound is None or metadata.size_bytes < upper_bound)
     )

@@ -18,8 +18,8 @@ from dataclasses import dataclass, field
 from functools import partial
 from typing import TYPE_CHECKING
 
-from rucket.ports.index import GroupEnd, Table
-from rucket.service.index_prefetch import look
+from rucket.ports.index import KeyGrouping, Table
+from rucket.service.index_prefetch import read_index
 from rucket.state.rows import OBJECT_SUMMARY, bucket_prefix, prefix_end
 
 if TYPE_CHECKING:
@@ -28,7 +28,7 @@ if TYPE_CHECKING:
     from rucket.service.gateway import ServiceContext
 
 ROWS_PER_SNAPSHOT_MAX = 1001  # A full page, plus a row to detect truncation.
-_ROWS_TO_LEARN_FROM = 32
+_INITIAL_SLICE_ROWS = 32
 _SLICE_GROWTH = 4
 
 
@@ -76,24 +76,24 @@ class ListingQuery:
     limit: int = 1000
 
 
-async def list_objects(gateway: ServiceContext, query: ListingQuery) -> ObjectPage:
+async def list_objects(context: ServiceContext, query: ListingQuery) -> ObjectPage:
     """Returns a page of a bucket's objects."""
     scan = _PageScan(query)
     if query.limit == 0:
         return scan.page()
     while True:
-        await look(gateway, partial(_scan_some, scan))
+        await read_index(context, partial(_scan_snapshot, scan))
         if scan.is_complete:
             return scan.page()
-        await gateway.tasks.sleep(0)
+        await context.tasks.sleep(0)
 
 
-def _scan_some(scan: _PageScan, snapshot: ReadSnapshot) -> None:
+def _scan_snapshot(scan: _PageScan, snapshot: ReadSnapshot) -> None:
     """Scans as many rows as a single snapshot may read."""
     row_count = 0
     while not scan.is_complete and row_count + scan.slice_size <= ROWS_PER_SNAPSHOT_MAX:
         row_count += scan.slice_size
-        scan.take(scan.read(snapshot))
+        scan.add_rows(scan.read(snapshot))
 
 
 @dataclass(slots=True)
@@ -110,8 +110,8 @@ class _PageScan:
     slice_size: int = ROWS_PER_SNAPSHOT_MAX
     is_complete: bool = False
     _key_start: int = 0
-    _group_end: GroupEnd | None = None
-    _skips: bool = False
+    _group_end: KeyGrouping | None = None
+    _uses_skip_scan: bool = False
     _objects: list[ListedObject] = field(default_factory=list)
     _common_prefixes: list[str] = field(default_factory=list)
     _last: str = ""
@@ -126,9 +126,9 @@ class _PageScan:
         self._key_start = len(bucket)
         self.slice_size = min(self.query.limit + 1, ROWS_PER_SNAPSHOT_MAX)
         if self.query.delimiter:
-            self._group_end = GroupEnd(self.query.delimiter.encode(), len(start))
-            self._skips = True
-            self.slice_size = min(self.slice_size, _ROWS_TO_LEARN_FROM)
+            self._group_end = KeyGrouping(self.query.delimiter.encode(), len(start))
+            self._uses_skip_scan = True
+            self.slice_size = min(self.slice_size, _INITIAL_SLICE_ROWS)
         if self.query.after:
             after = bucket + self.query.after.encode()
             group = self._group(after)
@@ -136,19 +136,19 @@ class _PageScan:
 
     def read(self, snapshot: ReadSnapshot) -> list[Row]:
         """Reads the next slice of rows."""
-        if self._group_end is None or not self._skips:
+        if self._group_end is None or not self._uses_skip_scan:
             return snapshot.scan(Table.OBJECTS, self.position, self.stop, self.slice_size)
         return snapshot.scan_groups(
             Table.OBJECTS, self.position, self.stop, self._group_end, self.slice_size
         )
 
-    def take(self, rows: list[Row]) -> None:
+    def add_rows(self, rows: list[Row]) -> None:
         """Processes a slice of rows that starts at `position`."""
         was_whole_slice = len(rows) == self.slice_size
         object_count = len(self._objects)
         if self._group_end is None:
             took_all = self._take_objects(rows)
-        elif self._skips:
+        elif self._uses_skip_scan:
             took_all = self._take_first_of_groups(rows, self._group_end)
         else:
             took_all = self._take_grouped(rows)
@@ -157,7 +157,7 @@ class _PageScan:
             return
         self.is_complete = not was_whole_slice
         # Skipping costs a seek per entry, so it pays off only if most rows are rolled up.
-        self._skips = (len(self._objects) - object_count) * 2 < len(rows)
+        self._uses_skip_scan = (len(self._objects) - object_count) * 2 < len(rows)
         wanted = self.query.limit - self._count() + 1
         self.slice_size = min(self.slice_size * _SLICE_GROWTH, wanted, ROWS_PER_SNAPSHOT_MAX)
 
@@ -167,12 +167,12 @@ class _PageScan:
         self._add_objects(rows[:remaining])
         return len(rows) <= remaining
 
-    def _take_first_of_groups(self, rows: list[Row], group_end: GroupEnd) -> bool:
+    def _take_first_of_groups(self, rows: list[Row], group_end: KeyGrouping) -> bool:
         """Adds the rows of a skip scan. Returns whether all rows fit in the page.
 
         In the common case, every row starts a common prefix, and all rows are added in bulk.
         """
-        mark, offset = group_end.mark, group_end.offset
+        mark, offset = group_end.delimiter, group_end.offset
         taken = rows[: self.query.limit - self._count()]
         ends = [row_key.find(mark, offset) for row_key, _ in taken]
         if not taken or min(ends) < 0:

@@ -35,9 +35,9 @@ from rucket.model.upload_ids import tag_upload_id
 from rucket.model.version_ids import format_version_id
 from rucket.ports.index import Table
 from rucket.service.commits import committed, committed_or_conflicted, new_commit_id
-from rucket.service.index_prefetch import look
+from rucket.service.index_prefetch import read_index
 from rucket.service.s3.ingest import commit_new_blobs, entity_tag, ingest
-from rucket.service.s3.objects import StoredObject, metadata_for_rules, replica_there
+from rucket.service.s3.objects import StoredObject, find_existing_replica, metadata_for_rules
 from rucket.service.s3.quota_checks import check_part_fits
 from rucket.service.s3.versions import commit_to_bucket, written_version_id
 from rucket.state.commands import (
@@ -130,7 +130,7 @@ def parse_upload_id(text: str) -> bytes:
 
 
 async def create_upload(
-    gateway: ServiceContext,
+    context: ServiceContext,
     bucket: BucketInfo,
     key: str,
     template: ObjectMetadata,
@@ -150,10 +150,10 @@ async def create_upload(
     Returns:
         The upload ID.
     """
-    time = (gateway.clock.wall_ms() & _TIME_MASK).to_bytes(_TIME_SIZE_BYTES, "big")
-    upload_id = time + gateway.random.token_bytes(ID_SIZE_BYTES - _TIME_SIZE_BYTES)
-    if gateway.settings.other_regions:
-        upload_id = tag_upload_id(upload_id, gateway.settings.region)
+    time = (context.clock.wall_ms() & _TIME_MASK).to_bytes(_TIME_SIZE_BYTES, "big")
+    upload_id = time + context.random.token_bytes(ID_SIZE_BYTES - _TIME_SIZE_BYTES)
+    if context.settings.other_regions:
+        upload_id = tag_upload_id(upload_id, context.settings.region)
     algorithm, checksum_type = checksum or ("", "")
     upload = MultipartUpload(
         upload_id=upload_id,
@@ -162,14 +162,14 @@ async def create_upload(
         template=msgspec.structs.replace(
             template,
             placement_group=placement_group(bucket.bucket_id, key),
-            home_region=gateway.settings.region,
-            encryption=(encryption or gateway.encryption).new_record(gateway.random),
+            home_region=context.settings.region,
+            encryption=(encryption or context.encryption).new_record(context.random),
         ),
         checksum_algorithm=algorithm,
         checksum_type=checksum_type,
     )
     command = CreateMultipartUpload(upload_id, bucket.bucket_id, key, upload)
-    committed(await gateway.commits.commit(command))
+    committed(await context.commits.commit(command))
     return upload_id
 
 
@@ -186,7 +186,7 @@ def pending_upload(snapshot: Snapshot, name: UploadName) -> MultipartUpload:
 
 
 async def put_part(
-    gateway: ServiceContext,
+    context: ServiceContext,
     name: UploadName,
     part_number: int,
     payload: ChecksummedPayload,
@@ -203,30 +203,30 @@ async def put_part(
         S3Error: The body does not match its checksum or size.
         OperatingError: The write failed or has an unknown outcome (`CommitUnknownError`).
     """
-    with gateway.index.snapshot() as snapshot:
+    with context.index.snapshot() as snapshot:
         template = pending_upload(snapshot, name).template
-    check_part_fits(gateway, name.bucket, name.upload_id, part_number, payload.size_bytes or 0)
-    encryption = encryption or gateway.encryption
-    await encryption.load_key(template.encryption, gateway.tasks)
-    stream_id, sealer = encryption.new_part(template.encryption, gateway.random)
+    check_part_fits(context, name.bucket, name.upload_id, part_number, payload.size_bytes or 0)
+    encryption = encryption or context.encryption
+    await encryption.load_key(template.encryption, context.tasks)
+    stream_id, sealer = encryption.new_part(template.encryption, context.random)
     ingested = await ingest(
-        gateway, payload, template.storage_class, may_be_inline=False, sealer=sealer
+        context, payload, template.storage_class, may_be_inline=False, sealer=sealer
     )
     checksum = payload.checksum()
-    etag = entity_tag(ingested.md5, template.encryption, gateway.random)
+    etag = entity_tag(ingested.md5, template.encryption, context.random)
     part = Part(0, ingested.size_bytes, etag, checksum=checksum, stream_id=stream_id)
-    command = put_part_command(gateway, name, part_number, part, ingested.content)
-    outcome = committed(await commit_new_blobs(gateway, command, ingested.content))
+    command = put_part_command(context, name, part_number, part, ingested.content)
+    outcome = committed(await commit_new_blobs(context, command, ingested.content))
     modified_ms = HlcTimestamp(outcome.hlc).physical_ms
     return StoredObject(part.etag, modified_ms, checksum, encryption=template.encryption)
 
 
 def put_part_command(
-    gateway: ServiceContext, name: UploadName, part_number: int, part: Part, content: Content
+    context: ServiceContext, name: UploadName, part_number: int, part: Part, content: Content
 ) -> PutPart:
     """Builds the command that adds a part."""
     return PutPart(
-        commit_id=new_commit_id(gateway),
+        commit_id=new_commit_id(context),
         bucket_id=name.bucket.bucket_id,
         key=name.key,
         upload_id=name.upload_id,
@@ -236,23 +236,23 @@ def put_part_command(
     )
 
 
-async def abort_upload(gateway: ServiceContext, name: UploadName) -> None:
+async def abort_upload(context: ServiceContext, name: UploadName) -> None:
     """Aborts an upload and releases its parts.
 
     Raises:
         NoSuchUpload: The upload does not exist or has ended.
     """
     command = AbortMultipartUpload(
-        commit_id=new_commit_id(gateway),
+        commit_id=new_commit_id(context),
         bucket_id=name.bucket.bucket_id,
         key=name.key,
         upload_id=name.upload_id,
     )
-    committed(await gateway.commits.commit(command))
+    committed(await context.commits.commit(command))
 
 
 async def complete_upload(
-    gateway: ServiceContext,
+    context: ServiceContext,
     name: UploadName,
     requested: Sequence[RequestedPart],
     condition: WriteCondition,
@@ -271,33 +271,35 @@ async def complete_upload(
         S3Error: Raised by `check`.
     """
     parts_digest = _digest(requested)
-    requested = _last_of_each_number(requested)
+    requested = _deduplicate_parts(requested)
     for _ in range(COMPLETE_ATTEMPTS_MAX):
-        with gateway.index.snapshot() as snapshot:
+        with context.index.snapshot() as snapshot:
             upload = find_upload(snapshot, name.bucket.bucket_id, name.key, name.upload_id)
             if upload is None:
-                return _completed_before(snapshot, name, parts_digest)
+                return _previous_completion(snapshot, name, parts_digest)
         origin = upload.template.replication_status
-        there = replica_there(gateway, name.bucket, name.key, origin)
-        if there is not None:
-            await abort_upload(gateway, name)
-            return there
-        encryption = gateway.encryption.under_active_key(upload.template.encryption, gateway.random)
+        existing = find_existing_replica(context, name.bucket, name.key, origin)
+        if existing is not None:
+            await abort_upload(context, name)
+            return existing
+        encryption = context.encryption.rewrap_with_active_key(
+            upload.template.encryption, context.random
+        )
         try:
-            found = await _find_parts(gateway, name, requested, upload)
+            found = await _find_parts(context, name, requested, upload)
         except InvalidPart:
-            if gateway.index.read(partial(_is_pending, name)):
+            if context.index.read(partial(_is_pending, name)):
                 raise
             continue  # The upload has just ended, which removed its parts.
-        parts = _put_together(requested, [part for part, _ in found])
+        parts = _summarize_parts(requested, [part for part, _ in found])
         command = CompleteMultipartUpload(
-            commit_id=new_commit_id(gateway),
+            commit_id=new_commit_id(context),
             bucket_id=name.bucket.bucket_id,
             key=name.key,
             upload_id=name.upload_id,
             parts=tuple(
-                ChosenPart(asked.part_number, part.version_id)
-                for asked, (part, _) in zip(requested, found, strict=True)
+                ChosenPart(requested_part.part_number, part.version_id)
+                for requested_part, (part, _) in zip(requested, found, strict=True)
             ),
             parts_digest=parts_digest,
             metadata=msgspec.structs.replace(
@@ -313,7 +315,7 @@ async def complete_upload(
             bucket_name=name.bucket.name,
             versioning=name.bucket.versioning,
         )
-        outcome = committed_or_conflicted(await commit_to_bucket(gateway, command))
+        outcome = committed_or_conflicted(await commit_to_bucket(context, command))
         if isinstance(outcome, Committed):
             modified_ms = HlcTimestamp(outcome.hlc).physical_ms
             return StoredObject(
@@ -336,7 +338,7 @@ def _digest(requested: Sequence[RequestedPart]) -> bytes:
     return hashlib.sha256(lines.encode("utf-8", "surrogatepass")).digest()
 
 
-def _completed_before(snapshot: Snapshot, name: UploadName, parts_digest: bytes) -> StoredObject:
+def _previous_completion(snapshot: Snapshot, name: UploadName, parts_digest: bytes) -> StoredObject:
     completed = find_completed_upload(snapshot, name.upload_id)
     if (
         completed is None
@@ -358,7 +360,7 @@ def _completed_before(snapshot: Snapshot, name: UploadName, parts_digest: bytes)
     )
 
 
-def _last_of_each_number(requested: Sequence[RequestedPart]) -> list[RequestedPart]:
+def _deduplicate_parts(requested: Sequence[RequestedPart]) -> list[RequestedPart]:
     """Validates the order of the parts and removes duplicates.
 
     A client that uploaded a part twice may list it twice. As with the uploads, the last entry wins.
@@ -370,7 +372,7 @@ def _last_of_each_number(requested: Sequence[RequestedPart]) -> list[RequestedPa
 
 
 async def _find_parts(
-    gateway: ServiceContext,
+    context: ServiceContext,
     name: UploadName,
     requested: Sequence[RequestedPart],
     upload: MultipartUpload,
@@ -382,9 +384,9 @@ async def _find_parts(
     found: list[tuple[Part, tuple[Extent, ...]]] = []
     for start in range(0, len(requested), _PARTS_PER_SNAPSHOT):
         if start:
-            await gateway.tasks.sleep(0)
-        some = requested[start : start + _PARTS_PER_SNAPSHOT]
-        found += await look(gateway, partial(_find_some, name, some, upload))
+            await context.tasks.sleep(0)
+        batch = requested[start : start + _PARTS_PER_SNAPSHOT]
+        found += await read_index(context, partial(_find_batch, name, batch, upload))
     last = len(found) - 1
     for position, (part, _) in enumerate(found):
         if part.size_bytes < PART_SIZE_BYTES_MIN and position != last:
@@ -397,63 +399,65 @@ async def _find_parts(
     return found
 
 
-def _find_some(
+def _find_batch(
     name: UploadName,
     requested: Sequence[RequestedPart],
     upload: MultipartUpload,
     snapshot: Snapshot,
 ) -> list[tuple[Part, tuple[Extent, ...]]]:
-    return [_find_part(snapshot, name, asked, upload) for asked in requested]
+    return [_find_part(snapshot, name, requested_part, upload) for requested_part in requested]
 
 
 def _find_part(
-    snapshot: Snapshot, name: UploadName, asked: RequestedPart, upload: MultipartUpload
+    snapshot: Snapshot, name: UploadName, requested_part: RequestedPart, upload: MultipartUpload
 ) -> tuple[Part, tuple[Extent, ...]]:
-    row_key = part_row_key(name.upload_id, asked.part_number)
+    row_key = part_row_key(name.upload_id, requested_part.part_number)
     row = snapshot.get_with_attachment(Table.PARTS, row_key)
     if row is not None:
         part = PART.decode(row[0])
-        if part.etag == asked.etag and _is_checksum_right(part, asked, upload):
+        if part.etag == requested_part.etag and _checksum_matches(part, requested_part, upload):
             return part, CONTENT.decode(row[1]).extents
     raise InvalidPart(
-        UploadId=name.upload_id.hex(), PartNumber=str(asked.part_number), ETag=asked.etag
+        UploadId=name.upload_id.hex(),
+        PartNumber=str(requested_part.part_number),
+        ETag=requested_part.etag,
     )
 
 
-def _is_checksum_right(part: Part, asked: RequestedPart, upload: MultipartUpload) -> bool:
+def _checksum_matches(part: Part, requested_part: RequestedPart, upload: MultipartUpload) -> bool:
     """Returns whether the request's checksum for a part, if any, matches the stored checksum.
 
     Raises:
         InvalidRequest: The upload has a composite checksum, but the request has none for this part.
         BadDigest: The request uses a different algorithm than the upload.
     """
-    algorithm, own = upload.checksum_algorithm, part.checksum
-    if not asked.checksums and upload.checksum_type == ChecksumType.COMPOSITE.value:
+    algorithm, stored = upload.checksum_algorithm, part.checksum
+    if not requested_part.checksums and upload.checksum_type == ChecksumType.COMPOSITE.value:
         raise InvalidRequest(
             f"The upload was created using a {algorithm.lower()} checksum. The complete request "
             "must include the checksum for each part. It was missing for part "
-            f"{asked.part_number} in the request."
+            f"{requested_part.part_number} in the request."
         )
-    for name, value in asked.checksums:
+    for name, value in requested_part.checksums:
         if algorithm and name != algorithm:
             raise BadDigest(
-                f"The {name.lower()} you specified for part {asked.part_number} did not match "
-                "what we received."
+                f"The {name.lower()} you specified for part {requested_part.part_number} did not "
+                "match what we received."
             )
-        if own is None or (name, value) != (own.algorithm, own.value):
+        if stored is None or (name, value) != (stored.algorithm, stored.value):
             return False
     return True
 
 
-def _put_together(requested: Sequence[RequestedPart], parts: Sequence[Part]) -> CompletedParts:
+def _summarize_parts(requested: Sequence[RequestedPart], parts: Sequence[Part]) -> CompletedParts:
     """Computes the total size and the ETag, which is the MD5 of the part ETags plus the part
     count.
     """
     md5 = hashlib.md5(b"".join(bytes.fromhex(part.etag) for part in parts), usedforsecurity=False)
     return CompletedParts(
         summaries=tuple(
-            PartSummary(asked.part_number, part.size_bytes, part.checksum, part.stream_id)
-            for asked, part in zip(requested, parts, strict=True)
+            PartSummary(requested_part.part_number, part.size_bytes, part.checksum, part.stream_id)
+            for requested_part, part in zip(requested, parts, strict=True)
         ),
         size_bytes=sum(part.size_bytes for part in parts),
         etag=f"{md5.hexdigest()}-{len(parts)}",

@@ -49,7 +49,7 @@ if TYPE_CHECKING:
     from rucket.service.gateway import ServiceContext
 
 BUCKET_OWNER_FULL_CONTROL = "bucket-owner-full-control"
-REPLICA_FROM_ELSEWHERE = ReplicationStatus(REPLICA)
+REPLICA_OF_UNKNOWN_ORIGIN = ReplicationStatus(REPLICA)
 _ORIGINAL = ReplicationStatus()
 CUSTOMER_KEYS_BLOCKED = (
     b'<?xml version="1.0" encoding="UTF-8"?>\n'
@@ -60,7 +60,7 @@ CUSTOMER_KEYS_BLOCKED = (
 )
 """An encryption configuration that blocks SSE-C and leaves the default encryption to the server."""
 
-_NOTHING_PUBLIC = PublicAccessBlock(
+_BLOCK_ALL_PUBLIC_ACCESS = PublicAccessBlock(
     block_public_acls=True,
     ignore_public_acls=True,
     block_public_policy=True,
@@ -106,7 +106,7 @@ class ObjectDescription(msgspec.Struct, frozen=True):
 
 
 def new_metadata(
-    gateway: ServiceContext,
+    context: ServiceContext,
     bucket: BucketInfo,
     requester: Requester,
     description: ObjectDescription,
@@ -125,7 +125,7 @@ def new_metadata(
     if bucket.configurations:
         if description.acl or requester.canonical_id != bucket.owner_id:
             owner_id = _owner_id(bucket, requester, description.acl)
-        retention = _retention(gateway, bucket, retention)
+        retention = _retention(context, bucket, retention)
     if (retention or legal_hold) and OBJECT_LOCK not in bucket.configurations:
         raise InvalidRequest("Bucket is missing Object Lock Configuration")
     if description.acl:
@@ -138,15 +138,15 @@ def new_metadata(
         acl=acl,
         retention=retention,
         legal_hold=bool(legal_hold),
-        had_legal_hold=legal_hold is not None and records_released_holds(gateway),
+        had_legal_hold=legal_hold is not None and records_released_holds(context),
     )
 
 
-def records_released_holds(gateway: ServiceContext) -> bool:
+def records_released_holds(context: ServiceContext) -> bool:
     """Returns whether the cluster version supports recording that an object once had a legal
     hold.
     """
-    return gateway.index.read(cluster_version) >= RELEASED_HOLDS_VERSION
+    return context.index.read(cluster_version) >= RELEASED_HOLDS_VERSION
 
 
 def metadata_of(description: ObjectDescription, owner_id: str) -> ObjectMetadata:
@@ -167,7 +167,7 @@ def metadata_of(description: ObjectDescription, owner_id: str) -> ObjectMetadata
 
 def _origin_of(description: ObjectDescription) -> ReplicationStatus:
     if not description.original:
-        return REPLICA_FROM_ELSEWHERE
+        return REPLICA_OF_UNKNOWN_ORIGIN
     return ReplicationStatus(REPLICA, (description.original,))
 
 
@@ -199,22 +199,22 @@ def check_public_acl(bucket: BucketInfo, acl: AccessControlList) -> None:
 
 
 def configurations_of_new_bucket(
-    owner_id: str, acl: RequestedAcl, ownership: str, *, is_locked: bool, is_as_aws: bool
+    owner_id: str, acl: RequestedAcl, ownership: str, *, is_locked: bool, uses_aws_defaults: bool
 ) -> dict[str, bytes]:
     """Returns the initial configuration documents of a bucket, by name.
 
     Args:
         ownership: The requested Object Ownership setting, if any.
         is_locked: Whether to enable Object Lock.
-        is_as_aws: Whether to apply the AWS defaults for new buckets.
+        uses_aws_defaults: Whether to apply the AWS defaults for new buckets.
 
     Raises:
         InvalidBucketAclWithObjectOwnership: The request both disables ACLs and specifies an ACL.
     """
     found = {}
-    if is_as_aws:
+    if uses_aws_defaults:
         ownership = ownership or OWNER_ENFORCED
-        found[PUBLIC_ACCESS_BLOCK] = encode_configuration(_NOTHING_PUBLIC)
+        found[PUBLIC_ACCESS_BLOCK] = encode_configuration(_BLOCK_ALL_PUBLIC_ACCESS)
         found["encryption"] = CUSTOMER_KEYS_BLOCKED
     if acl:
         if ownership == OWNER_ENFORCED and acl.canned not in ("private", BUCKET_OWNER_FULL_CONTROL):
@@ -242,7 +242,7 @@ def _owner_id(bucket: BucketInfo, requester: Requester, acl: RequestedAcl) -> st
 
 
 def _retention(
-    gateway: ServiceContext, bucket: BucketInfo, requested: Retention | None
+    context: ServiceContext, bucket: BucketInfo, requested: Retention | None
 ) -> Retention | None:
     """Returns the requested retention of a new object, or else the bucket's default retention."""
     lock = find_configuration(bucket, OBJECT_LOCK, ObjectLockConfiguration)
@@ -252,4 +252,4 @@ def _retention(
     if default is None:
         return None
     period_ms = (default.days or 0) * _DAY_MS + (default.years or 0) * _YEAR_MS
-    return Retention(default.mode, gateway.clock.wall_ms() + period_ms)
+    return Retention(default.mode, context.clock.wall_ms() + period_ms)

@@ -125,7 +125,7 @@ def modified_ms(metadata: ObjectMetadata) -> int:
 
 
 async def put_object(
-    gateway: ServiceContext,
+    context: ServiceContext,
     bucket: BucketInfo,
     key: str,
     metadata: ObjectMetadata,
@@ -150,32 +150,32 @@ async def put_object(
             permission in the meantime. Nothing was stored.
         OperatingError: The write failed or has an unknown outcome (`CommitUnknownError`).
     """
-    encryption = encryption or gateway.encryption
-    record, sealer = encryption.new_object(gateway.random)
+    encryption = encryption or context.encryption
+    record, sealer = encryption.new_object(context.random)
     if QUOTA in bucket.configurations and payload.size_bytes is None:
-        check = partial(check_object_fits, gateway, bucket, key, condition)
+        check = partial(check_object_fits, context, bucket, key, condition)
         payload = QuotaCheckedPayload(payload, check)
-    ingested = await ingest(gateway, payload, metadata.storage_class, sealer=sealer)
+    ingested = await ingest(context, payload, metadata.storage_class, sealer=sealer)
     checksum = payload.checksum()
-    is_known = bool(metadata.replication_status.regions)
-    if is_known:
-        newest = _newest_version(gateway, bucket, key)
-        there = _stored_before(bucket, newest, metadata.replication_status)
-        if there is not None:
-            await discard(gateway, ingested.content)
-            return there
-        condition = _unless_changed(newest)
+    has_replica_origin = bool(metadata.replication_status.regions)
+    if has_replica_origin:
+        newest = _newest_version(context, bucket, key)
+        existing = _matching_replica(bucket, newest, metadata.replication_status)
+        if existing is not None:
+            await discard(context, ingested.content)
+            return existing
+        condition = _unchanged_condition(newest)
     command = PutObject(
-        commit_id=new_commit_id(gateway),
+        commit_id=new_commit_id(context),
         bucket_id=bucket.bucket_id,
         key=key,
         metadata=msgspec.structs.replace(
             metadata,
             size_bytes=ingested.size_bytes,
-            etag=entity_tag(ingested.md5, record, gateway.random),
+            etag=entity_tag(ingested.md5, record, context.random),
             checksum=checksum,
             placement_group=placement_group(bucket.bucket_id, key),
-            home_region=gateway.settings.region,
+            home_region=context.settings.region,
             encryption=record,
         ),
         content=ingested.content,
@@ -185,14 +185,14 @@ async def put_object(
         authorization_epoch=0 if admission is None else admission.epoch,
     )
     try:
-        result = await commit_new_blobs(gateway, command, ingested.content)
+        result = await commit_new_blobs(context, command, ingested.content)
         if admission is not None and result == STALE_AUTHORIZATION:
             plan = WritePlan(bucket, metadata, encryption)
-            bucket, command = await readmit(gateway, admission, plan, command)
-            result = await commit_new_blobs(gateway, command, command.content)
+            bucket, command = await readmit(context, admission, plan, command)
+            result = await commit_new_blobs(context, command, command.content)
         outcome = committed(result)
     except PreconditionFailed as error:
-        if is_known:  # A duplicate of the same replica may have caused the failure.
+        if has_replica_origin:  # A duplicate of the same replica may have caused the failure.
             raise ConditionalRequestConflict from error
         raise
     return StoredObject(
@@ -205,27 +205,27 @@ async def put_object(
     )
 
 
-def _newest_version(gateway: ServiceContext, bucket: BucketInfo, key: str) -> ObjectMetadata | None:
-    with gateway.index.snapshot() as snapshot:
+def _newest_version(context: ServiceContext, bucket: BucketInfo, key: str) -> ObjectMetadata | None:
+    with context.index.snapshot() as snapshot:
         found = find_version(snapshot, bucket.bucket_id, key, None)
     return None if found is None else found[0]
 
 
-def _unless_changed(newest: ObjectMetadata | None) -> WriteCondition:
+def _unchanged_condition(newest: ObjectMetadata | None) -> WriteCondition:
     """Builds a precondition that holds only if the newest version still has the same ETag."""
     if newest is None or newest.is_delete_marker:
         return WriteCondition(if_none_match=(ANY_ETAG,))
     return WriteCondition(if_match=(newest.etag,))
 
 
-def replica_there(
-    gateway: ServiceContext, bucket: BucketInfo, key: str, origin: ReplicationStatus
+def find_existing_replica(
+    context: ServiceContext, bucket: BucketInfo, key: str, origin: ReplicationStatus
 ) -> StoredObject | None:
     """Returns the newest version if it is this same replica, stored by an earlier attempt."""
-    return _stored_before(bucket, _newest_version(gateway, bucket, key), origin)
+    return _matching_replica(bucket, _newest_version(context, bucket, key), origin)
 
 
-def _stored_before(
+def _matching_replica(
     bucket: BucketInfo, newest: ObjectMetadata | None, origin: ReplicationStatus
 ) -> StoredObject | None:
     if not origin.regions or newest is None or newest.replication_status != origin:
@@ -253,7 +253,7 @@ def metadata_for_rules(
 
 
 async def open_object(
-    gateway: ServiceContext,
+    context: ServiceContext,
     find: Callable[[Snapshot], tuple[ObjectMetadata, Content]],
     select: Selection,
     encryption: ObjectEncryption | None = None,
@@ -276,54 +276,54 @@ async def open_object(
         DeviceError: The data could not be read.
         EncryptionKeyError: The data cannot be decrypted.
     """
-    reading = gateway.readers.begin()
+    read_epoch = context.readers.begin()
     try:
-        opened = await _open_object(gateway, find, select, encryption or gateway.encryption)
+        opened = await _open_object(context, find, select, encryption or context.encryption)
     except BaseException:
-        reading.end()
+        read_epoch.end()
         raise
     if isinstance(opened.body, ContentStream):
-        opened.body.at_end(reading.end)
+        opened.body.on_close(read_epoch.end)
     else:
-        reading.end()
+        read_epoch.end()
     return opened
 
 
 async def _open_object(
-    gateway: ServiceContext,
+    context: ServiceContext,
     find: Callable[[Snapshot], tuple[ObjectMetadata, Content]],
     select: Selection,
     encryption: ObjectEncryption,
 ) -> OpenObject:
-    names_seen: set[bytes] = set()
+    missing_blob_ids: set[bytes] = set()
     while True:
-        metadata, content = gateway.index.read(find)
+        metadata, content = context.index.read(find)
         span = select(metadata)
         if span is None:
             return OpenObject(metadata, None, b"")
         if metadata.storage_class in ARCHIVE_CLASSES and is_archived(
-            metadata, gateway.clock.wall_ms()
+            metadata, context.clock.wall_ms()
         ):
             raise InvalidObjectState(StorageClass=metadata.storage_class)
         opener = None
         if metadata.encryption is not None:
-            await encryption.load_key(metadata.encryption, gateway.tasks)
+            await encryption.load_key(metadata.encryption, context.tasks)
             opener = encryption.opener(metadata)
         try:
-            body = await open_content(gateway.blobs, gateway.tasks, content, span, opener)
+            body = await open_content(context.blobs, context.tasks, content, span, opener)
         except FileNotFoundError as error:
-            names = {extent.blob_id for extent in content.extents}
-            if names & names_seen or len(names_seen) >= OPEN_ATTEMPTS_MAX:
+            blob_ids = {extent.blob_id for extent in content.extents}
+            if blob_ids & missing_blob_ids or len(missing_blob_ids) >= OPEN_ATTEMPTS_MAX:
                 raise CorruptionError(
                     "an object", f"a blob of the object is missing: {error}"
                 ) from error
-            names_seen |= names
+            missing_blob_ids |= blob_ids
             continue
         return OpenObject(metadata, span, body)
 
 
 async def delete_object(
-    gateway: ServiceContext, bucket: BucketInfo, deletion: Deletion
+    context: ServiceContext, bucket: BucketInfo, deletion: Deletion
 ) -> DeletedObject:
     """Deletes a specific version permanently, or deletes the current version.
 
@@ -335,7 +335,7 @@ async def delete_object(
         NoSuchKey: The object is missing, but the condition requires an ETag.
     """
     command = DeleteObject(
-        commit_id=new_commit_id(gateway, is_replicated=deletion.is_replicated),
+        commit_id=new_commit_id(context, is_replicated=deletion.is_replicated),
         bucket_id=bucket.bucket_id,
         key=deletion.key,
         condition=deletion.condition,
@@ -344,17 +344,17 @@ async def delete_object(
         version=deletion.version,
         requester_id=deletion.requester_id,
         bypasses_governance=deletion.bypasses_governance,
-        asked_at_ms=0 if deletion.version is None else gateway.clock.wall_ms(),
+        asked_at_ms=0 if deletion.version is None else context.clock.wall_ms(),
     )
-    outcome = committed(await commit_to_bucket(gateway, command))
+    outcome = committed(await commit_to_bucket(context, command))
     if not bucket.versioning and deletion.version is None:
         return DeletedObject()
     if not outcome.existed:
         assert deletion.version is not None, "a deletion without a version creates a delete marker"
         is_null = deletion.version == NULL_VERSION
-        named = deletion.version
+        requested = deletion.version
         return DeletedObject(
-            format_version_id(named.hlc, named.version_id, is_null_version=is_null)
+            format_version_id(requested.hlc, requested.version_id, is_null_version=is_null)
         )
     hlc = outcome.hlc if deletion.version is None else deletion.version.hlc
     version_id = format_version_id(hlc, outcome.version_id, is_null_version=outcome.is_null_version)
@@ -362,7 +362,7 @@ async def delete_object(
 
 
 async def replicate_delete_marker(
-    gateway: ServiceContext, bucket: BucketInfo, deletion: Deletion
+    context: ServiceContext, bucket: BucketInfo, deletion: Deletion
 ) -> DeletedObject:
     """Replicates a delete marker. Repeated requests add only a single marker.
 
@@ -371,20 +371,20 @@ async def replicate_delete_marker(
             request.
         S3Error, OperatingError: See `delete_object`.
     """
-    newest = _newest_version(gateway, bucket, deletion.key)
+    newest = _newest_version(context, bucket, deletion.key)
     if newest is not None and newest.is_delete_marker:
         return DeletedObject(version_id_of(newest), is_delete_marker=True)
     if newest is not None:
         condition = DeleteCondition(if_match=newest.etag)
         deletion = msgspec.structs.replace(deletion, condition=condition)
     try:
-        return await delete_object(gateway, bucket, deletion)
+        return await delete_object(context, bucket, deletion)
     except (NoSuchKey, PreconditionFailed) as error:
         raise ConditionalRequestConflict from error
 
 
 async def delete_objects(
-    gateway: ServiceContext, bucket: BucketInfo, deletions: Sequence[Deletion]
+    context: ServiceContext, bucket: BucketInfo, deletions: Sequence[Deletion]
 ) -> list[DeletedObject | S3Error]:
     """Deletes objects concurrently, so that the deletes share WAL syncs.
 
@@ -397,7 +397,7 @@ async def delete_objects(
     results: list[DeletedObject | S3Error] = []
     for start in range(0, len(deletions), DELETES_IN_FLIGHT_MAX):
         batch = [
-            gateway.tasks.spawn(_deleted_or_error(gateway, bucket, deletion), "delete object")
+            context.tasks.spawn(_deleted_or_error(context, bucket, deletion), "delete object")
             for deletion in deletions[start : start + DELETES_IN_FLIGHT_MAX]
         ]
         outcomes = [await task for task in batch]
@@ -409,9 +409,9 @@ async def delete_objects(
 
 
 async def _deleted_or_error(
-    gateway: ServiceContext, bucket: BucketInfo, deletion: Deletion
+    context: ServiceContext, bucket: BucketInfo, deletion: Deletion
 ) -> DeletedObject | S3Error | OperatingError:
     try:
-        return await delete_object(gateway, bucket, deletion)
+        return await delete_object(context, bucket, deletion)
     except (S3Error, OperatingError) as error:
         return error

@@ -10,7 +10,7 @@ import msgspec
 from rucket.model.errors import InvalidArgument
 from rucket.model.records import UNDECODABLE, Hlc, Record, VersionName
 from rucket.ports.index import Table
-from rucket.service.index_prefetch import look
+from rucket.service.index_prefetch import read_index
 from rucket.service.s3.version_listing import ListedVersion, VersionQuery, list_versions
 from rucket.state.object_versions import name_of
 from rucket.state.rows import OBJECT, bucket_prefix, prefix_end
@@ -71,19 +71,19 @@ def parse_cursor(token: str) -> Cursor:
 
 
 async def read_entries(
-    gateway: ServiceContext, selection: Selection, cursor: Cursor, limit: int
+    context: ServiceContext, selection: Selection, cursor: Cursor, limit: int
 ) -> tuple[list[ListedVersion], bool]:
     """Returns the next entries, and whether more entries follow."""
     bucket_id = selection.bucket.bucket_id
     if selection.all_versions:
         query = VersionQuery(bucket_id, selection.prefix, "", cursor.key, cursor.version, limit)
-        page = await list_versions(gateway, query)
+        page = await list_versions(context, query)
         return [each for each in page.entries if isinstance(each, ListedVersion)], page.is_truncated
     bucket = bucket_prefix(bucket_id)
     first = bucket + selection.prefix.encode()
     start = max(first, bucket + cursor.key.encode() + b"\0") if cursor.key else first
-    rows = await look(
-        gateway, lambda snapshot: snapshot.scan(Table.OBJECTS, start, prefix_end(first), limit + 1)
+    rows = await read_index(
+        context, lambda snapshot: snapshot.scan(Table.OBJECTS, start, prefix_end(first), limit + 1)
     )
     entries = [
         ListedVersion(row_key[len(bucket) :].decode(), OBJECT.decode(value), is_latest=True)

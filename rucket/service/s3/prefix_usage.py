@@ -28,14 +28,14 @@ class Usage(msgspec.Struct):
 
 
 async def count_step(
-    gateway: ServiceContext, selection: Selection, cursor: Cursor
+    context: ServiceContext, selection: Selection, cursor: Cursor
 ) -> tuple[Usage, Cursor | None]:
     """Returns the totals of the next entries, and the next position or None at the end."""
     if not selection.prefix and not cursor.key:
-        return _whole_bucket(gateway, selection), None
+        return _whole_bucket(context, selection), None
     usage = Usage()
     for _ in range(SLICES_PER_STEP):
-        entries, has_more = await read_entries(gateway, selection, cursor, ENTRIES_PER_SLICE)
+        entries, has_more = await read_entries(context, selection, cursor, ENTRIES_PER_SLICE)
         for _key, metadata, is_latest in entries:
             if metadata.is_delete_marker:
                 usage.delete_marker_count += 1
@@ -48,13 +48,13 @@ async def count_step(
         if not has_more:
             return usage, None
         cursor = cursor.after(entries[-1])
-        await gateway.tasks.sleep(0)
+        await context.tasks.sleep(0)
     return usage, cursor
 
 
-def _whole_bucket(gateway: ServiceContext, selection: Selection) -> Usage:
+def _whole_bucket(context: ServiceContext, selection: Selection) -> Usage:
     """Reads the bucket's counters, which are exact and need no scan."""
-    with gateway.index.snapshot() as snapshot:
+    with context.index.snapshot() as snapshot:
         found = find_statistics(snapshot, selection.bucket.bucket_id)
     if found is None:
         return Usage()

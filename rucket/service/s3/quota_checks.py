@@ -27,7 +27,7 @@ _BYTES_BETWEEN_CHECKS: Final = 1024 * 1024
 
 
 def check_object_fits(
-    gateway: ServiceContext,
+    context: ServiceContext,
     bucket: BucketInfo,
     key: str,
     condition: WriteCondition,
@@ -42,7 +42,7 @@ def check_object_fits(
     """
     if QUOTA not in bucket.configurations:
         return
-    with gateway.index.snapshot() as snapshot:
+    with context.index.snapshot() as snapshot:
         statistics = find_statistics(snapshot, bucket.bucket_id)
         current = find_object(snapshot, bucket.bucket_id, key)
         if statistics is None or write_refusal(condition, current, key) is not None:
@@ -53,7 +53,7 @@ def check_object_fits(
 
 
 def check_part_fits(
-    gateway: ServiceContext, bucket: BucketInfo, upload_id: bytes, part_number: int, size_bytes: int
+    context: ServiceContext, bucket: BucketInfo, upload_id: bytes, part_number: int, size_bytes: int
 ) -> None:
     """Checks that a part fits in the bucket's quota.
 
@@ -62,7 +62,7 @@ def check_part_fits(
     """
     if QUOTA not in bucket.configurations:
         return
-    with gateway.index.snapshot() as snapshot:
+    with context.index.snapshot() as snapshot:
         statistics = find_statistics(snapshot, bucket.bucket_id)
         growth = part_growth(snapshot, upload_id, part_number, size_bytes)
     if statistics is not None and (refusal := quota_refusal(statistics, growth)) is not None:

@@ -28,7 +28,7 @@ if TYPE_CHECKING:
 ATTEMPTS_MAX = 5
 
 
-class Renaming(NamedTuple):
+class RenameTargets(NamedTuple):
     """The objects involved in an authorized rename, as of a snapshot.
 
     Attributes:
@@ -40,7 +40,7 @@ class Renaming(NamedTuple):
     replaced: ObjectMetadata | None
 
 
-Look = Callable[["Snapshot", bool], Renaming]
+RenameLookup = Callable[["Snapshot", bool], RenameTargets]
 """Looks up both objects, and raises S3Error if the rename is not allowed.
 
 The Boolean argument allows the source to be missing, because an earlier attempt of the same request
@@ -49,7 +49,7 @@ may have succeeded.
 
 
 async def rename_object(
-    gateway: ServiceContext, look: Look, source_key: str, key: str, token: str
+    context: ServiceContext, lookup: RenameLookup, source_key: str, key: str, token: str
 ) -> None:
     """Renames an object. Durable on return.
 
@@ -58,13 +58,13 @@ async def rename_object(
         token: The request's idempotency token, or an empty string.
 
     Raises:
-        S3Error: Raised by `look`.
+        S3Error: Raised by `lookup`.
         InvalidBucketState: The bucket has or has had versioning.
         ConditionalRequestConflict: The objects changed during every attempt.
     """
     for attempt in range(ATTEMPTS_MAX):
         is_repeatable = bool(token) and attempt == 0
-        bucket, source, replaced = gateway.index.read(partial(_poll, look, is_repeatable))
+        bucket, source, replaced = context.index.read(partial(_run_lookup, lookup, is_repeatable))
         if bucket.versioning:
             raise InvalidBucketState(
                 "Objects can be renamed only in buckets that never had versioning. Copy the object "
@@ -75,7 +75,7 @@ async def rename_object(
         renamed = source or replaced
         assert renamed is not None, "a missing object was rejected earlier"
         name = name_of(renamed)
-        commit_id = new_commit_id(gateway)
+        commit_id = new_commit_id(context)
         if is_repeatable:
             parts = (token, str(bucket.bucket_id), source_key, key, str(name.hlc))
             digest = hashlib.blake2b(name.version_id, digest_size=ID_SIZE_BYTES)
@@ -94,11 +94,11 @@ async def rename_object(
             etag=renamed.etag,
             owner_id=renamed.owner_id,
         )
-        outcome = committed_or_conflicted(await gateway.commits.commit(command))
+        outcome = committed_or_conflicted(await context.commits.commit(command))
         if isinstance(outcome, Committed):
             return
     raise ConditionalRequestConflict
 
 
-def _poll(look: Look, is_repeatable: bool, snapshot: Snapshot) -> Renaming:  # noqa: FBT001
-    return look(snapshot, is_repeatable)
+def _run_lookup(lookup: RenameLookup, is_repeatable: bool, snapshot: Snapshot) -> RenameTargets:  # noqa: FBT001
+    return lookup(snapshot, is_repeatable)

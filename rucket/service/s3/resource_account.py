@@ -19,7 +19,7 @@ if TYPE_CHECKING:
     from rucket.service.authorization.decision import Access
 
 
-def learn_owner_account(snapshot: Snapshot, access: Access, bucket: BucketInfo) -> None:
+def resolve_owner_account(snapshot: Snapshot, access: Access, bucket: BucketInfo) -> None:
     """Records the bucket owner's account ID for a cross-account request, if a policy may need
     it.
     """

@@ -45,7 +45,7 @@ class Rewrite(NamedTuple):
     content: Content
 
 
-def changed_meanwhile() -> PreconditionFailed:
+def concurrent_change_error() -> PreconditionFailed:
     """Returns the error for an object that another request has changed."""
     return PreconditionFailed(
         "The object has changed since you read it, so nothing was written. Read the object again "
@@ -60,7 +60,7 @@ def active_retention(metadata: ObjectMetadata, now_ms: int) -> Retention | None:
 
 
 async def rewrite(
-    gateway: ServiceContext, requester: Requester, key: str, plan: Callable[[Snapshot], Rewrite]
+    context: ServiceContext, requester: Requester, key: str, plan: Callable[[Snapshot], Rewrite]
 ) -> str | None:
     """Commits a rewrite and returns the ID of the new version, or None for a null version.
 
@@ -71,21 +71,21 @@ async def rewrite(
         PreconditionFailed: The current version changed after `plan` had seen it.
         InvalidBucketState: The new version would permanently replace another version.
     """
-    with gateway.readers.begin():
+    with context.readers.begin():
         for _ in range(ATTEMPTS_MAX):
-            with gateway.index.snapshot() as snapshot:
-                command = _command(gateway, snapshot, requester, key, plan(snapshot))
+            with context.index.snapshot() as snapshot:
+                command = _command(context, snapshot, requester, key, plan(snapshot))
             try:
-                outcome = committed_or_conflicted(await gateway.commits.commit(command))
+                outcome = committed_or_conflicted(await context.commits.commit(command))
             except (PreconditionFailed, NoSuchKey) as error:
-                raise changed_meanwhile() from error
+                raise concurrent_change_error() from error
             if isinstance(outcome, Committed):
                 return written_version_id(outcome)
     raise ConditionalRequestConflict
 
 
 def _command(
-    gateway: ServiceContext, snapshot: Snapshot, requester: Requester, key: str, planned: Rewrite
+    context: ServiceContext, snapshot: Snapshot, requester: Requester, key: str, planned: Rewrite
 ) -> PutObject:
     require_version(snapshot, REVISIONS_VERSION)
     bucket, source, content = planned
@@ -95,17 +95,17 @@ def _command(
             "Versioning is suspended, so this change would permanently replace the version that "
             "has the version ID 'null'. Enable versioning, or delete that version first."
         )
-    retention = active_retention(source, gateway.clock.wall_ms())
-    defaults = new_metadata(gateway, bucket, requester, ObjectDescription(retention=retention))
+    retention = active_retention(source, context.clock.wall_ms())
+    defaults = new_metadata(context, bucket, requester, ObjectDescription(retention=retention))
     current = find_object(snapshot, bucket.bucket_id, key)
     return PutObject(
-        commit_id=new_commit_id(gateway),
+        commit_id=new_commit_id(context),
         bucket_id=bucket.bucket_id,
         key=key,
         metadata=msgspec.structs.replace(
             source,
             retention=defaults.retention,
-            home_region=gateway.settings.region,
+            home_region=context.settings.region,
             replication_status=ReplicationStatus(),
             history=None,
         ),

@@ -13,7 +13,7 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
 from rucket.ports.index import Table
-from rucket.service.index_prefetch import look
+from rucket.service.index_prefetch import read_index
 from rucket.service.s3.multipart import PART_NUMBER_MAX, UploadName, pending_upload
 from rucket.state.rows import (
     PART,
@@ -102,12 +102,12 @@ def list_parts(
     return upload, PartPage(parts, is_truncated=len(rows) > limit)
 
 
-async def list_uploads(gateway: ServiceContext, query: UploadQuery) -> UploadPage:
+async def list_uploads(context: ServiceContext, query: UploadQuery) -> UploadPage:
     """Returns a page of a bucket's incomplete uploads."""
     scan = _UploadScan(query)
     while not scan.is_complete:
-        await look(gateway, scan.scan_next)
-        await gateway.tasks.sleep(0)
+        await read_index(context, scan.scan_next)
+        await context.tasks.sleep(0)
     return scan.page()
 
 
@@ -131,9 +131,9 @@ class _UploadScan:
 
     def scan_next(self, snapshot: Snapshot) -> None:
         """Reads and processes the next slice of rows."""
-        self.take(snapshot.scan(Table.UPLOADS, self.position, self.stop, self.slice_size))
+        self.add_rows(snapshot.scan(Table.UPLOADS, self.position, self.stop, self.slice_size))
 
-    def take(self, rows: list[Row]) -> None:
+    def add_rows(self, rows: list[Row]) -> None:
         """Processes a slice of rows that starts at `position`."""
         self.is_complete = len(rows) < self.slice_size
         for row_key, value in rows:

@@ -15,14 +15,14 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from rucket.model.records import VersionName
 from rucket.ports.index import Table
-from rucket.service.index_prefetch import look
+from rucket.service.index_prefetch import read_index
 from rucket.state.object_versions import find_version, name_of
 from rucket.state.rows import (
     OBJECT,
     bucket_prefix,
+    decode_ordered,
     ordered,
     prefix_end,
-    unordered,
     version_row_key,
     versions_prefix,
 )
@@ -81,17 +81,17 @@ class VersionPage:
     is_truncated: bool = False
 
 
-async def list_versions(gateway: ServiceContext, query: VersionQuery) -> VersionPage:
+async def list_versions(context: ServiceContext, query: VersionQuery) -> VersionPage:
     """Returns a page of a bucket's versions."""
     page = VersionPage()
     if query.limit == 0:
         return page
     scan = _Scan(query, page)
     while True:
-        await look(gateway, scan.scan_next)
+        await read_index(context, scan.scan_next)
         if scan.is_complete:
             return page
-        await gateway.tasks.sleep(0)
+        await context.tasks.sleep(0)
 
 
 class _Scan:
@@ -107,12 +107,14 @@ class _Scan:
         self._prefix = query.prefix.encode()
         self._delimiter = query.delimiter.encode()
         self._last_key: bytes | None = None  # The last key whose newest version has been seen.
-        self._seen: bytes | None = None  # The row key of the previous page's last version.
+        self._marker_row_key: bytes | None = (
+            None  # The row key of the previous page's last version.
+        )
         self.is_complete = False
         bucket = bucket_prefix(query.bucket_id)
         marker = query.key_marker.encode()
         self._current = bucket + self._prefix  # The next unscanned row key in OBJECTS.
-        self._others = bucket + _escaped(self._prefix)
+        self._noncurrent = bucket + _escaped(self._prefix)
         if marker:
             group = self._group(marker)
             if group is not None and query.version_marker is None:
@@ -120,45 +122,51 @@ class _Scan:
             elif query.version_marker is None:
                 self._current = max(self._current, bucket + marker + b"\0")
                 after = prefix_end(versions_prefix(query.bucket_id, query.key_marker))
-                self._others = max(self._others, after or b"")
+                self._noncurrent = max(self._noncurrent, after or b"")
             else:
                 self._current = max(self._current, bucket + marker)
-                self._seen = version_row_key(
+                self._marker_row_key = version_row_key(
                     query.bucket_id, query.key_marker, query.version_marker
                 )
-                self._others = max(self._others, self._seen + b"\0")
+                self._noncurrent = max(self._noncurrent, self._marker_row_key + b"\0")
 
     def scan_next(self, snapshot: Snapshot) -> None:
         """Reads and merges the next slice of both tables."""
-        if self._seen is not None:
-            self._go_on_behind(snapshot, self._seen)
-            self._seen = None
+        if self._marker_row_key is not None:
+            self._resume_after(snapshot, self._marker_row_key)
+            self._marker_row_key = None
         limit = _ROWS_PER_SLICE_WITH_DELIMITER if self._delimiter else _ROWS_PER_SLICE
         stop = prefix_end(bucket_prefix(self._query.bucket_id) + self._prefix)
-        others_stop = prefix_end(bucket_prefix(self._query.bucket_id) + _escaped(self._prefix))
+        noncurrent_stop = prefix_end(bucket_prefix(self._query.bucket_id) + _escaped(self._prefix))
         current = snapshot.scan(Table.OBJECTS, self._current, stop, limit)
-        others = snapshot.scan(Table.OBJECT_VERSIONS, self._others, others_stop, limit)
+        noncurrent = snapshot.scan(Table.OBJECT_VERSIONS, self._noncurrent, noncurrent_stop, limit)
         # Stop at the end of a full slice, because that table may have more rows that sort first.
         ends = [
             key
             for key, is_full in (
                 (_key_bytes(current[-1][0]) if current else b"", len(current) == limit),
-                (_key_bytes_of_version(others[-1][0]) if others else b"", len(others) == limit),
+                (
+                    _key_bytes_of_version(noncurrent[-1][0]) if noncurrent else b"",
+                    len(noncurrent) == limit,
+                ),
             )
             if is_full
         ]
         end = min(ends) if ends else None
-        for key, is_other, row_key, value in heapq.merge(
+        for key, is_noncurrent, row_key, value in heapq.merge(
             ((_key_bytes(row_key), False, row_key, value) for row_key, value in current),
-            ((_key_bytes_of_version(row_key), True, row_key, value) for row_key, value in others),
+            (
+                (_key_bytes_of_version(row_key), True, row_key, value)
+                for row_key, value in noncurrent
+            ),
         ):
             if end is not None and key > end:
                 return
-            if not self._take(key, row_key, value, is_other=is_other):
+            if not self._add_row(key, row_key, value, is_noncurrent=is_noncurrent):
                 return
         self.is_complete = end is None
 
-    def _go_on_behind(self, snapshot: Snapshot, seen: bytes) -> None:
+    def _resume_after(self, snapshot: Snapshot, marker_row_key: bytes) -> None:
         """Skips the current version of the marker's key if the previous page included it.
 
         If a client has since deleted that version, an older version is now current and must be
@@ -168,12 +176,12 @@ class _Scan:
         newest = find_version(snapshot, query.bucket_id, query.key_marker, None)
         if newest is None:
             return
-        if version_row_key(query.bucket_id, query.key_marker, name_of(newest[0])) <= seen:
+        if version_row_key(query.bucket_id, query.key_marker, name_of(newest[0])) <= marker_row_key:
             self._last_key = query.key_marker.encode()
-            behind = bucket_prefix(query.bucket_id) + self._last_key + b"\0"
-            self._current = max(self._current, behind)
+            next_row_key = bucket_prefix(query.bucket_id) + self._last_key + b"\0"
+            self._current = max(self._current, next_row_key)
 
-    def _take(self, key: bytes, row_key: bytes, value: bytes, *, is_other: bool) -> bool:
+    def _add_row(self, key: bytes, row_key: bytes, value: bytes, *, is_noncurrent: bool) -> bool:
         """Adds a row to the page. Returns whether to continue with the next row."""
         page = self._page
         if len(page.entries) == self._query.limit:
@@ -188,8 +196,8 @@ class _Scan:
             ListedVersion(key.decode(), OBJECT.decode(value), is_latest=key != self._last_key)
         )
         self._last_key = key
-        if is_other:
-            self._others = row_key + b"\0"
+        if is_noncurrent:
+            self._noncurrent = row_key + b"\0"
         else:
             self._current = row_key + b"\0"
         return True
@@ -203,11 +211,13 @@ class _Scan:
 
     def _skip_group(self, group: bytes) -> None:
         bucket = bucket_prefix(self._query.bucket_id)
-        end, others_end = prefix_end(bucket + group), prefix_end(bucket + _escaped(group))
+        end, noncurrent_end = prefix_end(bucket + group), prefix_end(bucket + _escaped(group))
         assert end is not None, "a common prefix ends in a UTF-8 delimiter, never in 0xFF"
-        assert others_end is not None, "a common prefix ends in a UTF-8 delimiter, never in 0xFF"
+        assert noncurrent_end is not None, (
+            "a common prefix ends in a UTF-8 delimiter, never in 0xFF"
+        )
         self._current = max(self._current, end)
-        self._others = max(self._others, others_end)
+        self._noncurrent = max(self._noncurrent, noncurrent_end)
 
 
 def _escaped(text: bytes) -> bytes:
@@ -220,4 +230,4 @@ def _key_bytes(row_key: bytes) -> bytes:
 
 
 def _key_bytes_of_version(row_key: bytes) -> bytes:
-    return unordered(row_key, _KEY_START)[0].encode()
+    return decode_ordered(row_key, _KEY_START)[0].encode()

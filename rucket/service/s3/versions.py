@@ -20,7 +20,7 @@ from rucket.model.hlc import physical_ms_of
 from rucket.model.version_ids import format_version_id, version_id_of
 from rucket.service.authorization.decision import authorize
 from rucket.service.commits import committed, new_commit_id
-from rucket.service.s3.resource_account import learn_owner_account
+from rucket.service.s3.resource_account import resolve_owner_account
 from rucket.state.commands import (
     ChangeObject,
     CompleteMultipartUpload,
@@ -39,7 +39,7 @@ if TYPE_CHECKING:
     from rucket.service.gateway import ServiceContext
 
 ATTEMPTS_MAX = 5
-_ABOUT_NEWEST_VERSION = frozenset(
+_NEWEST_VERSION_ACTIONS = frozenset(
     f"s3:{name}"
     for name in "DeleteObjectTagging GetObjectTagging PutObjectAcl PutObjectTagging".split()
 )
@@ -64,7 +64,7 @@ def accessible_metadata(
     else:
         found = find_version(snapshot, bucket.bucket_id, access.key or "", version)
         metadata = None if found is None else found[0]
-    return _checked(snapshot, access, bucket, version, metadata)
+    return _require_accessible(snapshot, access, bucket, version, metadata)
 
 
 def accessible_object(
@@ -75,24 +75,26 @@ def accessible_object(
         found = find_object_with_content(snapshot, bucket.bucket_id, access.key or "")
     else:
         found = find_version(snapshot, bucket.bucket_id, access.key or "", version)
-    metadata = _checked(snapshot, access, bucket, version, None if found is None else found[0])
+    metadata = _require_accessible(
+        snapshot, access, bucket, version, None if found is None else found[0]
+    )
     assert found is not None, "a missing object was rejected earlier"
     return metadata, found[1]
 
 
-def _checked(
+def _require_accessible(
     snapshot: Snapshot,
     access: Access,
     bucket: BucketInfo,
     version: VersionName | None,
     metadata: ObjectMetadata | None,
 ) -> ObjectMetadata:
-    learn_owner_account(snapshot, access, bucket)
+    resolve_owner_account(snapshot, access, bucket)
     if metadata is not None:
         authorize(access, bucket, metadata)
         if not metadata.is_delete_marker:
             return metadata
-        raise _is_delete_marker(metadata)
+        raise _delete_marker_error(metadata)
     authorize(msgspec.structs.replace(access, action="s3:ListBucket", key=None), bucket)
     if version is not None:
         raise NoSuchVersion(Key=access.key or "")
@@ -100,36 +102,36 @@ def _checked(
     if bucket.versioning:
         marker = find_version(snapshot, bucket.bucket_id, access.key or "", None)
         missing.delete_marker_id = None if marker is None else version_id_of(marker[0])
-        if marker is not None and access.action in _ABOUT_NEWEST_VERSION:
-            raise _is_delete_marker(marker[0])
+        if marker is not None and access.action in _NEWEST_VERSION_ACTIONS:
+            raise _delete_marker_error(marker[0])
     raise missing
 
 
-def _is_delete_marker(marker: ObjectMetadata) -> MethodNotAllowed:
+def _delete_marker_error(marker: ObjectMetadata) -> MethodNotAllowed:
     refused = MethodNotAllowed(ResourceType="DeleteMarker")
     refused.delete_marker_id = version_id_of(marker)
     refused.delete_marker_ms = physical_ms_of(marker.hlc)
     return refused
 
 
-async def commit_to_bucket(gateway: ServiceContext, command: Record) -> Record:
+async def commit_to_bucket(context: ServiceContext, command: Record) -> Record:
     """Commits a command, retrying if the bucket's versioning state has changed."""
-    outcome = await gateway.commits.commit(command)
+    outcome = await context.commits.commit(command)
     for _ in range(ATTEMPTS_MAX):
         if not isinstance(outcome, Conflicted) or not isinstance(command, _WITH_VERSIONING):
             break
-        with gateway.index.snapshot() as snapshot:
+        with context.index.snapshot() as snapshot:
             bucket = find_bucket(snapshot, command.bucket_name)
         if bucket is None or bucket.versioning == command.versioning:
             break
         command = msgspec.structs.replace(
             command,
             commit_id=new_commit_id(
-                gateway, is_replicated=not is_unreplicated_id(command.commit_id)
+                context, is_replicated=not is_unreplicated_id(command.commit_id)
             ),
             versioning=bucket.versioning,
         )
-        outcome = await gateway.commits.commit(command)
+        outcome = await context.commits.commit(command)
     return outcome
 
 
@@ -141,7 +143,7 @@ def written_version_id(outcome: Committed) -> str | None:
 
 
 async def change_object(
-    gateway: ServiceContext,
+    context: ServiceContext,
     bucket: BucketInfo,
     key: str,
     version: VersionName | None,
@@ -160,13 +162,13 @@ async def change_object(
         NoSuchKey, NoSuchVersion, AccessDenied, MethodNotAllowed: `apply` rejected the change.
     """
     command = ChangeObject(
-        commit_id=new_commit_id(gateway, is_replicated=is_replicated),
+        commit_id=new_commit_id(context, is_replicated=is_replicated),
         bucket_id=bucket.bucket_id,
         key=key,
         version=version,
         changes=changes,
         bypasses_governance=bypasses_governance,
         bucket_name=bucket.name,
-        asked_at_ms=gateway.clock.wall_ms(),
+        asked_at_ms=context.clock.wall_ms(),
     )
-    return committed(await gateway.commits.commit(command))
+    return committed(await context.commits.commit(command))

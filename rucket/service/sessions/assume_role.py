@@ -46,32 +46,32 @@ class Caller(NamedTuple):
 
 
 async def get_session_token(
-    gateway: ServiceContext, caller: Caller, request: SessionRequest
+    context: ServiceContext, caller: Caller, request: SessionRequest
 ) -> IssuedSession:
     """Issues a session with the caller's own permissions.
 
     Raises:
         AccessDenied: The caller is a session itself, or a policy denies the action.
     """
-    source = source_session(gateway, caller)
+    source = source_session(context, caller)
     if source.links:
         raise AccessDenied("Cannot call GetSessionToken with session credentials")
     requester = caller.access.requester
     _refuse_if_denied(caller, request)
     limit_s = HOUR_S if requester.identity is None else LIFETIME_S_MAX
     duration_s = min(request.duration_s or _SESSION_TOKEN_DEFAULT_S, limit_s)
-    link = new_link(gateway, request, requester.account_id)
-    return await issue(gateway, _extended(gateway, source, link, duration_s))
+    link = new_link(context, request, requester.account_id)
+    return await issue(context, _derive_session(context, source, link, duration_s))
 
 
-async def narrow(gateway: ServiceContext, caller: Caller, request: SessionRequest) -> IssuedSession:
+async def narrow(context: ServiceContext, caller: Caller, request: SessionRequest) -> IssuedSession:
     """Issues a session with the caller's own permissions, limited by the session policies.
 
     Raises:
         AccessDenied: A policy denies the action.
         ValidationError: The request has tags, which could widen the caller's permissions.
     """
-    source = source_session(gateway, caller)
+    source = source_session(context, caller)
     if request.tags or request.source_identity:
         raise ValidationError(
             "Tags and SourceIdentity can be used only when assuming a role that allows them. Set "
@@ -79,13 +79,13 @@ async def narrow(gateway: ServiceContext, caller: Caller, request: SessionReques
         )
     _refuse_if_denied(caller, request)
     duration_s = duration_within(request, ROLE_DURATION_S_MAX, "limit for AssumeRole")
-    link = new_link(gateway, request, caller.access.requester.account_id)
+    link = new_link(context, request, caller.access.requester.account_id)
     link = msgspec.structs.replace(link, is_narrowing=True)
-    return await issue(gateway, _extended(gateway, source, link, duration_s))
+    return await issue(context, _derive_session(context, source, link, duration_s))
 
 
 async def assume_role(
-    gateway: ServiceContext, caller: Caller, request: SessionRequest
+    context: ServiceContext, caller: Caller, request: SessionRequest
 ) -> IssuedSession:
     """Issues temporary credentials for a role.
 
@@ -94,10 +94,10 @@ async def assume_role(
             caller's chain of roles.
         ValidationError: The duration is too long, or the request changes inherited values.
     """
-    source = source_session(gateway, caller)
+    source = source_session(context, caller)
     request = _with_inherited(request, source)
-    role = gateway.index.read(lambda snapshot: find_role(snapshot, request.role_arn))
-    if role is None or resolve_role(gateway, role.role_id) is None:
+    role = context.index.read(lambda snapshot: find_role(snapshot, request.role_arn))
+    if role is None or resolve_role(context, role.role_id) is None:
         # The same error as for a refusal, so that other accounts cannot probe for role names.
         enforce(caller.access, request.role_arn, Decision(False, Reason.NOT_TRUSTED))  # noqa: FBT003
     assert role is not None
@@ -112,35 +112,35 @@ async def assume_role(
         duration_s = duration_within(request, HOUR_S, "limit for roles assumed by role chaining")
     else:
         duration_s = duration_within(request, role.max_session_s, "MaxSessionDuration of the role")
-    link = new_link(gateway, request, role.account_id, role.role_id)
+    link = new_link(context, request, role.account_id, role.role_id)
     claims = msgspec.structs.replace(
-        _extended(gateway, source, link, duration_s),
+        _derive_session(context, source, link, duration_s),
         tags=request.tags,
         transitive_keys=tuple(key.lower() for key in request.transitive_keys),
         source_identity=request.source_identity,
     )
-    return await issue(gateway, claims)
+    return await issue(context, claims)
 
 
-def source_session(gateway: ServiceContext, caller: Caller) -> SessionClaims:
+def source_session(context: ServiceContext, caller: Caller) -> SessionClaims:
     """Returns the caller's session. A long-term key is treated as a session with an empty chain."""
-    require_sessions(gateway)
-    now_ms = gateway.clock.wall_ms()
+    require_sessions(context)
+    now_ms = context.clock.wall_ms()
     if caller.token is None:
-        credentials = resolve_credentials(gateway, caller.access_key_id, None, now_ms)
+        credentials = resolve_credentials(context, caller.access_key_id, None, now_ms)
         origin = key_origin(caller.access_key_id, credentials)
         return SessionClaims(origin, (), now_ms, now_ms + LIFETIME_S_MAX * 1000)
-    _, claims = resolve_session(gateway, caller.access_key_id, caller.token, now_ms)
+    _, claims = resolve_session(context, caller.access_key_id, caller.token, now_ms)
     if len(claims.links) >= CHAIN_LENGTH_MAX:
         raise AccessDenied(f"A role chain may have at most {CHAIN_LENGTH_MAX} sessions.")
     return claims
 
 
-def _extended(
-    gateway: ServiceContext, source: SessionClaims, link: Link, duration_s: int
+def _derive_session(
+    context: ServiceContext, source: SessionClaims, link: Link, duration_s: int
 ) -> SessionClaims:
     """Derives a new session from an existing session. The new session never expires later."""
-    now_ms = gateway.clock.wall_ms()
+    now_ms = context.clock.wall_ms()
     # A role session that narrows itself keeps its issue time, so that it cannot get past a policy
     # that denies sessions by aws:TokenIssueTime.
     keeps_issue_time = source.links and not link.role_id

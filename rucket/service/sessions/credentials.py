@@ -32,7 +32,7 @@ class _OpenedToken:
 
 
 def resolve_credentials(
-    gateway: ServiceContext, access_key_id: str, token: str | None, now_ms: int
+    context: ServiceContext, access_key_id: str, token: str | None, now_ms: int
 ) -> Credentials:
     """Looks up the long-term or temporary credentials for a request's access key ID and token.
 
@@ -42,8 +42,8 @@ def resolve_credentials(
         ExpiredToken: The session has expired.
     """
     if token is not None and access_key_id.startswith(ACCESS_KEY_PREFIX):
-        return resolve_session(gateway, access_key_id, token, now_ms)[0]
-    credentials = find_credentials(gateway, access_key_id)
+        return resolve_session(context, access_key_id, token, now_ms)[0]
+    credentials = find_credentials(context, access_key_id)
     if credentials is None:
         raise InvalidAccessKeyId(AWSAccessKeyId=access_key_id)
     if token is not None:
@@ -52,21 +52,21 @@ def resolve_credentials(
 
 
 def resolve_session(
-    gateway: ServiceContext, access_key_id: str, token: str, now_ms: int
+    context: ServiceContext, access_key_id: str, token: str, now_ms: int
 ) -> tuple[Credentials, SessionClaims]:
     """Returns the credentials and the claims of a session.
 
     Raises:
         InvalidToken, ExpiredToken: See `resolve_credentials`.
     """
-    find = partial(_open, gateway.settings.sealing_key, access_key_id, token)
-    opened = cached(gateway, ("session", access_key_id, token), find)
+    find = partial(_open, context.settings.sealing_key, access_key_id, token)
+    opened = cached(context, ("session", access_key_id, token), find)
     if now_ms >= opened.claims.expires_ms:
         raise ExpiredToken
     if opened.is_revoked:
         raise InvalidToken("The session has been revoked. Get new credentials.")
     if opened.credentials is None:
-        requester, expires_ms = session_requester(gateway, opened.claims)
+        requester, expires_ms = session_requester(context, opened.claims)
         opened.credentials = Credentials(requester, opened.secret_access_key, expires_ms=expires_ms)
     if now_ms >= opened.credentials.expires_ms:
         raise ExpiredToken

@@ -56,13 +56,13 @@ class IssuedSession:
     sealed: SealedSession
 
 
-def require_sessions(gateway: ServiceContext) -> None:
+def require_sessions(context: ServiceContext) -> None:
     """Checks that every node supports session tokens.
 
     Raises:
         InvalidRequest: The upgrade has not been finalized.
     """
-    gateway.index.read(lambda snapshot: require_version(snapshot, SESSIONS_VERSION))
+    context.index.read(lambda snapshot: require_version(snapshot, SESSIONS_VERSION))
 
 
 def find_role(snapshot: Snapshot, arn: str) -> Role | None:
@@ -109,7 +109,7 @@ def duration_within(request: SessionRequest, limit_s: int, limit_name: str) -> i
 
 
 def new_link(
-    gateway: ServiceContext, request: SessionRequest, account_id: str, role_id: str = ""
+    context: ServiceContext, request: SessionRequest, account_id: str, role_id: str = ""
 ) -> Link:
     """Builds the entry that an authorized STS request adds to a session chain.
 
@@ -119,7 +119,7 @@ def new_link(
         MalformedPolicyDocument: A session policy is invalid or does not exist.
     """
     policy_ids = []
-    with gateway.index.snapshot() as snapshot:
+    with context.index.snapshot() as snapshot:
         for arn in request.policy_arns:
             is_arn = arn.startswith("arn:")
             policy_id = find_policy_id(snapshot, account_id, arn) if is_arn else None
@@ -129,7 +129,7 @@ def new_link(
                 )
             policy_ids.append(policy_id)
     return Link(
-        new_access_key_id(gateway.random),
+        new_access_key_id(context.random),
         request.name,
         role_id=role_id,
         policy=request.packed_policy(),
@@ -142,7 +142,7 @@ def expiry_after(now_ms: int, duration_s: int) -> int:
     return (now_ms // 1000 + duration_s) * 1000
 
 
-async def issue(gateway: ServiceContext, claims: SessionClaims) -> IssuedSession:
+async def issue(context: ServiceContext, claims: SessionClaims) -> IssuedSession:
     """Issues the credentials and the encrypted token for a new session.
 
     The session itself is not stored. A session key is created if none exists yet.
@@ -153,13 +153,13 @@ async def issue(gateway: ServiceContext, claims: SessionClaims) -> IssuedSession
     """
     *earlier, link = claims.links
     origin = None if earlier else claims.origin
-    seen_hlc = gateway.index.read(lambda snapshot: newest_revocation(snapshot, link, origin))
-    requester, expires_ms = session_requester(gateway, claims)
+    seen_hlc = context.index.read(lambda snapshot: newest_revocation(snapshot, link, origin))
+    requester, expires_ms = session_requester(context, claims)
     links = (*earlier, msgspec.structs.replace(link, seen_hlc=seen_hlc))
     claims = msgspec.structs.replace(claims, links=links, expires_ms=expires_ms)
     pack(claims)  # An oversized request must fail before it creates the first key.
-    key = await gateway.singleton(SessionKeys).current()
-    sealed = seal_token(claims, key.key_id, key.material, gateway.random)
+    key = await context.singleton(SessionKeys).current()
+    sealed = seal_token(claims, key.key_id, key.material, context.random)
     if (audited := AUDITED_REQUEST.get()) is not None:
         audited.issued(requester, link.access_key_id)
     return IssuedSession(requester, claims, sealed)

@@ -22,7 +22,7 @@ from rucket.model.errors import CorruptionError, OperatingError, S3Error, Servic
 from rucket.model.region_messages import Batch, Result, SentEntity
 from rucket.ports.index import Table
 from rucket.service.commits import committed, new_commit_id
-from rucket.service.identity.key_wrapping import KEY_SIZE_BYTES, exported, unwrap_key, wrap_key
+from rucket.service.identity.key_wrapping import KEY_SIZE_BYTES, export_entity, unwrap_key, wrap_key
 from rucket.service.sessions.shared_work import SharedWork
 from rucket.service.sessions.tokens import KEY_ID_SIZE_BYTES, SHARE_LINK_S_MAX
 from rucket.state.commands import PutEntities
@@ -66,9 +66,9 @@ class UsableKey(NamedTuple):
 class SessionKeys:
     """Provides a gateway process with the key that encrypts new session tokens."""
 
-    def __init__(self, gateway: ServiceContext) -> None:
-        self._gateway = gateway
-        self._maintenance = SharedWork(gateway.tasks, "session keys", self._maintain_or_log)
+    def __init__(self, context: ServiceContext) -> None:
+        self._context = context
+        self._maintenance = SharedWork(context.tasks, "session keys", self._maintain_or_log)
         self._started_s = -math.inf
         self._problem = ""
 
@@ -89,7 +89,7 @@ class SessionKeys:
                     f"yet{f' ({self._problem})' if is_done else ''}. Try again."
                 )
             return key
-        now_s = self._gateway.clock.monotonic_s()
+        now_s = self._context.clock.monotonic_s()
         if now_s - self._started_s >= _RETRY_INTERVAL_S and (
             self._is_due(key) or _unretired_before(keys, key) or self._expired(keys)
         ):
@@ -115,7 +115,7 @@ class SessionKeys:
         key = _newest_active(keys)
         if key is not None and (older := _unretired_before(keys, key)):
             await self._distribute(key)
-            now_ms = self._gateway.clock.wall_ms()
+            now_ms = self._context.clock.wall_ms()
             await self._write([each.changed(retired_ms=now_ms) for each in older])
 
     async def _maintain_or_log(self) -> None:
@@ -126,20 +126,20 @@ class SessionKeys:
             _logger.warning("Session key rotation failed and will be retried: %s", error)
 
     def _is_due(self, key: UsableKey) -> bool:
-        return self._gateway.clock.wall_ms() - key.state.created_ms >= ROTATION_INTERVAL_MS
+        return self._context.clock.wall_ms() - key.state.created_ms >= ROTATION_INTERVAL_MS
 
     def _expired(self, keys: list[UsableKey]) -> list[UsableKey]:
-        limit_ms = self._gateway.clock.wall_ms() - RETENTION_MS
+        limit_ms = self._context.clock.wall_ms() - RETENTION_MS
         return [key for key in keys if 0 < key.state.retired_ms <= limit_ms]
 
     async def _pending_key(self) -> UsableKey:
         """Returns the key that an earlier attempt left pending, or creates a key."""
-        gateway, keys = self._gateway, self._keys()
+        context, keys = self._context, self._keys()
         if not keys or keys[-1].state.is_active:
-            created_ms = max([gateway.clock.wall_ms(), *(key.state.created_ms + 1 for key in keys)])
-            material = gateway.random.token_bytes(KEY_SIZE_BYTES)
-            state = SessionKey(wrap_key(material, gateway.settings.sealing_key), created_ms)
-            key_id = gateway.random.token_bytes(KEY_ID_SIZE_BYTES).hex()
+            created_ms = max([context.clock.wall_ms(), *(key.state.created_ms + 1 for key in keys)])
+            material = context.random.token_bytes(KEY_SIZE_BYTES)
+            state = SessionKey(wrap_key(material, context.settings.sealing_key), created_ms)
+            key_id = context.random.token_bytes(KEY_ID_SIZE_BYTES).hex()
             await self._write([SESSION_KEY.write(key_id, state)])
             keys = self._keys()
         return keys[-1]
@@ -148,13 +148,13 @@ class SessionKeys:
         """Sends a key directly to every other region, and waits until all of them have stored
         it.
         """
-        gateway = self._gateway
-        sent = SentEntity(exported(key.entity, gateway.settings.sealing_key))
-        batch = Batch(gateway.settings.region, (), (sent,))
-        for name, region in gateway.distant.items():
+        context = self._context
+        sent = SentEntity(export_entity(key.entity, context.settings.sealing_key))
+        batch = Batch(context.settings.region, (), (sent,))
+        for name, region in context.peer_regions.items():
             for _ in range(_CLOCK_WAITS_MAX):
                 try:
-                    response = await gateway.tasks.run_blocking(region.report, batch)
+                    response = await context.tasks.run_blocking(region.send_changes, batch)
                 except OperatingError as error:
                     _logger.warning("Region %s did not accept a session key: %s", name, error)
                     raise ServiceUnavailable(
@@ -162,28 +162,28 @@ class SessionKeys:
                     ) from error
                 if Result.AHEAD not in response.results:
                     break
-                await gateway.tasks.sleep(_CLOCK_WAIT_S)
+                await context.tasks.sleep(_CLOCK_WAIT_S)
             else:
                 raise ServiceUnavailable(f"the clock of region {name} is behind")
 
     async def _write(self, writes: list[EntityWrite]) -> None:
-        gateway = self._gateway
+        context = self._context
         if writes:
-            committed(await gateway.commits.commit(PutEntities(new_commit_id(gateway), (*writes,))))
-            if gateway.cluster is not None:
-                await gateway.cluster.read_barrier()
+            committed(await context.commits.commit(PutEntities(new_commit_id(context), (*writes,))))
+            if context.cluster is not None:
+                await context.cluster.read_barrier()
 
     def _keys(self) -> list[UsableKey]:
         """Returns the keys that this node can unwrap, oldest first."""
         prefix = kind_prefix(SESSION_KEY.number)
-        with self._gateway.index.snapshot() as snapshot:
+        with self._context.index.snapshot() as snapshot:
             rows = snapshot.scan(Table.ENTITIES, prefix, prefix_end(prefix), sys.maxsize)
         keys = []
         for entity in (ENTITY.decode(value) for _, value in rows):
             if entity.value is not None:
                 state = SESSION_KEY.codec.decode(entity.value)
                 try:
-                    material = unwrap_key(state.secret, self._gateway.settings.sealing_key)
+                    material = unwrap_key(state.secret, self._context.settings.sealing_key)
                 except CorruptionError:
                     continue  # The sealing key was replaced, so a new session key is needed.
                 keys.append(UsableKey(entity, state, material))

@@ -92,7 +92,7 @@ def user_id_of(requester: Requester) -> str:
     return requester.canonical_id if requester.identity is None else requester.identity.user_id
 
 
-async def revoke_session(gateway: ServiceContext, access_key_id: str) -> None:
+async def revoke_session(context: ServiceContext, access_key_id: str) -> None:
     """Ends one session, and the sessions that were derived from it.
 
     Raises:
@@ -102,58 +102,58 @@ async def revoke_session(gateway: ServiceContext, access_key_id: str) -> None:
         raise InvalidArgument(
             f"The access key ID of a session has 20 characters and starts with {ACCESS_KEY_PREFIX}."
         )
-    await _revoke(gateway, Scope.SESSION, access_key_id)
+    await _revoke(context, Scope.SESSION, access_key_id)
 
 
-async def revoke_user(gateway: ServiceContext, name: str) -> None:
+async def revoke_user(context: ServiceContext, name: str) -> None:
     """Ends all sessions that began with one of a user's keys, including role sessions.
 
     Raises:
         NoSuchUser: The user does not exist.
     """
-    requester = find_requester(gateway, name)
+    requester = find_requester(context, name)
     if requester is None:
         raise NoSuchUser(
             f"There is no enabled user named {name}. Specify an IAM user as ACCOUNT_ID/NAME."
         )
-    await _revoke(gateway, Scope.USER, user_id_of(requester))
+    await _revoke(context, Scope.USER, user_id_of(requester))
 
 
-async def revoke_role(gateway: ServiceContext, arn: str) -> None:
+async def revoke_role(context: ServiceContext, arn: str) -> None:
     """Ends all sessions of a role, and the sessions that were derived from them.
 
     Raises:
         NoSuchEntity: The role does not exist.
     """
-    role = gateway.index.read(lambda snapshot: find_by_arn(snapshot, RecordType.ROLE, arn))
+    role = context.index.read(lambda snapshot: find_by_arn(snapshot, RecordType.ROLE, arn))
     if role is None:
         raise NoSuchEntity(f"There is no role with the ARN {arn}.")
-    await _revoke(gateway, Scope.ROLE, role.record_id)
+    await _revoke(context, Scope.ROLE, role.record_id)
 
 
-async def revoke_web_identity(gateway: ServiceContext, issuer: str, subject: str | None) -> None:
+async def revoke_web_identity(context: ServiceContext, issuer: str, subject: str | None) -> None:
     """Ends the sessions of one subject of an issuer, or of all subjects if none is given.
 
     Raises:
         InvalidArgument: The issuer is not in the settings, or the subject is invalid.
     """
-    if issuer not in gateway.settings.issuers:
-        known = ", ".join(gateway.settings.issuers) or "none"
+    if issuer not in context.settings.issuers:
+        known = ", ".join(context.settings.issuers) or "none"
         raise InvalidArgument(f"{issuer} is not a configured issuer. The issuers are: {known}.")
     if subject is None:
-        await _revoke(gateway, Scope.ISSUER, issuer)
+        await _revoke(context, Scope.ISSUER, issuer)
     elif is_subject(subject):
-        await _revoke(gateway, Scope.SUBJECT, _subject_id(issuer, subject))
+        await _revoke(context, Scope.SUBJECT, _subject_id(issuer, subject))
     else:
         raise InvalidArgument(
             "The subject must be the value of the `sub` claim in the issuer's tokens."
         )
 
 
-async def _revoke(gateway: ServiceContext, scope: Scope, name: str) -> None:
-    gateway.index.read(lambda snapshot: require_version(snapshot, SESSIONS_VERSION))
+async def _revoke(context: ServiceContext, scope: Scope, name: str) -> None:
+    context.index.read(lambda snapshot: require_version(snapshot, SESSIONS_VERSION))
     write = REVOCATION.write(scope.value, value=True, name=name)
-    committed(await gateway.commits.commit(PutEntities(new_commit_id(gateway), (write,))))
+    committed(await context.commits.commit(PutEntities(new_commit_id(context), (write,))))
 
 
 def _subject_id(issuer: str, subject: str) -> str:

@@ -54,7 +54,7 @@ def web_identity_of(origin: WebOrigin, account_id: str) -> WebIdentity:
     return WebIdentity(provider, f"arn:aws:iam::{account_id}:oidc-provider/{provider}", claims)
 
 
-def session_requester(gateway: ServiceContext, claims: SessionClaims) -> tuple[Requester, int]:
+def session_requester(context: ServiceContext, claims: SessionClaims) -> tuple[Requester, int]:
     """Returns the requester of a session, and the time at which the session expires.
 
     Raises:
@@ -63,29 +63,29 @@ def session_requester(gateway: ServiceContext, claims: SessionClaims) -> tuple[R
     origin, expires_ms = claims.origin, claims.expires_ms
     web_identity, stands_for_key = None, False
     if isinstance(origin, KeyOrigin):
-        source = find_credentials(gateway, origin.access_key_id)
+        source = find_credentials(context, origin.access_key_id)
         if source is None or key_origin(origin.access_key_id, source) != origin:
-            raise _ended("the access key that started the session is no longer valid")
+            raise _session_ended_error("the access key that started the session is no longer valid")
         requester, kind = source.requester, SessionKind.SESSION_TOKEN
         if len(claims.links) == 1 and claims.links[0].is_sign_in:
             kind, stands_for_key = SessionKind.SIGN_IN, requester.session is None
         expires_ms = min(expires_ms, source.expires_ms or expires_ms)
     else:
-        requester, kind = _web_requester(gateway, origin), SessionKind.WEB_IDENTITY
+        requester, kind = _web_requester(context, origin), SessionKind.WEB_IDENTITY
         web_identity = web_identity_of(origin, requester.account_id)
     name = claims.links[0].name
     for number, link in enumerate(claims.links):
         if link.role_id:
-            role = resolve_role(gateway, link.role_id)
+            role = resolve_role(context, link.role_id)
             if role is None:
-                raise _ended("the session's role has been deleted")
+                raise _session_ended_error("the session's role has been deleted")
             requester, name = role, link.name
             if number or web_identity is None:
                 kind, web_identity = SessionKind.ASSUMED_ROLE, None
         elif link.is_narrowing:
             kind = SessionKind.NARROWED
         if link.policy or link.policy_ids:
-            requester = requester.narrowed(*_session_policies(gateway, link))
+            requester = requester.narrowed(*_session_policies(context, link))
     session = Session(
         kind, name, claims.issued_ms, claims.source_identity, web_identity, stands_for_key
     )
@@ -93,16 +93,18 @@ def session_requester(gateway: ServiceContext, claims: SessionClaims) -> tuple[R
     return replace(requester, session=session, tags=tuple(tags.values())), expires_ms
 
 
-def _web_requester(gateway: ServiceContext, origin: WebOrigin) -> Requester:
+def _web_requester(context: ServiceContext, origin: WebOrigin) -> Requester:
     """Builds a temporary role for this session, with the policies named in the token's claims."""
-    if origin.issuer not in gateway.settings.issuers:
-        raise _ended("the session's OpenID Connect issuer is not configured on this server")
-    root = resolve_user(gateway, origin.account_root_id)
+    if origin.issuer not in context.settings.issuers:
+        raise _session_ended_error(
+            "the session's OpenID Connect issuer is not configured on this server"
+        )
+    root = resolve_user(context, origin.account_root_id)
     if root is None:
-        raise _ended("the session's account is disabled or has been deleted")
+        raise _session_ended_error("the session's account is disabled or has been deleted")
     # The name of a stored role cannot contain a colon.
     name = f"oidc:{provider_of(origin.issuer).replace('/', ':')}"
-    policies = resolve_grants(gateway, origin.policy_ids, origin.group_ids)
+    policies = resolve_grants(context, origin.policy_ids, origin.group_ids)
     return Requester(
         root.canonical_id,
         name,
@@ -112,10 +114,10 @@ def _web_requester(gateway: ServiceContext, origin: WebOrigin) -> Requester:
     )
 
 
-def _session_policies(gateway: ServiceContext, link: Link) -> tuple[NamedPolicy, ...]:
-    managed = resolve_grants(gateway, link.policy_ids, ())
+def _session_policies(context: ServiceContext, link: Link) -> tuple[NamedPolicy, ...]:
+    managed = resolve_grants(context, link.policy_ids, ())
     return (NamedPolicy("session", link.policy), *managed) if link.policy else managed
 
 
-def _ended(reason: str) -> InvalidToken:
+def _session_ended_error(reason: str) -> InvalidToken:
     return InvalidToken(f"The session has ended, because {reason}. Get new credentials.")

@@ -28,17 +28,17 @@ _SPECIAL_IN_POLICIES: Final = re.compile(r"[*?$]")
 
 
 async def issue_link_session(
-    gateway: ServiceContext, caller: Caller, bucket: str, duration_s: int
+    context: ServiceContext, caller: Caller, bucket: str, duration_s: int
 ) -> IssuedSession:
     """Issues a session for the action and key in `caller.access`, which is already authorized.
 
     Raises:
         InvalidArgument: The caller's credentials expire before the link would.
     """
-    source = source_session(gateway, caller)
-    now_ms = gateway.clock.wall_ms()
+    source = source_session(context, caller)
+    now_ms = context.clock.wall_ms()
     expires_ms = expiry_after(now_ms, duration_s)
-    link = Link(new_access_key_id(gateway.random), policy=_policy(caller, bucket))
+    link = Link(new_access_key_id(context.random), policy=_policy(caller, bucket))
     if not source.links:
         claims = msgspec.structs.replace(source, links=(link,), expires_ms=expires_ms)
     elif _is_sign_in(source):
@@ -50,14 +50,14 @@ async def issue_link_session(
         claims = msgspec.structs.replace(
             source, links=(*source.links, link), expires_ms=min(expires_ms, source.expires_ms)
         )
-    _, limit_ms = session_requester(gateway, claims)
+    _, limit_ms = session_requester(context, claims)
     if limit_ms < expires_ms:
         raise InvalidArgument(
             f"Your credentials expire in {(limit_ms - now_ms) // 1000} seconds, and a link cannot "
             "last longer. Choose a shorter time, or use a long-term access key.",
             ArgumentName="expires",
         )
-    return await issue(gateway, claims)
+    return await issue(context, claims)
 
 
 def _is_sign_in(claims: SessionClaims) -> bool:

@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 
 
 async def get_sign_in_token(
-    gateway: ServiceContext, caller: Caller, duration_s: int
+    context: ServiceContext, caller: Caller, duration_s: int
 ) -> IssuedSession:
     """Issues a session with exactly the permissions of the caller's long-term key.
 
@@ -28,22 +28,22 @@ async def get_sign_in_token(
     Raises:
         AccessDenied: The caller is a session itself, or a policy explicitly denies the action.
     """
-    require_sessions(gateway)
+    require_sessions(context)
     if caller.token is not None:
         raise AccessDenied("GetSignInToken must be signed with a long-term access key.")
     access = caller.access
     decision = decide_action(access, access.requester.caller_arn)
     if decision.is_explicit_deny:
         enforce(access, access.requester.caller_arn, decision)
-    now_ms = gateway.clock.wall_ms()
-    credentials = resolve_credentials(gateway, caller.access_key_id, None, now_ms)
+    now_ms = context.clock.wall_ms()
+    credentials = resolve_credentials(context, caller.access_key_id, None, now_ms)
     origin = key_origin(caller.access_key_id, credentials)
-    link = Link(new_access_key_id(gateway.random), is_sign_in=True)
+    link = Link(new_access_key_id(context.random), is_sign_in=True)
     claims = SessionClaims(origin, (link,), now_ms, expiry_after(now_ms, duration_s))
-    return await issue(gateway, claims)
+    return await issue(context, claims)
 
 
-async def sign_out(gateway: ServiceContext, caller: Caller) -> None:
+async def sign_out(context: ServiceContext, caller: Caller) -> None:
     """Ends the caller's session, and the sessions that were derived from it.
 
     Raises:
@@ -54,4 +54,4 @@ async def sign_out(gateway: ServiceContext, caller: Caller) -> None:
             "SignOut must be signed with the temporary credentials of the session that you want "
             "to end."
         )
-    await revoke_session(gateway, caller.access_key_id)
+    await revoke_session(context, caller.access_key_id)

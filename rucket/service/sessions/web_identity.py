@@ -60,7 +60,7 @@ class _TagsClaim(msgspec.Struct):
 
 
 async def assume_role_with_web_identity(
-    gateway: ServiceContext, access: Access, token_text: str, request: SessionRequest
+    context: ServiceContext, access: Access, token_text: str, request: SessionRequest
 ) -> IssuedSession:
     """Verifies a token and issues a session.
 
@@ -69,42 +69,44 @@ async def assume_role_with_web_identity(
         IDPCommunicationError: The issuer's keys are unavailable.
         AccessDenied: The role does not trust the token, or the token names no permissions.
     """
-    require_sessions(gateway)
+    require_sessions(context)
     token = UnverifiedToken.parse(token_text.strip())
     claims, url = token.claims, token.claims.get("iss")
-    issuer = gateway.settings.issuers.get(url) if isinstance(url, str) else None
+    issuer = context.settings.issuers.get(url) if isinstance(url, str) else None
     if issuer is None:
         raise InvalidIdentityToken(
             "The issuer of the token is not trusted. Add its URL to auth.issuers in the server's "
             "settings."
         )
-    await gateway.singleton(_keys_by_issuer)[issuer.url].verify(token)
-    check_times(claims, gateway.clock.wall_ms())
+    await context.singleton(_keys_by_issuer)[issuer.url].verify(token)
+    check_times(claims, context.clock.wall_ms())
     audiences = audiences_of(claims, issuer.audiences)
-    kept = tuple(claim for claim in _condition_claims(claims) if claim[0] in SESSION_CLAIMS)
-    origin = WebOrigin(issuer.url, subject_of(claims), audiences[0], "", kept)
+    session_claims = tuple(
+        claim for claim in _condition_claims(claims) if claim[0] in SESSION_CLAIMS
+    )
+    origin = WebOrigin(issuer.url, subject_of(claims), audiences[0], "", session_claims)
     duration_s = duration_within(request, issuer.max_session_s, "max_session_s of the issuer")
-    now_ms = gateway.clock.wall_ms()
+    now_ms = context.clock.wall_ms()
     session = SessionClaims(origin, (), now_ms, expiry_after(now_ms, duration_s))
     if request.role_arn:
-        session = _with_role(gateway, access, claims, request, origin, session)
+        session = _with_role(context, access, claims, request, origin, session)
     else:
-        session = _with_named_permissions(gateway, issuer, claims, request, origin, session)
+        session = _with_named_permissions(context, issuer, claims, request, origin, session)
     link = msgspec.structs.replace(
         session.links[0], is_sign_in=issuer.console_audience in audiences
     )
-    return await issue(gateway, msgspec.structs.replace(session, links=(link,)))
+    return await issue(context, msgspec.structs.replace(session, links=(link,)))
 
 
-def _keys_by_issuer(gateway: ServiceContext) -> dict[str, IssuerKeys]:
+def _keys_by_issuer(context: ServiceContext) -> dict[str, IssuerKeys]:
     return {
-        url: IssuerKeys(issuer, gateway.tasks, gateway.clock)
-        for url, issuer in gateway.settings.issuers.items()
+        url: IssuerKeys(issuer, context.tasks, context.clock)
+        for url, issuer in context.settings.issuers.items()
     }
 
 
 def _with_role(
-    gateway: ServiceContext,
+    context: ServiceContext,
     access: Access,
     claims: dict[str, Any],
     request: SessionRequest,
@@ -112,12 +114,12 @@ def _with_role(
     session: SessionClaims,
 ) -> SessionClaims:
     request = _with_tags_of(claims, request)
-    role = gateway.index.read(lambda snapshot: find_role(snapshot, request.role_arn))
-    if role is None or resolve_role(gateway, role.role_id) is None:
+    role = context.index.read(lambda snapshot: find_role(snapshot, request.role_arn))
+    if role is None or resolve_role(context, role.role_id) is None:
         enforce(access, request.role_arn, Decision(False, Reason.NOT_TRUSTED))  # noqa: FBT003
     assert role is not None
-    with gateway.index.snapshot() as snapshot:
-        audience = _provider_audience(gateway, snapshot, role.account_id, origin.issuer, claims)
+    with context.index.snapshot() as snapshot:
+        audience = _provider_audience(context, snapshot, role.account_id, origin.issuer, claims)
     origin = msgspec.structs.replace(
         origin, audience=audience, account_root_id=role.account_root_id
     )
@@ -129,7 +131,7 @@ def _with_role(
     return msgspec.structs.replace(
         session,
         origin=origin,
-        links=(new_link(gateway, request, role.account_id, role.role_id),),
+        links=(new_link(context, request, role.account_id, role.role_id),),
         tags=request.tags,
         transitive_keys=tuple(key.lower() for key in request.transitive_keys),
         source_identity=request.source_identity,
@@ -137,7 +139,7 @@ def _with_role(
 
 
 def _provider_audience(
-    gateway: ServiceContext, snapshot: Snapshot, account_id: str, url: str, claims: dict[str, Any]
+    context: ServiceContext, snapshot: Snapshot, account_id: str, url: str, claims: dict[str, Any]
 ) -> str:
     """Returns an audience that both the settings and the account's provider record accept."""
     name = provider_of(url)
@@ -150,7 +152,7 @@ def _provider_audience(
             "CreateOpenIDConnectProvider."
         )
     client_ids = client_ids_of(snapshot, provider.record_id)
-    for audience in audiences_of(claims, gateway.settings.issuers[url].audiences):
+    for audience in audiences_of(claims, context.settings.issuers[url].audiences):
         if audience in client_ids:
             return audience
     raise InvalidIdentityToken(
@@ -160,7 +162,7 @@ def _provider_audience(
 
 
 def _with_named_permissions(
-    gateway: ServiceContext,
+    context: ServiceContext,
     issuer: Issuer,
     claims: dict[str, Any],
     request: SessionRequest,
@@ -172,10 +174,10 @@ def _with_named_permissions(
             "The request must contain the parameter RoleArn, because the issuer's settings have "
             "neither groups_claim nor policies_claim."
         )
-    root = find_requester(gateway, issuer.account)
-    if root is None or resolve_user(gateway, root.canonical_id) is None:
+    root = find_requester(context, issuer.account)
+    if root is None or resolve_user(context, root.canonical_id) is None:
         raise AccessDenied(f"The issuer's account {issuer.account} is disabled or does not exist.")
-    with gateway.index.snapshot() as snapshot:
+    with context.index.snapshot() as snapshot:
         groups = [
             # Keycloak reports a group by its path, which starts with a slash.
             find_by_name(snapshot, root.account_id, RecordType.GROUP, name.removeprefix("/"))
@@ -192,13 +194,13 @@ def _with_named_permissions(
         policy_ids=tuple(sorted(set(filter(None, policy_ids)))),
     )
     if not (origin.group_ids or origin.policy_ids):
-        named = " or ".join(filter(None, (issuer.groups_claim, issuer.policies_claim)))
+        claim_names = " or ".join(filter(None, (issuer.groups_claim, issuer.policies_claim)))
         raise AccessDenied(
-            f"The token's {named} claim does not match any group or policy in account "
+            f"The token's {claim_names} claim does not match any group or policy in account "
             f"{root.account_id}. Ask an administrator for access."
         )
     # No trust policy restricts the session name, so the client must not choose it.
-    link = msgspec.structs.replace(new_link(gateway, request, root.account_id), name=origin.subject)
+    link = msgspec.structs.replace(new_link(context, request, root.account_id), name=origin.subject)
     return msgspec.structs.replace(session, origin=origin, links=(link,))
 
 

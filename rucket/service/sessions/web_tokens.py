@@ -166,8 +166,12 @@ def audiences_of(claims: dict[str, Any], accepted: Collection[str]) -> list[str]
     Raises:
         InvalidIdentityToken: The token was issued for another audience.
     """
-    named = claims.get("aud")
-    found = [each for each in accepted if each in (named if isinstance(named, list) else [named])]
+    audience = claims.get("aud")
+    found = [
+        each
+        for each in accepted
+        if each in (audience if isinstance(audience, list) else [audience])
+    ]
     if not found:
         raise InvalidIdentityToken(
             "Incorrect token audience. The `aud` claim must be one of the issuer's audiences in "

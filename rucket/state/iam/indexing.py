@@ -8,7 +8,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from rucket.state.cluster_version import cluster_version
-from rucket.state.entities import find_entity, forget_entity
+from rucket.state.entities import find_entity, purge_entity
 from rucket.state.iam import kinds, links
 from rucket.state.iam.kinds import IAM_VERSION, values_of
 from rucket.state.iam.links import Link, links_to, name_link, replace_links
@@ -23,12 +23,12 @@ if TYPE_CHECKING:
     from rucket.ports.index import Snapshot, Transaction
 
 
-def has_iam_records(snapshot: Snapshot) -> bool:
+def supports_iam_records(snapshot: Snapshot) -> bool:
     """Returns whether the active cluster version supports IAM records."""
     return cluster_version(snapshot) >= IAM_VERSION
 
 
-def claim_of_user(snapshot: Snapshot, user: User) -> tuple[str, int]:
+def requested_user_name(snapshot: Snapshot, user: User) -> tuple[str, int]:
     """Returns the name that was requested for an IAM user, and the timestamp of that request."""
     assert user.iam is not None, "root users are not renamed"
     fact = find_entity(snapshot, USER_NAME.key(user.canonical_id))
@@ -47,7 +47,7 @@ def links_of_user(snapshot: Snapshot, user: User | None) -> list[Link]:
     member = f"{links.USER}/{user_id}"
     groups = values_of(snapshot, MEMBERSHIP, user_id)
     return [
-        name_link(account_id, links.USER, *claim_of_user(snapshot, user), user_id),
+        name_link(account_id, links.USER, *requested_user_name(snapshot, user), user_id),
         *(Link(account_id, links.MEMBER, group_id, member) for group_id in groups),
         *_policy_links(account_id, member, policy_ids, boundary),
     ]
@@ -82,11 +82,11 @@ def index_record(record_id: str, transaction: Transaction) -> None:
     replace_links(transaction, record_id, links_of_record(transaction, record_id))
 
 
-def forget_record(record_id: str, transaction: Transaction) -> None:
+def purge_record(record_id: str, transaction: Transaction) -> None:
     """Removes all rows of a record. This is safe only if no other region knows the record."""
     for fact in kinds.facts_of_record(transaction, record_id):
-        forget_entity(transaction, fact.key)
-    forget_entity(transaction, kinds.RECORD.key(record_id))
+        purge_entity(transaction, fact.key)
+    purge_entity(transaction, kinds.RECORD.key(record_id))
     replace_links(transaction, record_id, ())
 
 
@@ -97,7 +97,7 @@ def remove_records_of(root_id: str, transaction: Transaction, *, has_regions: bo
     entities are kept, so that all regions hold the same entities.
     """
     for link in links_to(transaction, "", links.OWNED, root_id):
-        (index_record if has_regions else forget_record)(link.owner_id, transaction)
+        (index_record if has_regions else purge_record)(link.owner_id, transaction)
 
 
 def owner_problems(snapshot: Snapshot, owner_id: str) -> list[str]:

@@ -174,7 +174,7 @@ def facts_of_record(snapshot: Snapshot, record_id: str) -> list[Entity]:
     ]
 
 
-def with_restrictions(snapshot: Snapshot, entity: Entity) -> list[Entity]:
+def entities_to_replicate(snapshot: Snapshot, entity: Entity) -> list[Entity]:
     """Returns the entities to send to another region when an entity has changed, in order.
 
     An IAM record is sent after all of its attributes, so it never exists in the other region

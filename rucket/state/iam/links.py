@@ -16,7 +16,7 @@ import sys
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from rucket.ports.index import Table
-from rucket.state.rows import Codec, ordered, prefix_end, unordered
+from rucket.state.rows import Codec, decode_ordered, ordered, prefix_end
 
 if TYPE_CHECKING:
     from collections.abc import Collection
@@ -213,9 +213,9 @@ def _scope(account_id: str, relation: str, target: str) -> bytes:
 
 
 def _link_of(key: bytes) -> Link:
-    account_id, end = unordered(key, 1)
-    relation, end = unordered(key, end)
-    target, end = unordered(key, end)
+    account_id, end = decode_ordered(key, 1)
+    relation, end = decode_ordered(key, end)
+    target, end = decode_ordered(key, end)
     return Link(account_id, relation, target, key[end:].decode())
 
 

@@ -29,7 +29,7 @@ NAME_LENGTH_MAX: Final = {
 _ARN: Final = re.compile(r"arn:aws:iam::([0-9]{12}):([a-z-]+)/(.+)")
 
 
-class Found(NamedTuple):
+class ResolvedRecord(NamedTuple):
     """The current state of a record.
 
     Attributes:
@@ -57,7 +57,7 @@ class Found(NamedTuple):
         return f"arn:aws:iam::{self.account_id}:{self.type}{self.path}{self.name}"
 
 
-def find_claim(snapshot: Snapshot, record_id: str) -> Found | None:
+def find_claim(snapshot: Snapshot, record_id: str) -> ResolvedRecord | None:
     """Returns a record under its requested name, even if it was deleted or lost a name conflict.
 
     Returns None if the record is unknown, for example because it has not been replicated yet.
@@ -74,7 +74,7 @@ def find_claim(snapshot: Snapshot, record_id: str) -> Found | None:
         snapshot, record, entity.hlc
     )
     is_group = record.type is RecordType.GROUP
-    return Found(
+    return ResolvedRecord(
         record_id,
         record.type,
         record.account_id,
@@ -94,13 +94,13 @@ def is_account_deleted(snapshot: Snapshot, record: kinds.IamRecord, created_hlc:
     return deletion is not None and (record.root_created_hlc or created_hlc) <= deletion.hlc
 
 
-def find_record(snapshot: Snapshot, record_id: str) -> Found | None:
+def find_record(snapshot: Snapshot, record_id: str) -> ResolvedRecord | None:
     """Looks up a record by ID. Returns None if it is unknown or deleted."""
     found = find_referenced(snapshot, record_id)
     return None if found is None or found.is_deleted else found
 
 
-def find_referenced(snapshot: Snapshot, record_id: str) -> Found | None:
+def find_referenced(snapshot: Snapshot, record_id: str) -> ResolvedRecord | None:
     """Like `find_record`, but also returns a deleted record, which another region may still use."""
     found = find_claim(snapshot, record_id)
     if found is None or found.is_deleted:
@@ -113,7 +113,7 @@ def find_referenced(snapshot: Snapshot, record_id: str) -> Found | None:
 
 def find_by_name(
     snapshot: Snapshot, account_id: str, record_type: RecordType, name: str
-) -> Found | None:
+) -> ResolvedRecord | None:
     """Looks up a record by name, ignoring case."""
     if record_ids := claimants(snapshot, account_id, record_type, name):
         return find_claim(snapshot, record_ids[0])
@@ -124,7 +124,7 @@ def find_by_name(
     return None
 
 
-def find_by_arn(snapshot: Snapshot, record_type: RecordType, arn: str) -> Found | None:
+def find_by_arn(snapshot: Snapshot, record_type: RecordType, arn: str) -> ResolvedRecord | None:
     """Looks up a record by ARN. The path must match exactly, but the name is case-insensitive."""
     match = _ARN.fullmatch(arn)
     if match is None or match[2] != record_type:

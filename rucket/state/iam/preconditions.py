@@ -26,8 +26,8 @@ from rucket.state.rows import (
     access_key_attribute,
     find_user,
     find_user_name,
-    name_below,
     prefix_end,
+    qualified_user_name,
 )
 
 if TYPE_CHECKING:
@@ -37,7 +37,7 @@ if TYPE_CHECKING:
     from rucket.model.records import User
     from rucket.ports.index import Snapshot
     from rucket.state.entities import EntityKind
-    from rucket.state.iam.lookups import Found
+    from rucket.state.iam.lookups import ResolvedRecord
 
 T = TypeVar("T")
 
@@ -59,7 +59,7 @@ class _Writes:
         self.owner_id = owner_id
         self._writes = writes
 
-    def of(self, kind: EntityKind[T]) -> dict[str, T | None]:
+    def values_for(self, kind: EntityKind[T]) -> dict[str, T | None]:
         """Returns the values that the command writes for one entity kind, by name.
 
         A value of None is a deletion.
@@ -70,28 +70,30 @@ class _Writes:
             if write.key.kind == kind.number
         }
 
-    def before_and_after(self, *some_kinds: EntityKind[T]) -> tuple[dict[str, T], dict[str, T]]:
+    def before_and_after(self, *entity_kinds: EntityKind[T]) -> tuple[dict[str, T], dict[str, T]]:
         """Returns the values of the given entity kinds before and after the command, by name.
 
         The kinds must not share any names. Both results are empty if the command writes none of
         these kinds.
         """
-        written = {name: value for kind in some_kinds for name, value in self.of(kind).items()}
+        written = {
+            name: value for kind in entity_kinds for name, value in self.values_for(kind).items()
+        }
         before: dict[str, T] = {}
-        for kind in some_kinds if written else ():
+        for kind in entity_kinds if written else ():
             before |= values_of(self.snapshot, kind, self.owner_id)
         after = {name: value for name, value in (before | written).items() if value is not None}
         return before, after
 
-    def limit_count(self, quota: str, count_max: int, *some_kinds: EntityKind[Any]) -> None:
+    def check_count_quota(self, quota: str, count_max: int, *entity_kinds: EntityKind[Any]) -> None:
         """Checks that the command does not raise the number of values above a quota."""
-        before, after = self.before_and_after(*some_kinds)
+        before, after = self.before_and_after(*entity_kinds)
         if len(after) > max(count_max, len(before)):
             raise LimitExceeded(f"Cannot exceed quota for {quota}: {count_max}")
 
-    def require_removed(self, kind: EntityKind[Any], message: str) -> None:
+    def require_deleted_values_exist(self, kind: EntityKind[Any], message: str) -> None:
         """Checks that every value of this kind that the command deletes currently exists."""
-        for name, value in self.of(kind).items():
+        for name, value in self.values_for(kind).items():
             if value is None and kind.get(self.snapshot, self.owner_id, name) is None:
                 raise NoSuchEntity(message)
 
@@ -105,10 +107,10 @@ class _Writes:
         self, account_id: str, attachment: EntityKind[bool], boundary: EntityKind[str]
     ) -> None:
         """Checks the references to managed policies."""
-        self.require_removed(attachment, "The policy is not attached.")
-        self.require_removed(boundary, "There is no permissions boundary to delete.")
-        attached = [name for name, value in self.of(attachment).items() if value]
-        for policy_id in (*attached, *self.of(boundary).values()):
+        self.require_deleted_values_exist(attachment, "The policy is not attached.")
+        self.require_deleted_values_exist(boundary, "There is no permissions boundary to delete.")
+        attached = [name for name, value in self.values_for(attachment).items() if value]
+        for policy_id in (*attached, *self.values_for(boundary).values()):
             if policy_id is not None and not is_built_in(policy_id):
                 self.require_record(account_id, RecordType.POLICY, policy_id)
 
@@ -121,26 +123,28 @@ def check_new_user(snapshot: Snapshot, user: User, root_created_hlc: int) -> Non
     _require_account(snapshot, user.iam.root_id, root_created_hlc)
     if find_user(snapshot, user.name) is not None:
         raise EntityAlreadyExists(f"User with name {user.iam.name} already exists.")
-    _limit_account(snapshot, account_id, links.USER)
+    _check_account_quota(snapshot, account_id, links.USER)
 
 
 def check_user_writes(snapshot: Snapshot, user: User, written: Sequence[EntityWrite]) -> None:
     """Checks writes to the name, groups, managed policies, boundary and tags of an IAM user."""
     writes = _Writes(snapshot, user.canonical_id, written)
     account_id = user.name.partition("/")[0]
-    if name := writes.of(user_facts.USER_NAME).get(""):
-        other = find_user(snapshot, name_below(account_id, name))
+    if name := writes.values_for(user_facts.USER_NAME).get(""):
+        other = find_user(snapshot, qualified_user_name(account_id, name))
         if other is not None and other.canonical_id != user.canonical_id:
             raise EntityAlreadyExists(f"User with name {name} already exists.")
-    writes.require_removed(user_facts.MEMBERSHIP, "The user is not a member of the group.")
-    for group_id, is_member in writes.of(user_facts.MEMBERSHIP).items():
+    writes.require_deleted_values_exist(
+        user_facts.MEMBERSHIP, "The user is not a member of the group."
+    )
+    for group_id, is_member in writes.values_for(user_facts.MEMBERSHIP).items():
         if is_member:
             writes.require_record(account_id, RecordType.GROUP, group_id)
     writes.check_policies(account_id, user_facts.USER_ATTACHMENT, user_facts.USER_BOUNDARY)
     attachments = user_facts.USER_ATTACHMENT, user_facts.ATTACHED_POLICY
-    writes.limit_count("PoliciesPerUser", quotas.ATTACHED_POLICIES_MAX, *attachments)
-    writes.limit_count("GroupsPerUser", quotas.GROUPS_PER_USER_MAX, user_facts.MEMBERSHIP)
-    writes.limit_count("TagsPerEntity", quotas.TAGS_MAX, user_facts.USER_TAG)
+    writes.check_count_quota("PoliciesPerUser", quotas.ATTACHED_POLICIES_MAX, *attachments)
+    writes.check_count_quota("GroupsPerUser", quotas.GROUPS_PER_USER_MAX, user_facts.MEMBERSHIP)
+    writes.check_count_quota("TagsPerEntity", quotas.TAGS_MAX, user_facts.USER_TAG)
 
 
 def check_user_deletion(snapshot: Snapshot, user: User) -> None:
@@ -164,35 +168,39 @@ def check_user_deletion(snapshot: Snapshot, user: User) -> None:
 def check_record_writes(snapshot: Snapshot, written: Sequence[EntityWrite]) -> None:
     """Checks the creation, change or deletion of a record."""
     writes = _Writes(snapshot, written[0].key.owner, written)
-    record: kinds.IamRecord | Found | None
-    if creation := writes.of(kinds.RECORD):
+    record: kinds.IamRecord | ResolvedRecord | None
+    if creation := writes.values_for(kinds.RECORD):
         record = creation[""]
         if record is None or kinds.RECORD.entities_of(snapshot, writes.owner_id):
             raise InvalidInput("The IAM entity already exists, and cannot be created again.")
         _require_account(snapshot, record.root_id, record.root_created_hlc)
-        _limit_account(snapshot, record.account_id, record.type)
+        _check_account_quota(snapshot, record.account_id, record.type)
         name: str | None = record.name
     else:
         record = find_record(snapshot, writes.owner_id)
         if record is None:
             raise NoSuchEntity("The entity was deleted while the request was in progress.")
-        if writes.of(kinds.DELETED):
+        if writes.values_for(kinds.DELETED):
             _check_deletion(snapshot, record)
-        name = writes.of(kinds.NAME).get("")
+        name = writes.values_for(kinds.NAME).get("")
     other = find_by_name(snapshot, record.account_id, record.type, name) if name else None
     if other is not None and other.record_id != writes.owner_id:
         raise EntityAlreadyExists(f"The {record.type} with name {name} already exists.")
     writes.check_policies(record.account_id, kinds.ATTACHMENT, kinds.BOUNDARY)
     quota = f"PoliciesPer{record.type.title()}"
-    writes.limit_count(quota, quotas.ATTACHED_POLICIES_MAX, kinds.ATTACHMENT)
-    writes.limit_count("TagsPerEntity", quotas.TAGS_MAX, kinds.TAG)
-    writes.limit_count("ClientIdsPerOpenIdConnectProvider", quotas.CLIENT_IDS_MAX, kinds.CLIENT_ID)
+    writes.check_count_quota(quota, quotas.ATTACHED_POLICIES_MAX, kinds.ATTACHMENT)
+    writes.check_count_quota("TagsPerEntity", quotas.TAGS_MAX, kinds.TAG)
+    writes.check_count_quota(
+        "ClientIdsPerOpenIdConnectProvider", quotas.CLIENT_IDS_MAX, kinds.CLIENT_ID
+    )
     _check_inline_policies(writes, record.type)
     _check_versions(writes)
 
 
 def _check_inline_policies(writes: _Writes, record_type: RecordType) -> None:
-    writes.require_removed(kinds.INLINE_POLICY, f"The {record_type} has no policy with this name.")
+    writes.require_deleted_values_exist(
+        kinds.INLINE_POLICY, f"The {record_type} has no policy with this name."
+    )
     size_before, size = (
         sum(map(quotas.policy_size, documents.values()))
         for documents in writes.before_and_after(kinds.INLINE_POLICY)
@@ -205,15 +213,18 @@ def _check_inline_policies(writes: _Writes, record_type: RecordType) -> None:
 
 
 def _check_versions(writes: _Writes) -> None:
-    written, new_default = writes.of(kinds.POLICY_VERSION), writes.of(kinds.DEFAULT_VERSION).get("")
+    written, new_default = (
+        writes.values_for(kinds.POLICY_VERSION),
+        writes.values_for(kinds.DEFAULT_VERSION).get(""),
+    )
     if not written and new_default is None:
         return
     snapshot, policy_id = writes.snapshot, writes.owner_id
     default = kinds.DEFAULT_VERSION.get(snapshot, policy_id)
     if default is not None and written.get(default.name, default) is None:
         raise DeleteConflict("Cannot delete the default version of a policy.")
-    writes.require_removed(kinds.POLICY_VERSION, "The policy version does not exist.")
-    writes.limit_count("VersionsPerPolicy", quotas.VERSIONS_MAX, kinds.POLICY_VERSION)
+    writes.require_deleted_values_exist(kinds.POLICY_VERSION, "The policy version does not exist.")
+    writes.check_count_quota("VersionsPerPolicy", quotas.VERSIONS_MAX, kinds.POLICY_VERSION)
     newest = newest_version_number(snapshot, policy_id)
     if any(version is not None and version.number <= newest for version in written.values()):
         raise ConcurrentModification(
@@ -232,7 +243,7 @@ def newest_version_number(snapshot: Snapshot, policy_id: str) -> int:
     return max((int(number) for number in numbers if number.isdecimal()), default=0)
 
 
-def _check_deletion(snapshot: Snapshot, found: Found) -> None:
+def _check_deletion(snapshot: Snapshot, found: ResolvedRecord) -> None:
     def has_links(relation: str) -> bool:
         return bool(links.link_count(snapshot, found.account_id, relation, found.record_id))
 
@@ -260,7 +271,7 @@ def _require_account(snapshot: Snapshot, root_id: str, root_created_hlc: int) ->
         raise NoSuchEntity("The account was deleted while the request was in progress.")
 
 
-def _limit_account(snapshot: Snapshot, account_id: str, owner_type: str) -> None:
+def _check_account_quota(snapshot: Snapshot, account_id: str, owner_type: str) -> None:
     count_max = quotas.PER_ACCOUNT_MAX[owner_type]
     if links.type_count(snapshot, account_id, owner_type) >= count_max:
         raise LimitExceeded(

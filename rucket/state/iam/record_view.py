@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from rucket.state.entities import put_entity
-from rucket.state.iam.indexing import forget_record, index_record, owner_problems
+from rucket.state.iam.indexing import index_record, owner_problems, purge_record
 from rucket.state.iam.kinds import DELETED, RECORD, RECORD_KINDS
 from rucket.state.iam.preconditions import check_record_writes, rejection_of
 
@@ -30,7 +30,7 @@ class RecordView:
         for entity in entities:
             put_entity(transaction, entity)
         if not region and DELETED.get(transaction, record_id):
-            forget_record(record_id, transaction)
+            purge_record(record_id, transaction)
         else:
             index_record(record_id, transaction)
 

@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from rucket.state.iam.kinds import TRUST_POLICY, RecordType, TrustPolicy
 from rucket.state.iam.lookups import find_by_arn, find_record
-from rucket.state.rows import find_user, find_user_name, name_below
+from rucket.state.rows import find_user, find_user_name, qualified_user_name
 
 if TYPE_CHECKING:
     from rucket.model.records import User
@@ -37,7 +37,7 @@ def bind_principals(snapshot: Snapshot, document: bytes) -> TrustPolicy:
             if (role := find_by_arn(snapshot, RecordType.ROLE, arn)) is not None:
                 principal_ids[arn] = role.record_id
             elif match := _USER_ARN.fullmatch(arn):
-                user = find_user(snapshot, name_below(match[1], match[2]))
+                user = find_user(snapshot, qualified_user_name(match[1], match[2]))
                 if user is not None and arn_of_user(user) == arn:
                     principal_ids[arn] = user.canonical_id
     return TrustPolicy(document, principal_ids)

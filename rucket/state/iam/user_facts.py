@@ -123,19 +123,19 @@ def facts_in(user: User) -> dict[EntityKey, bytes | None]:
 
 
 def writes_between(
-    before: User | None, after: User, restated: Collection[EntityKey] = ()
+    before: User | None, after: User, forced_keys: Collection[EntityKey] = ()
 ) -> tuple[EntityWrite, ...]:
     """Returns the attribute writes that turn the old record of a user into the new record.
 
     Args:
-        restated: The attributes to write even if they are unchanged. Setting a restriction again
+        forced_keys: The attributes to write even if they are unchanged. Setting a restriction again
             must override an earlier change that has not yet arrived from another region.
     """
     old, new = {} if before is None else facts_in(before), facts_in(after)
     return tuple(
         EntityWrite(key, new.get(key))
         for key in {**old, **new}
-        if old.get(key) != new.get(key) or key in restated
+        if old.get(key) != new.get(key) or key in forced_keys
     )
 
 

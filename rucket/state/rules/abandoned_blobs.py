@@ -35,15 +35,15 @@ if TYPE_CHECKING:
     from rucket.ports.index import Snapshot, Transaction
     from rucket.state.commands import AbandonBlobs, Command
 
-ABANDONS_BLOBS: Final = 4
+ABANDON_BLOBS_VERSION: Final = 4
 """The first cluster version in which all nodes apply `AbandonBlobs`."""
 
 RETENTION_MS: Final = 7 * 24 * 60 * 60 * 1000
 
-WITH_NEW_BLOBS: Final = (PutObject, PutPart, MoveContent, MoveExtent, MergeVersion)
+COMMANDS_WITH_NEW_BLOBS: Final = (PutObject, PutPart, MoveContent, MoveExtent, MergeVersion)
 """The commands that can introduce blobs."""
 
-TOO_LATE: Final = Rejected(
+UPLOAD_EXPIRED: Final = Rejected(
     ServiceUnavailable.code, "The upload expired before it could be committed. Please try again."
 )
 
@@ -72,20 +72,20 @@ def abandoned_at(snapshot: Snapshot, hlc: int) -> set[bytes]:
 
 
 def late_commit_refusal(command: Command, snapshot: Snapshot) -> Rejected | None:
-    """Returns `TOO_LATE` if a node may have deleted any of the command's new blobs."""
-    if not isinstance(command, WITH_NEW_BLOBS) or not command.blobs_begun_hlc:
+    """Returns `UPLOAD_EXPIRED` if a node may have deleted any of the command's new blobs."""
+    if not isinstance(command, COMMANDS_WITH_NEW_BLOBS) or not command.blobs_begun_hlc:
         return None
     newest_hlc, expired_hlc = _summary(snapshot)
     if command.blobs_begun_hlc >= newest_hlc:
         return None
     if command.blobs_begun_hlc < expired_hlc:
-        return TOO_LATE
+        return UPLOAD_EXPIRED
     extents = (command.moved,) if isinstance(command, MoveExtent) else command.content.extents
     new = {each.blob_id for each in extents if not reference_count(snapshot, each.blob_id)}
     start, stop = _list_key(command.blobs_begun_hlc + 1), prefix_end(_LIST_PREFIX)
     while lists := snapshot.scan(Table.META, start, stop, _LISTS_PER_SCAN):
         if any(blob_id in value for _, value in lists for blob_id in new):
-            return TOO_LATE
+            return UPLOAD_EXPIRED
         start = lists[-1][0] + b"\0"
     return None
 
@@ -100,4 +100,6 @@ def _list_key(hlc: int) -> bytes:
 
 
 def _ids_in(value: bytes) -> set[bytes]:
-    return {value[at : at + ID_SIZE_BYTES] for at in range(0, len(value), ID_SIZE_BYTES)}
+    return {
+        value[offset : offset + ID_SIZE_BYTES] for offset in range(0, len(value), ID_SIZE_BYTES)
+    }

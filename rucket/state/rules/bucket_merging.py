@@ -24,7 +24,7 @@ import msgspec
 from rucket.model.configurations import OBJECT_LOCK
 from rucket.model.records import BucketState, BucketStatistics, Register
 from rucket.ports.index import Table
-from rucket.state.entities import has_entities
+from rucket.state.entities import supports_entities
 from rucket.state.last_access_settings import (
     ACCESS_DOCUMENTS,
     LAST_ACCESS_SETTING,
@@ -36,23 +36,23 @@ from rucket.state.last_access_settings import (
 )
 from rucket.state.object_versions import VERSIONING_ENABLED
 from rucket.state.outcomes import Committed, Conflicted, Outcome
-from rucket.state.quota_counters import adopt_quota
+from rucket.state.quota_counters import sync_quota_counters
 from rucket.state.registers import (
-    Kind,
-    changes_noted,
+    RegisterKind,
+    delete_bucket_registers,
     find_register,
-    forget_bucket,
     put_register,
+    recorded_changes,
 )
 from rucket.state.rows import (
     BUCKET,
-    JOINED_AS,
+    JOINED_REGION_NAME,
     TRANSFERS_ID,
+    allocate_bucket_id,
     find_bucket,
     find_statistics,
     owner_prefix,
     put_statistics,
-    take_bucket_id,
 )
 from rucket.state.rules import bucket_rules
 from rucket.state.rules.bucket_rules import remove_empty_bucket
@@ -69,35 +69,35 @@ _NAME_LENGTH_MAX = 63
 def join_regions(command: JoinRegions, hlc: int, transaction: Transaction) -> Outcome:
     """Records the region's name and creates the pseudo-bucket for chunked transfers."""
     if not command.name:
-        transaction.delete(Table.META, JOINED_AS)
+        transaction.delete(Table.META, JOINED_REGION_NAME)
         return Committed(hlc)
-    transaction.put(Table.META, JOINED_AS, command.name.encode())
+    transaction.put(Table.META, JOINED_REGION_NAME, command.name.encode())
     if find_statistics(transaction, TRANSFERS_ID) is None:
         put_statistics(transaction, TRANSFERS_ID, BucketStatistics())
     return Committed(hlc)
 
 
-def joined_as(snapshot: Snapshot) -> str:
+def joined_region_name(snapshot: Snapshot) -> str:
     """Returns this region's name in multi-region replication, or an empty string if not joined."""
-    return (snapshot.get(Table.META, JOINED_AS) or b"").decode()
+    return (snapshot.get(Table.META, JOINED_REGION_NAME) or b"").decode()
 
 
 def bucket_state(snapshot: Snapshot, name: str) -> BucketState | None:
     """Returns the state of a bucket as sent to other regions, or None if the bucket is unknown."""
     bucket = find_bucket(snapshot, name)
-    register = find_register(snapshot, Kind.BUCKET, name)
-    removed = changes_noted(snapshot, Kind.REMOVAL, name)
+    register = find_register(snapshot, RegisterKind.BUCKET, name)
+    removed = recorded_changes(snapshot, RegisterKind.REMOVAL, name)
     settings = last_settings(snapshot, name) if removed else {}
     if bucket is None:
         if register is None or not register.is_removed:
             return None
         return BucketState(name, None, register.hlc, removed=removed, last_access_settings=settings)
-    made = register is not None and not register.is_removed
-    hlc = register.hlc if register is not None and made else bucket.created_hlc
-    versioning = find_register(snapshot, Kind.VERSIONING, name)
+    is_created = register is not None and not register.is_removed
+    hlc = register.hlc if register is not None and is_created else bucket.created_hlc
+    versioning = find_register(snapshot, RegisterKind.VERSIONING, name)
     versioning_hlc = bucket.created_hlc if bucket.versioning else 0
     changed = dict.fromkeys(bucket.configurations, bucket.created_hlc)
-    changed |= changes_noted(snapshot, Kind.DOCUMENT, name)
+    changed |= recorded_changes(snapshot, RegisterKind.DOCUMENT, name)
     return BucketState(
         name,
         bucket,
@@ -114,30 +114,32 @@ def removed_hlc_of(state: BucketState, bucket: BucketInfo) -> int:
     return state.removed.get(bucket.owner_id, 0)
 
 
-def is_news(snapshot: Snapshot, state: BucketState, *, is_needed: bool) -> bool:
+def is_merge_needed(snapshot: Snapshot, state: BucketState, *, is_needed: bool) -> bool:
     """Returns whether merging `state` would change anything. If not, callers can skip it."""
-    here = bucket_state(snapshot, state.name)
-    if _changes_bucket(here, state, is_needed=is_needed):
+    local = bucket_state(snapshot, state.name)
+    if _changes_bucket(local, state, is_needed=is_needed):
         return True
-    if here is None or not here.removed or not has_entities(snapshot):
+    if local is None or not local.removed or not supports_entities(snapshot):
         return False
-    is_stale = here.bucket is not None and corrected_documents(here) != here.bucket.configurations
-    return is_stale or bool(newer_settings(snapshot, (here, state)))
+    is_stale = (
+        local.bucket is not None and corrected_documents(local) != local.bucket.configurations
+    )
+    return is_stale or bool(newer_settings(snapshot, (local, state)))
 
 
-def _changes_bucket(here: BucketState | None, state: BucketState, *, is_needed: bool) -> bool:
-    if here is None or _latest(here.removed, state.removed) != here.removed:
+def _changes_bucket(local: BucketState | None, state: BucketState, *, is_needed: bool) -> bool:
+    if local is None or _latest_timestamps(local.removed, state.removed) != local.removed:
         return True
     if state.bucket is None:
-        return here.bucket is None and state.hlc > here.hlc
-    if state.hlc <= removed_hlc_of(here, state.bucket) and not is_needed:
+        return local.bucket is None and state.hlc > local.hlc
+    if state.hlc <= removed_hlc_of(local, state.bucket) and not is_needed:
         return False
-    if here.bucket is None or here.bucket.owner_id != state.bucket.owner_id:
+    if local.bucket is None or local.bucket.owner_id != state.bucket.owner_id:
         return True
-    return _merged(here, state)[0] != here
+    return _merged(local, state)[0] != local
 
 
-def _latest(ours: dict[str, int], theirs: dict[str, int]) -> dict[str, int]:
+def _latest_timestamps(ours: dict[str, int], theirs: dict[str, int]) -> dict[str, int]:
     return {name: max(ours.get(name, 0), theirs.get(name, 0)) for name in sorted({*ours, *theirs})}
 
 
@@ -145,8 +147,8 @@ def delete_bucket(
     command: DeleteBucket, hlc: int, transaction: Transaction, removal: Removal
 ) -> Outcome:
     """Deletes a bucket, and keeps its access settings in case another region restores it."""
-    is_kept = bool(command.region) and has_entities(transaction)
-    state = bucket_state(transaction, command.name) if is_kept else None
+    keeps_settings = bool(command.region) and supports_entities(transaction)
+    state = bucket_state(transaction, command.name) if keeps_settings else None
     outcome = bucket_rules.delete_bucket(command, hlc, transaction, removal)
     if state is not None and isinstance(outcome, Committed):
         for entity in settings_in(state):
@@ -161,18 +163,18 @@ def merge_bucket(
     state = command.state
     if max(state.hlc, state.versioning_hlc, *state.changed.values(), 0) >= hlc:
         return Conflicted()
-    if not is_news(transaction, state, is_needed=command.is_needed):
+    if not is_merge_needed(transaction, state, is_needed=command.is_needed):
         return Committed(hlc, existed=True)
-    if not has_entities(transaction):
+    if not supports_entities(transaction):
         return _merge_state(command, hlc, transaction, removal)
-    here = bucket_state(transaction, state.name)
-    for entity in newer_settings(transaction, (state,) if here is None else (here, state)):
+    local = bucket_state(transaction, state.name)
+    for entity in newer_settings(transaction, (state,) if local is None else (local, state)):
         LAST_ACCESS_SETTING.merge(transaction, entity)
-    if _changes_bucket(here, state, is_needed=command.is_needed):
+    if _changes_bucket(local, state, is_needed=command.is_needed):
         _merge_state(command, hlc, transaction, removal)
     merged = bucket_state(transaction, state.name)
     if merged is not None and merged.bucket is not None:
-        adopt_quota(merged.bucket, transaction)
+        sync_quota_counters(merged.bucket, transaction)
         documents = corrected_documents(merged)
         if documents != merged.bucket.configurations:
             documents = dict(sorted(documents.items()))
@@ -189,26 +191,28 @@ def _merge_state(
 ) -> Outcome:
     state = command.state
     theirs = state.bucket
-    here = _without_removed(state, hlc, transaction, removal)
+    local = _apply_remote_deletions(state, hlc, transaction, removal)
     if theirs is None:
-        if here is None or here.bucket is None:
-            put_register(transaction, Kind.BUCKET, state.name, Register(state.hlc, is_removed=True))
+        if local is None or local.bucket is None:
+            put_register(
+                transaction, RegisterKind.BUCKET, state.name, Register(state.hlc, is_removed=True)
+            )
         return Committed(hlc)
-    is_gone = here is not None and state.hlc <= removed_hlc_of(here, theirs)
-    if is_gone and not command.is_needed:
+    is_deleted = local is not None and state.hlc <= removed_hlc_of(local, theirs)
+    if is_deleted and not command.is_needed:
         return Committed(hlc)
-    ours = None if here is None else here.bucket
-    if is_gone and (ours is None or ours.owner_id != theirs.owner_id):
-        state = _brought_back(state, hlc, transaction)
-    if here is None or ours is None:
-        bucket = msgspec.structs.replace(theirs, bucket_id=take_bucket_id(transaction))
+    ours = None if local is None else local.bucket
+    if is_deleted and (ours is None or ours.owner_id != theirs.owner_id):
+        state = _restored_state(state, hlc, transaction)
+    if local is None or ours is None:
+        bucket = msgspec.structs.replace(theirs, bucket_id=allocate_bucket_id(transaction))
         _write(state, bucket, transaction)
         statistics = BucketStatistics(versioning=bucket.versioning)
         put_statistics(transaction, bucket.bucket_id, statistics)
         return Committed(hlc)
     if ours.owner_id != theirs.owner_id:
-        return _settle_clash(ours, state, hlc, transaction)
-    merged, bucket = _merged(here, state)
+        return _resolve_name_conflict(ours, state, hlc, transaction)
+    merged, bucket = _merged(local, state)
     _write(merged, bucket, transaction)
     statistics = find_statistics(transaction, bucket.bucket_id) or BucketStatistics()
     if statistics.versioning != bucket.versioning:
@@ -217,7 +221,7 @@ def _merge_state(
     return Committed(hlc)
 
 
-def _without_removed(
+def _apply_remote_deletions(
     state: BucketState, hlc: int, transaction: Transaction, removal: Removal
 ) -> BucketState | None:
     """Applies the other region's deletions and returns the resulting local state.
@@ -226,58 +230,61 @@ def _without_removed(
     is replicated to the other regions.
     """
     for owner_id, removed_hlc in state.removed.items():
-        known = find_register(transaction, Kind.REMOVAL, state.name, owner_id)
+        known = find_register(transaction, RegisterKind.REMOVAL, state.name, owner_id)
         if known is None or known.hlc < removed_hlc:
-            place = Kind.REMOVAL, state.name, Register(removed_hlc), owner_id
-            put_register(transaction, *place)
-    here = bucket_state(transaction, state.name)
-    if here is None or here.bucket is None or here.hlc > removed_hlc_of(here, here.bucket):
-        return here
-    statistics = find_statistics(transaction, here.bucket.bucket_id) or BucketStatistics()
+            register_args = RegisterKind.REMOVAL, state.name, Register(removed_hlc), owner_id
+            put_register(transaction, *register_args)
+    local = bucket_state(transaction, state.name)
+    if local is None or local.bucket is None or local.hlc > removed_hlc_of(local, local.bucket):
+        return local
+    statistics = find_statistics(transaction, local.bucket.bucket_id) or BucketStatistics()
     counts = statistics.object_count, statistics.noncurrent_count, statistics.delete_marker_count
     if not any(counts):
-        removed_hlc = removed_hlc_of(here, here.bucket)
-        remove_empty_bucket(here.bucket, transaction, removal)
-        forget_bucket(transaction, state.name)
+        removed_hlc = removed_hlc_of(local, local.bucket)
+        remove_empty_bucket(local.bucket, transaction, removal)
+        delete_bucket_registers(transaction, state.name)
         register = Register(removed_hlc, is_removed=True)
-        put_register(transaction, Kind.BUCKET, state.name, register)
-    elif state.bucket is None or state.bucket.owner_id != here.bucket.owner_id:
-        _write(_brought_back(here, hlc, transaction), here.bucket, transaction)
+        put_register(transaction, RegisterKind.BUCKET, state.name, register)
+    elif state.bucket is None or state.bucket.owner_id != local.bucket.owner_id:
+        _write(_restored_state(local, hlc, transaction), local.bucket, transaction)
     else:  # The settings of the recreated bucket apply.
-        put_register(transaction, Kind.BUCKET, state.name, Register(hlc))
+        put_register(transaction, RegisterKind.BUCKET, state.name, Register(hlc))
     return bucket_state(transaction, state.name)
 
 
-def _brought_back(state: BucketState, hlc: int, snapshot: Snapshot) -> BucketState:
+def _restored_state(state: BucketState, hlc: int, snapshot: Snapshot) -> BucketState:
     """Returns the state of a restored bucket, with new timestamps so that all regions adopt it."""
-    names = (*state.changed, *(ACCESS_DOCUMENTS if has_entities(snapshot) else ()))
+    names = (*state.changed, *(ACCESS_DOCUMENTS if supports_entities(snapshot) else ()))
     return msgspec.structs.replace(state, hlc=hlc, changed=dict.fromkeys(names, hlc))
 
 
-def _merged(here: BucketState, there: BucketState) -> tuple[BucketState, BucketInfo]:
+def _merged(local: BucketState, remote: BucketState) -> tuple[BucketState, BucketInfo]:
     """Merges two regions' states of a bucket that has the same owner in both."""
-    ours, theirs = here.bucket, there.bucket
+    ours, theirs = local.bucket, remote.bucket
     assert ours is not None
     assert theirs is not None
-    removed = _latest(here.removed, there.removed)
+    removed = _latest_timestamps(local.removed, remote.removed)
     removed_hlc = removed.get(ours.owner_id, 0)
     documents: dict[str, bytes] = {}
     changed: dict[str, int] = {}
-    for name in sorted({*here.changed, *there.changed}):
-        stamps = here.changed.get(name, 0), there.changed.get(name, 0)
+    for name in sorted({*local.changed, *remote.changed}):
+        timestamps = local.changed.get(name, 0), remote.changed.get(name, 0)
         found = ours.configurations.get(name), theirs.configurations.get(name)
-        is_theirs = (stamps[1], found[1] or b"") > (stamps[0], found[0] or b"")
-        document = found[is_theirs]
-        changed[name] = max(stamps)
+        remote_wins = (timestamps[1], found[1] or b"") > (timestamps[0], found[0] or b"")
+        document = found[remote_wins]
+        changed[name] = max(timestamps)
         # Before cluster version 4 there are no last access settings.
-        is_tracked = name in ACCESS_DOCUMENTS and bool(here.last_access_settings)
-        if is_tracked and is_carried_over((here, there)[is_theirs], name):
+        is_tracked = name in ACCESS_DOCUMENTS and bool(local.last_access_settings)
+        if is_tracked and is_carried_over((local, remote)[remote_wins], name):
             # The document must still count as carried over.
-            changed[name] = max(here.hlc, there.hlc)
+            changed[name] = max(local.hlc, remote.hlc)
         if document is not None and (changed[name] > removed_hlc or name == OBJECT_LOCK):
             documents[name] = document
-    is_theirs = (there.versioning_hlc, theirs.versioning) > (here.versioning_hlc, ours.versioning)
-    versioning = (theirs if is_theirs else ours).versioning
+    remote_wins = (remote.versioning_hlc, theirs.versioning) > (
+        local.versioning_hlc,
+        ours.versioning,
+    )
+    versioning = (theirs if remote_wins else ours).versioning
     first = min(ours, theirs, key=lambda bucket: (bucket.created_hlc, bucket.home_region))
     bucket = msgspec.structs.replace(
         ours,
@@ -287,15 +294,15 @@ def _merged(here: BucketState, there: BucketState) -> tuple[BucketState, BucketI
         versioning=VERSIONING_ENABLED if OBJECT_LOCK in documents else versioning,
         configurations=documents,
     )
-    versioning_hlc = max(here.versioning_hlc, there.versioning_hlc)
+    versioning_hlc = max(local.versioning_hlc, remote.versioning_hlc)
     merged = BucketState(
-        here.name,
+        local.name,
         bucket,
-        max(here.hlc, there.hlc),
+        max(local.hlc, remote.hlc),
         versioning_hlc,
         changed,
         removed,
-        here.last_access_settings,
+        local.last_access_settings,
     )
     return merged, bucket
 
@@ -304,15 +311,15 @@ def _write(state: BucketState, bucket: BucketInfo, transaction: Transaction) -> 
     name = bucket.name.encode()
     transaction.put(Table.BUCKETS, name, BUCKET.encode(bucket))
     transaction.put(Table.BUCKETS_BY_OWNER, owner_prefix(bucket.owner_id) + name, b"")
-    put_register(transaction, Kind.BUCKET, bucket.name, Register(state.hlc))
-    put_register(transaction, Kind.VERSIONING, bucket.name, Register(state.versioning_hlc))
+    put_register(transaction, RegisterKind.BUCKET, bucket.name, Register(state.hlc))
+    put_register(transaction, RegisterKind.VERSIONING, bucket.name, Register(state.versioning_hlc))
     for document, changed_hlc in state.changed.items():
         is_removed = document not in bucket.configurations
         register = Register(changed_hlc, is_removed)
-        put_register(transaction, Kind.DOCUMENT, bucket.name, register, document)
+        put_register(transaction, RegisterKind.DOCUMENT, bucket.name, register, document)
 
 
-def _settle_clash(
+def _resolve_name_conflict(
     ours: BucketInfo, state: BucketState, hlc: int, transaction: Transaction
 ) -> Outcome:
     """Resolves a name conflict between buckets of different owners. The older bucket wins."""
@@ -323,12 +330,12 @@ def _settle_clash(
     old_name, name = ours.name.encode(), _free_name(ours, transaction)
     transaction.delete(Table.BUCKETS, old_name)
     transaction.delete(Table.BUCKETS_BY_OWNER, owner_prefix(ours.owner_id) + old_name)
-    forget_bucket(transaction, ours.name)
+    delete_bucket_registers(transaction, ours.name)
     renamed = msgspec.structs.replace(ours, name=name)
     changed = dict.fromkeys(renamed.configurations, hlc)
     _write(BucketState(name, renamed, hlc, hlc, changed), renamed, transaction)
-    put_register(transaction, Kind.CLASH, state.name, Register(hlc, detail=name))
-    bucket = msgspec.structs.replace(theirs, bucket_id=take_bucket_id(transaction))
+    put_register(transaction, RegisterKind.CLASH, state.name, Register(hlc, detail=name))
+    bucket = msgspec.structs.replace(theirs, bucket_id=allocate_bucket_id(transaction))
     _write(state, bucket, transaction)
     put_statistics(transaction, bucket.bucket_id, BucketStatistics(versioning=bucket.versioning))
     return Committed(hlc)
@@ -338,8 +345,8 @@ def _free_name(bucket: BucketInfo, transaction: Transaction) -> str:
     """Returns an unused name for the bucket, with its home region as a suffix."""
     number = 0
     while True:
-        ending = f"-{bucket.home_region or 'other'}" + (f"-{number}" if number else "")
-        name = bucket.name[: _NAME_LENGTH_MAX - len(ending)].rstrip("-.") + ending
+        suffix = f"-{bucket.home_region or 'other'}" + (f"-{number}" if number else "")
+        name = bucket.name[: _NAME_LENGTH_MAX - len(suffix)].rstrip("-.") + suffix
         if find_bucket(transaction, name) is None:
             return name
         number += 1

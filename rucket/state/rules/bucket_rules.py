@@ -13,17 +13,17 @@ from rucket.model.records import BucketInfo, BucketStatistics
 from rucket.ports.index import Table
 from rucket.state.object_versions import VERSIONING_ENABLED
 from rucket.state.outcomes import Committed, Outcome, Rejected
-from rucket.state.quota_counters import adopt_quota
-from rucket.state.registers import Kind, forget_bucket, note_change
+from rucket.state.quota_counters import sync_quota_counters
+from rucket.state.registers import RegisterKind, delete_bucket_registers, record_change
 from rucket.state.rows import (
     BUCKET,
+    allocate_bucket_id,
     bucket_prefix,
     delete_statistics,
     find_bucket,
     find_statistics,
     owner_prefix,
     put_statistics,
-    take_bucket_id,
 )
 from rucket.state.rules.object_rules import no_such_bucket
 
@@ -47,7 +47,7 @@ def create_bucket(command: CreateBucket, hlc: int, transaction: Transaction) -> 
             return Committed(existing.created_hlc, existed=True)
         return Rejected(BucketAlreadyExists.code, details={"BucketName": command.name})
     bucket = BucketInfo(
-        bucket_id=take_bucket_id(transaction),
+        bucket_id=allocate_bucket_id(transaction),
         name=command.name,
         owner_id=command.owner_id,
         created_hlc=hlc,
@@ -60,8 +60,8 @@ def create_bucket(command: CreateBucket, hlc: int, transaction: Transaction) -> 
     transaction.put(Table.BUCKETS, name, BUCKET.encode(bucket))
     transaction.put(Table.BUCKETS_BY_OWNER, owner_prefix(bucket.owner_id) + name, b"")
     put_statistics(transaction, bucket.bucket_id, BucketStatistics(versioning=bucket.versioning))
-    adopt_quota(bucket, transaction)
-    note_change(transaction, command.region, hlc, (Kind.BUCKET, command.name))
+    sync_quota_counters(bucket, transaction)
+    record_change(transaction, command.region, hlc, (RegisterKind.BUCKET, command.name))
     return Committed(hlc)
 
 
@@ -81,15 +81,19 @@ def delete_bucket(
         return Rejected(BucketNotEmpty.code, details={"BucketName": command.name})
     remove_empty_bucket(bucket, transaction, removal)
     if command.region:
-        forget_bucket(transaction, command.name)
-    note_change(transaction, command.region, hlc, (Kind.BUCKET, command.name), is_removed=True)
-    note_change(transaction, command.region, hlc, (Kind.REMOVAL, command.name, bucket.owner_id))
+        delete_bucket_registers(transaction, command.name)
+    record_change(
+        transaction, command.region, hlc, (RegisterKind.BUCKET, command.name), is_removed=True
+    )
+    record_change(
+        transaction, command.region, hlc, (RegisterKind.REMOVAL, command.name, bucket.owner_id)
+    )
     return Committed(hlc)
 
 
 def remove_empty_bucket(bucket: BucketInfo, transaction: Transaction, removal: Removal) -> None:
     """Removes the rows of an empty bucket and aborts its incomplete uploads."""
-    removal.give_up_uploads(bucket_prefix(bucket.bucket_id))
+    removal.remove_uploads(bucket_prefix(bucket.bucket_id))
     name = bucket.name.encode()
     transaction.delete(Table.BUCKETS, name)
     transaction.delete(Table.BUCKETS_BY_OWNER, owner_prefix(bucket.owner_id) + name)
@@ -110,26 +114,26 @@ def put_configuration(
     configured = msgspec.structs.replace(bucket, configurations=configurations)
     transaction.put(Table.BUCKETS, command.bucket_name.encode(), BUCKET.encode(configured))
     if command.configuration == QUOTA:
-        adopt_quota(configured, transaction)
-    register = Kind.DOCUMENT, command.bucket_name, command.configuration
-    note_change(transaction, command.region, hlc, register)
+        sync_quota_counters(configured, transaction)
+    register = RegisterKind.DOCUMENT, command.bucket_name, command.configuration
+    record_change(transaction, command.region, hlc, register)
     return Committed(hlc)
 
 
-def give_bucket(command: GiveBucket, hlc: int, transaction: Transaction) -> Outcome:
+def transfer_bucket(command: GiveBucket, hlc: int, transaction: Transaction) -> Outcome:
     """Transfers a bucket to another owner."""
     bucket = find_bucket(transaction, command.bucket_name)
     if bucket is None or bucket.bucket_id != command.bucket_id:
         return no_such_bucket()
     configurations = {**bucket.configurations, OWNERSHIP: command.ownership}
     configurations.pop(ACL, None)
-    given = msgspec.structs.replace(
+    transferred = msgspec.structs.replace(
         bucket, owner_id=command.owner_id, configurations=configurations
     )
     name = command.bucket_name.encode()
     transaction.delete(Table.BUCKETS_BY_OWNER, owner_prefix(bucket.owner_id) + name)
-    transaction.put(Table.BUCKETS_BY_OWNER, owner_prefix(given.owner_id) + name, b"")
-    transaction.put(Table.BUCKETS, name, BUCKET.encode(given))
+    transaction.put(Table.BUCKETS_BY_OWNER, owner_prefix(transferred.owner_id) + name, b"")
+    transaction.put(Table.BUCKETS, name, BUCKET.encode(transferred))
     return Committed(hlc)
 
 
@@ -152,5 +156,5 @@ def put_versioning(command: PutBucketVersioning, hlc: int, transaction: Transact
         command.bucket_id,
         msgspec.structs.replace(statistics, versioning=command.versioning),
     )
-    note_change(transaction, command.region, hlc, (Kind.VERSIONING, command.bucket_name))
+    record_change(transaction, command.region, hlc, (RegisterKind.VERSIONING, command.bucket_name))
     return Committed(hlc)

@@ -14,8 +14,8 @@ from rucket.state.outcomes import Committed, Outcome, Rejected
 from rucket.state.rows import (
     AGREED_PLACEMENT,
     CLUSTER_NODES_MAX,
-    MOVING_PAUSED,
     PLACEMENT,
+    REBALANCE_PAUSED,
     REGION_NODE,
     agreed_placement,
     cluster_nodes,
@@ -27,7 +27,7 @@ if TYPE_CHECKING:
     from rucket.ports.index import Transaction
     from rucket.state.commands import ChangeClusterNode, DeclarePlacement, PauseMoving
 
-_CHANGEABLE: Final = (
+_MUTABLE_FIELDS: Final = (
     "address",
     "location",
     "weight",
@@ -52,27 +52,29 @@ def change_node(command: ChangeClusterNode, hlc: int, transaction: Transaction) 
     succeed.
     """
     nodes = {node.name: node for node in cluster_nodes(transaction)}
-    known = nodes.get(command.name)
-    is_gone = known is None or known.state is NodeState.GONE
-    if is_gone and (command.address is None or (known and command.state is None)):
+    stored = nodes.get(command.name)
+    is_gone = stored is None or stored.state is NodeState.GONE
+    if is_gone and (command.address is None or (stored and command.state is None)):
         return Rejected(NoSuchNode.code, details={"Node": command.name})
-    if known is None and len(nodes) >= CLUSTER_NODES_MAX:
+    if stored is None and len(nodes) >= CLUSTER_NODES_MAX:
         message = f"A cluster has had up to {CLUSTER_NODES_MAX} nodes."
         return Rejected(RegionNeedsNode.code, message)
     version = cluster_version(transaction)
-    leaves = command.state in (NodeState.LEAVING, NodeState.GONE)
-    if version >= JOINING_VERSION and known and known.state is NodeState.MEMBER and leaves:
-        refusal = removal_refusal(nodes.values(), known, version)
+    is_leaving = command.state in (NodeState.LEAVING, NodeState.GONE)
+    if version >= JOINING_VERSION and stored and stored.state is NodeState.MEMBER and is_leaving:
+        refusal = removal_refusal(nodes.values(), stored, version)
         if refusal:
             return Rejected(RegionNeedsNode.code, refusal)
-    changes = {name: value for name in _CHANGEABLE if (value := getattr(command, name)) is not None}
-    is_own = command.address is not None and command.state is None
-    if version >= JOINING_VERSION and (is_gone or is_own):
-        changes["has_joined"] = is_own
-    node = msgspec.structs.replace(known or ClusterNode(command.name, ""), **changes)
+    changes = {
+        name: value for name in _MUTABLE_FIELDS if (value := getattr(command, name)) is not None
+    }
+    is_self_registration = command.address is not None and command.state is None
+    if version >= JOINING_VERSION and (is_gone or is_self_registration):
+        changes["has_joined"] = is_self_registration
+    node = msgspec.structs.replace(stored or ClusterNode(command.name, ""), **changes)
     transaction.put(Table.REGION_NODES, node.name.encode(), REGION_NODE.encode(node))
-    _settle_placement(agreed_placement(transaction), transaction)
-    return Committed(hlc, existed=known is not None)
+    _update_agreed_placement(agreed_placement(transaction), transaction)
+    return Committed(hlc, existed=stored is not None)
 
 
 def removal_refusal(nodes: Iterable[ClusterNode], leaving: ClusterNode, version: int) -> str:
@@ -83,12 +85,16 @@ def removal_refusal(nodes: Iterable[ClusterNode], leaving: ClusterNode, version:
     Args:
         nodes: All current and former nodes.
     """
-    left = [node for node in nodes if node.name != leaving.name and node.state is NodeState.MEMBER]
-    joined = [node for node in left if node.has_joined or version < JOINING_VERSION]
-    awaited = [node.name for node in left if node not in joined]
+    remaining = [
+        node for node in nodes if node.name != leaving.name and node.state is NodeState.MEMBER
+    ]
+    joined = [node for node in remaining if node.has_joined or version < JOINING_VERSION]
+    not_joined = [node.name for node in remaining if node not in joined]
     remedy = "Add another one first."
-    if awaited:
-        remedy = f"Start {' and '.join(awaited)} first; a node counts some seconds after its start."
+    if not_joined:
+        remedy = (
+            f"Start {' and '.join(not_joined)} first; a node counts some seconds after its start."
+        )
     if len(joined) < NODE_COUNT_MIN:
         return (
             f"Without {leaving.name}, {len(joined)} nodes would be left; a cluster needs "
@@ -102,33 +108,33 @@ def removal_refusal(nodes: Iterable[ClusterNode], leaving: ClusterNode, version:
     return ""
 
 
-def pause_moving(command: PauseMoving, hlc: int, transaction: Transaction) -> Outcome:
+def pause_rebalancing(command: PauseMoving, hlc: int, transaction: Transaction) -> Outcome:
     """Pauses or resumes rebalancing."""
     if command.is_paused:
-        transaction.put(Table.META, MOVING_PAUSED, b"")
+        transaction.put(Table.META, REBALANCE_PAUSED, b"")
     else:
-        transaction.delete(Table.META, MOVING_PAUSED)
+        transaction.delete(Table.META, REBALANCE_PAUSED)
     return Committed(hlc)
 
 
 def declare_placement(command: DeclarePlacement, hlc: int, transaction: Transaction) -> Outcome:
     """Records a node's configured placement, which takes effect once all nodes agree on it."""
-    known = agreed_placement(transaction)
-    by_node = {**known.by_node, command.node: command.choice}
-    _settle_placement(msgspec.structs.replace(known, by_node=by_node), transaction)
+    stored = agreed_placement(transaction)
+    by_node = {**stored.by_node, command.node: command.choice}
+    _update_agreed_placement(msgspec.structs.replace(stored, by_node=by_node), transaction)
     return Committed(hlc)
 
 
-def _settle_placement(known: AgreedPlacement, transaction: Transaction) -> None:
+def _update_agreed_placement(stored: AgreedPlacement, transaction: Transaction) -> None:
     """Activates the declared placement if all nodes agree, ignoring leaving and removed nodes."""
-    if not known.by_node:
+    if not stored.by_node:
         return  # Nodes of earlier releases may not understand this row.
     members = [each.name for each in cluster_nodes(transaction) if each.state is NodeState.MEMBER]
-    by_node = {name: known.by_node[name] for name in members if name in known.by_node}
+    by_node = {name: stored.by_node[name] for name in members if name in stored.by_node}
     choices = set(by_node.values())
     is_agreed = len(by_node) == len(members) and len(choices) == 1
-    settled = AgreedPlacement(choices.pop() if is_agreed else known.choice, by_node)
-    transaction.put(Table.META, PLACEMENT, AGREED_PLACEMENT.encode(settled))
+    updated = AgreedPlacement(choices.pop() if is_agreed else stored.choice, by_node)
+    transaction.put(Table.META, PLACEMENT, AGREED_PLACEMENT.encode(updated))
 
 
 def forget_cluster(hlc: int, transaction: Transaction) -> Outcome:
@@ -136,5 +142,5 @@ def forget_cluster(hlc: int, transaction: Transaction) -> Outcome:
     for node in cluster_nodes(transaction):
         transaction.delete(Table.REGION_NODES, node.name.encode())
     transaction.delete(Table.META, PLACEMENT)
-    transaction.delete(Table.META, MOVING_PAUSED)
+    transaction.delete(Table.META, REBALANCE_PAUSED)
     return Committed(hlc)

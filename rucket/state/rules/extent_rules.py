@@ -14,7 +14,7 @@ from rucket.model.records import Content
 from rucket.ports.index import Table
 from rucket.state.outcomes import Committed, Conflicted, Outcome
 from rucket.state.references import acquire, may_be_referenced
-from rucket.state.row_contents import WITH_ATTACHMENT
+from rucket.state.row_contents import TABLES_WITH_ATTACHMENT
 from rucket.state.rows import CONFLICT, CONTENT
 
 if TYPE_CHECKING:
@@ -28,7 +28,7 @@ def move_extent(
 ) -> Outcome:
     """Replaces every occurrence of an extent in a row with its copy, and releases the old blob."""
     table, row_key = command.table, command.row_key
-    if table not in WITH_ATTACHMENT and table is not Table.CONFLICTS:
+    if table not in TABLES_WITH_ATTACHMENT and table is not Table.CONFLICTS:
         return Conflicted()
     row = transaction.get_with_attachment(table, row_key)
     if row is None:
@@ -50,5 +50,5 @@ def move_extent(
     else:
         value = CONFLICT.encode(msgspec.structs.replace(conflict, content=content))
     transaction.put(table, row_key, value, attachment)
-    removal.give_up(Content(extents=(command.extent,) * count), command.commit_id)
+    removal.release_content(Content(extents=(command.extent,) * count), command.commit_id)
     return Committed(hlc)

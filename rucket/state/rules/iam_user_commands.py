@@ -8,7 +8,7 @@ from rucket.model.entities import Entity
 from rucket.model.errors import NoSuchEntity
 from rucket.state.commands import DeleteUser, PutUser
 from rucket.state.iam import preconditions
-from rucket.state.iam.indexing import has_iam_records
+from rucket.state.iam.indexing import supports_iam_records
 from rucket.state.iam.preconditions import rejection_of
 from rucket.state.iam.user_facts import USER_KINDS, USER_NAME
 from rucket.state.outcomes import Committed, Rejected
@@ -29,7 +29,7 @@ def create_iam_user(command: CreateIamUser, hlc: int, transaction: Transaction) 
     keys = [write.key for write in command.writes]
     if (
         user.iam is None
-        or not has_iam_records(transaction)
+        or not supports_iam_records(transaction)
         or not are_storable(transaction, command.writes)
         or any(key.owner != user_id or key.kind not in USER_KINDS for key in keys)
     ):

@@ -35,10 +35,10 @@ from rucket.state.rows import (
     upload_row_key,
 )
 from rucket.state.rules.object_rules import (
+    add_causal_history,
     new_version,
     no_such_bucket,
     write_refusal,
-    written_after,
 )
 
 if TYPE_CHECKING:
@@ -51,7 +51,7 @@ if TYPE_CHECKING:
     )
     from rucket.state.deferred_deletions import Removal
 
-COMPLETED_UPLOAD_KEPT_MS = 24 * 60 * 60 * 1000
+COMPLETED_UPLOAD_RETENTION_MS = 24 * 60 * 60 * 1000
 """How long the result of a completed upload is kept for clients that retry the request."""
 
 _COMPLETED_UPLOADS_SCANNED = 4
@@ -96,7 +96,7 @@ def put_part(command: PutPart, hlc: int, transaction: Transaction, removal: Remo
     row_key = part_row_key(command.upload_id, command.part_number)
     replaced = transaction.get_with_attachment(Table.PARTS, row_key)
     if replaced is not None:
-        removal.give_up(CONTENT.decode(replaced[1]), row_key)
+        removal.release_content(CONTENT.decode(replaced[1]), row_key)
     part = msgspec.structs.replace(command.part, hlc=hlc, version_id=command.commit_id)
     transaction.put(Table.PARTS, row_key, PART.encode(part), CONTENT.encode(command.content))
     return Committed(hlc, version_id=command.commit_id, etag=part.etag)
@@ -114,28 +114,28 @@ def complete_upload(
     if statistics is None:
         return no_such_bucket()
     if find_upload(transaction, command.bucket_id, command.key, command.upload_id) is None:
-        return _completed_before(command, transaction)
+        return _repeated_completion_outcome(command, transaction)
     if command.versioning != statistics.versioning:
         return Conflicted()
     parts = _parts(transaction, command.upload_id, len(command.parts))
-    stale = _stale_choice(command, parts)
+    stale = _check_selected_parts(command, parts)
     if stale is not None:
         return stale
-    borrowed, given_up = _exchange_references(command, parts)
-    if not all_in_use(borrowed, transaction):
+    to_acquire, to_release = _reference_changes(command, parts)
+    if not all_in_use(to_acquire, transaction):
         return Conflicted()
     current = find_object_with_content(transaction, command.bucket_id, command.key)
     refusal = write_refusal(command.condition, current[0] if current else None, command.key)
     if refusal is not None:
         return refusal
     metadata = new_version(command.metadata, command.commit_id, hlc, statistics)
-    metadata = written_after(command, metadata, current, statistics, transaction)
+    metadata = add_causal_history(command, metadata, current, statistics, transaction)
     # The object acquires its references before the parts release theirs.
-    acquire(borrowed, transaction)
+    acquire(to_acquire, transaction)
     new = metadata, command.content
     put_newest(transaction, command.bucket_id, command.key, current, new, statistics, removal)
     transaction.delete_range(Table.PARTS, *parts_range(command.upload_id))
-    removal.give_up(given_up, command.upload_id)
+    removal.release_content(to_release, command.upload_id)
     parts_bytes = sum(part.size_bytes for part, _ in parts.values())
     remove_upload(transaction, command.bucket_id, command.key, command.upload_id, parts_bytes)
     completed = CompletedUpload(
@@ -150,7 +150,7 @@ def complete_upload(
         metadata.is_null_version,
         metadata.encryption,
     )
-    _forget_old_completed_uploads(transaction, hlc)
+    _expire_completed_uploads(transaction, hlc)
     transaction.put(Table.COMPLETED_UPLOADS, command.upload_id, COMPLETED_UPLOAD.encode(completed))
     return _response_for(completed)
 
@@ -168,7 +168,7 @@ def _parts(transaction: Transaction, upload_id: bytes, expected_count: int) -> _
     position, stop = parts_range(upload_id)
     while True:
         limit = min(max(expected_count - len(parts), 0) + 1, _PARTS_PER_SCAN)
-        rows = transaction.scan_whole(Table.PARTS, position, limit)
+        rows = transaction.scan_with_attachments(Table.PARTS, position, limit)
         for row_key, value, attachment in rows:
             if row_key >= stop:
                 return parts
@@ -179,7 +179,7 @@ def _parts(transaction: Transaction, upload_id: bytes, expected_count: int) -> _
         position = rows[-1][0] + b"\0"
 
 
-def _stale_choice(command: CompleteMultipartUpload, parts: _Parts) -> Outcome | None:
+def _check_selected_parts(command: CompleteMultipartUpload, parts: _Parts) -> Outcome | None:
     """Returns a failure result if a selected part is missing or was replaced, otherwise None."""
     for chosen in command.parts:
         found = parts.get(chosen.part_number)
@@ -190,27 +190,25 @@ def _stale_choice(command: CompleteMultipartUpload, parts: _Parts) -> Outcome | 
     return None
 
 
-def _exchange_references(
-    command: CompleteMultipartUpload, parts: _Parts
-) -> tuple[Content, Content]:
+def _reference_changes(command: CompleteMultipartUpload, parts: _Parts) -> tuple[Content, Content]:
     """Returns the extents that only the object references, and those that only the parts reference.
 
     For all other extents, the object takes over the parts' references, so no counts change.
     """
-    wanted = Counter(extent.blob_id for extent in command.content.extents)
-    given_up = []
+    unmatched_counts = Counter(extent.blob_id for extent in command.content.extents)
+    to_release = []
     for _, content in parts.values():
         for extent in content.extents:
-            if wanted[extent.blob_id] > 0:
-                wanted[extent.blob_id] -= 1
+            if unmatched_counts[extent.blob_id] > 0:
+                unmatched_counts[extent.blob_id] -= 1
             else:
-                given_up.append(extent)
-    borrowed = []
+                to_release.append(extent)
+    to_acquire = []
     for extent in command.content.extents:
-        if wanted[extent.blob_id] > 0:
-            wanted[extent.blob_id] -= 1
-            borrowed.append(extent)
-    return Content(extents=tuple(borrowed)), Content(extents=tuple(given_up))
+        if unmatched_counts[extent.blob_id] > 0:
+            unmatched_counts[extent.blob_id] -= 1
+            to_acquire.append(extent)
+    return Content(extents=tuple(to_acquire)), Content(extents=tuple(to_release))
 
 
 def abort_upload(
@@ -223,7 +221,7 @@ def abort_upload(
     if statistics is None:
         return no_such_bucket()  # See `put_part`.
     parts_bytes = sum(part_sizes(transaction, command.upload_id)) if statistics.quota else 0
-    removal.give_up_parts(command.upload_id)
+    removal.remove_parts(command.upload_id)
     remove_upload(transaction, command.bucket_id, command.key, command.upload_id, parts_bytes)
     return Committed(hlc)
 
@@ -244,13 +242,15 @@ def remove_upload(
 
 
 def _count_upload(
-    transaction: Transaction, bucket_id: int, statistics: BucketStatistics, step: int
+    transaction: Transaction, bucket_id: int, statistics: BucketStatistics, delta: int
 ) -> None:
-    count = statistics.upload_count + step
+    count = statistics.upload_count + delta
     put_statistics(transaction, bucket_id, msgspec.structs.replace(statistics, upload_count=count))
 
 
-def _completed_before(command: CompleteMultipartUpload, transaction: Transaction) -> Outcome:
+def _repeated_completion_outcome(
+    command: CompleteMultipartUpload, transaction: Transaction
+) -> Outcome:
     completed = find_completed_upload(transaction, command.upload_id)
     if (
         completed is not None
@@ -276,7 +276,7 @@ def _no_such_upload(upload_id: bytes) -> Rejected:
     return Rejected(NoSuchUpload.code, details={"UploadId": upload_id.hex()})
 
 
-def _forget_old_completed_uploads(transaction: Transaction, hlc: int) -> None:
+def _expire_completed_uploads(transaction: Transaction, hlc: int) -> None:
     """Removes a few expired records of completed uploads.
 
     Upload IDs start with their creation time, so the first rows are the oldest. Checking a few rows
@@ -285,5 +285,5 @@ def _forget_old_completed_uploads(transaction: Transaction, hlc: int) -> None:
     oldest = transaction.scan(Table.COMPLETED_UPLOADS, b"", None, _COMPLETED_UPLOADS_SCANNED)
     for upload_id, value in oldest:
         completed_ms = HlcTimestamp(COMPLETED_UPLOAD.decode(value).hlc).physical_ms
-        if HlcTimestamp(hlc).physical_ms - completed_ms > COMPLETED_UPLOAD_KEPT_MS:
+        if HlcTimestamp(hlc).physical_ms - completed_ms > COMPLETED_UPLOAD_RETENTION_MS:
             transaction.delete(Table.COMPLETED_UPLOADS, upload_id)

@@ -22,9 +22,14 @@ from rucket.model.errors import (
 from rucket.model.hlc import HlcTimestamp, physical_ms_of
 from rucket.model.records import NULL_VERSION, Content, ObjectMetadata, Tombstone
 from rucket.ports.index import Table
-from rucket.state.archives import restoration_at, restored
+from rucket.state.archives import request_restoration, restoration_at
 from rucket.state.authorization_epoch import STALE_AUTHORIZATION, authorization_epoch
-from rucket.state.causality import IN_PLACE, changed_in_place, seen_in, written_in
+from rucket.state.causality import (
+    REPLICATED_MUTABLE_ATTRIBUTES,
+    version_vector_for_write,
+    with_causal_history,
+    with_change_timestamps,
+)
 from rucket.state.cluster_version import cluster_version
 from rucket.state.object_lock import (
     RELEASED_HOLDS_VERSION,
@@ -80,10 +85,10 @@ def write_refusal(
     if condition.if_match:
         if current is None:
             return Rejected(NoSuchKey.code, details={"Key": key})
-        if not any(_matches(wanted, current) for wanted in condition.if_match):
+        if not any(_matches(expected, current) for expected in condition.if_match):
             return Rejected(PreconditionFailed.code, details={"Condition": "If-Match"})
-    unwanted = condition.if_none_match
-    if current is not None and (ANY_ETAG in unwanted or current.etag in unwanted):
+    excluded_etags = condition.if_none_match
+    if current is not None and (ANY_ETAG in excluded_etags or current.etag in excluded_etags):
         return Rejected(PreconditionFailed.code, details={"Condition": "If-None-Match"})
     return None
 
@@ -117,7 +122,7 @@ def put_object(command: PutObject, hlc: int, transaction: Transaction, removal: 
         acquire(command.content, transaction)
     metadata = new_version(command.metadata, command.commit_id, hlc, statistics)
     if command.region:
-        metadata = written_after(command, metadata, current, statistics, transaction)
+        metadata = add_causal_history(command, metadata, current, statistics, transaction)
     new = metadata, command.content
     put_newest(transaction, command.bucket_id, command.key, current, new, statistics, removal)
     return Committed(
@@ -138,7 +143,7 @@ def new_version(
     )
 
 
-def written_after(
+def add_causal_history(
     command: PutObject | DeleteObject | CompleteMultipartUpload,
     metadata: ObjectMetadata,
     current: Version | None,
@@ -154,7 +159,7 @@ def written_after(
     """
     if command.region and metadata.is_null_version and statistics.versioning:
         current = find_version(transaction, command.bucket_id, command.key, NULL_VERSION)
-    return written_in(command.region, metadata, current[0] if current else None)
+    return with_causal_history(command.region, metadata, current[0] if current else None)
 
 
 def delete_object(
@@ -207,17 +212,17 @@ def delete_object(
 def _record_removal(
     region: str,
     hlc: int,
-    place: tuple[str, str],
+    location: tuple[str, str],
     removed: ObjectMetadata,
     transaction: Transaction,
 ) -> None:
     """Writes a tombstone if the deletion must be replicated to other regions."""
     if region:
         version = NULL_VERSION if removed.is_null_version else name_of(removed)
-        bucket = find_bucket(transaction, place[0])
+        bucket = find_bucket(transaction, location[0])
         owner_id = "" if bucket is None else bucket.owner_id
-        stone = Tombstone(hlc, region, seen_in(region, removed), hlc, owner_id)
-        put_tombstone(transaction, *place, version, stone)
+        tombstone = Tombstone(hlc, region, version_vector_for_write(region, removed), hlc, owner_id)
+        put_tombstone(transaction, *location, version, tombstone)
 
 
 def _add_delete_marker(
@@ -241,7 +246,7 @@ def _add_delete_marker(
         hlc,
         statistics,
     )
-    marker = written_after(command, marker, current, statistics, transaction)
+    marker = add_causal_history(command, marker, current, statistics, transaction)
     new = marker, Content()
     put_newest(transaction, command.bucket_id, command.key, current, new, statistics, removal)
     return Committed(
@@ -275,10 +280,10 @@ def change_object(command: ChangeObject, hlc: int, transaction: Transaction) -> 
             return refusal
     restoration = metadata.restoration
     if changes.restoration is not None:
-        decided = restored(metadata, changes.restoration, hlc)
-        if isinstance(decided, Rejected):
-            return decided
-        restoration = decided
+        restore_result = request_restoration(metadata, changes.restoration, hlc)
+        if isinstance(restore_result, Rejected):
+            return restore_result
+        restoration = restore_result
     retention = metadata.retention if changes.retention is None else changes.retention
     changed = msgspec.structs.replace(
         metadata,
@@ -291,8 +296,10 @@ def change_object(command: ChangeObject, hlc: int, transaction: Transaction) -> 
     if changes.legal_hold is not None and cluster_version(transaction) >= RELEASED_HOLDS_VERSION:
         changed = msgspec.structs.replace(changed, had_legal_hold=True)
     if command.region:
-        named = (name for name in IN_PLACE if getattr(changes, name) is not None)
-        changed = changed_in_place(changed, list(named), hlc)
+        changed_attributes = (
+            name for name in REPLICATED_MUTABLE_ATTRIBUTES if getattr(changes, name) is not None
+        )
+        changed = with_change_timestamps(changed, list(changed_attributes), hlc)
     replace_metadata(transaction, command.bucket_id, command.key, changed, content)
     return Committed(
         hlc,
@@ -323,7 +330,7 @@ def move_content(
         found[0], storage_class=command.storage_class, restoration=None
     )
     replace_metadata(transaction, command.bucket_id, command.key, metadata, command.content)
-    removal.give_up(found[1], metadata.version_id)
+    removal.release_content(found[1], metadata.version_id)
     return Committed(
         hlc,
         version_id=metadata.version_id,
@@ -353,9 +360,11 @@ def rename_object(
     if command.region:
         # Other regions see the renamed object as a new object, created at the time of the rename.
         metadata = msgspec.structs.replace(metadata, hlc=hlc, version_id=command.commit_id)
-        metadata = written_in(command.region, metadata, None if replaced is None else replaced[0])
-        place = command.bucket_name, command.source_key
-        _record_removal(command.region, hlc, place, source[0], transaction)
+        metadata = with_causal_history(
+            command.region, metadata, None if replaced is None else replaced[0]
+        )
+        location = command.bucket_name, command.source_key
+        _record_removal(command.region, hlc, location, source[0], transaction)
     rename_current(
         transaction,
         bucket_id,
@@ -380,8 +389,8 @@ def _delete_refusal(condition: DeleteCondition, current: ObjectMetadata) -> Reje
             (modified_s,),
         ),
     )
-    for name, wanted, acceptable in checks:
-        if wanted is not None and wanted not in acceptable:
+    for name, expected, acceptable in checks:
+        if expected is not None and expected not in acceptable:
             return Rejected(PreconditionFailed.code, details={"Condition": name})
     return None
 

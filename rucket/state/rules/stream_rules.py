@@ -16,14 +16,14 @@ from rucket.ports.index import Table
 from rucket.state.cluster_version import cluster_version
 from rucket.state.commands import EndStream, NoteStream
 from rucket.state.outcomes import Committed, Outcome
-from rucket.state.rows import STREAM_POSITION, ordered, prefix_end, unordered
+from rucket.state.rows import STREAM_POSITION, decode_ordered, ordered, prefix_end
 
 if TYPE_CHECKING:
     from rucket.model.records import StreamPosition
     from rucket.ports.index import Snapshot, Transaction
     from rucket.state.commands import Command
 
-OF_OTHER_LOGS = "heard/"
+REMOTE_LOG_PREFIX = "heard/"
 """The name prefix of streams whose positions refer to another region's log."""
 
 _STREAMS_MAX = 10_000
@@ -31,7 +31,7 @@ _STREAMS_MAX = 10_000
 _ADVANCES_FROM_VERSION: Final = 4
 
 
-def note_stream(command: NoteStream, hlc: int, transaction: Transaction) -> Outcome:
+def update_stream(command: NoteStream, hlc: int, transaction: Transaction) -> Outcome:
     """Sets the position of a stream, which may move backwards, and writes the notes."""
     name = ordered(command.name)
     if command.position is not None and not _is_outdated(command, transaction):
@@ -60,11 +60,11 @@ def _is_outdated(command: NoteStream, transaction: Transaction) -> bool:
 
 def end_stream(command: EndStream, hlc: int, transaction: Transaction) -> Outcome:
     """Deletes a stream's position and notes. Succeeds even if the stream does not exist."""
-    forget_stream(command.name, transaction)
+    delete_stream(command.name, transaction)
     return Committed(hlc)
 
 
-def forget_stream(name: str, transaction: Transaction) -> None:
+def delete_stream(name: str, transaction: Transaction) -> None:
     """Deletes a stream directly, without a command. Offline tools can call this."""
     start = ordered(name)
     stop = prefix_end(start)
@@ -72,7 +72,7 @@ def forget_stream(name: str, transaction: Transaction) -> None:
     transaction.delete_range(Table.STREAMS, start, stop)
 
 
-def is_about_streams(command: Command) -> bool:
+def is_stream_command(command: Command) -> bool:
     """Returns whether a command only records stream progress.
 
     A stream that recorded its progress after each such command would loop forever.
@@ -92,7 +92,7 @@ def stream_positions(snapshot: Snapshot) -> dict[str, StreamPosition]:
     start = b""
     while len(found) < _STREAMS_MAX and (rows := snapshot.scan(Table.STREAMS, start, None, 1)):
         key, value = rows[0]
-        name, end = unordered(key, 0)
+        name, end = decode_ordered(key, 0)
         if end == len(key):
             found[name] = STREAM_POSITION.decode(value)
         next_stream = prefix_end(ordered(name))

@@ -14,8 +14,8 @@ import msgspec
 from rucket.model.entities import Entity
 from rucket.model.errors import LimitExceeded, NoSuchUser
 from rucket.model.records import Register
-from rucket.state.entities import forget_entity, has_entities
-from rucket.state.iam.indexing import has_iam_records, remove_records_of
+from rucket.state.entities import purge_entity, supports_entities
+from rucket.state.iam.indexing import remove_records_of, supports_iam_records
 from rucket.state.iam.quotas import ACCESS_KEYS_MAX
 from rucket.state.iam.user_facts import (
     BASELINE,
@@ -28,11 +28,11 @@ from rucket.state.iam.user_facts import (
     writes_between,
 )
 from rucket.state.outcomes import Committed, Conflicted, Outcome, Rejected
-from rucket.state.registers import Kind, changes_noted, find_register, put_register
+from rucket.state.registers import RegisterKind, find_register, put_register, recorded_changes
 from rucket.state.rows import find_access_key, find_user
 from rucket.state.rules.entity_rules import UNSTORABLE, are_storable, merge_all
 from rucket.state.users import user_merging, user_rules
-from rucket.state.users.user_names import displaced, index_user
+from rucket.state.users.user_names import index_user, with_fallback_name
 from rucket.state.users.user_view import (
     convert_user,
     deleted_hlc_of,
@@ -63,7 +63,7 @@ _RESENT: Final = "resent"
 
 def put_user(command: PutUser, hlc: int, transaction: Transaction) -> Outcome:
     """Creates or replaces a user, and writes the attributes that have changed."""
-    if not has_entities(transaction):
+    if not supports_entities(transaction):
         return user_rules.put_user(command, hlc, transaction)
     before = find_user(transaction, command.user.name)
     before_hlc = user_merging.user_changed_hlc(transaction, command.user.name)
@@ -72,14 +72,14 @@ def put_user(command: PutUser, hlc: int, transaction: Transaction) -> Outcome:
         return outcome
     user, user_id = without_receipts(command.user)[0], command.user.canonical_id
     if before is not None and before.canonical_id != user_id:
-        _forget_facts(before.canonical_id, transaction)
+        _purge_facts(before.canonical_id, transaction)
         index_user(before.canonical_id, transaction)
         before = None
     if before is not None and not is_converted(transaction, user_id):
         merge_facts(inferred_facts(transaction, before, before_hlc), transaction)
     writes = list(writes_between(None if before is None else without_receipts(before)[0], user))
     if before is None:
-        _forget_facts(user_id, transaction)
+        _purge_facts(user_id, transaction)
         writes.append(BASELINE.write(user_id, value=True))
         root = None if user.iam is None else find_user_by_id(transaction, user.iam.root_id)
         if root is not None:
@@ -93,8 +93,8 @@ def delete_user(command: DeleteUser, hlc: int, transaction: Transaction) -> Outc
     """Deletes a user and their attributes. With multiple regions, a deletion marker is kept."""
     user = find_user(transaction, command.name)
     outcome = user_rules.delete_user(command, hlc, transaction)
-    if user is not None and isinstance(outcome, Committed) and has_entities(transaction):
-        _forget_facts(user.canonical_id, transaction)
+    if user is not None and isinstance(outcome, Committed) and supports_entities(transaction):
+        _purge_facts(user.canonical_id, transaction)
         if command.region:
             DELETION.merge(transaction, deletion_of(user.canonical_id, user.account_id, hlc))
         index_user(user.canonical_id, transaction)
@@ -102,10 +102,10 @@ def delete_user(command: DeleteUser, hlc: int, transaction: Transaction) -> Outc
     return outcome
 
 
-def _forget_facts(user_id: str, transaction: Transaction) -> None:
+def _purge_facts(user_id: str, transaction: Transaction) -> None:
     for fact in stored_facts(transaction, user_id):
         if fact.key.kind != DELETION.number:
-            forget_entity(transaction, fact.key)
+            purge_entity(transaction, fact.key)
 
 
 def put_access_key(command: PutAccessKey, hlc: int, transaction: Transaction) -> Outcome:
@@ -117,13 +117,13 @@ def put_access_key(command: PutAccessKey, hlc: int, transaction: Transaction) ->
     """
     user = find_user(transaction, command.access_key.user_name)
     expected_hlc = command.access_key.user_created_hlc
-    if expected_hlc and user is not None and has_iam_records(transaction):
+    if expected_hlc and user is not None and supports_iam_records(transaction):
         if user.created_hlc != expected_hlc:
             return Rejected(NoSuchUser.code, details={"UserName": user.name})
         if len(user_merging.access_keys_of(user.name, transaction)) >= ACCESS_KEYS_MAX:
             message = f"Cannot exceed quota for AccessKeysPerUser: {ACCESS_KEYS_MAX}"
             return Rejected(LimitExceeded.code, message)
-    created_hlc = user.created_hlc if user is not None and has_entities(transaction) else 0
+    created_hlc = user.created_hlc if user is not None and supports_entities(transaction) else 0
     access_key = msgspec.structs.replace(command.access_key, user_created_hlc=created_hlc)
     command = msgspec.structs.replace(command, access_key=access_key)
     return user_rules.put_access_key(command, hlc, transaction)
@@ -133,9 +133,9 @@ def delete_access_key(command: DeleteAccessKey, hlc: int, transaction: Transacti
     """Deletes an access key together with its active or inactive status."""
     outcome = user_rules.delete_access_key(command, hlc, transaction)
     user = find_user(transaction, command.user_name)
-    if user is not None and isinstance(outcome, Committed) and has_entities(transaction):
+    if user is not None and isinstance(outcome, Committed) and supports_entities(transaction):
         convert_user(user.canonical_id, transaction)
-        forget_entity(transaction, INACTIVE_KEY.key(user.canonical_id, command.access_key_id))
+        purge_entity(transaction, INACTIVE_KEY.key(user.canonical_id, command.access_key_id))
         refresh_user(user.canonical_id, transaction)
     return outcome
 
@@ -143,7 +143,7 @@ def delete_access_key(command: DeleteAccessKey, hlc: int, transaction: Transacti
 def merge_access_key(command: MergeAccessKey, hlc: int, transaction: Transaction) -> Outcome:
     """Merges an access key. A deleted user's key is dropped, even if the user ID was reused."""
     access_key = command.access_key
-    if not has_entities(transaction):
+    if not supports_entities(transaction):
         if access_key is not None:
             access_key = msgspec.structs.replace(access_key, user_created_hlc=0)
         command = msgspec.structs.replace(command, access_key=access_key)
@@ -169,7 +169,7 @@ def merge_access_key(command: MergeAccessKey, hlc: int, transaction: Transaction
 
 def merge_user(command: MergeUser, hlc: int, transaction: Transaction) -> Outcome:
     """Merges a user's creation, attributes and deletions from another region."""
-    if not has_entities(transaction):
+    if not supports_entities(transaction):
         return user_merging.merge_user(command, hlc, transaction)
     if not are_storable(transaction, command.facts):
         return UNSTORABLE
@@ -177,15 +177,21 @@ def merge_user(command: MergeUser, hlc: int, transaction: Transaction) -> Outcom
         return Conflicted()
     has_changed = False
     # Both users must be converted before a name conflict renames either user.
-    if (namesake := find_user(transaction, command.name)) is not None:
-        has_changed |= convert_user(namesake.canonical_id, transaction)
+    if (same_name_user := find_user(transaction, command.name)) is not None:
+        has_changed |= convert_user(same_name_user.canonical_id, transaction)
     if command.user is not None:
         has_changed |= convert_user(command.user.canonical_id, transaction)
-    has_changed |= merge_all([*_noted_deletions(transaction, command), *command.facts], transaction)
+    has_changed |= merge_all(
+        [*_legacy_deletions(transaction, command), *command.facts], transaction
+    )
     for user_id, removed_hlc in command.removed.items():
-        has_changed |= user_merging.note_removal(command.name, user_id, removed_hlc, transaction)
+        has_changed |= user_merging.record_user_deletion(
+            command.name, user_id, removed_hlc, transaction
+        )
     if command.user is None:
-        has_changed |= _note_absence(command, hlc, transaction, was_present=namesake is not None)
+        has_changed |= _record_absence(
+            command, hlc, transaction, was_present=same_name_user is not None
+        )
     else:
         has_changed |= _merge_record(
             command, command.user, hlc, transaction, has_changed=has_changed
@@ -194,32 +200,34 @@ def merge_user(command: MergeUser, hlc: int, transaction: Transaction) -> Outcom
 
 
 def _newest_hlc(command: MergeUser) -> int:
-    stamps = [command.changed_hlc, *command.removed.values()]
-    stamps += [fact.newest_hlc for fact in command.facts]
+    timestamps = [command.changed_hlc, *command.removed.values()]
+    timestamps += [fact.newest_hlc for fact in command.facts]
     if command.user is not None:
-        stamps += [command.user.created_hlc, user_rules.changed_hlc_of(command.user)]
-    return max(stamps)
+        timestamps += [command.user.created_hlc, user_rules.changed_hlc_of(command.user)]
+    return max(timestamps)
 
 
-def _noted_deletions(snapshot: Snapshot, command: MergeUser) -> list[Entity]:
+def _legacy_deletions(snapshot: Snapshot, command: MergeUser) -> list[Entity]:
     """Returns the deletions that an earlier cluster version recorded only in registers.
 
     Under that version, a deleted user could be resurrected and may be in use again. Such a user is
     kept in any region that already has the user or that never applied the deletion.
     """
-    known = changes_noted(snapshot, Kind.USER_REMOVAL, command.name)
-    sent, deletions = command.user, []
+    known = recorded_changes(snapshot, RegisterKind.USER_REMOVAL, command.name)
+    remote, deletions = command.user, []
     for user_id in {**known, **command.removed}:
         local, known_hlc = find_user_by_id(snapshot, user_id), known.get(user_id, 0)
         removed_hlc = max(known_hlc, command.removed.get(user_id, 0))
         if removed_hlc <= deleted_hlc_of(snapshot, user_id):
             continue
-        is_sent = sent is not None and sent.canonical_id == user_id
-        is_back_there = sent is not None and is_sent and sent.created_hlc <= removed_hlc
-        is_back_here = local is not None and local.created_hlc <= known_hlc == removed_hlc
-        if is_back_here or (is_back_there and local is None and not known_hlc):
+        is_remote_user = remote is not None and remote.canonical_id == user_id
+        is_resurrected_remotely = (
+            remote is not None and is_remote_user and remote.created_hlc <= removed_hlc
+        )
+        is_resurrected_locally = local is not None and local.created_hlc <= known_hlc == removed_hlc
+        if is_resurrected_locally or (is_resurrected_remotely and local is None and not known_hlc):
             continue
-        holder = local or (sent if is_sent else None)
+        holder = local or (remote if is_remote_user else None)
         account_id = "" if holder is None else holder.account_id
         deletions.append(deletion_of(user_id, account_id, removed_hlc))
     return deletions
@@ -230,10 +238,10 @@ def _merge_record(
 ) -> bool:
     """Merges a user that exists in the other region. Returns whether any row changed."""
     user_id = record.canonical_id
-    is_whole = not any(fact.key == BASELINE.key(user_id) for fact in command.facts)
+    is_legacy_record = not any(fact.key == BASELINE.key(user_id) for fact in command.facts)
     if is_deleted(record, transaction):
-        return _refuse_deleted(command, user_id, hlc, transaction)
-    if is_whole:
+        return _resend_deletion(command, user_id, hlc, transaction)
+    if is_legacy_record:
         inferred = inferred_facts(transaction, record, command.changed_hlc)
         has_changed |= bool(merge_facts(inferred, transaction))
     user = find_user_by_id(transaction, user_id)
@@ -246,7 +254,7 @@ def _merge_record(
         later = msgspec.structs.replace(user, created_hlc=record.created_hlc)
         user_merging.replace_user(user, later, transaction)
         has_changed = True
-    register = find_register(transaction, Kind.USER, user.name)
+    register = find_register(transaction, RegisterKind.USER, user.name)
     known_hlc = 0 if register is None else register.hlc
     if not has_changed and command.changed_hlc <= known_hlc:
         return False
@@ -260,7 +268,7 @@ def _merge_record(
     else:
         detail = "" if register is None else register.detail
         register = Register(max(command.changed_hlc, known_hlc), detail=detail)
-    put_register(transaction, Kind.USER, (merged or user).name, register)
+    put_register(transaction, RegisterKind.USER, (merged or user).name, register)
     return True
 
 
@@ -268,36 +276,36 @@ def _add_merged_user(record: User, hlc: int, transaction: Transaction) -> User:
     """Stores a user from another region under a name that is not in use."""
     if record.iam is not None and USER_NAME.get(transaction, record.canonical_id) is not None:
         # The following refresh moves the user to the claimed name, unless an earlier claim exists.
-        user = displaced(transaction, record)
+        user = with_fallback_name(transaction, record)
         user_merging.replace_user(None, user, transaction)
         return user
-    namesake = find_user(transaction, record.name)
-    user = user_merging.with_own_name(record, hlc, transaction)
+    same_name_user = find_user(transaction, record.name)
+    user = user_merging.with_local_name(record, hlc, transaction)
     user_merging.replace_user(None, user, transaction)
-    if namesake is not None:
-        index_user(namesake.canonical_id, transaction)
+    if same_name_user is not None:
+        index_user(same_name_user.canonical_id, transaction)
     return user
 
 
-def _refuse_deleted(command: MergeUser, user_id: str, hlc: int, transaction: Transaction) -> bool:
+def _resend_deletion(command: MergeUser, user_id: str, hlc: int, transaction: Transaction) -> bool:
     """Sends a deletion again if the other region has since changed the deleted user."""
     refresh_user(user_id, transaction)
     deleted_hlc = deleted_hlc_of(transaction, user_id)
-    has_changed = user_merging.note_removal(command.name, user_id, deleted_hlc, transaction)
+    has_changed = user_merging.record_user_deletion(command.name, user_id, deleted_hlc, transaction)
     if command.changed_hlc <= user_merging.user_changed_hlc(transaction, command.name):
         return has_changed
     is_removed = find_user(transaction, command.name) is None
-    put_register(transaction, Kind.USER, command.name, Register(hlc, is_removed, _RESENT))
+    put_register(transaction, RegisterKind.USER, command.name, Register(hlc, is_removed, _RESENT))
     return True
 
 
-def _note_absence(
+def _record_absence(
     command: MergeUser, hlc: int, transaction: Transaction, *, was_present: bool
 ) -> bool:
     """Records that no user has a given name. Returns whether any row changed."""
     if find_user(transaction, command.name) is not None:
         return False
-    known = find_register(transaction, Kind.USER, command.name)
+    known = find_register(transaction, RegisterKind.USER, command.name)
     if known is None or known.hlc < command.changed_hlc:
         register = Register(command.changed_hlc, is_removed=True)
     elif known.hlc > command.changed_hlc and was_present:
@@ -305,14 +313,16 @@ def _note_absence(
         register = Register(hlc, is_removed=True, detail=_RESENT)
     else:
         return False
-    put_register(transaction, Kind.USER, command.name, register)
+    put_register(transaction, RegisterKind.USER, command.name, register)
     return True
 
 
-def is_resent(snapshot: Snapshot, command: MergeUser) -> bool:
+def needs_resend(snapshot: Snapshot, command: MergeUser) -> bool:
     """Returns whether the result of an applied merge must be sent to the other regions."""
     user = None if command.user is None else find_user_by_id(snapshot, command.user.canonical_id)
-    register = find_register(snapshot, Kind.USER, command.name if user is None else user.name)
+    register = find_register(
+        snapshot, RegisterKind.USER, command.name if user is None else user.name
+    )
     return (
         register is not None and register.detail == _RESENT and register.hlc > command.changed_hlc
     )

@@ -12,10 +12,10 @@ from typing import TYPE_CHECKING, Final
 
 from rucket.ports.index import Table
 from rucket.state.cluster_version import cluster_version, raise_cluster_version
-from rucket.state.entities import has_entities
-from rucket.state.iam.indexing import has_iam_records
+from rucket.state.entities import supports_entities
+from rucket.state.iam.indexing import supports_iam_records
 from rucket.state.outcomes import Committed
-from rucket.state.quota_counters import QUOTAS_VERSION, adopt_all_quotas
+from rucket.state.quota_counters import QUOTAS_VERSION, sync_all_quota_counters
 from rucket.state.rows import USER
 from rucket.state.users.user_names import index_user
 from rucket.state.users.user_view import convert_user
@@ -31,14 +31,16 @@ USERS_PER_BATCH: Final = 200
 _POSITION: Final = b"next_user_to_convert"
 
 
-def raise_and_convert(command: RaiseClusterVersion, hlc: int, transaction: Transaction) -> Outcome:
+def raise_version_and_convert(
+    command: RaiseClusterVersion, hlc: int, transaction: Transaction
+) -> Outcome:
     """Raises the cluster version, and starts the conversions that the new version requires."""
-    before = has_entities(transaction), has_iam_records(transaction)
+    before = supports_entities(transaction), supports_iam_records(transaction)
     old_version = cluster_version(transaction)
     outcome = raise_cluster_version(command, hlc, transaction)
     if old_version < QUOTAS_VERSION <= command.version:
-        adopt_all_quotas(transaction)
-    if (has_entities(transaction), has_iam_records(transaction)) != before:
+        sync_all_quota_counters(transaction)
+    if (supports_entities(transaction), supports_iam_records(transaction)) != before:
         _convert_from(b"", transaction)
     return outcome
 

@@ -22,7 +22,13 @@ from typing import TYPE_CHECKING
 import msgspec
 
 from rucket.model.records import NULL_VERSION, VersionHistory
-from rucket.state.causality import IN_PLACE, had_seen, is_newer, newest_timestamp, order_of
+from rucket.state.causality import (
+    REPLICATED_MUTABLE_ATTRIBUTES,
+    had_seen,
+    is_newer,
+    newest_timestamp,
+    tie_breaker,
+)
 from rucket.state.object_versions import (
     find_version,
     insert_version,
@@ -37,12 +43,12 @@ from rucket.state.rows import TRANSFERS_ID, find_statistics, find_upload
 from rucket.state.rules.multipart_rules import remove_upload
 from rucket.state.rules.object_rules import no_such_bucket
 from rucket.state.tombstones import (
+    applies_to_bucket,
     find_conflict,
     find_tombstone,
-    is_of_bucket,
     keep_foreign_tombstone,
-    note_conflict,
     put_tombstone,
+    record_conflict,
 )
 
 if TYPE_CHECKING:
@@ -69,11 +75,11 @@ def merge_version(
     needs_versions = new.is_delete_marker or not new.is_null_version
     if newest_timestamp(new) >= hlc or (needs_versions and not statistics.versioning):
         return Conflicted()
-    place = command.bucket_id, command.bucket_name, command.key
-    need = need_of(transaction, place, new)
-    if need is Need.CHANGES:
-        _take_changes(command, transaction)
-    if need is not Need.ALL:
+    location = command.bucket_id, command.bucket_name, command.key
+    need = merge_need_of(transaction, location, new)
+    if need is MergeNeed.CHANGES:
+        _merge_attributes(command, transaction)
+    if need is not MergeNeed.ALL:
         return Committed(hlc, version_id=new.version_id, existed=True)
     if not may_be_referenced(command.content, transaction, is_shared=bool(command.upload_id)):
         return Conflicted()
@@ -83,7 +89,7 @@ def merge_version(
     if command.winner is None:
         _insert(command, hlc, transaction, removal)
     else:
-        _hide((new, command.content), command.winner, place[1:], hlc, transaction, removal)
+        _hide((new, command.content), command.winner, location[1:], hlc, transaction, removal)
     return Committed(
         hlc,
         version_id=new.version_id,
@@ -94,7 +100,7 @@ def merge_version(
 
 
 @enum.unique
-class Need(enum.Enum):
+class MergeNeed(enum.Enum):
     """The parts of a remote version that the local region needs."""
 
     ALL = "all"
@@ -104,34 +110,36 @@ class Need(enum.Enum):
     NOTHING = "nothing"
 
 
-def need_of(snapshot: Snapshot, place: tuple[int, str, str], new: ObjectMetadata) -> Need:
+def merge_need_of(
+    snapshot: Snapshot, location: tuple[int, str, str], new: ObjectMetadata
+) -> MergeNeed:
     """Returns which parts of a version are missing locally.
 
-    `place` is the bucket ID, the bucket name and the key.
+    `location` is the bucket ID, the bucket name and the key.
     """
-    bucket_id, *names = place
+    bucket_id, *names = location
     bucket_name, key = names
     found = find_version(snapshot, bucket_id, key, name_of(new))
     if found is not None:
         is_same = with_latest_changes(found[0], new) == found[0]
-        return Need.NOTHING if is_same else Need.CHANGES
+        return MergeNeed.NOTHING if is_same else MergeNeed.CHANGES
     if find_conflict(snapshot, bucket_name, key, name_of(new)) is not None:
-        return Need.NOTHING
+        return MergeNeed.NOTHING
     if not new.is_null_version:
-        stone = find_tombstone(snapshot, bucket_name, key, name_of(new))
-        return Need.ALL if stone is None else Need.NOTHING
-    stone = find_tombstone(snapshot, bucket_name, key)
-    if stone is not None and stone.hlc >= new.hlc:
-        is_lost = not had_seen(stone, new) and not new.is_delete_marker
-        return Need.ALL if is_lost else Need.NOTHING
+        tombstone = find_tombstone(snapshot, bucket_name, key, name_of(new))
+        return MergeNeed.ALL if tombstone is None else MergeNeed.NOTHING
+    tombstone = find_tombstone(snapshot, bucket_name, key)
+    if tombstone is not None and tombstone.hlc >= new.hlc:
+        lost_conflict = not had_seen(tombstone, new) and not new.is_delete_marker
+        return MergeNeed.ALL if lost_conflict else MergeNeed.NOTHING
     old = find_version(snapshot, bucket_id, key, NULL_VERSION)
     if old is None or not is_newer(old[0], new):
-        return Need.ALL
-    is_lost = not had_seen(old[0], new) and not new.is_delete_marker
-    return Need.ALL if is_lost else Need.NOTHING
+        return MergeNeed.ALL
+    lost_conflict = not had_seen(old[0], new) and not new.is_delete_marker
+    return MergeNeed.ALL if lost_conflict else MergeNeed.NOTHING
 
 
-def _take_changes(command: MergeVersion, transaction: Transaction) -> None:
+def _merge_attributes(command: MergeVersion, transaction: Transaction) -> None:
     found = find_version(transaction, command.bucket_id, command.key, name_of(command.metadata))
     assert found is not None
     changed = with_latest_changes(found[0], command.metadata)
@@ -140,19 +148,19 @@ def _take_changes(command: MergeVersion, transaction: Transaction) -> None:
 
 def _insert(command: MergeVersion, hlc: int, transaction: Transaction, removal: Removal) -> None:
     bucket_id, key = command.bucket_id, command.key
-    place, new = (command.bucket_name, key), (command.metadata, command.content)
+    location, new = (command.bucket_name, key), (command.metadata, command.content)
     if new[0].is_null_version:
-        stone = find_tombstone(transaction, *place)
-        if stone is not None and stone.hlc >= new[0].hlc:
-            _hide(new, NULL_VERSION, place, hlc, transaction, removal)
+        tombstone = find_tombstone(transaction, *location)
+        if tombstone is not None and tombstone.hlc >= new[0].hlc:
+            _hide(new, NULL_VERSION, location, hlc, transaction, removal)
             return
         old = find_version(transaction, bucket_id, key, NULL_VERSION)
         if old is not None and is_newer(old[0], new[0]):
-            _hide(new, name_of(old[0]), place, hlc, transaction, removal)
+            _hide(new, name_of(old[0]), location, hlc, transaction, removal)
             return
         if old is not None:
             if not had_seen(new[0], old[0]):
-                _keep_hidden(old, name_of(new[0]), place, hlc, transaction)
+                _keep_hidden(old, name_of(new[0]), location, hlc, transaction)
             _remove(transaction, bucket_id, key, old, removal)
     statistics = find_statistics(transaction, bucket_id)
     assert statistics is not None
@@ -160,10 +168,10 @@ def _insert(command: MergeVersion, hlc: int, transaction: Transaction, removal: 
     if newest is not None:
         winner, loser = (new, newest) if is_newer(new[0], newest[0]) else (newest, new)
         # A null version's history covers only the null versions that its writer had seen.
-        is_known = loser[0].is_null_version or not winner[0].is_null_version
-        if is_known and not had_seen(winner[0], loser[0]):
+        is_comparable = loser[0].is_null_version or not winner[0].is_null_version
+        if is_comparable and not had_seen(winner[0], loser[0]):
             name = name_of(winner[0])
-            note_conflict(transaction, place, loser, name, hlc, is_hidden=False)
+            record_conflict(transaction, location, loser, name, hlc, is_hidden=False)
     insert_version(transaction, bucket_id, key, new, statistics, removal)
 
 
@@ -174,25 +182,25 @@ def merge_removal(
 
     A deletion in another owner's bucket of the same name is ignored.
     """
-    stone, place = command.tombstone, (command.bucket_name, command.key)
-    if stone.hlc >= hlc:
+    tombstone, location = command.tombstone, (command.bucket_name, command.key)
+    if tombstone.hlc >= hlc:
         return Conflicted()
-    noted = msgspec.structs.replace(stone, noted_hlc=hlc)
-    if not is_of_bucket(transaction, command.bucket_name, stone):
-        keep_foreign_tombstone(transaction, *place, command.version, noted)
+    local_tombstone = msgspec.structs.replace(tombstone, noted_hlc=hlc)
+    if not applies_to_bucket(transaction, command.bucket_name, tombstone):
+        keep_foreign_tombstone(transaction, *location, command.version, local_tombstone)
         return Committed(hlc, existed=True)
-    known = find_tombstone(transaction, *place, command.version)
-    if known is not None and known.hlc >= stone.hlc:
+    known = find_tombstone(transaction, *location, command.version)
+    if known is not None and known.hlc >= tombstone.hlc:
         return Committed(hlc, existed=True)
-    put_tombstone(transaction, *place, command.version, noted)
+    put_tombstone(transaction, *location, command.version, local_tombstone)
     if find_statistics(transaction, command.bucket_id) is None:
         return Committed(hlc)
     if command.version == NULL_VERSION:
         removed = find_version(transaction, command.bucket_id, command.key, NULL_VERSION)
-        if removed is None or removed[0].hlc > stone.hlc:
+        if removed is None or removed[0].hlc > tombstone.hlc:
             return Committed(hlc)
-        if not had_seen(stone, removed[0]):
-            _keep_hidden(removed, NULL_VERSION, place, hlc, transaction)
+        if not had_seen(tombstone, removed[0]):
+            _keep_hidden(removed, NULL_VERSION, location, hlc, transaction)
     else:
         removed = find_version(transaction, command.bucket_id, command.key, command.version)
     if removed is not None:
@@ -200,46 +208,48 @@ def merge_removal(
     return Committed(hlc)
 
 
-def with_latest_changes(here: ObjectMetadata, there: ObjectMetadata) -> ObjectMetadata:
+def with_latest_changes(local: ObjectMetadata, remote: ObjectMetadata) -> ObjectMetadata:
     """Returns a version with the latest in-place changes from both regions."""
-    ours = {} if here.history is None else here.history.changed
-    theirs = {} if there.history is None else there.history.changed
+    ours = {} if local.history is None else local.history.changed
+    theirs = {} if remote.history is None else remote.history.changed
     if not theirs:
-        return here
-    taken = {
-        attribute: getattr(there, attribute)
+        return local
+    updates = {
+        attribute: getattr(remote, attribute)
         for attribute, changed_hlc in theirs.items()
-        if attribute in IN_PLACE
-        and (changed_hlc, order_of(getattr(there, attribute)))
-        > (ours.get(attribute, 0), order_of(getattr(here, attribute)))
+        if attribute in REPLICATED_MUTABLE_ATTRIBUTES
+        and (changed_hlc, tie_breaker(getattr(remote, attribute)))
+        > (ours.get(attribute, 0), tie_breaker(getattr(local, attribute)))
     }
-    if "legal_hold" in taken:
-        taken["had_legal_hold"] = here.had_legal_hold or there.had_legal_hold
+    if "legal_hold" in updates:
+        updates["had_legal_hold"] = local.had_legal_hold or remote.had_legal_hold
     if "retention" in theirs or "retention" in ours:
-        taken.setdefault("retention", here.retention)
-        taken["retention"] = _stricter(here.retention, there.retention, taken["retention"])
+        updates.setdefault("retention", local.retention)
+        updates["retention"] = _stricter(local.retention, remote.retention, updates["retention"])
     changed = {
         attribute: max(ours.get(attribute, 0), theirs.get(attribute, 0))
         for attribute in sorted({*ours, *theirs})
     }
-    seen = {} if here.history is None else here.history.seen
-    return msgspec.structs.replace(here, **taken, history=VersionHistory(seen, changed))
+    seen = {} if local.history is None else local.history.seen
+    return msgspec.structs.replace(local, **updates, history=VersionHistory(seen, changed))
 
 
 def _stricter(
-    here: Retention | None, there: Retention | None, latest: Retention | None
+    local: Retention | None, remote: Retention | None, latest: Retention | None
 ) -> Retention | None:
     """Returns the latest retention, unless that would shorten a retention in compliance mode."""
-    kept = [each for each in (here, there) if each is not None and each.mode == _COMPLIANCE]
-    if kept:
-        return max(kept, key=lambda retention: retention.retain_until_ms)
+    compliance_retentions = [
+        each for each in (local, remote) if each is not None and each.mode == _COMPLIANCE
+    ]
+    if compliance_retentions:
+        return max(compliance_retentions, key=lambda retention: retention.retain_until_ms)
     return latest
 
 
 def _hide(
     new: Version,
     winner: VersionName,
-    place: tuple[str, str],
+    location: tuple[str, str],
     hlc: int,
     transaction: Transaction,
     removal: Removal,
@@ -249,17 +259,17 @@ def _hide(
     The version must already hold references to its blobs.
     """
     if new[0].is_delete_marker:
-        removal.give_up(new[1], new[0].version_id)
-    note_conflict(transaction, place, new, winner, hlc, is_hidden=True)
+        removal.release_content(new[1], new[0].version_id)
+    record_conflict(transaction, location, new, winner, hlc, is_hidden=True)
 
 
 def _keep_hidden(
-    old: Version, winner: VersionName, place: tuple[str, str], hlc: int, transaction: Transaction
+    old: Version, winner: VersionName, location: tuple[str, str], hlc: int, transaction: Transaction
 ) -> None:
     """Keeps a version as a hidden conflict before the version is removed."""
     if not old[0].is_delete_marker:
         acquire(old[1], transaction)
-        note_conflict(transaction, place, old, winner, hlc, is_hidden=True)
+        record_conflict(transaction, location, old, winner, hlc, is_hidden=True)
 
 
 def _remove(
@@ -277,5 +287,5 @@ def _end_upload(command: MergeVersion, transaction: Transaction, removal: Remova
     """
     upload_id = command.upload_id
     if find_upload(transaction, TRANSFERS_ID, command.upload_key, upload_id) is not None:
-        removal.give_up_parts(upload_id)
+        removal.remove_parts(upload_id)
         remove_upload(transaction, TRANSFERS_ID, command.upload_key, upload_id)

@@ -17,9 +17,15 @@ import msgspec
 
 from rucket.model.records import Register
 from rucket.ports.index import Table
-from rucket.state.causality import order_of
+from rucket.state.causality import tie_breaker
 from rucket.state.outcomes import Committed, Conflicted, Outcome
-from rucket.state.registers import Kind, changes_noted, find_register, forget_user, put_register
+from rucket.state.registers import (
+    RegisterKind,
+    delete_user_register,
+    find_register,
+    put_register,
+    recorded_changes,
+)
 from rucket.state.rows import (
     ACCESS_KEY,
     USER,
@@ -27,8 +33,8 @@ from rucket.state.rows import (
     find_access_key,
     find_user,
     find_user_name,
-    name_below,
     prefix_end,
+    qualified_user_name,
     user_attribute_key,
 )
 from rucket.state.users.user_rules import attributes_of, delete_attributes, remove_user
@@ -46,7 +52,7 @@ _ID_LENGTH = 8
 
 def user_changed_hlc(snapshot: Snapshot, name: str) -> int:
     """Returns the timestamp of a user's last change or deletion, or 0 if the user is unknown."""
-    register = find_register(snapshot, Kind.USER, name)
+    register = find_register(snapshot, RegisterKind.USER, name)
     if register is not None:
         return register.hlc
     user = find_user(snapshot, name)
@@ -55,7 +61,7 @@ def user_changed_hlc(snapshot: Snapshot, name: str) -> int:
 
 def access_key_changed_hlc(snapshot: Snapshot, access_key_id: str) -> int:
     """Returns the timestamp of an access key's last change or deletion, or 0 if unknown."""
-    register = find_register(snapshot, Kind.ACCESS_KEY, access_key_id)
+    register = find_register(snapshot, RegisterKind.ACCESS_KEY, access_key_id)
     if register is not None:
         return register.hlc
     access_key = find_access_key(snapshot, access_key_id)
@@ -71,20 +77,20 @@ def merge_user(command: MergeUser, hlc: int, transaction: Transaction) -> Outcom
     if max(command.changed_hlc, *command.removed.values(), 0) >= hlc:
         return Conflicted()
     for canonical_id, removed_hlc in command.removed.items():
-        note_removal(command.name, canonical_id, removed_hlc, transaction)
+        record_user_deletion(command.name, canonical_id, removed_hlc, transaction)
     user = command.user
     if user is None:
         return _merge_removal(command, hlc, transaction)
-    user = with_own_name(user, hlc, transaction)
+    user = with_local_name(user, hlc, transaction)
     existing = find_user(transaction, user.name)
     if existing is None:
-        removed = changes_noted(transaction, Kind.USER_REMOVAL, user.name)
+        removed = recorded_changes(transaction, RegisterKind.USER_REMOVAL, user.name)
         known_hlc = removed.get(user.canonical_id, 0)
     else:
         known_hlc = user_changed_hlc(transaction, user.name)
-    if not _is_later((command.changed_hlc, user), (known_hlc, existing)):
+    if not _remote_wins((command.changed_hlc, user), (known_hlc, existing)):
         return Committed(hlc, existed=True)
-    put_register(transaction, Kind.USER, user.name, Register(command.changed_hlc))
+    put_register(transaction, RegisterKind.USER, user.name, Register(command.changed_hlc))
     replace_user(existing, user, transaction)
     return Committed(hlc)
 
@@ -93,33 +99,35 @@ def replace_user(existing: User | None, user: User, transaction: Transaction) ->
     """Writes the rows of a user. If two users share an email address, the older user keeps it."""
     if existing is not None:
         delete_attributes(transaction, existing)
-    _put(_with_free_attributes(user, transaction), transaction)
+    _put(_resolve_email_conflict(user, transaction), transaction)
 
 
 def _merge_removal(command: MergeUser, hlc: int, transaction: Transaction) -> Outcome:
     existing = find_user(transaction, command.name)
     known = user_changed_hlc(transaction, command.name), existing
-    is_other = existing is not None and existing.canonical_id not in command.removed
-    if is_other or not _is_later((command.changed_hlc, None), known):
+    is_different_user = existing is not None and existing.canonical_id not in command.removed
+    if is_different_user or not _remote_wins((command.changed_hlc, None), known):
         return Committed(hlc, existed=True)
     register = Register(command.changed_hlc, is_removed=True)
-    put_register(transaction, Kind.USER, command.name, register)
+    put_register(transaction, RegisterKind.USER, command.name, register)
     if existing is not None:
         remove_user(existing, transaction)
     return Committed(hlc)
 
 
-def note_removal(name: str, canonical_id: str, removed_hlc: int, transaction: Transaction) -> bool:
+def record_user_deletion(
+    name: str, canonical_id: str, removed_hlc: int, transaction: Transaction
+) -> bool:
     """Records that a user was deleted, and removes the access keys that existed at that time.
 
     Returns whether the deletion was new.
     """
-    known = find_register(transaction, Kind.USER_REMOVAL, name, canonical_id)
+    known = find_register(transaction, RegisterKind.USER_REMOVAL, name, canonical_id)
     if known is not None and known.hlc >= removed_hlc:
         return False
-    put_register(transaction, Kind.USER_REMOVAL, name, Register(removed_hlc), canonical_id)
-    name_here = find_user_name(transaction, "canonical_id", canonical_id)
-    for access_key in [] if name_here is None else access_keys_of(name_here, transaction):
+    put_register(transaction, RegisterKind.USER_REMOVAL, name, Register(removed_hlc), canonical_id)
+    local_name = find_user_name(transaction, "canonical_id", canonical_id)
+    for access_key in [] if local_name is None else access_keys_of(local_name, transaction):
         if access_key.created_hlc <= removed_hlc:
             delete_key_rows(access_key, transaction)
     return True
@@ -133,36 +141,38 @@ def access_keys_of(user_name: str, transaction: Transaction) -> list[AccessKey]:
     return [access_key for access_key in found if access_key is not None]
 
 
-def with_own_name(user: User, hlc: int, transaction: Transaction) -> User:
+def with_local_name(user: User, hlc: int, transaction: Transaction) -> User:
     """Returns another region's user under the name that the user has in this region.
 
     If two users have the same name, the newer user is renamed.
     """
-    name_here = find_user_name(transaction, "canonical_id", user.canonical_id)
-    if name_here is not None:
-        return msgspec.structs.replace(user, name=name_here)
+    local_name = find_user_name(transaction, "canonical_id", user.canonical_id)
+    if local_name is not None:
+        return msgspec.structs.replace(user, name=local_name)
     other = find_user(transaction, user.name)
     if other is None:
         return user
     first, second = sorted((user, other), key=lambda each: (each.created_hlc, each.canonical_id))
     renamed = with_suffix(second)
-    put_register(transaction, Kind.USER_CLASH, user.name, Register(hlc, detail=renamed.name))
+    put_register(
+        transaction, RegisterKind.USER_CLASH, user.name, Register(hlc, detail=renamed.name)
+    )
     if second is user:
         return renamed
     changed_hlc = user_changed_hlc(transaction, other.name)
     move_user(other, renamed, transaction)
-    put_register(transaction, Kind.USER, renamed.name, Register(changed_hlc))
+    put_register(transaction, RegisterKind.USER, renamed.name, Register(changed_hlc))
     return first
 
 
 def move_user(user: User, renamed: User, transaction: Transaction) -> None:
     """Renames a user's row, register and access keys. The new name must not be in use."""
-    register = find_register(transaction, Kind.USER, user.name)
+    register = find_register(transaction, RegisterKind.USER, user.name)
     access_keys = access_keys_of(user.name, transaction)
     remove_user(user, transaction)
-    forget_user(transaction, user.name)
+    delete_user_register(transaction, user.name)
     if register is not None:
-        put_register(transaction, Kind.USER, renamed.name, Register(register.hlc))
+        put_register(transaction, RegisterKind.USER, renamed.name, Register(register.hlc))
     _put(renamed, transaction)
     for access_key in access_keys:
         _put_access_key(access_key, renamed.name, transaction)
@@ -176,24 +186,24 @@ def with_suffix(user: User) -> User:
     return with_iam_name(user, user.iam.name[:_NAME_LENGTH_MAX] + suffix)
 
 
-def with_iam_name(user: User, own_name: str) -> User:
+def with_iam_name(user: User, iam_name: str) -> User:
     """Returns an IAM user with another name in the same account."""
     assert user.iam is not None, "root users have no name within an account"
-    name = name_below(user.name.partition("/")[0], own_name)
-    iam = msgspec.structs.replace(user.iam, name=own_name)
+    name = qualified_user_name(user.name.partition("/")[0], iam_name)
+    iam = msgspec.structs.replace(user.iam, name=iam_name)
     return msgspec.structs.replace(user, name=name, iam=iam)
 
 
-def _is_later(there: tuple[int, User | None], here: tuple[int, User | None]) -> bool:
+def _remote_wins(remote: tuple[int, User | None], local: tuple[int, User | None]) -> bool:
     """Returns whether the remote change wins over the local change. A deletion wins a tie."""
-    if there[0] != here[0]:
-        return there[0] > here[0]
-    if there[1] is None or here[1] is None:
-        return there[1] is None and here[1] is not None
-    return order_of(there[1]) > order_of(here[1])
+    if remote[0] != local[0]:
+        return remote[0] > local[0]
+    if remote[1] is None or local[1] is None:
+        return remote[1] is None and local[1] is not None
+    return tie_breaker(remote[1]) > tie_breaker(local[1])
 
 
-def _with_free_attributes(user: User, transaction: Transaction) -> User:
+def _resolve_email_conflict(user: User, transaction: Transaction) -> User:
     for attribute, value in attributes_of(user):
         other_name = find_user_name(transaction, attribute, value)
         if other_name in (None, user.name):
@@ -229,12 +239,12 @@ def merge_access_key(command: MergeAccessKey, hlc: int, transaction: Transaction
     if command.changed_hlc <= access_key_changed_hlc(transaction, access_key_id):
         return Committed(hlc, existed=True)  # Access key IDs are never generated twice.
     register = Register(command.changed_hlc, access_key is None)
-    put_register(transaction, Kind.ACCESS_KEY, access_key_id, register)
+    put_register(transaction, RegisterKind.ACCESS_KEY, access_key_id, register)
     if existing is not None:
         delete_key_rows(existing, transaction)
     if access_key is not None:
         name = find_user_name(transaction, "canonical_id", command.canonical_id)
-        removed = changes_noted(transaction, Kind.USER_REMOVAL, access_key.user_name)
+        removed = recorded_changes(transaction, RegisterKind.USER_REMOVAL, access_key.user_name)
         if name is not None and access_key.created_hlc > removed.get(command.canonical_id, 0):
             _put_access_key(access_key, name, transaction)
     return Committed(hlc)

@@ -11,10 +11,10 @@ from typing import TYPE_CHECKING
 
 from rucket.model.records import Register
 from rucket.state.iam import links
-from rucket.state.iam.indexing import claim_of_user, has_iam_records, links_of_user
+from rucket.state.iam.indexing import links_of_user, requested_user_name, supports_iam_records
 from rucket.state.iam.user_facts import USER_NAME
-from rucket.state.registers import Kind, put_register
-from rucket.state.rows import find_user, find_user_name, name_below
+from rucket.state.registers import RegisterKind, put_register
+from rucket.state.rows import find_user, find_user_name, qualified_user_name
 from rucket.state.users.user_merging import move_user, with_iam_name, with_suffix
 
 if TYPE_CHECKING:
@@ -29,7 +29,7 @@ def index_user(user_id: str, transaction: Transaction) -> None:
 
     This also resolves conflicts over any name that the user has taken or given up.
     """
-    if not has_iam_records(transaction):
+    if not supports_iam_records(transaction):
         return
     user = _find(transaction, user_id)
     before, after = links.links_of(transaction, user_id), links_of_user(transaction, user)
@@ -37,15 +37,19 @@ def index_user(user_id: str, transaction: Transaction) -> None:
     changed = [link for link in sorted({*before} ^ {*after}) if link.is_name]
     if not changed:
         return
-    if user and user.iam and claim_of_user(transaction, user)[0].lower() != user.iam.name.lower():
-        _move(user, displaced(transaction, user), transaction)
+    if (
+        user
+        and user.iam
+        and requested_user_name(transaction, user)[0].lower() != user.iam.name.lower()
+    ):
+        _move(user, with_fallback_name(transaction, user), transaction)
     for link in changed:
-        _settle(link.account_id, link.target, transaction)
+        _resolve_name_conflict(link.account_id, link.target, transaction)
 
 
-def displaced(snapshot: Snapshot, user: User) -> User:
+def with_fallback_name(snapshot: Snapshot, user: User) -> User:
     """Returns an IAM user with a fallback name, for use while the requested name is taken."""
-    name, _ = claim_of_user(snapshot, user)
+    name, _ = requested_user_name(snapshot, user)
     renamed = with_suffix(with_iam_name(user, name))
     other = find_user(snapshot, renamed.name)
     if other is None or other.canonical_id == user.canonical_id:
@@ -54,23 +58,25 @@ def displaced(snapshot: Snapshot, user: User) -> User:
     return with_iam_name(user, name[: _NAME_LENGTH_MAX - len(suffix)] + suffix)
 
 
-def _settle(account_id: str, name: str, transaction: Transaction) -> None:
+def _resolve_name_conflict(account_id: str, name: str, transaction: Transaction) -> None:
     user_ids = links.claimants(transaction, account_id, links.USER, name)
     users = [user for user_id in user_ids if (user := _find(transaction, user_id)) is not None]
-    holder = find_user(transaction, name_below(account_id, name))
+    holder = find_user(transaction, qualified_user_name(account_id, name))
     if holder is not None and holder.canonical_id not in user_ids:
-        if claim_of_user(transaction, holder)[0].lower() != name:
+        if requested_user_name(transaction, holder)[0].lower() != name:
             return  # The holder is displaced from another name, and keeps this one.
         users.append(holder)  # The holder predates the links.
-        users.sort(key=lambda user: (claim_of_user(transaction, user)[1], user.canonical_id))
+        users.sort(key=lambda user: (requested_user_name(transaction, user)[1], user.canonical_id))
     for user in users[1:]:
-        claimed_hlc = claim_of_user(transaction, user)[1]
-        renamed = displaced(transaction, user)
+        claimed_hlc = requested_user_name(transaction, user)[1]
+        renamed = with_fallback_name(transaction, user)
         clash = Register(claimed_hlc, detail=renamed.name)
-        put_register(transaction, Kind.USER_CLASH, name_below(account_id, name), clash)
+        put_register(
+            transaction, RegisterKind.USER_CLASH, qualified_user_name(account_id, name), clash
+        )
         _move(user, renamed, transaction)
     for user in users[:1]:
-        _move(user, with_iam_name(user, claim_of_user(transaction, user)[0]), transaction)
+        _move(user, with_iam_name(user, requested_user_name(transaction, user)[0]), transaction)
 
 
 def _move(user: User, renamed: User, transaction: Transaction) -> None:

@@ -14,7 +14,7 @@ from rucket.model.errors import (
 )
 from rucket.ports.index import Table
 from rucket.state.outcomes import Committed, Conflicted, Outcome, Rejected
-from rucket.state.registers import Kind, note_change
+from rucket.state.registers import RegisterKind, record_change
 from rucket.state.rows import (
     ACCESS_KEY,
     USER,
@@ -62,7 +62,7 @@ def put_user(command: PutUser, hlc: int, transaction: Transaction) -> Outcome:
             Table.USER_ATTRIBUTES, user_attribute_key(attribute, value), user.name.encode()
         )
     transaction.put(Table.USERS, user.name.encode(), USER.encode(user))
-    note_change(transaction, command.region, hlc, (Kind.USER, user.name))
+    record_change(transaction, command.region, hlc, (RegisterKind.USER, user.name))
     return Committed(hlc, existed=existing is not None)
 
 
@@ -75,11 +75,13 @@ def delete_user(command: DeleteUser, hlc: int, transaction: Transaction) -> Outc
     if transaction.scan(Table.BUCKETS_BY_OWNER, owned, prefix_end(owned), 1):
         return Rejected(UserOwnsBuckets.code, details={"UserName": command.name})
     for access_key_id in remove_user(user, transaction):
-        register = Kind.ACCESS_KEY, access_key_id
-        note_change(transaction, command.region, hlc, register, is_removed=True)
-    note_change(transaction, command.region, hlc, (Kind.USER, command.name), is_removed=True)
-    removal_register = Kind.USER_REMOVAL, command.name, user.canonical_id
-    note_change(transaction, command.region, hlc, removal_register)
+        register = RegisterKind.ACCESS_KEY, access_key_id
+        record_change(transaction, command.region, hlc, register, is_removed=True)
+    record_change(
+        transaction, command.region, hlc, (RegisterKind.USER, command.name), is_removed=True
+    )
+    removal_register = RegisterKind.USER_REMOVAL, command.name, user.canonical_id
+    record_change(transaction, command.region, hlc, removal_register)
     return Committed(hlc, existed=True)
 
 
@@ -110,7 +112,9 @@ def put_access_key(command: PutAccessKey, hlc: int, transaction: Transaction) ->
     transaction.put(Table.ACCESS_KEYS, row_key, ACCESS_KEY.encode(access_key))
     attribute = access_key_attribute(access_key.user_name, access_key.access_key_id)
     transaction.put(Table.USER_ATTRIBUTES, attribute, access_key.user_name.encode())
-    note_change(transaction, command.region, hlc, (Kind.ACCESS_KEY, access_key.access_key_id))
+    record_change(
+        transaction, command.region, hlc, (RegisterKind.ACCESS_KEY, access_key.access_key_id)
+    )
     return Committed(hlc)
 
 
@@ -122,8 +126,8 @@ def delete_access_key(command: DeleteAccessKey, hlc: int, transaction: Transacti
     transaction.delete(Table.ACCESS_KEYS, command.access_key_id.encode())
     attribute = access_key_attribute(command.user_name, command.access_key_id)
     transaction.delete(Table.USER_ATTRIBUTES, attribute)
-    register = Kind.ACCESS_KEY, command.access_key_id
-    note_change(transaction, command.region, hlc, register, is_removed=True)
+    register = RegisterKind.ACCESS_KEY, command.access_key_id
+    record_change(transaction, command.region, hlc, register, is_removed=True)
     return Committed(hlc, existed=True)
 
 

@@ -12,8 +12,8 @@ from rucket.model.entities import Entity
 from rucket.model.errors import LimitExceeded, NoSuchAccessKey, NoSuchUser, UserAlreadyExists
 from rucket.model.records import Register
 from rucket.ports.index import Table
-from rucket.state.entities import find_entity, forget_entity
-from rucket.state.iam.indexing import has_iam_records, remove_records_of
+from rucket.state.entities import find_entity, purge_entity
+from rucket.state.iam.indexing import remove_records_of, supports_iam_records
 from rucket.state.iam.preconditions import check_user_writes, rejection_of
 from rucket.state.iam.user_facts import (
     BASELINE,
@@ -29,7 +29,7 @@ from rucket.state.iam.user_facts import (
     with_facts,
 )
 from rucket.state.outcomes import Rejected
-from rucket.state.registers import Kind, find_register, note_change, put_register
+from rucket.state.registers import RegisterKind, find_register, put_register, record_change
 from rucket.state.rows import USER, find_access_key, find_user, find_user_name, prefix_end
 from rucket.state.users.user_merging import (
     access_keys_of,
@@ -112,7 +112,7 @@ def _is_obsolete(snapshot: Snapshot, fact: Entity) -> bool:
             return True
     if fact.key.kind == INACTIVE_KEY.number:
         # The key has since been deleted. A new key may have been created with the same ID.
-        key = find_register(snapshot, Kind.ACCESS_KEY, fact.key.name)
+        key = find_register(snapshot, RegisterKind.ACCESS_KEY, fact.key.name)
         return key is not None and key.hlc > fact.newest_hlc and (key.is_removed or fact.hlc > 0)
     return False
 
@@ -140,7 +140,7 @@ def refresh_user(user_id: str, transaction: Transaction) -> None:
     facts = []
     for fact in stored_facts(transaction, user_id):
         if _is_obsolete(transaction, fact):
-            forget_entity(transaction, fact.key)
+            purge_entity(transaction, fact.key)
         else:
             facts.append(fact)
     if user is not None and is_converted(transaction, user_id):
@@ -152,9 +152,9 @@ def _remove(user: User, transaction: Transaction) -> None:
     deleted_hlc = deleted_hlc_of(transaction, user.canonical_id)
     changed_hlc = max(deleted_hlc, user_changed_hlc(transaction, user.name))
     remove_user(user, transaction)
-    put_register(transaction, Kind.USER, user.name, Register(changed_hlc, is_removed=True))
+    put_register(transaction, RegisterKind.USER, user.name, Register(changed_hlc, is_removed=True))
     put_register(
-        transaction, Kind.USER_REMOVAL, user.name, Register(deleted_hlc), user.canonical_id
+        transaction, RegisterKind.USER_REMOVAL, user.name, Register(deleted_hlc), user.canonical_id
     )
 
 
@@ -199,7 +199,7 @@ class UserView:
                 f"The policies of a user have at most {POLICIES_SIZE_BYTES_MAX} bytes together."
             )
             return Rejected(LimitExceeded.code, message)
-        if user.iam is not None and has_iam_records(snapshot):
+        if user.iam is not None and supports_iam_records(snapshot):
             return rejection_of(lambda: check_user_writes(snapshot, user, writes))
         return None
 
@@ -208,7 +208,7 @@ class UserView:
         user_id = entities[0].key.owner
         self.merge(entities, transaction)
         if (user := find_user_by_id(transaction, user_id)) is not None:
-            note_change(transaction, region, entities[0].hlc, (Kind.USER, user.name))
+            record_change(transaction, region, entities[0].hlc, (RegisterKind.USER, user.name))
 
     def merge(self, entities: Sequence[Entity], transaction: Transaction) -> bool:
         """See `View.merge`."""
@@ -235,7 +235,7 @@ def user_row_problems(snapshot: Snapshot, user: User) -> list[str]:
     """Returns the differences between a converted user's row and the user's stored attributes."""
     if not is_converted(snapshot, user.canonical_id):
         return []
-    shown = facts_in(user)
+    row_facts = facts_in(user)
     stored = facts_in(with_facts(user, stored_facts(snapshot, user.canonical_id)))
     if not user.email:  # Another user may have had the address first.
         stored.pop(EMAIL.key(user.canonical_id), None)
@@ -244,6 +244,6 @@ def user_row_problems(snapshot: Snapshot, user: User) -> list[str]:
             f"the user's row does not match the stored attribute {USER_KINDS[key.kind].name} "
             f"{key.name}"
         ).rstrip()
-        for key in {**shown, **stored}
-        if shown.get(key) != stored.get(key)
+        for key in {**row_facts, **stored}
+        if row_facts.get(key) != stored.get(key)
     ]

@@ -41,7 +41,7 @@ if TYPE_CHECKING:
     from rucket.model.records import User
     from rucket.ports.index import Snapshot
 
-_WITH_RECEIPTS: Final = frozenset(
+_KINDS_WITH_RECEIPTS: Final = frozenset(
     kind.number for kind in (PATH, INLINE_POLICY, ATTACHED_POLICY, INACTIVE_KEY)
 )
 _RECEIPT: Final = re.compile(r"seen/([0-9]{1,5})/([0-9]{1,20})/(.*)", re.DOTALL)
@@ -58,7 +58,7 @@ def with_receipts(user: User, facts: Sequence[Entity]) -> User:
     receipts = [
         f"seen/{fact.key.kind}/{fact.hlc}/{fact.key.name}"
         for fact in facts
-        if fact.hlc and fact.key.kind in _WITH_RECEIPTS
+        if fact.hlc and fact.key.kind in _KINDS_WITH_RECEIPTS
     ]
     entries = (*user.iam.inactive_access_key_ids, *receipts)
     iam = msgspec.structs.replace(user.iam, inactive_access_key_ids=entries)
@@ -77,7 +77,7 @@ def without_receipts(user: User) -> tuple[User, dict[EntityKey, int]]:
         receipt = _RECEIPT.fullmatch(entry)
         if receipt is None:
             key_ids.append(entry)
-        elif int(receipt[1]) in _WITH_RECEIPTS:
+        elif int(receipt[1]) in _KINDS_WITH_RECEIPTS:
             seen[EntityKey(int(receipt[1]), user.canonical_id, receipt[3])] = int(receipt[2])
     iam = msgspec.structs.replace(user.iam, inactive_access_key_ids=tuple(key_ids))
     return msgspec.structs.replace(user, iam=iam), seen
@@ -96,11 +96,11 @@ def inferred_facts(snapshot: Snapshot, record: User, changed_hlc: int) -> list[E
     if baseline is not None and baseline.hlc >= record_hlc:
         return []
     user, seen = without_receipts(record)
-    stated = facts_in(user)
+    record_facts = facts_in(user)
     facts = [Entity(BASELINE.key(user_id), BASELINE.codec.encode(True), record_hlc)]  # noqa: FBT003
     profile = DISPLAY_NAME.key(user_id), EMAIL.key(user_id), DISABLED.key(user_id)
-    for key in dict.fromkeys((*stated, *seen, *profile)):
-        value, stored = stated.get(key), find_entity(snapshot, key)
+    for key in dict.fromkeys((*record_facts, *seen, *profile)):
+        value, stored = record_facts.get(key), find_entity(snapshot, key)
         stored_value, stored_hlc = (None, 0) if stored is None else (stored.value, stored.hlc)
         if key in profile:
             is_explicit = stored is not None and not stored.inferred_hlc

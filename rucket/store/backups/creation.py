@@ -29,7 +29,13 @@ from rucket.store.backups.manifest import (
     write_backup_manifest,
 )
 from rucket.store.backups.referenced_blobs import blobs_referenced_by
-from rucket.store.backups.row_chunks import ROWS, cut_rows, describe_chunk, encode_chunk, read_frame
+from rucket.store.backups.row_chunks import (
+    ROWS,
+    describe_chunk,
+    encode_chunk,
+    read_frame,
+    split_into_chunks,
+)
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Coroutine, Iterable, Iterator
@@ -41,7 +47,7 @@ if TYPE_CHECKING:
     from rucket.store.backups.manifest import RowChunk
     from rucket.store.checkpoints.checkpoint_format import TableRow
 
-AT_ONCE: Final = 8
+COPY_CONCURRENCY: Final = 8
 _BLOBS_PER_STEP: Final = 500
 
 
@@ -61,9 +67,9 @@ class BackupPorts:
     wait_s: Callable[[int], float]
 
 
-async def make_backup(
+async def create_cluster_backup(
     ports: BackupPorts,
-    started: ClusterBackup,
+    initial_manifest: ClusterBackup,
     read_rows: Callable[[], Iterable[list[TableRow]]],
     *,
     skip_damaged: bool = False,
@@ -74,7 +80,7 @@ async def make_backup(
     The caller holds the target's lock, and protects the referenced blobs from garbage collection.
 
     Args:
-        started: the manifest, without the fields that are filled in here.
+        initial_manifest: the manifest, without the fields that are filled in here.
         read_rows: returns the rows of the index in order. Every call returns the same rows.
         skip_damaged: leaves out blobs that cannot be read.
         trusts_target: whether a listing proves that a blob exists. If not, every piece is
@@ -88,9 +94,9 @@ async def make_backup(
         CorruptionError: blobs cannot be read. Copied blobs stay for the next run.
     """
     run, target = ports.tasks.run_blocking, ports.target
-    await run(_refuse_other_store, target, started.store)
-    chunks = await run(lambda: tuple(map(describe_chunk, cut_rows(read_rows()))))
-    backup = replace(started, chunks=chunks)
+    await run(_require_same_store, target, initial_manifest.store)
+    chunks = await run(lambda: tuple(map(describe_chunk, split_into_chunks(read_rows()))))
+    backup = replace(initial_manifest, chunks=chunks)
     await run(write_backup_manifest, target, backup, UNFINISHED)
     await run(_put_rows, target, chunks, read_rows())
     transfer = _Transfer(ports, skip_damaged, trusts_target)
@@ -104,8 +110,8 @@ async def make_backup(
         )
         await transfer.confirm_all(backup)
     except CorruptionError as error:
-        if error.what.startswith(f"{ROWS}/"):
-            raise _lost(error.what) from error
+        if error.subject.startswith(f"{ROWS}/"):
+            raise _missing_file_error(error.subject) from error
         raise
     await run(_confirm_rows, target, backup)
     await run(_publish, target, backup)
@@ -117,7 +123,7 @@ def complete_backups(target: BackupTarget) -> list[str]:
     return target.list_names(COMPLETE)
 
 
-def _refuse_other_store(target: BackupTarget, store: str) -> None:
+def _require_same_store(target: BackupTarget, store: str) -> None:
     """Raises if the newest readable manifest belongs to a different store.
 
     Damaged manifests are skipped, because they must not prevent new backups.
@@ -139,11 +145,11 @@ def _put_rows(
 
     Existing chunks are verified, because a single bad chunk would prevent any restore.
     """
-    for chunk, some in zip(chunks, cut_rows(rows), strict=True):
+    for chunk, chunk_rows in zip(chunks, split_into_chunks(rows), strict=True):
         try:
             read_frame(target, chunk)
         except CorruptionError:
-            target.write(f"{ROWS}/{chunk.digest}", encode_chunk(some))
+            target.write(f"{ROWS}/{chunk.digest}", encode_chunk(chunk_rows))
 
 
 def _confirm_rows(target: BackupTarget, backup: ClusterBackup) -> None:
@@ -151,7 +157,7 @@ def _confirm_rows(target: BackupTarget, backup: ClusterBackup) -> None:
         try:
             read_frame(target, chunk)
         except CorruptionError as error:
-            raise _lost(error.what) from error
+            raise _missing_file_error(error.subject) from error
 
 
 def _publish(target: BackupTarget, backup: ClusterBackup) -> None:
@@ -165,15 +171,15 @@ def _publish(target: BackupTarget, backup: ClusterBackup) -> None:
     try:
         read_backup(target, backup.name)
     except (FileNotFoundError, CorruptionError) as error:
-        raise _lost(f"{COMPLETE}/{backup.name}") from error
+        raise _missing_file_error(f"{COMPLETE}/{backup.name}") from error
     target.check_lock()
 
 
-def _lost(what: str) -> BackupTargetError:
+def _missing_file_error(description: str) -> BackupTargetError:
     return BackupTargetError(
-        f"the backup failed: {what} was stored on the target, but is now missing or damaged. Check "
-        "the target and any lifecycle rule or program that deletes files there, then run the "
-        "backup again."
+        f"the backup failed: {description} was stored on the target, but is now missing or "
+        "damaged. Check the target and any lifecycle rule or program that deletes files there, "
+        "then run the backup again."
     )
 
 
@@ -199,9 +205,9 @@ class _Transfer:
         run, target = self.ports.tasks.run_blocking, self.ports.target
         inventory = await run(Inventory, target) if self.trusts_target else None
 
-        def uncertain() -> Iterator[BlobId]:
+        def unconfirmed_blobs() -> Iterator[BlobId]:
             for blob_id in blobs_referenced_by(target, backup):
-                if inventory is not None and inventory.is_whole(blob_id):
+                if inventory is not None and inventory.is_complete(blob_id):
                     self.piece_counts.add(blob_id, inventory.piece_count(blob_id))
                 else:
                     yield blob_id
@@ -213,7 +219,7 @@ class _Transfer:
                 count = await run(probe_blob, target, blob_id, listed)
             self.piece_counts.add(blob_id, count or await self._copy(blob_id))
 
-        await self._for_each(uncertain(), ensure)
+        await self._for_each(unconfirmed_blobs(), ensure)
 
     async def confirm_all(self, backup: ClusterBackup) -> None:
         run, target = self.ports.tasks.run_blocking, self.ports.target
@@ -225,7 +231,7 @@ class _Transfer:
 
         async def confirm(blob_id: BlobId) -> None:
             if not await run(probe_blob, target, blob_id):
-                raise _lost(f"blob {blob_id.hex()}")
+                raise _missing_file_error(f"blob {blob_id.hex()}")
 
         unlisted = (each for each in blobs_referenced_by(target, backup) if not is_listed(each))
         await self._for_each(unlisted, confirm)
@@ -234,8 +240,8 @@ class _Transfer:
         self, blob_ids: Iterator[BlobId], work: Callable[[BlobId], Coroutine[Any, Any, None]]
     ) -> None:
         tasks = self.ports.tasks
-        while step := await tasks.run_blocking(lambda: list(islice(blob_ids, _BLOBS_PER_STEP))):
-            await for_each_concurrently(tasks, step, work, AT_ONCE)
+        while batch := await tasks.run_blocking(lambda: list(islice(blob_ids, _BLOBS_PER_STEP))):
+            await for_each_concurrently(tasks, batch, work, COPY_CONCURRENCY)
             if self.problems and not self.skip_damaged:
                 blob_id, reason = next(iter(self.problems.items()))
                 raise CorruptionError(
@@ -251,19 +257,21 @@ class _Transfer:
             reader = await run(ports.blobs.open, blob_id)
         except (FileNotFoundError, CorruptionError) as error:
             is_missing = isinstance(error, FileNotFoundError)
-            return await self._give_up(blob_id, "the blob is missing" if is_missing else str(error))
+            return await self._handle_unreadable(
+                blob_id, "the blob is missing" if is_missing else str(error)
+            )
         try:
             await ports.tasks.sleep(ports.wait_s(reader.size_bytes))
             count = await run(put_blob, ports.target, blob_id, reader)
         except CorruptionError as error:
-            return await self._give_up(blob_id, str(error))
+            return await self._handle_unreadable(blob_id, str(error))
         finally:
             reader.close()
         self.count += 1
         self.size_bytes += reader.size_bytes
         return count
 
-    async def _give_up(self, blob_id: BlobId, why: str) -> int:
+    async def _handle_unreadable(self, blob_id: BlobId, reason: str) -> int:
         """Handles an unreadable blob by checking whether the target already has a copy.
 
         Returns the number of pieces of that copy. If there is no copy, records the blob as missing
@@ -271,5 +279,5 @@ class _Transfer:
         """
         count = await self.ports.tasks.run_blocking(probe_blob, self.ports.target, blob_id)
         if not count:
-            self.problems[blob_id.hex()] = why
+            self.problems[blob_id.hex()] = reason
         return count

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Final
 
 from rucket.model.errors import BackupTargetError
 from rucket.ports.backup_target import BLOBS, ListedFile
-from rucket.store.small_documents import names_in, replace_small_file
+from rucket.store.small_documents import list_directory_or_empty, replace_small_file
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -17,7 +17,7 @@ if TYPE_CHECKING:
     from rucket.ports.disk import Buffer, Disk
 
 _LOCK: Final = "LOCK"
-_UNFINISHED: Final = ".new"
+_TEMPORARY_SUFFIX: Final = ".new"
 _SHARD: Final = re.compile("[0-9a-f]{2}")
 
 
@@ -63,8 +63,8 @@ class DirectoryTarget:
 
     def list_names(self, folder: str) -> list[str]:
         """See `BackupTarget.list_names`."""
-        names = names_in(self._disk, self._path(folder))
-        return [name for name in names if not name.endswith(_UNFINISHED)]
+        names = list_directory_or_empty(self._disk, self._path(folder))
+        return [name for name in names if not name.endswith(_TEMPORARY_SUFFIX)]
 
     def list_blob_files(self) -> Iterator[ListedFile]:
         """See `BackupTarget.list_blob_files`."""

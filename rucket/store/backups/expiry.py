@@ -75,28 +75,28 @@ def expire_backups(target: BackupTarget, keep: int, known: Collection[str]) -> E
 def _expire(target: BackupTarget, keep: int, known: Collection[str], expiry: Expiry) -> None:
     complete, unfinished = _read_manifests(target, known)
     digests = set(target.list_names(ROWS))
-    damaged = {each.name for each in complete if _lacks_rows(target, each, digests)}
+    damaged = {each.name for each in complete if _has_missing_rows(target, each, digests)}
     # A backup that cannot be restored does not displace a backup that can.
     usable = [each for each in complete if each.name not in damaged][-keep:]
     if not usable:
         raise BackupTargetError("every backup on the target is incomplete. Run `rucket verify`.")
-    kept = {each.name for each in (*usable, *complete[-keep:])}
-    expiry.damaged = sorted(damaged & kept)
-    old = [each for each in complete if each.name not in kept]
+    retained_names = {each.name for each in (*usable, *complete[-keep:])}
+    expiry.damaged = sorted(damaged & retained_names)
+    old = [each for each in complete if each.name not in retained_names]
     names = {each.name for each in complete}
-    horizon = usable[0].name if len(usable) == keep else ""
+    oldest_retained_name = usable[0].name if len(usable) == keep else ""
     interrupted = [each for each in unfinished if each.name not in names]
-    abandoned = [each for each in interrupted if each.name < horizon]
-    deferred = [each for each in interrupted if each.name >= horizon]
+    abandoned = [each for each in interrupted if each.name < oldest_retained_name]
+    deferred = [each for each in interrupted if each.name >= oldest_retained_name]
 
     retained = References()
     for backup in complete:
-        if backup.name in kept:
+        if backup.name in retained_names:
             _retain(retained, backup)
     # An interrupted backup's rows are needed later, to find its blobs.
     retained.files |= _row_files(deferred)
     if old or abandoned:
-        _retain_blobs(target, retained, [each for each in complete if each.name in kept])
+        _retain_blobs(target, retained, [each for each in complete if each.name in retained_names])
     target.check_lock()  # everything above was read while no other backup could write
 
     markers = {each.name for each in unfinished}
@@ -114,7 +114,7 @@ def _expire(target: BackupTarget, keep: int, known: Collection[str], expiry: Exp
             _retain(retained, backup)
         _retain_blobs(target, retained, remaining)
         _remove_data(target, retired, retained)
-    finished = sorted({each.name for each in retired} | (markers & kept))
+    finished = sorted({each.name for each in retired} | (markers & retained_names))
     obsolete = References({f"{UNFINISHED}/{name}" for name in finished})
     for name in sorted(obsolete.files):
         remove_from_target(target, name, retained=retained, retired=obsolete)
@@ -152,7 +152,7 @@ def _read_manifests(
     return complete, unfinished
 
 
-def _lacks_rows(target: BackupTarget, backup: ClusterBackup, listed: Collection[str]) -> bool:
+def _has_missing_rows(target: BackupTarget, backup: ClusterBackup, listed: Collection[str]) -> bool:
     return any(
         chunk.digest not in listed and not _exists(target, f"{ROWS}/{chunk.digest}")
         for chunk in backup.chunks

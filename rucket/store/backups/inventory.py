@@ -39,16 +39,16 @@ class Inventory:
                 count += 1
             if count:
                 last = sizes[count - 1]
-                is_whole = (
+                is_complete = (
                     count == len(sizes) and last is not None and last < PIECE_FILE_SIZE_BYTES_MAX
                 )
-                self._counts.add(blob_id, count if is_whole else -count)
+                self._counts.add(blob_id, count if is_complete else -count)
 
     def piece_count(self, blob_id: BlobId) -> int:
         """Returns the number of consecutive listed pieces of a blob, starting with the first."""
         return abs(self._counts.get(blob_id) or 0)
 
-    def is_whole(self, blob_id: BlobId) -> bool:
+    def is_complete(self, blob_id: BlobId) -> bool:
         """Returns whether the listing shows that all pieces of a blob exist.
 
         That is certain only if the last listed piece is smaller than the maximum piece size.

@@ -76,13 +76,13 @@ class ClusterBackup:
         return tuple(chunk for chunk in self.chunks if chunk.table == table)
 
 
-def name_at(created_ms: int) -> str:
+def backup_name_at(created_ms: int) -> str:
     """Returns the name of a backup created at the given time."""
     seconds, millis = divmod(created_ms, _MS_PER_S)
     return time.strftime("%Y%m%dT%H%M%S", time.gmtime(seconds)) + f".{millis:03}Z"
 
 
-def time_of(name: str) -> int:
+def backup_time_ms(name: str) -> int:
     """Converts a backup name to its creation time in Unix milliseconds, or 0 if it is invalid."""
     try:
         return round(datetime.strptime(name, "%Y%m%dT%H%M%S.%f%z").timestamp() * _MS_PER_S)
@@ -90,7 +90,7 @@ def time_of(name: str) -> int:
         return 0
 
 
-def _interpret(content: dict[str, Any]) -> ClusterBackup:
+def _parse_manifest(content: dict[str, Any]) -> ClusterBackup:
     known = {name: content[name] for name in ClusterBackup.__dataclass_fields__ if name in content}
     known["chunks"] = tuple(
         RowChunk(int(each["table"]), str(each["digest"]), int(each["row_count"]))
@@ -101,7 +101,7 @@ def _interpret(content: dict[str, Any]) -> ClusterBackup:
 
 
 CLUSTER_BACKUP: Final = DocumentFormat(
-    CLUSTER_BACKUP_FORMAT_VERSION, "cluster_backup", asdict, _interpret
+    CLUSTER_BACKUP_FORMAT_VERSION, "cluster_backup", asdict, _parse_manifest
 )
 
 

@@ -34,7 +34,7 @@ if TYPE_CHECKING:
 
 ROWS: Final = "rows"
 
-_LEFT_OUT: Final = frozenset(
+_EXCLUDED_TABLES: Final = frozenset(
     {
         Table.META,
         Table.UPLOADS,
@@ -52,21 +52,21 @@ _LEFT_OUT: Final = frozenset(
 _SIZE_BYTES_MIN: Final = 1024 * 1024
 _SIZE_BYTES_MAX: Final = 4 * 1024 * 1024
 _FRAME_SIZE_BYTES_MAX: Final = 256 * 1024 * 1024
-_CUT_ONE_IN: Final = 64
+_BOUNDARY_MODULUS: Final = 64
 
 
-def cut_rows(batches: Iterable[list[TableRow]]) -> Iterator[list[TableRow]]:
+def split_into_chunks(batches: Iterable[list[TableRow]]) -> Iterator[list[TableRow]]:
     """Yields the rows to back up, in chunks that never span tables."""
     rows: list[TableRow] = []
     size_bytes = 0
     for batch in batches:
         for row in batch:
-            if row[0] in _LEFT_OUT:
+            if row[0] in _EXCLUDED_TABLES:
                 continue
             if rows and (
                 row[0] is not rows[0][0]
                 or size_bytes >= _SIZE_BYTES_MAX
-                or (size_bytes >= _SIZE_BYTES_MIN and crc32c(row[1]) % _CUT_ONE_IN == 0)
+                or (size_bytes >= _SIZE_BYTES_MIN and crc32c(row[1]) % _BOUNDARY_MODULUS == 0)
             ):
                 yield rows
                 rows, size_bytes = [], 0
@@ -114,9 +114,9 @@ def read_frame(target: BackupTarget, chunk: RowChunk) -> bytes:
         data = target.read(name)
     except FileNotFoundError as error:
         raise CorruptionError(name, "the file is missing") from error
-    unpacker = zlib.decompressobj()
+    decompressor = zlib.decompressobj()
     try:
-        frame = unpacker.decompress(data, _FRAME_SIZE_BYTES_MAX)
+        frame = decompressor.decompress(data, _FRAME_SIZE_BYTES_MAX)
     except zlib.error as error:
         raise CorruptionError(name, str(error)) from error
     if hashlib.sha256(frame).hexdigest() != chunk.digest:

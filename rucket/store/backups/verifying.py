@@ -16,19 +16,19 @@ if TYPE_CHECKING:
     from rucket.store.backups.manifest import ClusterBackup
 
 
-def damages_of(
+def find_backup_damage(
     target: BackupTarget, backup: ClusterBackup, progress: Callable[[str, int, int | None], None]
 ) -> Iterator[tuple[str, str]]:
     """Yields each missing or corrupt file of a backup, with the reason. Blocks."""
-    is_whole = True
+    is_intact = True
     for done, chunk in enumerate(backup.chunks, start=1):
         try:
             read_chunk(target, chunk)
         except (CorruptionError, UnknownFormatError) as error:
-            is_whole = False
+            is_intact = False
             yield f"rows/{chunk.digest}", str(error)
         progress("rows", done, len(backup.chunks))
-    if not is_whole:
+    if not is_intact:
         return  # Without all rows, the referenced blobs are unknown.
     for done, blob_id in enumerate(blobs_referenced_by(target, backup), start=1):
         try:

@@ -37,7 +37,7 @@ class RecordFile(Protocol):
         ...
 
 
-class SkippingBadSectors:
+class BadSectorTolerantFile:
     """A file wrapper that returns zeros for unreadable blocks.
 
     The data may therefore be incomplete, and must never be used to decide on a deletion.
@@ -66,8 +66,8 @@ class SkippingBadSectors:
                 return bytes(size_bytes)
         end = offset + size_bytes
         return b"".join(
-            self.read_at(at, min(RECORD_ALIGNMENT_BYTES, end - at))
-            for at in range(offset, end, RECORD_ALIGNMENT_BYTES)
+            self.read_at(block_offset, min(RECORD_ALIGNMENT_BYTES, end - block_offset))
+            for block_offset in range(offset, end, RECORD_ALIGNMENT_BYTES)
         )
 
     def data_ranges(self, start: int, end: int) -> list[tuple[int, int]]:

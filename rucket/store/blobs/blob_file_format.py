@@ -25,7 +25,7 @@ BLOCK_SIZE_BYTES = 128 * 1024
 _MAGIC = b"RKTBLOB\0"
 _FOOTER = struct.Struct("<8sHHIQ16sI")
 _CRC = struct.Struct("<I")
-CHECK_SIZE_BYTES = _CRC.size
+CHECKSUM_SIZE_BYTES = _CRC.size
 FOOTER_SIZE_BYTES = _FOOTER.size + _CRC.size
 
 
@@ -46,12 +46,12 @@ class Footer:
     @property
     def file_size_bytes(self) -> int:
         """The size of the whole file."""
-        return self.data_size_bytes + self.block_count * CHECK_SIZE_BYTES + FOOTER_SIZE_BYTES
+        return self.data_size_bytes + self.block_count * CHECKSUM_SIZE_BYTES + FOOTER_SIZE_BYTES
 
 
-def encode_tail(blob_id: bytes, data_size_bytes: int, checks: list[int]) -> bytes:
+def encode_tail(blob_id: bytes, data_size_bytes: int, checksums: list[int]) -> bytes:
     """Encodes the block checksums and the footer."""
-    table = struct.pack(f"<{len(checks)}I", *checks)
+    table = struct.pack(f"<{len(checksums)}I", *checksums)
     footer = _FOOTER.pack(
         _MAGIC, BLOB_FORMAT_VERSION, 0, BLOCK_SIZE_BYTES, data_size_bytes, blob_id, crc32c(table)
     )
@@ -78,12 +78,12 @@ def decode_footer(data: bytes, name: str) -> Footer:
     return Footer(block_size, data_size, blob_id, checks_crc)
 
 
-def decode_checks(data: bytes, footer: Footer, name: str) -> tuple[int, ...]:
+def decode_checksums(data: bytes, footer: Footer, name: str) -> tuple[int, ...]:
     """Decodes the CRC32C of each block.
 
     Raises:
         CorruptionError: The checksum table is corrupt.
     """
-    if len(data) != footer.block_count * CHECK_SIZE_BYTES or crc32c(data) != footer.checks_crc:
+    if len(data) != footer.block_count * CHECKSUM_SIZE_BYTES or crc32c(data) != footer.checks_crc:
         raise CorruptionError(name, "checksum mismatch in the table of block checksums")
     return struct.unpack(f"<{footer.block_count}I", data)

@@ -9,9 +9,9 @@ from typing import TYPE_CHECKING
 from rucket.model.crc32c import crc32c
 from rucket.model.errors import CorruptionError, UnknownFormatError
 from rucket.store.blobs.blob_file_format import (
-    CHECK_SIZE_BYTES,
+    CHECKSUM_SIZE_BYTES,
     FOOTER_SIZE_BYTES,
-    decode_checks,
+    decode_checksums,
     decode_footer,
 )
 
@@ -37,7 +37,7 @@ class BlobInspection:
     damaged_blocks: list[int] = field(default_factory=list)
 
     @property
-    def is_whole(self) -> bool:
+    def is_intact(self) -> bool:
         """Whether the file is intact."""
         return not self.damage and not self.damaged_blocks
 
@@ -50,28 +50,28 @@ def inspect_blob(disk: Disk, path: str) -> BlobInspection:
         DeviceError: The file cannot be read.
     """
     with closing(disk.open(path)) as file:
-        found = BlobInspection(path, file.size_bytes())
+        inspection = BlobInspection(path, file.size_bytes())
         try:
-            _read(file, found)
+            _read(file, inspection)
         except (CorruptionError, UnknownFormatError) as error:
-            found.damage = str(error)
-    return found
+            inspection.damage = str(error)
+    return inspection
 
 
-def _read(file: File, found: BlobInspection) -> None:
-    start = max(0, found.file_size_bytes - FOOTER_SIZE_BYTES)
-    footer = decode_footer(file.read_at(start, FOOTER_SIZE_BYTES), found.path)
-    found.footer = footer
-    if footer.file_size_bytes != found.file_size_bytes:
+def _read(file: File, inspection: BlobInspection) -> None:
+    start = max(0, inspection.file_size_bytes - FOOTER_SIZE_BYTES)
+    footer = decode_footer(file.read_at(start, FOOTER_SIZE_BYTES), inspection.path)
+    inspection.footer = footer
+    if footer.file_size_bytes != inspection.file_size_bytes:
         detail = (
             f"the footer specifies {footer.file_size_bytes} bytes, but the file has "
-            f"{found.file_size_bytes}"
+            f"{inspection.file_size_bytes}"
         )
-        raise CorruptionError(found.path, detail)
-    table = file.read_at(footer.data_size_bytes, footer.block_count * CHECK_SIZE_BYTES)
-    checks = decode_checks(table, footer, found.path)
-    for number, check in enumerate(checks):
+        raise CorruptionError(inspection.path, detail)
+    table = file.read_at(footer.data_size_bytes, footer.block_count * CHECKSUM_SIZE_BYTES)
+    checksums = decode_checksums(table, footer, inspection.path)
+    for number, checksum in enumerate(checksums):
         offset = number * footer.block_size_bytes
         size_bytes = min(footer.block_size_bytes, footer.data_size_bytes - offset)
-        if crc32c(file.read_at(offset, size_bytes)) != check:
-            found.damaged_blocks.append(number)
+        if crc32c(file.read_at(offset, size_bytes)) != checksum:
+            inspection.damaged_blocks.append(number)

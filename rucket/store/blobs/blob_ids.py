@@ -36,17 +36,17 @@ DEVICE_NUMBER_MAX: Final = 255
 SEGMENT_ID_SIZE_BYTES: Final = 6
 RECORD_ALIGNMENT_BYTES: Final = 4096
 
-_DRAWS_MAX: Final = 1000
+_TOKEN_ATTEMPTS_MAX: Final = 1000
 """The maximum number of attempts to generate an ID that places a blob on this node. The limit is
 needed because placement never chooses a node that is leaving the cluster. The blobs that such a
 node still writes are moved later.
 """
 
-_CACHED_BIRTHS_MAX: Final = 4096
-_CHECKED_SIZE_BYTES: Final = 12
+_CACHED_ORIGINS_MAX: Final = 4096
+_CHECKSUMMED_SIZE_BYTES: Final = 12
 _FILE_TOKEN_SIZE_BYTES: Final = 10
 _CODED_TOKEN_SIZE_BYTES: Final = 8
-_CHECK: Final = struct.Struct(">I")
+_CHECKSUM: Final = struct.Struct(">I")
 _PACKED: Final = struct.Struct(">BB6sI")
 
 
@@ -81,32 +81,32 @@ class PackedOrigin(msgspec.Struct, frozen=True):
     offset_bytes: int
 
 
-Birth = FileOrigin | PackedOrigin
+BlobOrigin = FileOrigin | PackedOrigin
 
 
-def draw_token(
-    random: Random, size_bytes: int, is_kept_here: Callable[[bytes], bool] | None = None
+def generate_token(
+    random: Random, size_bytes: int, is_placed_locally: Callable[[bytes], bool] | None = None
 ) -> bytes:
     """Generates the random part of a blob ID.
 
     In a cluster, these bytes determine which nodes store the blob. They are redrawn until
-    `is_kept_here` confirms that the local node is among those nodes.
+    `is_placed_locally` confirms that the local node is among those nodes.
     """
     token = random.token_bytes(size_bytes)
-    if is_kept_here is not None:
-        for _ in range(_DRAWS_MAX):
-            if is_kept_here(token):
+    if is_placed_locally is not None:
+        for _ in range(_TOKEN_ATTEMPTS_MAX):
+            if is_placed_locally(token):
                 break
             token = random.token_bytes(size_bytes)
     return token
 
 
 def new_file_blob_id(
-    device_number: int, random: Random, is_kept_here: Callable[[bytes], bool] | None = None
+    device_number: int, random: Random, is_placed_locally: Callable[[bytes], bool] | None = None
 ) -> BlobId:
     """Generates an ID for a blob that is stored as a separate file."""
-    token = draw_token(random, _FILE_TOKEN_SIZE_BYTES, is_kept_here)
-    return _checked(bytes([BlobKind.FILE, device_number]) + token)
+    token = generate_token(random, _FILE_TOKEN_SIZE_BYTES, is_placed_locally)
+    return _with_checksum(bytes([BlobKind.FILE, device_number]) + token)
 
 
 def new_coded_blob_id(
@@ -117,28 +117,30 @@ def new_coded_blob_id(
     The ID includes a device number, which holders may use to choose the device for their fragment.
     """
     token = random.token_bytes(_CODED_TOKEN_SIZE_BYTES)
-    head = bytes([BlobKind.CODED, device_number])
-    return _checked(head + token + bytes([data_count, parity_count]))
+    prefix = bytes([BlobKind.CODED, device_number])
+    return _with_checksum(prefix + token + bytes([data_count, parity_count]))
 
 
 def is_packed(blob_id: bytes) -> bool:
     """Returns whether a blob was first written to a segment."""
-    return isinstance(birth_of(blob_id), PackedOrigin)
+    return isinstance(blob_origin(blob_id), PackedOrigin)
 
 
 def coding_of(blob_id: bytes) -> tuple[int, int] | None:
     """Returns the data and parity fragment counts, or None if the blob is not erasure-coded."""
-    if blob_id[0] != BlobKind.CODED or birth_of(blob_id) is None:
+    if blob_id[0] != BlobKind.CODED or blob_origin(blob_id) is None:
         return None
     return blob_id[10], blob_id[11]
 
 
-def packed_blob_id(birth: PackedOrigin) -> BlobId:
+def packed_blob_id(origin: PackedOrigin) -> BlobId:
     """Returns the ID of the blob at a record location. Locations are never reused."""
-    assert len(birth.segment_id) == SEGMENT_ID_SIZE_BYTES
-    assert birth.offset_bytes % RECORD_ALIGNMENT_BYTES == 0
-    place = birth.offset_bytes // RECORD_ALIGNMENT_BYTES
-    return _checked(_PACKED.pack(BlobKind.PACKED, birth.device_number, birth.segment_id, place))
+    assert len(origin.segment_id) == SEGMENT_ID_SIZE_BYTES
+    assert origin.offset_bytes % RECORD_ALIGNMENT_BYTES == 0
+    offset_units = origin.offset_bytes // RECORD_ALIGNMENT_BYTES
+    return _with_checksum(
+        _PACKED.pack(BlobKind.PACKED, origin.device_number, origin.segment_id, offset_units)
+    )
 
 
 def packed_id_prefix(device_number: int, segment_id: bytes) -> bytes:
@@ -154,19 +156,21 @@ def group_of_token(token: bytes) -> int:
     return (token[0] & 0x0F) << 8 | token[1]
 
 
-@lru_cache(maxsize=_CACHED_BIRTHS_MAX)
-def birth_of(blob_id: bytes) -> Birth | None:
+@lru_cache(maxsize=_CACHED_ORIGINS_MAX)
+def blob_origin(blob_id: bytes) -> BlobOrigin | None:
     """Returns the location where a blob was first written, or None if `blob_id` is invalid."""
     kind = blob_id[0]
     if kind not in _KINDS or len(blob_id) != ID_SIZE_BYTES:
         return None
-    if _CHECK.unpack_from(blob_id, _CHECKED_SIZE_BYTES)[0] != crc32c(blob_id[:_CHECKED_SIZE_BYTES]):
+    if _CHECKSUM.unpack_from(blob_id, _CHECKSUMMED_SIZE_BYTES)[0] != crc32c(
+        blob_id[:_CHECKSUMMED_SIZE_BYTES]
+    ):
         return None
     if kind != BlobKind.PACKED:
         return FileOrigin(blob_id[1])
-    _, device_number, segment_id, place = _PACKED.unpack_from(blob_id)
-    return PackedOrigin(device_number, segment_id, place * RECORD_ALIGNMENT_BYTES)
+    _, device_number, segment_id, offset_units = _PACKED.unpack_from(blob_id)
+    return PackedOrigin(device_number, segment_id, offset_units * RECORD_ALIGNMENT_BYTES)
 
 
-def _checked(content: bytes) -> BlobId:
-    return BlobId(content + _CHECK.pack(crc32c(content)))
+def _with_checksum(content: bytes) -> BlobId:
+    return BlobId(content + _CHECKSUM.pack(crc32c(content)))

@@ -19,11 +19,11 @@ class BufferedReplica(BlobWriter):
     """A `BlobWriter` that buffers a blob in memory and passes it to a callback when finished."""
 
     def __init__(
-        self, blob_id: BlobId, take_copies: Callable[[Sequence[tuple[BlobId, Buffer]]], None]
+        self, blob_id: BlobId, store_replicas: Callable[[Sequence[tuple[BlobId, Buffer]]], None]
     ) -> None:
         self._blob_id = blob_id
-        self._take_copies = take_copies
-        self._pieces: list[bytes] = []
+        self._store_replicas = store_replicas
+        self._chunks: list[bytes] = []
 
     @property
     @override
@@ -36,14 +36,14 @@ class BufferedReplica(BlobWriter):
 
     @override
     def write(self, data: Buffer) -> None:
-        self._pieces.append(bytes(data))
+        self._chunks.append(bytes(data))
 
     @override
     def finish(self) -> BlobId:
-        self._take_copies([(self._blob_id, b"".join(self._pieces))])
-        self._pieces.clear()
+        self._store_replicas([(self._blob_id, b"".join(self._chunks))])
+        self._chunks.clear()
         return self._blob_id
 
     @override
     def abort(self) -> None:
-        self._pieces.clear()
+        self._chunks.clear()

@@ -5,7 +5,7 @@ immediately. A sync then happens in one of three ways:
 
 - A background thread syncs when the size or count threshold is reached.
 - The writer itself waits and syncs if the threshold is reached again during that sync.
-- `sync_in_time` syncs when the time limit expires.
+- `run_sync_timer` syncs when the time limit expires.
 
 A file stays open until it is synced, because a reopened file might not report writeback errors. A
 segment also stays locked, so that it is not compacted in the meantime.
@@ -64,29 +64,30 @@ class _Batch:
 
     Attributes:
         files: Each file, with the directory that it is linked into.
-        places: A single reservation per modified segment, because a segment is synced as a whole.
+        reservations: A single reservation per modified segment, because a segment is synced as a
+            whole.
     """
 
     files: list[tuple[File, str]] = field(default_factory=list)
-    places: dict[bytes, UnsyncedReservation] = field(default_factory=dict)
+    reservations: dict[bytes, UnsyncedReservation] = field(default_factory=dict)
 
     @property
     def open_count(self) -> int:
-        return len(self.files) + len(self.places)
+        return len(self.files) + len(self.reservations)
 
     def sync(self, disk: Disk) -> None:
         for file, _ in self.files:
             file.sync_data()
         for directory in dict.fromkeys(directory for _, directory in self.files):
             disk.sync_directory(directory)
-        for place in self.places.values():
-            place.sync()
+        for reservation in self.reservations.values():
+            reservation.sync()
 
     def close(self) -> None:
         for file, _ in self.files:
             file.close()
-        for place in self.places.values():
-            place.release()
+        for reservation in self.reservations.values():
+            reservation.release()
 
 
 class DeferredSync:
@@ -94,7 +95,7 @@ class DeferredSync:
 
     Args:
         strategy: Any sync strategy except `always`.
-        failed: Called when a sync fails. May be called on any thread.
+        on_failure: Called when a sync fails. May be called on any thread.
     """
 
     def __init__(
@@ -103,20 +104,20 @@ class DeferredSync:
         strategy: SyncStrategy,
         clock: Clock,
         threads: Threads,
-        failed: Callable[[OperatingError], None],
+        on_failure: Callable[[OperatingError], None],
         observer: DeviceUnsyncedMetrics | None = None,
     ) -> None:
         self.strategy = strategy
         self._disk = disk
         self._clock = clock
         self._threads = threads
-        self._failed = failed
+        self._on_failure = on_failure
         self._observer = observer
         self._lock = threads.lock()
-        self._turn = threads.lock()
+        self._sync_lock = threads.lock()
         self._schedule = SyncSchedule(strategy)
         self._batch = _Batch()
-        self._is_starting = False
+        self._has_sync_thread = False
         self._failure: OperatingError | None = None
 
     @property
@@ -124,67 +125,72 @@ class DeferredSync:
         """The number of blobs that a power failure could lose at this moment. Does not block."""
         return self._schedule.unsynced_operation_count
 
-    def take_file(self, file: File, directory: str, size_bytes: int) -> None:
+    def add_file(self, file: File, directory: str, size_bytes: int) -> None:
         """Takes ownership of a file that has been written and linked into `directory`.
 
         Raises:
             DeviceError: An earlier sync has failed. The caller must still close the file.
         """
         with self._lock:
-            self._check()
+            self._raise_if_failed()
             self._batch.files.append((file, directory))
-            is_late, starts = self._count(size_bytes)
-        self._follow_up(is_late=is_late, starts=starts)
+            is_due, starts_thread = self._record_write(size_bytes)
+        self._sync_if_due(is_due=is_due, starts_thread=starts_thread)
 
-    def take_place(self, place: UnsyncedReservation, size_bytes: int, blob_count: int = 1) -> None:
+    def add_reservation(
+        self, reservation: UnsyncedReservation, size_bytes: int, blob_count: int = 1
+    ) -> None:
         """Takes ownership of a written reservation, and releases it later.
 
         Raises:
             DeviceError: An earlier sync has failed. The caller must still release the reservation.
         """
         with self._lock:
-            self._check()
-            is_first = self._batch.places.setdefault(place.segment_id, place) is place
-            is_late, starts = self._count(size_bytes, blob_count)
+            self._raise_if_failed()
+            is_first = (
+                self._batch.reservations.setdefault(reservation.segment_id, reservation)
+                is reservation
+            )
+            is_due, starts_thread = self._record_write(size_bytes, blob_count)
         if not is_first:
-            place.release()
-        self._follow_up(is_late=is_late, starts=starts)
+            reservation.release()
+        self._sync_if_due(is_due=is_due, starts_thread=starts_thread)
 
-    def _check(self) -> None:
+    def _raise_if_failed(self) -> None:
         if self._failure is not None:
             cause = self._failure.__cause__ or self._failure
             raise DeviceError(f"syncing blobs to disk failed: {self._failure}") from cause
 
-    def _count(self, size_bytes: int, blob_count: int = 1) -> tuple[bool, bool]:
+    def _record_write(self, size_bytes: int, blob_count: int = 1) -> tuple[bool, bool]:
         """Records a write. Returns whether a sync is due, and whether to start a sync thread."""
         now_s = self._clock.monotonic_s()
-        self._schedule.wrote(blob_count, size_bytes, now_s)
-        self._notify()
-        is_late = self._schedule.due_in_s(now_s) <= 0 or self._batch.open_count >= OPEN_MAX
-        starts = is_late and not self._is_starting
-        if starts:
-            self._is_starting = True
-        return is_late, starts
+        self._schedule.record_write(blob_count, size_bytes, now_s)
+        self._update_metrics()
+        is_due = self._schedule.due_in_s(now_s) <= 0 or self._batch.open_count >= OPEN_MAX
+        starts_thread = is_due and not self._has_sync_thread
+        if starts_thread:
+            self._has_sync_thread = True
+        return is_due, starts_thread
 
-    def _notify(self) -> None:
+    def _update_metrics(self) -> None:
         if self._observer is not None:
             schedule = self._schedule
             self._observer.unsynced(schedule.unsynced_operation_count, schedule.unsynced_size_bytes)
 
-    def _follow_up(self, *, is_late: bool, starts: bool) -> None:
-        if starts:
-            self._threads.start(self._sync_beside, "late-sync")
-        elif is_late:
+    def _sync_if_due(self, *, is_due: bool, starts_thread: bool) -> None:
+        if starts_thread:
+            self._threads.start(self._sync_in_background, "late-sync")
+        elif is_due:
             self.sync()
 
-    def _sync_beside(self) -> None:
+    def _sync_in_background(self) -> None:
         try:
             self.sync()
         except OperatingError as error:
-            _logger.debug("%s", error)  # The `failed` callback has reported the error.
+            _logger.debug("%s", error)  # The `on_failure` callback has reported the error.
         finally:
             with self._lock:
-                self._is_starting = False
+                self._has_sync_thread = False
 
     def sync(self) -> None:
         """Syncs all blobs that were handed over before this call.
@@ -192,21 +198,21 @@ class DeferredSync:
         Raises:
             DeviceError: The sync failed, so the blobs may not be durable.
         """
-        with self._turn:
+        with self._sync_lock:
             with self._lock:
                 batch, self._batch = self._batch, _Batch()
-                self._schedule.began()
+                self._schedule.record_sync_start()
             try:
-                self._check()
+                self._raise_if_failed()
                 batch.sync(self._disk)
             except OperatingError as error:
                 if self._failure is None:
                     self._fail(error)
-                self._check()
+                self._raise_if_failed()
             else:
                 with self._lock:
-                    self._schedule.ended()
-                    self._notify()
+                    self._schedule.record_sync_end()
+                    self._update_metrics()
             finally:
                 batch.close()
 
@@ -218,7 +224,7 @@ class DeferredSync:
             self.unsynced_blob_count,
             error,
         )
-        self._failed(error)
+        self._on_failure(error)
 
     def due_in_s(self) -> float:
         """Returns the time until the next sync is due. Does not block.
@@ -230,26 +236,26 @@ class DeferredSync:
         return self._schedule.due_in_s(self._clock.monotonic_s())
 
 
-async def sync_in_time(tasks: Tasks, device: int, late: DeferredSync) -> None:
+async def run_sync_timer(tasks: Tasks, device: int, deferred_sync: DeferredSync) -> None:
     """Runs forever, syncing a device's blobs when they are due even if no more writes arrive.
 
     When nothing is due, the task sleeps for the permitted sync delay. A blob that is written during
     the sleep cannot become due any earlier.
     """
-    match late.strategy.mode:
+    match deferred_sync.strategy.mode:
         case SyncMode.PERIODIC:
-            pause_s = late.strategy.period_s
+            pause_s = deferred_sync.strategy.period_s
         case SyncMode.THRESHOLD:
-            pause_s = late.strategy.idle_s
+            pause_s = deferred_sync.strategy.idle_s
         case _:
             return
     while True:
-        due_in_s = late.due_in_s()
+        due_in_s = deferred_sync.due_in_s()
         if due_in_s > 0:
             await tasks.sleep(min(due_in_s, pause_s))
             continue
         try:
-            await tasks.run_on_device(device, late.sync)
+            await tasks.run_on_device(device, deferred_sync.sync)
         except OperatingError as error:
             _logger.debug("%s", error)  # Already reported to `failed`, or the device hangs.
             await tasks.sleep(pause_s)

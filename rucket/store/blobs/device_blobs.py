@@ -17,11 +17,11 @@ from typing_extensions import override
 from rucket import removal
 from rucket.model.errors import DeviceError
 from rucket.ports.blobs import DeviceBlobStore
-from rucket.store.blobs.blob_ids import PackedOrigin, birth_of
+from rucket.store.blobs.blob_ids import PackedOrigin, blob_origin
 from rucket.store.blobs.listing import Pager, merge_groups, merge_walks
 from rucket.store.blobs.mirrors.mirrored_blobs import MirroredBlobs
 from rucket.store.blobs.packed.packed_blobs import BLOB_SIZE_BYTES_MAX
-from rucket.store.blobs.replica_batch import write_copies
+from rucket.store.blobs.replica_batch import write_replicas
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Sequence
@@ -31,7 +31,7 @@ if TYPE_CHECKING:
     from rucket.ports.disk import Buffer
     from rucket.store.blobs.deferred_sync import DeferredSync
     from rucket.store.blobs.file_blobs import FileBlobs
-    from rucket.store.blobs.listing import Listed
+    from rucket.store.blobs.listing import ListedBlob
     from rucket.store.blobs.packed.packed_blobs import PackedBlobs
 
 
@@ -41,7 +41,8 @@ class DeviceBlobs(DeviceBlobStore):
     Args:
         files, packed: The two blob stores, which must be on the same device.
         packed_size_bytes_max: Blobs up to this size are packed if their size is known in advance.
-        late: Performs deferred syncs for both stores. If None, blobs are synced immediately.
+        deferred_sync: Performs deferred syncs for both stores. If None, blobs are synced
+            immediately.
     """
 
     def __init__(
@@ -49,9 +50,9 @@ class DeviceBlobs(DeviceBlobStore):
         files: FileBlobs,
         packed: PackedBlobs,
         packed_size_bytes_max: int = BLOB_SIZE_BYTES_MAX,
-        late: DeferredSync | None = None,
+        deferred_sync: DeferredSync | None = None,
     ) -> None:
-        self.late = late
+        self.deferred_sync = deferred_sync
         self.files = files
         self.packed = packed
         self.mirrors = MirroredBlobs(
@@ -72,8 +73,8 @@ class DeviceBlobs(DeviceBlobStore):
             DeviceError: a sync has failed.
         """
         try:
-            if self.late is not None:
-                self.late.sync()
+            if self.deferred_sync is not None:
+                self.deferred_sync.sync()
         finally:
             self.packed.close()
             self.mirrors.close()
@@ -94,12 +95,12 @@ class DeviceBlobs(DeviceBlobStore):
         self,
         storage_class: str,
         bodies: Sequence[Buffer],
-        named: Callable[[list[BlobId]], None] | None = None,
+        on_ids_assigned: Callable[[list[BlobId]], None] | None = None,
     ) -> list[BlobId]:
         """Stores several blobs, using a single write if all are small enough to be packed."""
         if max(map(len, bodies)) > self._packed_size_bytes_max:
-            return self.files.store_all(storage_class, bodies, named)
-        return self.packed.store_all(bodies, named)
+            return self.files.store_all(storage_class, bodies, on_ids_assigned)
+        return self.packed.store_all(bodies, on_ids_assigned)
 
     def adopt(self, blob_id: BlobId, size_bytes: int) -> BlobWriter:
         """Starts writing a blob that is being moved here from another device.
@@ -109,26 +110,26 @@ class DeviceBlobs(DeviceBlobStore):
         """
         return self.files.adopt(blob_id, size_bytes)
 
-    def take_copy(self, blob_id: BlobId, size_bytes: int | None) -> BlobWriter:
-        """See `FileBlobs.take_copy`."""
-        return self.files.take_copy(blob_id, size_bytes)
+    def create_replica(self, blob_id: BlobId, size_bytes: int | None) -> BlobWriter:
+        """See `FileBlobs.create_replica`."""
+        return self.files.create_replica(blob_id, size_bytes)
 
-    def take_copies(self, copies: Sequence[tuple[BlobId, Buffer]]) -> None:
-        """See `AdoptingBlobs.take_copies`."""
-        write_copies(self.packed.disk, self.files, copies)
+    def store_replicas(self, replicas: Sequence[tuple[BlobId, Buffer]]) -> None:
+        """See `AdoptingBlobs.store_replicas`."""
+        write_replicas(self.packed.disk, self.files, replicas)
 
-    def pack_copies(self, copies: Sequence[tuple[BlobId, Buffer]]) -> None:
-        """See `AdoptingBlobs.pack_copies`."""
-        left = self.mirrors.writer.store(copies, self._packed_size_bytes_max)
-        if left:
-            self.take_copies(left)
-        for blob_id, _ in left:
-            if isinstance(birth_of(blob_id), PackedOrigin) and self.mirrors.is_damaged(blob_id):
+    def pack_replicas(self, replicas: Sequence[tuple[BlobId, Buffer]]) -> None:
+        """See `AdoptingBlobs.pack_replicas`."""
+        unpacked = self.mirrors.writer.store(replicas, self._packed_size_bytes_max)
+        if unpacked:
+            self.store_replicas(unpacked)
+        for blob_id, _ in unpacked:
+            if isinstance(blob_origin(blob_id), PackedOrigin) and self.mirrors.is_damaged(blob_id):
                 removal.remove_replaced_record(self.files, self.mirrors, blob_id)
 
     @override
     def open(self, blob_id: BlobId) -> BlobReader:
-        if isinstance(birth_of(blob_id), PackedOrigin):
+        if isinstance(blob_origin(blob_id), PackedOrigin):
             for store in (self.mirrors, self.packed):
                 try:
                     return store.open(blob_id)
@@ -143,13 +144,13 @@ class DeviceBlobs(DeviceBlobStore):
 
     @override
     def open_cached(self, blob_id: BlobId) -> BlobReader | None:
-        if isinstance(birth_of(blob_id), PackedOrigin):
+        if isinstance(blob_origin(blob_id), PackedOrigin):
             return self.packed.open_cached(blob_id) or self.mirrors.open_cached(blob_id)
         return self.files.open_cached(blob_id)
 
     @override
     def delete(self, blob_id: BlobId) -> None:
-        if isinstance(birth_of(blob_id), PackedOrigin):
+        if isinstance(blob_origin(blob_id), PackedOrigin):
             self.mirrors.delete(blob_id)
             self.packed.delete(blob_id)
         self.files.delete(blob_id)
@@ -158,7 +159,7 @@ class DeviceBlobs(DeviceBlobStore):
     def list_ids(self, after: BlobId | None, limit: int) -> list[tuple[BlobId, int]]:
         return self._pager.page(after, limit)
 
-    def walk_ids(self, after: BlobId | None) -> Iterator[Listed]:
+    def walk_ids(self, after: BlobId | None) -> Iterator[ListedBlob]:
         """See `AdoptingBlobs.walk_ids`."""
         return merge_walks(each.walk_ids(after) for each in (self.files, self.packed, self.mirrors))
 

@@ -48,53 +48,58 @@ class DeviceFlags:
 
     Args:
         directory: Directory of the flag files, created on demand.
-        is_reader: If true, no files are written and new flags are visible only to this instance.
+        is_read_only: If true, no files are written and new flags are visible only to this instance.
     """
 
-    def __init__(self, disk: Disk, directory: str, *, is_reader: bool = False) -> None:
+    def __init__(self, disk: Disk, directory: str, *, is_read_only: bool = False) -> None:
         self._disk = disk
-        self._is_reader = is_reader
+        self._is_read_only = is_read_only
         self._directory = directory
         # If the flag file cannot be written, at least this process still honours the flag.
-        self._known_here: set[tuple[int, DeviceFlag]] = set()
+        self._local_flags: set[tuple[int, DeviceFlag]] = set()
 
-    def has(self, number: int, mark: DeviceFlag) -> bool:
+    def has(self, number: int, flag: DeviceFlag) -> bool:
         """Returns whether a device has a flag. Costs at most a single `stat` call."""
-        if (number, mark) in self._known_here:
+        if (number, flag) in self._local_flags:
             return True
         try:
-            self._disk.modified_ms(self._path(number, mark))
+            self._disk.modified_ms(self._path(number, flag))
         except FileNotFoundError:
             return False
         return True
 
-    def put_up(self, number: int, mark: DeviceFlag, place: str, reason: str) -> None:
+    def set_flag(self, number: int, flag: DeviceFlag, device_path: str, reason: str) -> None:
         """Sets a flag on a device, and logs an error unless the flag was already set."""
-        if self.has(number, mark):
+        if self.has(number, flag):
             return
-        self._known_here.add((number, mark))
-        if self._is_reader:
+        self._local_flags.add((number, flag))
+        if self._is_read_only:
             return
         with contextlib.suppress(StorageFullError, DeviceError):
             self._disk.make_directory(self._directory)
             file = self._disk.create_unnamed(self._directory)
             try:
                 file.write_at(0, [reason.encode(errors="replace")])
-                file.link(self._path(number, mark))
+                file.link(self._path(number, flag))
             except FileExistsError:
                 return  # Another process set the same flag concurrently.
             finally:
                 file.close()
         _logger.error(
-            "device %d (%s) is %s: %s; %s", number, place, mark.value, reason, _CONSEQUENCES[mark]
+            "device %d (%s) is %s: %s; %s",
+            number,
+            device_path,
+            flag.value,
+            reason,
+            _CONSEQUENCES[flag],
         )
 
-    def take_down_all(self) -> None:
+    def clear_all(self) -> None:
         """Clears all flags. Called at server startup."""
-        self._known_here.clear()
+        self._local_flags.clear()
         with contextlib.suppress(FileNotFoundError):
             for name in self._disk.list_directory(self._directory):
                 self._disk.remove(posixpath.join(self._directory, name))
 
-    def _path(self, number: int, mark: DeviceFlag) -> str:
-        return f"{self._directory}/{number}.{mark.value}"
+    def _path(self, number: int, flag: DeviceFlag) -> str:
+        return f"{self._directory}/{number}.{flag.value}"

@@ -53,7 +53,7 @@ from rucket.store.blobs.device_records import (
     DeviceUse,
     KnownDevice,
 )
-from rucket.store.small_documents import make_small_file
+from rucket.store.small_documents import create_small_file
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Collection, Sequence
@@ -67,8 +67,8 @@ _LOCK_NAME: Final = "registry.lock"
 _PROBE_NAME: Final = "probe"
 _PROBE: Final = b"Rucket was here." * 256
 _DEVICE_ID_SIZE_BYTES: Final = 8
-FILE_SYSTEMS_OWN: Final = frozenset({"lost+found"})
-_BEFORE_IT_IS_NOTED: Final = FILE_SYSTEMS_OWN | {IDENTITY_NAME}
+FILE_SYSTEM_ENTRIES: Final = frozenset({"lost+found"})
+_UNREGISTERED_DEVICE_ENTRIES: Final = FILE_SYSTEM_ENTRIES | {IDENTITY_NAME}
 
 _logger = logging.getLogger(__name__)
 
@@ -80,12 +80,12 @@ class DevicePaths:
     Attributes:
         root: The data directory. Paths in the registry are relative to this directory.
         registry: The file that lists the node's devices.
-        marks: The directory of device state flags. See `DeviceFlags`.
+        flags: The directory of device state flags. See `DeviceFlags`.
     """
 
     root: str
     registry: str
-    marks: str
+    flags: str
 
     @property
     def default_device(self) -> str:
@@ -105,7 +105,7 @@ class DeviceOwner:
     make_directories: Callable[[KnownDevice], None]
 
 
-def read_registry(disk: Disk, places: DevicePaths) -> tuple[KnownDevice, ...]:
+def read_registry(disk: Disk, paths: DevicePaths) -> tuple[KnownDevice, ...]:
     """Returns all devices that the node has ever had, ordered by number and with full paths.
 
     Removed devices are included. A restored data directory has only device 0 until its first start.
@@ -114,57 +114,59 @@ def read_registry(disk: Disk, places: DevicePaths) -> tuple[KnownDevice, ...]:
         CorruptionError, UnknownFormatError: The registry is corrupt or has an unknown format.
     """
     try:
-        known = DEVICE_REGISTRY.read(disk, places.registry)
+        known = DEVICE_REGISTRY.read(disk, paths.registry)
     except FileNotFoundError:
-        return (KnownDevice(0, "", places.default_device),)
-    return tuple(replace(device, path=posixpath.join(places.root, device.path)) for device in known)
+        return (KnownDevice(0, "", paths.default_device),)
+    return tuple(replace(device, path=posixpath.join(paths.root, device.path)) for device in known)
 
 
-def _write_registry(disk: Disk, places: DevicePaths, devices: Sequence[KnownDevice]) -> None:
-    root = places.root + "/"
+def _write_registry(disk: Disk, paths: DevicePaths, devices: Sequence[KnownDevice]) -> None:
+    root = paths.root + "/"
     relative = tuple(replace(each, path=each.path.removeprefix(root)) for each in devices)
-    DEVICE_REGISTRY.write(disk, places.registry, relative)
+    DEVICE_REGISTRY.write(disk, paths.registry, relative)
 
 
-def note_drained(disk: Disk, places: DevicePaths, number: int) -> None:
+def record_drained(disk: Disk, paths: DevicePaths, number: int) -> None:
     """Records that a draining device is now empty. Durable on return.
 
     Raises:
         StorageFullError, DeviceError: The registry cannot be updated at the moment.
     """
-    _note(disk, places, number, lambda device: replace(device, use=DeviceUse.DRAINED))
+    _update_registry_entry(
+        disk, paths, number, lambda device: replace(device, use=DeviceUse.DRAINED)
+    )
 
 
-def note_forgotten(disk: Disk, places: DevicePaths, number: int) -> None:
+def record_forgotten(disk: Disk, paths: DevicePaths, number: int) -> None:
     """Records that a lost device is permanently gone. Durable on return.
 
     After the next start, replicas of the device's blobs from other nodes may be stored on any
-    device. Raises the same errors as `note_drained`.
+    device. Raises the same errors as `record_drained`.
     """
-    _note(
+    _update_registry_entry(
         disk,
-        places,
+        paths,
         number,
         lambda device: replace(device, use=DeviceUse.REMOVED, was_drained=True, is_forgotten=True),
     )
 
 
-def _note(
-    disk: Disk, places: DevicePaths, number: int, change: Callable[[KnownDevice], KnownDevice]
+def _update_registry_entry(
+    disk: Disk, paths: DevicePaths, number: int, change: Callable[[KnownDevice], KnownDevice]
 ) -> None:
     """Updates the registry entry of a device at runtime, under a lock shared between processes."""
-    path = posixpath.join(places.marks, _LOCK_NAME)
-    disk.make_directory(places.marks)
+    path = posixpath.join(paths.flags, _LOCK_NAME)
+    disk.make_directory(paths.flags)
     try:
         lock = disk.create(path)
     except FileExistsError:
         lock = disk.open(path, writable=True)
     try:
         if not lock.try_lock():
-            raise DeviceError(f"{places.registry} is being changed by another process. Try again")
-        devices = read_registry(disk, places)
+            raise DeviceError(f"{paths.registry} is being changed by another process. Try again")
+        devices = read_registry(disk, paths)
         changed = [change(each) if each.number == number else each for each in devices]
-        _write_registry(disk, places, changed)
+        _write_registry(disk, paths, changed)
     finally:
         lock.close()
 
@@ -182,7 +184,7 @@ def read_identity(disk: Disk, path: str) -> DeviceIdentity:
 
 def prepare_devices(
     disk: Disk,
-    places: DevicePaths,
+    paths: DevicePaths,
     node: DeviceOwner,
     configured: Sequence[str],
     random: Random,
@@ -202,13 +204,13 @@ def prepare_devices(
         DataDirectoryError: A directory cannot be used. The message explains the remedy.
         CorruptionError: The registry or a device's identity file is corrupt.
     """
-    marks = DeviceFlags(disk, places.marks)
-    marks.take_down_all()
-    return _Preparation(disk, places, node, random, marks).run(configured, draining)
+    flags = DeviceFlags(disk, paths.flags)
+    flags.clear_all()
+    return _Preparation(disk, paths, node, random, flags).run(configured, draining)
 
 
 def check_devices(
-    disk: Disk, places: DevicePaths, node_id: str, configured: Sequence[str], random: Random
+    disk: Disk, paths: DevicePaths, node_id: str, configured: Sequence[str], random: Random
 ) -> None:
     """Checks whether `prepare_devices` would refuse the devices, without writing anything.
 
@@ -220,38 +222,38 @@ def check_devices(
     Raises:
         DataDirectoryError, CorruptionError: See `prepare_devices`.
     """
-    marks = DeviceFlags(disk, places.marks, is_reader=True)
+    flags = DeviceFlags(disk, paths.flags, is_read_only=True)
     node = DeviceOwner(node_id, lambda _: None)
-    _Preparation(disk, places, node, random, marks).check(configured)
+    _Preparation(disk, paths, node, random, flags).check(configured)
 
 
 class _Preparation:
     def __init__(
         self,
         disk: Disk,
-        places: DevicePaths,
+        paths: DevicePaths,
         node: DeviceOwner,
         random: Random,
-        marks: DeviceFlags,
+        flags: DeviceFlags,
     ) -> None:
         self._disk = disk
-        self._places = places
+        self._paths = paths
         self._node_id = node.node_id
         self._make_directories = node.make_directories
         self._random = random
-        self._marks = marks
+        self._flags = flags
         self._known: dict[int, KnownDevice] = {}
         self._present: set[int] = set()
-        self._before: tuple[KnownDevice, ...] = ()
-        self._news: list[tuple[int, str]] = []
+        self._previous_registry: tuple[KnownDevice, ...] = ()
+        self._pending_logs: list[tuple[int, str]] = []
 
     def check(self, configured: Sequence[str]) -> list[str]:
         """Checks all devices, and returns the directories to initialize as new devices."""
-        self._before = self._read_known()
+        self._previous_registry = self._read_known()
         # Devices with an identity are checked first. A new device must not reuse the number of a
         # device that an interrupted start created but did not register.
         new = [
-            path for path in configured or (self._places.default_device,) if not self._examine(path)
+            path for path in configured or (self._paths.default_device,) if not self._examine(path)
         ]
         for device in list(self._known.values()):
             is_checked = device.number in self._present or device.path in (*configured, *new)
@@ -266,7 +268,7 @@ class _Preparation:
             raise DataDirectoryError(
                 f"all storage devices are unavailable: {names}. Mount them and restart the server"
             )
-        highest = max([0, *self._known]) + sum(not self._has_number_0(path) for path in new)
+        highest = max([0, *self._known]) + sum(not self._gets_number_zero(path) for path in new)
         if highest > DEVICE_NUMBER_MAX:
             raise DataDirectoryError(
                 f"cannot add {new[-1]} as device {highest}, because the highest supported device "
@@ -278,21 +280,21 @@ class _Preparation:
 
     def run(self, configured: Sequence[str], draining: Collection[str]) -> tuple[KnownDevice, ...]:
         new = self.check(configured)
-        for level, reported in self._news:
-            _logger.log(level, reported)
+        for level, message in self._pending_logs:
+            _logger.log(level, message)
         for path in new:
-            self._make(path)
-        self._decide_use(configured, draining)
+            self._initialize(path)
+        self._update_states(configured, draining)
         devices = tuple(self._known[number] for number in sorted(self._known))
-        if devices != self._before:
-            _write_registry(self._disk, self._places, devices)
+        if devices != self._previous_registry:
+            _write_registry(self._disk, self._paths, devices)
         for device in devices:
             if device.number in self._present:
                 self._prepare(device)
         return devices
 
     def _read_known(self) -> tuple[KnownDevice, ...]:
-        devices = read_registry(self._disk, self._places)
+        devices = read_registry(self._disk, self._paths)
         if not devices[0].device_id:
             # Device 0 has not been registered yet, and may not exist.
             if not self._exists(devices[0].path):
@@ -316,7 +318,7 @@ class _Preparation:
         except FileNotFoundError:
             if known is None or not known.device_id:
                 return False
-            self._lose(known, "device.json is missing. Is the device mounted?")
+            self._mark_lost(known, "device.json is missing. Is the device mounted?")
             return True
         except DeviceError as error:
             if known is None:
@@ -324,12 +326,12 @@ class _Preparation:
                     f"the device {path} cannot be read ({error}). Mount a working device at that "
                     "path, or remove the path from storage.devices"
                 ) from error
-            self._lose(known, str(error))
+            self._mark_lost(known, str(error))
             return True
-        self._take(path, identity)
+        self._accept(path, identity)
         return True
 
-    def _take(self, path: str, identity: DeviceIdentity) -> None:
+    def _accept(self, path: str, identity: DeviceIdentity) -> None:
         number = identity.number
         known = self._known.get(number)
         if identity.node_id != self._node_id:
@@ -343,12 +345,16 @@ class _Preparation:
                 f"device {number} is listed twice in storage.devices, as {path} and under another "
                 "path. Remove one of the two paths"
             )
-        is_of_before = known is not None and known.use is DeviceUse.REMOVED
-        if known is None and self._before and self._before[0].device_id:  # A registry exists.
-            is_of_before = bool(set(self._disk.list_directory(path)) - _BEFORE_IT_IS_NOTED)
-        if is_of_before and (known is None or known.device_id != identity.device_id):
+        may_predate_restore = known is not None and known.use is DeviceUse.REMOVED
+        if (
+            known is None and self._previous_registry and self._previous_registry[0].device_id
+        ):  # A registry exists.
+            may_predate_restore = bool(
+                set(self._disk.list_directory(path)) - _UNREGISTERED_DEVICE_ENTRIES
+            )
+        if may_predate_restore and (known is None or known.device_id != identity.device_id):
             raise DataDirectoryError(
-                f"cannot use the device {path}, because {self._places.root} was restored from a "
+                f"cannot use the device {path}, because {self._paths.root} was restored from a "
                 "backup and the device may hold newer objects from the original server. List an "
                 "empty device in storage.devices, or clear that setting "
                 "(RUCKET__STORAGE__DEVICES='[]')"
@@ -359,17 +365,17 @@ class _Preparation:
                 f"to {known.device_id} at {known.path}. Remove the path from storage.devices"
             )
         if known is not None and known.path != path:
-            news = f"device {number} has moved from {known.path} to {path}"
-            self._news.append((logging.WARNING, news))
+            message = f"device {number} has moved from {known.path} to {path}"
+            self._pending_logs.append((logging.WARNING, message))
         before = known or KnownDevice(number, identity.device_id, path)
         self._known[number] = replace(
             before, device_id=identity.device_id, path=path, is_forgotten=False
         )
         self._present.add(number)
 
-    def _decide_use(self, configured: Sequence[str], draining: Collection[str]) -> None:
+    def _update_states(self, configured: Sequence[str], draining: Collection[str]) -> None:
         for number, device in self._known.items():
-            is_named = device.path in (configured or (self._places.default_device,))
+            is_configured = device.path in (configured or (self._paths.default_device,))
             if device.use is DeviceUse.REMOVED and number not in self._present:
                 continue  # A different device may now be mounted at this path.
             use, was_drained = device.use, device.was_drained
@@ -377,15 +383,15 @@ class _Preparation:
                 is_empty = use in (DeviceUse.DRAINED, DeviceUse.REMOVED)
                 use = DeviceUse.DRAINED if is_empty else DeviceUse.DRAINING
                 was_drained = True
-            elif is_named:
+            elif is_configured:
                 use = DeviceUse.IN_USE
             self._known[number] = replace(device, use=use, was_drained=was_drained)
 
     def _check_new(self, path: str) -> None:
         """Raises if a directory cannot become a device."""
-        is_default = path == self._places.default_device
+        is_default = path == self._paths.default_device
         try:
-            found = set(self._list_or_nearest(path)) - FILE_SYSTEMS_OWN
+            found = set(self._list_and_check_writable(path)) - FILE_SYSTEM_ENTRIES
         except (DeviceError, StorageFullError) as error:
             raise _unusable(path, error) from error
         # A restore leaves blobs in the default device, and the first start creates its identity.
@@ -394,7 +400,7 @@ class _Preparation:
                 f"the new device {path} isn't empty. Specify an empty directory in storage.devices"
             )
 
-    def _list_or_nearest(self, path: str) -> list[str]:
+    def _list_and_check_writable(self, path: str) -> list[str]:
         """Lists a directory and checks that it is writable.
 
         For a missing directory, checks the nearest existing parent and returns an empty list.
@@ -404,31 +410,31 @@ class _Preparation:
         except FileNotFoundError:
             parent = posixpath.dirname(path)
             if parent != path:
-                self._list_or_nearest(parent)
+                self._list_and_check_writable(parent)
             return []
         self._disk.create_unnamed(path).close()
         return names
 
-    def _has_number_0(self, path: str) -> bool:
+    def _gets_number_zero(self, path: str) -> bool:
         """Returns whether a new device gets number 0, which is reserved for the default device."""
         first = self._known.get(0)
         is_free = first is None or not first.device_id
-        return is_free and path == self._places.default_device
+        return is_free and path == self._paths.default_device
 
-    def _make(self, path: str) -> None:
-        number = 0 if self._has_number_0(path) else max([0, *self._known]) + 1
+    def _initialize(self, path: str) -> None:
+        number = 0 if self._gets_number_zero(path) else max([0, *self._known]) + 1
         try:
             self._disk.make_directory(path)
             identity = DeviceIdentity(
                 self._node_id, self._random.token_bytes(_DEVICE_ID_SIZE_BYTES).hex(), number
             )
-            make_small_file(
+            create_small_file(
                 self._disk, posixpath.join(path, IDENTITY_NAME), DEVICE_IDENTITY.encode(identity)
             )
         except (DeviceError, StorageFullError) as error:
             raise _unusable(path, error) from error
         _logger.info("new device %d: %s", number, path)
-        self._take(path, identity)
+        self._accept(path, identity)
 
     def _examine_unlisted(self, device: KnownDevice) -> bool:
         """Checks a registered device that is not in the configuration.
@@ -438,8 +444,8 @@ class _Preparation:
         the case for the default device of a newly restored data directory.
         """
         if device.use is DeviceUse.DRAINED:
-            news = f"device {device.number} ({device.path}) was drained and has been removed"
-            self._news.append((logging.INFO, news))
+            message = f"device {device.number} ({device.path}) was drained and has been removed"
+            self._pending_logs.append((logging.INFO, message))
             self._known[device.number] = replace(device, use=DeviceUse.REMOVED)
         if device.use in (DeviceUse.DRAINED, DeviceUse.REMOVED):
             return True
@@ -448,11 +454,11 @@ class _Preparation:
         try:
             identity = read_identity(self._disk, posixpath.join(device.path, IDENTITY_NAME))
         except (FileNotFoundError, DeviceError, CorruptionError) as error:
-            self._lose(
+            self._mark_lost(
                 device, f"the device is unreadable and is not listed in storage.devices ({error})"
             )
         else:
-            self._take(device.path, identity)
+            self._accept(device.path, identity)
         return True
 
     def _prepare(self, device: KnownDevice) -> None:
@@ -462,15 +468,15 @@ class _Preparation:
             path = posixpath.join(device.path, _PROBE_NAME)
             with contextlib.suppress(FileNotFoundError):
                 self._disk.remove(path)
-            make_small_file(self._disk, path, _PROBE)
+            create_small_file(self._disk, path, _PROBE)
             self._disk.remove(path)
         except StorageFullError as error:
             _logger.warning("device %d (%s) is full: %s", device.number, device.path, error)
         except (FileNotFoundError, DeviceError) as error:
-            self._marks.put_up(device.number, DeviceFlag.FAILED, device.path, str(error))
+            self._flags.set_flag(device.number, DeviceFlag.FAILED, device.path, str(error))
 
-    def _lose(self, device: KnownDevice, reason: str) -> None:
-        self._marks.put_up(device.number, DeviceFlag.LOST, device.path, reason)
+    def _mark_lost(self, device: KnownDevice, reason: str) -> None:
+        self._flags.set_flag(device.number, DeviceFlag.LOST, device.path, reason)
 
     def _exists(self, path: str) -> bool:
         try:

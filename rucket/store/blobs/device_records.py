@@ -67,7 +67,7 @@ class KnownDevice:
     is_forgotten: bool = False
 
     @property
-    def takes_blobs(self) -> bool:
+    def accepts_blobs(self) -> bool:
         """Whether the device accepts new blobs."""
         return self.use is DeviceUse.IN_USE
 

@@ -51,14 +51,14 @@ if TYPE_CHECKING:
     from rucket.store.blobs.file_blobs import FileBlobs
     from rucket.store.blobs.mirrors.mirrored_blobs import MirroredBlobs
     from rucket.store.blobs.node_blobs import NodeBlobs
-    from rucket.store.blobs.packed.moved_map_format import Place
+    from rucket.store.blobs.packed.moved_map_format import RecordLocation
 
-    NamedBlobs = Callable[[bytes], Iterator[bytes]]
+    ReferencedBlobs = Callable[[bytes], Iterator[bytes]]
     """A function that returns the IDs of the referenced blobs that were first written to a given
     segment of this device.
     """
 
-PIECE_SIZE_BYTES: Final = 1024 * 1024
+CHUNK_SIZE_BYTES: Final = 1024 * 1024
 
 _IDS_PER_LIST: Final = 500
 _OPEN_COST_BYTES: Final = 64 * 1024
@@ -68,8 +68,8 @@ _logger = logging.getLogger(__name__)
 
 
 def copy_blob(
-    others: NodeBlobs,
-    holder: int,
+    node_blobs: NodeBlobs,
+    source_device: int,
     blob_id: BlobId,
     size_bytes: int,
     read: Callable[[int, int], bytes],
@@ -83,14 +83,14 @@ def copy_blob(
     Raises:
         CorruptionError: The source is corrupt. No new copy is created.
     """
-    writer = others.adopt(blob_id, size_bytes, holder)
+    writer = node_blobs.adopt(blob_id, size_bytes, source_device)
     try:
-        for offset in range(0, size_bytes, PIECE_SIZE_BYTES):
-            piece = read(offset, min(PIECE_SIZE_BYTES, size_bytes - offset))
-            writer.write(piece)
-            yield 2 * len(piece)
+        for offset in range(0, size_bytes, CHUNK_SIZE_BYTES):
+            chunk = read(offset, min(CHUNK_SIZE_BYTES, size_bytes - offset))
+            writer.write(chunk)
+            yield 2 * len(chunk)
         # A crash may have left an incomplete copy.
-        removal.remove_device_copies(others, holder, blob_id)
+        removal.remove_device_copies(node_blobs, source_device, blob_id)
         writer.finish()
     except BaseException:
         writer.abort()
@@ -102,8 +102,8 @@ class DeviceDrain:
 
     Args:
         source: The blobs of the device. No process may write new blobs to the device or compact it.
-        named_blobs: Looks up the referenced blobs in the index.
-        named_by_prefix: Returns the referenced blob IDs that start with a prefix.
+        referenced_blobs: Looks up the referenced blobs in the index.
+        referenced_by_prefix: Returns the referenced blob IDs that start with a prefix.
 
     Attributes:
         is_empty: Whether a pass has found the device empty.
@@ -113,10 +113,10 @@ class DeviceDrain:
         self,
         number: int,
         source: DeviceBlobs,
-        others: NodeBlobs,
-        named_blobs: NamedBlobs,
+        node_blobs: NodeBlobs,
+        referenced_blobs: ReferencedBlobs,
         observer: DeviceDrainMetrics,
-        named_by_prefix: Callable[[bytes], Iterator[bytes]] = lambda _: iter(()),
+        referenced_by_prefix: Callable[[bytes], Iterator[bytes]] = lambda _: iter(()),
     ) -> None:
         self.is_empty = False
         self._number = number
@@ -125,18 +125,18 @@ class DeviceDrain:
         self._mirror_compactor = MirrorCompactor(
             source.mirrors,
             source.packed.clock,
-            named_by_prefix,
-            lambda blob_id: others.is_elsewhere(blob_id, number),
+            referenced_by_prefix,
+            lambda blob_id: node_blobs.is_on_other_device(blob_id, number),
         )
         self._packed = source.packed
         self._directory = source.packed.directory
         self._disk = source.packed.disk
-        self._others = others
-        self._named_blobs = named_blobs
+        self._node_blobs = node_blobs
+        self._referenced_blobs = referenced_blobs
         self._observer = observer
         self._survey = SegmentSurvey(number, self._find_map, self._directory.has_segment)
-        self._arrival_counts: Counter[bytes] = Counter()
-        self._left_count = 0
+        self._relocated_counts: Counter[bytes] = Counter()
+        self._skipped_count = 0
         self._passes = PassRunner(self._pass)
 
     def step(self) -> int:
@@ -156,7 +156,7 @@ class DeviceDrain:
         return 0 if self._passes.is_complete else size_bytes
 
     def _pass(self) -> Iterator[int]:
-        self._left_count = moved_count = 0
+        self._skipped_count = moved_count = 0
         after: BlobId | None = None
         while found := self._files.list_ids(after, _IDS_PER_LIST):
             for blob_id, _ in found:
@@ -165,41 +165,41 @@ class DeviceDrain:
             after = found[-1][0]
         moved_count += len(self._mirrors.directory.prefixes())
         yield from self._move_mirrors()
-        self._arrival_counts = Counter()
-        for segment_id in self._directory.moved_map_ids():
-            self._arrival_counts.update(
-                place.segment_id for place in self._find_map(segment_id).values()
+        self._relocated_counts = Counter()
+        for segment_id in self._directory.relocation_map_ids():
+            self._relocated_counts.update(
+                location.segment_id for location in self._find_map(segment_id).values()
             )
             yield _OPEN_COST_BYTES
         for segment_id in list(self._directory.segment_ids()):
             moved_count += 1
             yield from self._move_segment(segment_id)
-        self._observer.passed(self._left_count)
+        self._observer.passed(self._skipped_count)
         # The next pass finds blobs that return from quarantine or were still being written.
         self.is_empty = not moved_count
 
-    def _leave(self, what: str, why: str) -> None:
-        self._left_count += 1
-        _logger.error("draining device %d: cannot move %s: %s", self._number, what, why)
+    def _skip(self, description: str, reason: str) -> None:
+        self._skipped_count += 1
+        _logger.error("draining device %d: cannot move %s: %s", self._number, description, reason)
 
     @contextmanager
-    def _changing(self) -> Iterator[None]:
+    def _recording_write_errors(self) -> Iterator[None]:
         """Marks the device as failed after a write error, to prevent endless retries."""
         try:
             yield
         except DeviceError as error:
-            self._others.record_error(self._number, error)
+            self._node_blobs.record_error(self._number, error)
             raise
 
     def _move_mirrors(self) -> Iterator[int]:
         for blob_id, _ in self._mirrors.walk_ids(None):
             yield from self._move_blob(self._mirrors, blob_id)
-        with self._changing():
+        with self._recording_write_errors():
             yield from self._mirror_compactor.run_pass()
         for prefix, usage in self._mirror_compactor.usage.items():
             if not usage.live_bytes:  # Records that could not be moved are already reported.
                 path = self._mirrors.directory.segment_path(prefix)
-                self._leave(
+                self._skip(
                     f"mirror {path}",
                     "the file is locked, or contains an unreadable record that is still in use",
                 )
@@ -211,14 +211,14 @@ class DeviceDrain:
         except FileNotFoundError:
             return
         except CorruptionError as error:
-            self._leave(f"blob {blob_id.hex()}", str(error))
+            self._skip(f"blob {blob_id.hex()}", str(error))
             return
         try:
             yield from copy_blob(
-                self._others, self._number, blob_id, reader.size_bytes, reader.read
+                self._node_blobs, self._number, blob_id, reader.size_bytes, reader.read
             )
         except CorruptionError as error:
-            self._leave(f"blob {blob_id.hex()}", str(error))
+            self._skip(f"blob {blob_id.hex()}", str(error))
             return
         finally:
             reader.close()
@@ -226,10 +226,10 @@ class DeviceDrain:
             source.open(blob_id).close()
         except FileNotFoundError:
             # The blob was deleted during the copy, possibly before the copy was linked.
-            removal.remove_device_copies(self._others, self._number, blob_id)
+            removal.remove_device_copies(self._node_blobs, self._number, blob_id)
             return
-        with self._changing():
-            is_moved = removal.remove_drained_file(source, self._others, self._number, blob_id)
+        with self._recording_write_errors():
+            is_moved = removal.remove_drained_file(source, self._node_blobs, self._number, blob_id)
         if is_moved:
             self._observer.moved(reader.size_bytes)
 
@@ -237,17 +237,17 @@ class DeviceDrain:
         yield _OPEN_COST_BYTES
         path = self._directory.segment_path(segment_id)
         try:
-            with self._changing():
+            with self._recording_write_errors():
                 file = self._disk.open(path, writable=True)
         except FileNotFoundError:
             return
         try:
             if not file.try_lock():
-                self._leave(f"segment {segment_id.hex()}", "another process has the file open")
+                self._skip(f"segment {segment_id.hex()}", "another process has the file open")
                 return
             yield from self._move_records(file, segment_id, path)
         except CorruptionError as error:
-            self._leave(f"segment {segment_id.hex()}", str(error))
+            self._skip(f"segment {segment_id.hex()}", str(error))
         finally:
             file.close()
 
@@ -260,51 +260,53 @@ class DeviceDrain:
         for record in records:
             blob_id, size_bytes = BlobId(record.header.blob_id), record.header.data_size_bytes
             read = record.blocks(file, path).read
-            yield from copy_blob(self._others, self._number, blob_id, size_bytes, read)
-        missing = contents.missing(
+            yield from copy_blob(self._node_blobs, self._number, blob_id, size_bytes, read)
+        missing = contents.describe_missing(
             segment_id,
             self._find_map(segment_id),
-            self._named_blobs(segment_id),
-            self._arrival_counts[segment_id],
-            lambda blob_id: self._others.is_elsewhere(blob_id, self._number),
+            self._referenced_blobs(segment_id),
+            self._relocated_counts[segment_id],
+            lambda blob_id: self._node_blobs.is_on_other_device(blob_id, self._number),
         )
         if missing:
-            self._leave(f"segment {segment_id.hex()}", missing)
+            self._skip(f"segment {segment_id.hex()}", missing)
             return
-        with self._changing():
-            self._forget(segment_id, [*(each.birth for each in records), *contents.dead_arrivals])
+        with self._recording_write_errors():
+            self._remove_relocations(
+                segment_id, [*(each.origin for each in records), *contents.deleted_relocated]
+            )
         for record in records:
-            at = record.place.offset_bytes
-            found = read_record_header(file, segment_id, at, path)
+            offset = record.location.offset_bytes
+            found = read_record_header(file, segment_id, offset, path)
             if found is not None and found.is_deleted:
                 blob_id = BlobId(record.header.blob_id)
-                removal.remove_device_copies(self._others, self._number, blob_id)
-        with self._changing():
-            removal.remove_emptied_segment(self._disk, self._packed.moved, path)
+                removal.remove_device_copies(self._node_blobs, self._number, blob_id)
+        with self._recording_write_errors():
+            removal.remove_emptied_segment(self._disk, self._packed.relocations, path)
         for record in records:
             self._observer.moved(record.header.data_size_bytes)
 
-    def _forget(self, segment_id: bytes, births: list[PackedOrigin]) -> None:
+    def _remove_relocations(self, segment_id: bytes, origins: list[PackedOrigin]) -> None:
         """Removes all relocation map entries that point into a segment. Durable on return."""
-        born_in = {birth.segment_id for birth in births} - {segment_id}
-        self._packed.moved.save(
+        origin_segments = {origin.segment_id for origin in origins} - {segment_id}
+        self._packed.relocations.save(
             {
-                born: {
-                    at: place
-                    for at, place in self._find_map(born).items()
-                    if place.segment_id != segment_id
+                origin_segment: {
+                    offset: location
+                    for offset, location in self._find_map(origin_segment).items()
+                    if location.segment_id != segment_id
                 }
-                for born in sorted(born_in)
+                for origin_segment in sorted(origin_segments)
             }
         )
 
-    def _find_map(self, segment_id: bytes) -> Mapping[int, Place]:
+    def _find_map(self, segment_id: bytes) -> Mapping[int, RecordLocation]:
         """Returns the relocation map of a segment, or an empty map if the file is damaged.
 
         The records of a damaged map count as lost and are moved as well.
         """
         try:
-            return self._packed.moved.whole(segment_id)
+            return self._packed.relocations.get_map(segment_id)
         except CorruptionError as error:
             _logger.warning("%s", error)
             return {}

@@ -29,10 +29,10 @@ from rucket.model.names import ID_SIZE_BYTES, BlobId
 from rucket.ports.blobs import BlobWriter, DeviceBlobStore
 from rucket.store.blobs.blob_file_format import (
     BLOCK_SIZE_BYTES,
-    CHECK_SIZE_BYTES,
+    CHECKSUM_SIZE_BYTES,
     FOOTER_SIZE_BYTES,
     Footer,
-    decode_checks,
+    decode_checksums,
     decode_footer,
     encode_tail,
 )
@@ -46,16 +46,16 @@ if TYPE_CHECKING:
     from rucket.ports.disk import Buffer, Disk, File
     from rucket.ports.random import Random
     from rucket.store.blobs.deferred_sync import DeferredSync
-    from rucket.store.blobs.listing import Listed
+    from rucket.store.blobs.listing import ListedBlob
 
 _TAIL_READ_BYTES = 4096
 _VERIFY_READ_BYTES = 1024 * 1024
 _DIRECTORY_COUNT = 256
-_NUMBERS = {f"{number:02x}": number for number in range(_DIRECTORY_COUNT)}
+_DIRECTORY_NUMBERS = {f"{number:02x}": number for number in range(_DIRECTORY_COUNT)}
 _FILES = "files"
 _FOREIGN = "foreign"
 _ID_BYTE_OF_DIRECTORY = 2
-_ASIDE = ".new"
+_TEMPORARY_SUFFIX = ".new"
 """Suffix of the temporary name under which a file is linked before it replaces another file."""
 
 
@@ -64,8 +64,8 @@ class FileBlobs(DeviceBlobStore):
 
     Args:
         device_number: The device number to encode in new blob IDs.
-        late: Performs deferred syncs. If None, finished blobs are synced immediately.
-        is_kept_here: See `draw_token`.
+        deferred_sync: Performs deferred syncs. If None, finished blobs are synced immediately.
+        is_placed_locally: See `generate_token`.
     """
 
     def __init__(
@@ -74,23 +74,23 @@ class FileBlobs(DeviceBlobStore):
         directory: str,
         device_number: int,
         random: Random,
-        late: DeferredSync | None = None,
-        is_kept_here: Callable[[bytes], bool] | None = None,
+        deferred_sync: DeferredSync | None = None,
+        is_placed_locally: Callable[[bytes], bool] | None = None,
     ) -> None:
         self._disk = disk
         self._directory = directory
         self._device_number = device_number
         self._random = random
-        self._late = late
-        self._is_kept_here = is_kept_here
-        self._made_directories: set[str] = set()
+        self._deferred_sync = deferred_sync
+        self._is_placed_locally = is_placed_locally
+        self._created_directories: set[str] = set()
         self._pager = Pager(self.walk_ids)
 
     def prepare(self) -> None:
         """Creates the directories."""
         files = posixpath.join(self._directory, _FILES)
         self._disk.make_directory(files)
-        self._disk.make_directories(files, list(_NUMBERS))
+        self._disk.make_directories(files, list(_DIRECTORY_NUMBERS))
 
     def path(self, blob_id: BlobId) -> str:
         """Returns the path of a blob's file, whether or not the file exists."""
@@ -104,18 +104,20 @@ class FileBlobs(DeviceBlobStore):
     def create(self, storage_class: str, size_bytes_expected: int | None) -> FileBlobWriter:
         """Starts a new blob. A device accepts blobs of any storage class."""
         del storage_class
-        blob_id = new_file_blob_id(self._device_number, self._random, self._is_kept_here)
+        blob_id = new_file_blob_id(self._device_number, self._random, self._is_placed_locally)
         path = self.path(blob_id)
-        return FileBlobWriter(self._disk, path, blob_id, size_bytes_expected, self._late)
+        return FileBlobWriter(self._disk, path, blob_id, size_bytes_expected, self._deferred_sync)
 
     @override
     def store_all(
         self,
         storage_class: str,
         bodies: Sequence[Buffer],
-        named: Callable[[list[BlobId]], None] | None = None,
+        on_ids_assigned: Callable[[list[BlobId]], None] | None = None,
     ) -> list[BlobId]:
-        """Writes each blob as a separate file, and passes the IDs to the `named` callback."""
+        """Writes each blob as a separate file, and passes the IDs to the `on_ids_assigned`
+        callback.
+        """
         blob_ids = []
         for body in bodies:
             writer = self.create(storage_class, len(body))
@@ -125,8 +127,8 @@ class FileBlobs(DeviceBlobStore):
             except BaseException:
                 writer.abort()
                 raise
-        if named is not None:
-            named(blob_ids)
+        if on_ids_assigned is not None:
+            on_ids_assigned(blob_ids)
         return blob_ids
 
     def adopt(self, blob_id: BlobId, size_bytes: int) -> FileBlobWriter:
@@ -139,7 +141,7 @@ class FileBlobs(DeviceBlobStore):
         self._make_parents(posixpath.dirname(path))
         return FileBlobWriter(self._disk, path, blob_id, size_bytes)
 
-    def take_copy(self, blob_id: BlobId, size_bytes: int | None) -> FileBlobWriter:
+    def create_replica(self, blob_id: BlobId, size_bytes: int | None) -> FileBlobWriter:
         """Starts the file of a replica or fragment, which is durable once finished.
 
         A request may arrive twice, so the file may exist already. An intact file is never replaced.
@@ -161,12 +163,12 @@ class FileBlobs(DeviceBlobStore):
 
         This also runs for existing directories, because a crash may have prevented their sync.
         """
-        below = directory.removeprefix(self._directory + "/").split("/")
-        for depth in range(1, len(below) + 1):
-            path = posixpath.join(self._directory, *below[:depth])
-            if path not in self._made_directories:
+        components = directory.removeprefix(self._directory + "/").split("/")
+        for depth in range(1, len(components) + 1):
+            path = posixpath.join(self._directory, *components[:depth])
+            if path not in self._created_directories:
                 self._disk.make_directory(path)
-                self._made_directories.add(path)
+                self._created_directories.add(path)
 
     @override
     def open_cached(self, blob_id: BlobId) -> FileBlobReader | None:
@@ -191,7 +193,7 @@ class FileBlobs(DeviceBlobStore):
         If a power failure undoes the deletion, the blob is still unreferenced and is harmless.
         """
         path = self.path(blob_id)
-        for each in (path, path + _ASIDE):
+        for each in (path, path + _TEMPORARY_SUFFIX):
             with suppress(FileNotFoundError):
                 self._disk.remove(each)
 
@@ -199,7 +201,7 @@ class FileBlobs(DeviceBlobStore):
     def list_ids(self, after: BlobId | None, limit: int) -> list[tuple[BlobId, int]]:
         return self._pager.page(after, limit)
 
-    def walk_ids(self, after: BlobId | None) -> Iterator[Listed]:
+    def walk_ids(self, after: BlobId | None) -> Iterator[ListedBlob]:
         """Yields the blobs whose IDs are greater than `after`, in order."""
         start = after or b""
         for prefix, directory in self._prefixes():
@@ -251,7 +253,11 @@ class FileBlobs(DeviceBlobStore):
     def _subdirectories(self, directory: str) -> list[tuple[int, str]]:
         """Returns the existing subdirectories, each with the third ID byte of its blobs."""
         names = self._disk.list_directory(directory)
-        return [(_NUMBERS[name], f"{directory}/{name}") for name in names if name in _NUMBERS]
+        return [
+            (_DIRECTORY_NUMBERS[name], f"{directory}/{name}")
+            for name in names
+            if name in _DIRECTORY_NUMBERS
+        ]
 
     def _ids_in(self, subdirectory: str, name_prefix: str) -> list[BlobId]:
         found = []
@@ -277,22 +283,22 @@ class FileBlobWriter(BlobWriter):
         path: str,
         blob_id: BlobId,
         size_bytes_expected: int | None,
-        late: DeferredSync | None = None,
+        deferred_sync: DeferredSync | None = None,
         *,
         may_exist: bool = False,
     ) -> None:
         self._disk = disk
-        self._late = late
+        self._deferred_sync = deferred_sync
         self._may_exist = may_exist
         self._path = path
         self.directory = posixpath.dirname(path)
         self._blob_id = blob_id
         self._file: File | None = disk.create_unnamed(self.directory)
         self._is_removable = False
-        self._checks = BlockChecksums(BLOCK_SIZE_BYTES)
+        self._checksums = BlockChecksums(BLOCK_SIZE_BYTES)
         if size_bytes_expected is not None:
             block_count = -(-size_bytes_expected // BLOCK_SIZE_BYTES)
-            tail_size_bytes = block_count * CHECK_SIZE_BYTES + FOOTER_SIZE_BYTES
+            tail_size_bytes = block_count * CHECKSUM_SIZE_BYTES + FOOTER_SIZE_BYTES
             try:
                 self._file.allocate(size_bytes_expected + tail_size_bytes)
             except OperatingError:
@@ -311,21 +317,21 @@ class FileBlobWriter(BlobWriter):
     @override
     def write(self, data: Buffer) -> None:
         assert self._file is not None
-        self._file.write_at(self._checks.size_bytes, [data])
-        self._checks.update(data)
+        self._file.write_at(self._checksums.size_bytes, [data])
+        self._checksums.update(data)
 
     @override
     def finish(self) -> BlobId:
         self.complete()
         if self._may_exist:
             self.sync_file()
-            self.give_name()
+            self.link()
         else:
             # Linking before the sync lets the file system persist the name and the data together. A
             # crash in between can leave an incomplete file, but no command references that file.
-            self.give_name()
+            self.link()
             self.sync_file()
-        if self._late is None:
+        if self._deferred_sync is None:
             self._disk.sync_directory(self.directory)
         self.close()
         return self._blob_id
@@ -333,11 +339,11 @@ class FileBlobWriter(BlobWriter):
     def complete(self) -> None:
         """Appends the checksums and the footer after all data has been written."""
         assert self._file is not None
-        size_bytes = self._checks.size_bytes
-        tail = encode_tail(self._blob_id, size_bytes, self._checks.all())
+        size_bytes = self._checksums.size_bytes
+        tail = encode_tail(self._blob_id, size_bytes, self._checksums.all())
         self._file.write_at(size_bytes, [tail])
 
-    def give_name(self) -> None:
+    def link(self) -> None:
         """Links the completed file into its directory."""
         assert self._file is not None
         if self._may_exist:
@@ -353,10 +359,10 @@ class FileBlobWriter(BlobWriter):
         With deferred syncing, hands both the file and the directory to `DeferredSync` instead.
         """
         assert self._file is not None
-        if self._late is None:
+        if self._deferred_sync is None:
             self._file.sync_data()
         else:
-            self._late.take_file(self._file, self.directory, self._checks.size_bytes)
+            self._deferred_sync.add_file(self._file, self.directory, self._checksums.size_bytes)
             self._file = None
 
     def close(self) -> None:
@@ -389,13 +395,13 @@ class FileBlobReader:
                 path, "the file is truncated, or contains a different blob than its name indicates"
             )
         self.size_bytes = footer.data_size_bytes
-        checks = decode_checks(self._read_checks(footer, tail), footer, path)
+        checksums = decode_checksums(self._read_checksums(footer, tail), footer, path)
         self._blocks = VerifiedBlocks(
-            file, 0, self.size_bytes, footer.block_size_bytes, checks, path
+            file, 0, self.size_bytes, footer.block_size_bytes, checksums, path
         )
 
-    def _read_checks(self, footer: Footer, tail: bytes) -> bytes:
-        size_bytes = footer.block_count * CHECK_SIZE_BYTES
+    def _read_checksums(self, footer: Footer, tail: bytes) -> bytes:
+        size_bytes = footer.block_count * CHECKSUM_SIZE_BYTES
         start = len(tail) - FOOTER_SIZE_BYTES - size_bytes
         if start >= 0:
             return tail[start : start + size_bytes]
@@ -429,9 +435,9 @@ def _link_unless_intact(disk: Disk, file: File, path: str, blob_id: BlobId) -> N
         if _sync_if_intact(disk, path, blob_id):
             return
         with suppress(FileNotFoundError):
-            disk.remove(path + _ASIDE)
-        file.link(path + _ASIDE)
-        disk.rename(path + _ASIDE, path)
+            disk.remove(path + _TEMPORARY_SUFFIX)
+        file.link(path + _TEMPORARY_SUFFIX)
+        disk.rename(path + _TEMPORARY_SUFFIX, path)
 
 
 def _sync_if_intact(disk: Disk, path: str, blob_id: BlobId) -> bool:

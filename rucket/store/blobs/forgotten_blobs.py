@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, NoReturn
 from typing_extensions import override
 
 from rucket.model.errors import DeviceUnavailableError
-from rucket.store.blobs.blob_ids import birth_of
+from rucket.store.blobs.blob_ids import blob_origin
 from rucket.store.blobs.node_blobs import AdoptingBlobs
 
 if TYPE_CHECKING:
@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 
     from rucket.model.names import BlobId
     from rucket.ports.disk import Buffer
-    from rucket.store.blobs.listing import Listed
+    from rucket.store.blobs.listing import ListedBlob
 
 
 class ForgottenBlobs(AdoptingBlobs):
@@ -38,14 +38,14 @@ class ForgottenBlobs(AdoptingBlobs):
         self._number = number
         self._origins = frozenset({number, *drained})
 
-    def may_have_had(self, blob_id: BlobId) -> bool:
+    def may_have_stored(self, blob_id: BlobId) -> bool:
         """Returns whether a blob may have been on this device, judging by its ID."""
-        birth = birth_of(blob_id)
-        return self._had_replicas or (birth is not None and birth.device_number in self._origins)
+        origin = blob_origin(blob_id)
+        return self._had_replicas or (origin is not None and origin.device_number in self._origins)
 
     @override
     def open(self, blob_id: BlobId) -> NoReturn:
-        if self.may_have_had(blob_id):
+        if self.may_have_stored(blob_id):
             raise DeviceUnavailableError(
                 f"blob {blob_id.hex()} was on device {self._number}, which was declared lost with "
                 "`rucket admin device forget`"
@@ -65,7 +65,7 @@ class ForgottenBlobs(AdoptingBlobs):
         return []
 
     @override
-    def walk_ids(self, after: BlobId | None) -> Iterator[Listed]:
+    def walk_ids(self, after: BlobId | None) -> Iterator[ListedBlob]:
         return iter(())
 
     @override
@@ -81,7 +81,7 @@ class ForgottenBlobs(AdoptingBlobs):
         self,
         storage_class: str,
         bodies: Sequence[Buffer],
-        named: Callable[[list[BlobId]], None] | None = None,
+        on_ids_assigned: Callable[[list[BlobId]], None] | None = None,
     ) -> NoReturn:
         self._refuse()
 
@@ -90,15 +90,15 @@ class ForgottenBlobs(AdoptingBlobs):
         self._refuse()
 
     @override
-    def take_copy(self, blob_id: BlobId, size_bytes: int | None) -> NoReturn:
+    def create_replica(self, blob_id: BlobId, size_bytes: int | None) -> NoReturn:
         self._refuse()
 
     @override
-    def take_copies(self, copies: Sequence[tuple[BlobId, Buffer]]) -> NoReturn:
+    def store_replicas(self, replicas: Sequence[tuple[BlobId, Buffer]]) -> NoReturn:
         self._refuse()
 
     @override
-    def pack_copies(self, copies: Sequence[tuple[BlobId, Buffer]]) -> NoReturn:
+    def pack_replicas(self, replicas: Sequence[tuple[BlobId, Buffer]]) -> NoReturn:
         self._refuse()
 
     def _refuse(self) -> NoReturn:

@@ -12,7 +12,7 @@ from rucket.model.names import BlobId
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Iterator
 
-Listed = tuple[BlobId, int]
+ListedBlob = tuple[BlobId, int]
 """A blob ID and the blob's write time in milliseconds since the Unix epoch."""
 
 _CURSORS_MAX: Final = 16
@@ -30,12 +30,12 @@ class Pager:
         walk: Yields the blobs after an ID, in order. It must hold no file open while suspended.
     """
 
-    def __init__(self, walk: Callable[[BlobId | None], Iterator[Listed]]) -> None:
+    def __init__(self, walk: Callable[[BlobId | None], Iterator[ListedBlob]]) -> None:
         self._walk = walk
         self._serials = itertools.count()
-        self._cursors: dict[tuple[BlobId | None, int], tuple[int, Iterator[Listed]]] = {}
+        self._cursors: dict[tuple[BlobId | None, int], tuple[int, Iterator[ListedBlob]]] = {}
 
-    def page(self, after: BlobId | None, limit: int) -> list[Listed]:
+    def page(self, after: BlobId | None, limit: int) -> list[ListedBlob]:
         """See `DeviceBlobStore.list_ids`."""
         cursor = self._cursors.pop((after, limit), None) or (next(self._serials), self._walk(after))
         found = list(itertools.islice(cursor[1], limit))
@@ -49,7 +49,7 @@ class Pager:
         return found
 
 
-def merge_walks(walks: Iterable[Iterator[Listed]]) -> Iterator[Listed]:
+def merge_walks(walks: Iterable[Iterator[ListedBlob]]) -> Iterator[ListedBlob]:
     """Merges sorted blob listings into one, and removes duplicates."""
     previous = None
     for listed in heapq.merge(*walks):
@@ -58,7 +58,7 @@ def merge_walks(walks: Iterable[Iterator[Listed]]) -> Iterator[Listed]:
             yield listed
 
 
-def read_ahead(walk: Iterator[Listed]) -> Iterator[Listed]:
+def read_ahead(walk: Iterator[ListedBlob]) -> Iterator[ListedBlob]:
     """Reads a whole listing into memory (24 bytes per blob), and returns an iterator."""
     buffer = bytearray()
     for listed in walk:

@@ -5,9 +5,9 @@
 - `open` and `delete` use the device in the blob ID. They also try all other devices if a device was
   ever drained or if the node stores replicas.
 - `adopt` stores a blob from a draining device on another device, under the same ID.
-- `take_copy` spreads replicas over the devices by capacity, and packs small replicas into mirrors.
-  Before cluster version 5, it stores a file on the device in the blob ID, where older releases look
-  for it, or on any other device if that device is not writable.
+- `create_replica` spreads replicas over the devices by capacity, and packs small replicas into
+  mirrors. Before cluster version 5, it stores a file on the device in the blob ID, where older
+  releases look for it, or on any other device if that device is not writable.
 
 After a failed write or sync, no process of the node writes blobs to the device until the next
 start. The reason is that a failed sync may have lost data that the kernel had accepted, and the
@@ -30,14 +30,14 @@ from typing_extensions import override
 from rucket.model.errors import (
     CorruptionError,
     DeviceError,
-    DeviceHangsError,
+    DeviceHungError,
     DeviceUnavailableError,
     OperatingError,
     StorageFullError,
 )
 from rucket.ports.blobs import Blobs, BlobWriter, DeviceBlobStore
 from rucket.ports.replicas import BlobHead
-from rucket.store.blobs.blob_ids import PackedOrigin, birth_of, coding_of
+from rucket.store.blobs.blob_ids import PackedOrigin, blob_origin, coding_of
 from rucket.store.blobs.buffered_replica import BufferedReplica
 from rucket.store.blobs.device_flags import DeviceFlag
 from rucket.store.blobs.device_records import IDENTITY_NAME
@@ -46,7 +46,7 @@ from rucket.store.blobs.mirrors.mirror_format import PREFIX_SIZE_BYTES
 from rucket.store.blobs.packed.packed_blobs import BLOB_SIZE_BYTES_MAX
 from rucket.store.blobs.placement import Candidate, choose_device
 from rucket.store.blobs.replica_spread import DeviceShare, ReplicaSpread
-from rucket.store.blobs.run_reading import read_run
+from rucket.store.blobs.run_reading import read_bulk
 from rucket.store.reserve import free_beyond_reserve
 
 if TYPE_CHECKING:
@@ -58,16 +58,16 @@ if TYPE_CHECKING:
     from rucket.ports.disk import Buffer, Disk
     from rucket.ports.random import Random
     from rucket.store.blobs.device_flags import DeviceFlags
-    from rucket.store.blobs.listing import Listed
+    from rucket.store.blobs.listing import ListedBlob
 
 T = TypeVar("T")
 
 FREE_BYTES_AGE_S_MAX: Final = 1.0
 
-SILENCE_S_MAX: Final = 2.0
+STALL_S_MAX: Final = 2.0
 """A device that is unresponsive for this long gets no new blobs while another is available."""
 
-COPIES_LEAVE_BYTES: Final = 32 * 1024 * 1024
+REPLICA_HEADROOM_BYTES: Final = 32 * 1024 * 1024
 """The free space that must remain after storing a replica, because deletions need space in the WAL
 and the index.
 """
@@ -92,11 +92,11 @@ class AdoptingBlobs(DeviceBlobStore, Protocol):
         """
         ...
 
-    def take_copy(self, blob_id: BlobId, size_bytes: int | None) -> BlobWriter:
-        """See `ReplicaStore.take_copy`. Raises the same errors as `adopt`."""
+    def create_replica(self, blob_id: BlobId, size_bytes: int | None) -> BlobWriter:
+        """See `ReplicaStore.create_replica`. Raises the same errors as `adopt`."""
         ...
 
-    def take_copies(self, copies: Sequence[tuple[BlobId, Buffer]]) -> None:
+    def store_replicas(self, replicas: Sequence[tuple[BlobId, Buffer]]) -> None:
         """Writes a batch of replicas.
 
         Raises the same errors as `adopt`. Some replicas may already be stored when an error is
@@ -104,11 +104,11 @@ class AdoptingBlobs(DeviceBlobStore, Protocol):
         """
         ...
 
-    def pack_copies(self, copies: Sequence[tuple[BlobId, Buffer]]) -> None:
-        """Like `take_copies`, but stores the replicas of packed blobs in mirrors if possible."""
+    def pack_replicas(self, replicas: Sequence[tuple[BlobId, Buffer]]) -> None:
+        """Like `store_replicas`, but stores the replicas of packed blobs in mirrors if possible."""
         ...
 
-    def walk_ids(self, after: BlobId | None) -> Iterator[Listed]:
+    def walk_ids(self, after: BlobId | None) -> Iterator[ListedBlob]:
         """Yields all blobs after the given ID, in order. No file stays open between items."""
         ...
 
@@ -121,12 +121,12 @@ class AdoptingBlobs(DeviceBlobStore, Protocol):
         self,
         storage_class: str,
         bodies: Sequence[Buffer],
-        named: Callable[[list[BlobId]], None] | None = None,
+        on_ids_assigned: Callable[[list[BlobId]], None] | None = None,
     ) -> list[BlobId]:
         """See `DeviceBlobStore.store_all`.
 
-        `named` is called with the IDs as soon as they are known, possibly before the blobs are
-        durable.
+        `on_ids_assigned` is called with the IDs as soon as they are known, possibly before the
+        blobs are durable.
         """
         ...
 
@@ -160,9 +160,9 @@ class NodeBlobs(Blobs):
 
     Args:
         devices: All devices of the node. Must not be empty.
-        are_moved: Whether blobs may be on any device. That is the case after a device was drained,
-            and after replicas were stored on a substitute for the device in their ID.
-        silence_s: Returns how long a device has made no progress on this process's pending I/O.
+        has_relocated_blobs: Whether blobs may be on any device. That is the case after a device was
+            drained, and after replicas were stored on a substitute for the device in their ID.
+        stalled_s: Returns how long a device has made no progress on this process's pending I/O.
         has_replicas: Whether the node may store replicas, which can be on any device.
         cluster_version: Returns the active cluster version without blocking.
     """
@@ -171,12 +171,12 @@ class NodeBlobs(Blobs):
         self,
         devices: Sequence[BlobDevice],
         disk: Disk,
-        marks: DeviceFlags,
+        flags: DeviceFlags,
         random: Random,
         clock: Clock,
         *,
-        are_moved: bool = False,
-        silence_s: Callable[[int], float] = lambda _: 0.0,
+        has_relocated_blobs: bool = False,
+        stalled_s: Callable[[int], float] = lambda _: 0.0,
         has_replicas: bool = False,
         cluster_version: Callable[[], int] = lambda: 0,
     ) -> None:
@@ -195,16 +195,16 @@ class NodeBlobs(Blobs):
         )
         self._locations: dict[bytes, int] = {}
         self._devices = {device.number: device for device in devices}
-        self._silence_s = silence_s
-        self._are_moved = are_moved
+        self._stalled_s = stalled_s
+        self._has_relocated_blobs = has_relocated_blobs
         self._disk = disk
-        self._marks = marks
+        self._flags = flags
         self._random = random
         self._clock = clock
         self._free_bytes: dict[int, tuple[float, int]] = {}
         self._free_bytes_requested: set[int] = set()
-        self._full: set[int] = set()
-        self._marked: frozenset[int] = frozenset()
+        self._full_devices: set[int] = set()
+        self._flagged: frozenset[int] = frozenset()
         self._pager = Pager(self._walk_ids)
 
     @override
@@ -214,47 +214,57 @@ class NodeBlobs(Blobs):
         The result is False for a blob of a draining or drained device, because the destination may
         serve a different class.
         """
-        number = self._device_in(blob_id)
+        number = self._origin_device(blob_id)
         device = self._devices.get(number)
         return (
-            device is not None and not device.is_draining and number in self._serving(storage_class)
+            device is not None
+            and not device.is_draining
+            and number in self._devices_serving(storage_class)
         )
 
-    def _serving(self, storage_class: str) -> set[int]:
+    def _devices_serving(self, storage_class: str) -> set[int]:
         """Returns the devices that serve a storage class, excluding draining devices.
 
         Devices dedicated to the class are preferred, then general-purpose devices, then all
         devices.
         """
         devices = [each for each in self._devices.values() if not each.is_draining]
-        is_named = any(storage_class in device.storage_classes for device in devices)
+        has_dedicated_device = any(storage_class in device.storage_classes for device in devices)
         serving = {
             device.number
             for device in devices
-            if (storage_class in device.storage_classes if is_named else not device.storage_classes)
+            if (
+                storage_class in device.storage_classes
+                if has_dedicated_device
+                else not device.storage_classes
+            )
         }
         return serving or {device.number for device in devices}
 
     @override
-    def device_for(self, storage_class: str, crowded: Collection[int] = ()) -> int:
+    def device_for(self, storage_class: str, busy_devices: Collection[int] = ()) -> int:
         """Suggests a device, based on cached state. `create` checks the device again."""
         if len(self._devices) == 1:
             return next(iter(self._devices))
-        open_to = [each for each in self._serving(storage_class) if self._devices[each].weight > 0]
-        fit = [
-            each for each in open_to if each not in self._marked and not self._is_unresponsive(each)
+        eligible = [
+            each for each in self._devices_serving(storage_class) if self._devices[each].weight > 0
         ]
-        roomy = [each for each in fit if each not in crowded]
+        healthy = [
+            each
+            for each in eligible
+            if each not in self._flagged and not self._is_unresponsive(each)
+        ]
+        uncongested = [each for each in healthy if each not in busy_devices]
         known = {number: free_bytes for number, (_, free_bytes) in self._free_bytes.items()}
-        unknown = max(known.values(), default=_FREE_BYTES_UNKNOWN)
+        default_free_bytes = max(known.values(), default=_FREE_BYTES_UNKNOWN)
         candidates = [
-            Candidate(number, self._devices[number].weight, known.get(number, unknown))
-            for number in sorted(roomy or fit or open_to or self._devices)
+            Candidate(number, self._devices[number].weight, known.get(number, default_free_bytes))
+            for number in sorted(uncongested or healthy or eligible or self._devices)
         ]
         return choose_device(candidates, None, self._random).number
 
     def _is_unresponsive(self, number: int) -> bool:
-        return self._silence_s(number) >= SILENCE_S_MAX
+        return self._stalled_s(number) >= STALL_S_MAX
 
     @override
     def device_of(self, blob_id: BlobId) -> int:
@@ -266,72 +276,74 @@ class NodeBlobs(Blobs):
             is_foreign = blob_id[1] not in self._devices or coding_of(blob_id) is not None
             if is_foreign and self._uses_mirrors():
                 return self._spread.ranked(blob_id)[0]
-        return self._device_in(blob_id)
+        return self._origin_device(blob_id)
 
     def _uses_mirrors(self) -> bool:
         return self._has_replicas and self._cluster_version() >= MIRRORS_VERSION
 
-    def _note_location(self, blob_id: BlobId, number: int) -> None:
+    def _record_location(self, blob_id: BlobId, number: int) -> None:
         """Records the device of a blob, which is also the likely device of its whole segment."""
         if self._is_spread and number != self.device_of(blob_id):
             if len(self._locations) >= _LOCATIONS_MAX:
                 self._locations.clear()
             self._locations[blob_id[:PREFIX_SIZE_BYTES]] = number
 
-    def _device_in(self, blob_id: BlobId) -> int:
+    def _origin_device(self, blob_id: BlobId) -> int:
         """Returns the device in a blob's ID. The blob may have moved if that device was drained."""
-        birth = birth_of(blob_id)
-        number = 0 if birth is None else birth.device_number
+        origin = blob_origin(blob_id)
+        number = 0 if origin is None else origin.device_number
         return number if number in self._devices else 0  # A restored node may lack the device.
 
-    def _where(self, blob_id: BlobId) -> Iterator[int]:
+    def _search_order(self, blob_id: BlobId) -> Iterator[int]:
         """Yields the devices that may hold a blob, most likely first."""
         if not self._is_spread:
-            yield from self._where_before_spreading(blob_id)
+            yield from self._legacy_search_order(blob_id)
             return
         first = self.device_of(blob_id)
         if first in self._devices:
             yield first
         ranked = self._spread.ranked(blob_id)
-        for number in dict.fromkeys((ranked[0], self._device_in(blob_id), *ranked)):
+        for number in dict.fromkeys((ranked[0], self._origin_device(blob_id), *ranked)):
             if number != first and number in self._devices:
                 yield number
 
-    def _where_before_spreading(self, blob_id: BlobId) -> Iterator[int]:
+    def _legacy_search_order(self, blob_id: BlobId) -> Iterator[int]:
         """Yields the devices that may hold a blob if replicas are not spread."""
-        first = self._device_in(blob_id)
+        first = self._origin_device(blob_id)
         yield from (number for number in dict.fromkeys((first, 0)) if number in self._devices)
-        others = [number for number in sorted(self._devices) if number not in (first, 0)]
-        # A device that refuses writes does so until the next start, which sets `are_moved` if
-        # necessary.
-        if others and (self._are_moved or self._is_closed(first)):
-            yield from others
+        other_devices = [number for number in sorted(self._devices) if number not in (first, 0)]
+        # A device that refuses writes does so until the next start, which sets
+        # `has_relocated_blobs` if necessary.
+        if other_devices and (self._has_relocated_blobs or self._refuses_writes(first)):
+            yield from other_devices
 
-    def _is_closed(self, number: int) -> bool:
+    def _refuses_writes(self, number: int) -> bool:
         """Returns whether a device refuses new blobs, regardless of its free space."""
         device = self._devices.get(number)
         if device is None or device.is_draining or not device.weight:
             return True
-        return any(self._marks.has(number, mark) for mark in DeviceFlag)
+        return any(self._flags.has(number, flag) for flag in DeviceFlag)
 
-    def accepts_copies(self) -> bool:
-        """See `ReplicaStore.accepts_copies`."""
-        return not all(map(self._is_closed, self._devices))
+    def accepts_replicas(self) -> bool:
+        """See `ReplicaStore.accepts_replicas`."""
+        return not all(map(self._refuses_writes, self._devices))
 
     def lost_devices(self) -> frozenset[int]:
         """See `ReplicaStore.lost_devices`."""
         for number, device in self._devices.items():
-            if not self._is_closed(number) and not self._is_there(number):
-                self._marks.put_up(
+            if not self._refuses_writes(number) and not self._is_present(number):
+                self._flags.set_flag(
                     number, DeviceFlag.LOST, device.path, "the device's identity file is missing"
                 )
-        return frozenset(each for each in self._devices if self._marks.has(each, DeviceFlag.LOST))
+        return frozenset(each for each in self._devices if self._flags.has(each, DeviceFlag.LOST))
 
     def head_of(self, blob_id: BlobId, size_bytes: int) -> BlobHead | None:
         """See `ReplicaStore.head_of`."""
         # A cached segment stays readable after its device has been unmounted.
         numbers = (
-            each for each in self._where(blob_id) if not self._marks.has(each, DeviceFlag.LOST)
+            each
+            for each in self._search_order(blob_id)
+            if not self._flags.has(each, DeviceFlag.LOST)
         )
         try:
             reader = self._open(blob_id, numbers)
@@ -347,23 +359,23 @@ class NodeBlobs(Blobs):
                 raise
             return None
 
-    def read_run(self, blob_ids: Sequence[BlobId], size_bytes_max: int) -> list[bytes | None]:
-        """See `ReplicaStore.read_run`."""
-        return read_run(self.open, blob_ids, size_bytes_max)
+    def read_bulk(self, blob_ids: Sequence[BlobId], size_bytes_max: int) -> list[bytes | None]:
+        """See `ReplicaStore.read_bulk`."""
+        return read_bulk(self.open, blob_ids, size_bytes_max)
 
     def device_for_replica(self, blob_id: BlobId) -> int:
         """See `ReplicaStore.device_for_replica`."""
         if not (self._is_spread and self._uses_mirrors()):
-            return self._device_in(blob_id)
+            return self._origin_device(blob_id)
         ranked = self._spread.ranked(blob_id)
-        fit = (
-            each for each in ranked if each not in self._marked and not self._is_unresponsive(each)
+        healthy = (
+            each for each in ranked if each not in self._flagged and not self._is_unresponsive(each)
         )
-        return next(fit, ranked[0])
+        return next(healthy, ranked[0])
 
     def _holders(self, blob_id: BlobId) -> Iterator[int]:
         """Yields the devices that hold a blob, whether intact or damaged."""
-        return (number for number in self._where(blob_id) if self._holds(number, blob_id))
+        return (number for number in self._search_order(blob_id) if self._holds(number, blob_id))
 
     def _holds(self, number: int, blob_id: BlobId) -> bool:
         try:
@@ -378,13 +390,13 @@ class NodeBlobs(Blobs):
         """Returns the device that holds a blob, or the most likely device if none does. Blocks."""
         return next(self._holders(blob_id), self.device_of(blob_id))
 
-    def is_elsewhere(self, blob_id: BlobId, holder: int) -> bool:
+    def is_on_other_device(self, blob_id: BlobId, holder: int) -> bool:
         """Returns whether any device other than the given one has the blob. Blocks."""
         return any(number != holder for number in self._holders(blob_id))
 
-    def open_elsewhere(self, blob_id: BlobId, holder: int) -> BlobReader | None:
+    def open_on_other_device(self, blob_id: BlobId, holder: int) -> BlobReader | None:
         """Opens a copy of a blob on any device except the given one, or returns None."""
-        for number in self._where(blob_id):
+        for number in self._search_order(blob_id):
             if number != holder:
                 with contextlib.suppress(FileNotFoundError, OperatingError):
                     return self._devices[number].blobs.open(blob_id)
@@ -394,8 +406,8 @@ class NodeBlobs(Blobs):
     def create(
         self, storage_class: str, size_bytes_expected: int | None, device: int | None = None
     ) -> BlobWriter:
-        number, writer = self._on_a_device(
-            self._serving(storage_class),
+        number, writer = self._write_with_failover(
+            self._devices_serving(storage_class),
             size_bytes_expected,
             lambda blobs: blobs.create(storage_class, size_bytes_expected),
             storage_class,
@@ -409,17 +421,17 @@ class NodeBlobs(Blobs):
         storage_class: str,
         bodies: Sequence[Buffer],
         device: int | None = None,
-        named: Callable[[list[BlobId]], None] | None = None,
+        on_ids_assigned: Callable[[list[BlobId]], None] | None = None,
     ) -> list[BlobId]:
         """Stores all blobs on the same device, and starts over on another device after a failure.
 
-        `named` is called once per attempt, and only the last call is valid. See
+        `on_ids_assigned` is called once per attempt, and only the last call is valid. See
         `AdoptingBlobs.store_all`.
         """
-        _, blob_ids = self._on_a_device(
-            self._serving(storage_class),
+        _, blob_ids = self._write_with_failover(
+            self._devices_serving(storage_class),
             sum(map(len, bodies)),
-            lambda blobs: blobs.store_all(storage_class, bodies, named),
+            lambda blobs: blobs.store_all(storage_class, bodies, on_ids_assigned),
             storage_class,
             device,
         )
@@ -436,8 +448,8 @@ class NodeBlobs(Blobs):
             DeviceUnavailableError: No suitable device accepts blobs.
         """
         classes = self._devices[holder].storage_classes or {""}
-        serving = [self._serving(storage_class) for storage_class in classes]
-        number, writer = self._on_a_device(
+        serving = [self._devices_serving(storage_class) for storage_class in classes]
+        number, writer = self._write_with_failover(
             (set.intersection(*serving) or set.union(*serving)) - {holder},
             size_bytes,
             lambda blobs: blobs.adopt(blob_id, size_bytes),
@@ -445,62 +457,65 @@ class NodeBlobs(Blobs):
         )
         return _DeviceWriter(self, number, writer)
 
-    def take_copy(self, blob_id: BlobId, size_bytes: int | None) -> BlobWriter:
-        """See `ReplicaStore.take_copy`.
+    def create_replica(self, blob_id: BlobId, size_bytes: int | None) -> BlobWriter:
+        """See `ReplicaStore.create_replica`.
 
         Raises:
             StorageFullError: All devices that `open` would search are full.
             DeviceUnavailableError: None of those devices accepts blobs.
         """
         is_small = size_bytes is not None and size_bytes <= BLOB_SIZE_BYTES_MAX
-        if is_small and isinstance(birth_of(blob_id), PackedOrigin) and self._uses_mirrors():
-            return BufferedReplica(blob_id, self.take_copies)
-        number, writer = self._store_replicas(
-            blob_id, size_bytes or 0, lambda blobs: blobs.take_copy(blob_id, size_bytes)
+        if is_small and isinstance(blob_origin(blob_id), PackedOrigin) and self._uses_mirrors():
+            return BufferedReplica(blob_id, self.store_replicas)
+        number, writer = self._write_to_replica_device(
+            blob_id, size_bytes or 0, lambda blobs: blobs.create_replica(blob_id, size_bytes)
         )
         return _DeviceWriter(self, number, writer)
 
-    def take_copies(self, copies: Sequence[tuple[BlobId, Buffer]]) -> None:
+    def store_replicas(self, replicas: Sequence[tuple[BlobId, Buffer]]) -> None:
         """Stores complete replicas durably. If an error is raised, some may already be stored."""
         uses_mirrors = self._uses_mirrors()
         first_choices: dict[bytes, int] = {}
         batches: dict[int, list[tuple[BlobId, Buffer]]] = {}
-        for copy in copies:
-            prefix = copy[0][:PREFIX_SIZE_BYTES]
+        for replica in replicas:
+            prefix = replica[0][:PREFIX_SIZE_BYTES]
             if prefix not in first_choices:
-                first_choices[prefix] = next(self._write_order(copy[0]), 0)
-            batches.setdefault(first_choices[prefix], []).append(copy)
-        for some in batches.values():
-            blob_id, size_bytes = some[0][0], sum(len(data) for _, data in some)
-            write = functools.partial(_write_batch, replicas=some, uses_mirrors=uses_mirrors)
-            number, _ = self._store_replicas(blob_id, size_bytes, write)
-            self._note_location(blob_id, number)
+                first_choices[prefix] = next(self._write_order(replica[0]), 0)
+            batches.setdefault(first_choices[prefix], []).append(replica)
+        for batch in batches.values():
+            blob_id, size_bytes = batch[0][0], sum(len(data) for _, data in batch)
+            write = functools.partial(_write_batch, replicas=batch, uses_mirrors=uses_mirrors)
+            number, _ = self._write_to_replica_device(blob_id, size_bytes, write)
+            self._record_location(blob_id, number)
 
-    def _store_replicas(
+    def _write_to_replica_device(
         self, blob_id: BlobId, size_bytes: int, write: Callable[[AdoptingBlobs], T]
     ) -> tuple[int, T]:
         """Runs a write on the best device for a replica, skipping full or unusable devices."""
-        full: StorageFullError | None = None
+        full_error: StorageFullError | None = None
         for number in self._write_order(blob_id):
             device = self._devices[number]
-            if self._is_closed(number):
+            if self._refuses_writes(number):
                 continue
-            if self._free(number) < size_bytes + COPIES_LEAVE_BYTES or number in self._full:
-                full = full or StorageFullError(
+            if (
+                self._cached_free_bytes(number) < size_bytes + REPLICA_HEADROOM_BYTES
+                or number in self._full_devices
+            ):
+                full_error = full_error or StorageFullError(
                     f"{device.path} has no free space for replicas from other nodes"
                 )
                 continue
             # A fast peer can send more than the margin before the free space is measured again.
-            requested_s, free_bytes = self._free_bytes[number]
-            self._free_bytes[number] = (requested_s, free_bytes - size_bytes)
+            measured_s, free_bytes = self._free_bytes[number]
+            self._free_bytes[number] = (measured_s, free_bytes - size_bytes)
             try:
                 return number, write(device.blobs)
             except StorageFullError as error:
-                full = full or error
+                full_error = full_error or error
             except (DeviceError, FileNotFoundError) as error:
                 self.record_error(number, error)
-        if full is not None:
-            raise full
+        if full_error is not None:
+            raise full_error
         raise DeviceUnavailableError(
             f"no device can store a replica of blob {blob_id.hex()}: every device of this node "
             "has failed, is missing or is being drained"
@@ -509,109 +524,112 @@ class NodeBlobs(Blobs):
     def _write_order(self, blob_id: BlobId) -> Iterator[int]:
         """Yields the devices that may store a new replica, best first."""
         if not (self._is_spread and self._uses_mirrors()):
-            return self._write_order_before_spreading(blob_id)
+            return self._legacy_write_order(blob_id)
         ranked = self._spread.ranked(blob_id)
         order = [number for number in ranked if not self._is_unresponsive(number)]
         # A node must not hold two different fragments of a blob, so an existing file takes
         # precedence. A second replica of a packed blob is harmless and not worth the search.
-        if not isinstance(birth_of(blob_id), PackedOrigin):
+        if not isinstance(blob_origin(blob_id), PackedOrigin):
             order.sort(key=lambda number: not self._holds(number, blob_id))
         return iter(dict.fromkeys((*order, *ranked)))
 
-    def _write_order_before_spreading(self, blob_id: BlobId) -> Iterator[int]:
+    def _legacy_write_order(self, blob_id: BlobId) -> Iterator[int]:
         """Yields the device that is encoded in the blob ID, followed by the substitute devices.
 
         General-purpose substitutes come first. Within each kind, the emptiest device comes first.
         """
-        first = self._device_in(blob_id)
+        first = self._origin_device(blob_id)
         if first in self._devices:
             yield first
         substitutes = [
             each
-            for each in self._where_before_spreading(blob_id)
-            if each != first and not self._is_closed(each)
+            for each in self._legacy_search_order(blob_id)
+            if each != first and not self._refuses_writes(each)
         ]
         yield from sorted(
             substitutes,
-            key=lambda each: (bool(self._devices[each].storage_classes), -self._free(each)),
+            key=lambda each: (
+                bool(self._devices[each].storage_classes),
+                -self._cached_free_bytes(each),
+            ),
         )
 
-    def delete_elsewhere(self, blob_id: BlobId, holder: int) -> None:
+    def delete_from_other_devices(self, blob_id: BlobId, holder: int) -> None:
         """Removes the copies of a blob from all devices except the given one.
 
         A copy on a read-only device becomes an orphan and is removed once the device is writable.
         """
         for number, device in self._devices.items():
-            if number != holder and not self._marks.has(number, DeviceFlag.LOST):
+            if number != holder and not self._flags.has(number, DeviceFlag.LOST):
                 try:
                     device.blobs.delete(blob_id)
                 except DeviceError as error:
                     self.record_error(number, error)
 
-    def _on_a_device(
+    def _write_with_failover(
         self,
         serving: set[int],
         size_bytes_expected: int | None,
         write: Callable[[AdoptingBlobs], T],
-        what: str,
-        wanted: int | None = None,
+        description: str,
+        preferred: int | None = None,
     ) -> tuple[int, T]:
         """Runs a write on one of the given devices, and tries another device if the write fails.
 
         Returns the number of the device and the result of the write.
         """
         numbers = {number for number in serving if self._devices[number].weight > 0}
-        full: StorageFullError | None = None
+        full_error: StorageFullError | None = None
         while candidates := self._candidates(numbers):
-            number = choose_device(candidates, size_bytes_expected, self._random, wanted).number
+            number = choose_device(candidates, size_bytes_expected, self._random, preferred).number
             try:
                 self.check_free_space(number)
                 written = write(self._devices[number].blobs)
             except StorageFullError as error:
-                if number not in self._full:
+                if number not in self._full_devices:
                     self._free_bytes[number] = (self._clock.monotonic_s(), 0)
-                full = error
+                full_error = error
             except (DeviceError, FileNotFoundError) as error:
                 self.record_error(number, error)
             else:
                 return number, written
             numbers.discard(number)
-        if full is not None:
-            raise full
+        if full_error is not None:
+            raise full_error
         raise DeviceUnavailableError(
-            f"cannot store new blobs ({what}): all suitable devices have failed or are missing. "
-            "Repair or replace a device and restart the server"
+            f"cannot store new blobs ({description}): all suitable devices have failed or are "
+            "missing. Repair or replace a device and restart the server"
         )
 
     def _candidates(self, numbers: set[int]) -> list[Candidate]:
-        marked = frozenset(
+        flagged = frozenset(
             number
             for number in numbers
-            if self._marks.has(number, DeviceFlag.FAILED)
-            or self._marks.has(number, DeviceFlag.LOST)
+            if self._flags.has(number, DeviceFlag.FAILED)
+            or self._flags.has(number, DeviceFlag.LOST)
         )
-        self._marked = (self._marked - numbers) | marked
-        usable = sorted(numbers - marked)
-        answering = [number for number in usable if not self._is_unresponsive(number)]
+        self._flagged = (self._flagged - numbers) | flagged
+        usable = sorted(numbers - flagged)
+        responsive = [number for number in usable if not self._is_unresponsive(number)]
         return [
-            Candidate(number, self._devices[number].weight, self._free(number))
-            for number in answering or usable
+            Candidate(number, self._devices[number].weight, self._cached_free_bytes(number))
+            for number in responsive or usable
         ]
 
-    def _free(self, number: int) -> int:
+    def _cached_free_bytes(self, number: int) -> int:
         now_s = self._clock.monotonic_s()
-        requested_s, free_bytes = self._free_bytes.setdefault(
+        measured_s, free_bytes = self._free_bytes.setdefault(
             number, (float("-inf"), _FREE_BYTES_UNKNOWN)
         )
         # If the call hangs, it blocks only a single thread.
-        if now_s - requested_s >= FREE_BYTES_AGE_S_MAX and number not in self._free_bytes_requested:
+        if now_s - measured_s >= FREE_BYTES_AGE_S_MAX and number not in self._free_bytes_requested:
             self._free_bytes_requested.add(number)
             path = self._devices[number].path
-            self._full.discard(number)
+            self._full_devices.discard(number)
             try:
                 free_bytes = self._disk.free_bytes(path)
                 if free_beyond_reserve(self._disk, path) < 0:
-                    self._full.add(number)
+                    self._full_devices.add(number)
             except (DeviceError, FileNotFoundError):
                 free_bytes = 0  # `create` will hit the same error and report it.
             finally:
@@ -625,8 +643,8 @@ class NodeBlobs(Blobs):
         Raises:
             StorageFullError: The remaining space is reserved for deletes and subsequent compaction.
         """
-        self._free(number)
-        if number in self._full:
+        self._cached_free_bytes(number)
+        if number in self._full_devices:
             path = self._devices[number].path
             raise StorageFullError(
                 f"{path}: the disk is almost full, and the remaining space is reserved for "
@@ -642,11 +660,11 @@ class NodeBlobs(Blobs):
         if isinstance(error, DeviceError) and error.is_exhaustion:
             raise error
         path = self._devices[number].path
-        mark = DeviceFlag.FAILED if self._is_there(number) else DeviceFlag.LOST
-        self._marks.put_up(number, mark, path, str(error))
-        self._marked |= {number}
+        flag = DeviceFlag.FAILED if self._is_present(number) else DeviceFlag.LOST
+        self._flags.set_flag(number, flag, path, str(error))
+        self._flagged |= {number}
 
-    def _is_there(self, number: int) -> bool:
+    def _is_present(self, number: int) -> bool:
         device = self._devices[number]
         try:
             self._disk.modified_ms(
@@ -658,10 +676,10 @@ class NodeBlobs(Blobs):
 
     @override
     def open(self, blob_id: BlobId) -> BlobReader:
-        reader = self._open(blob_id, self._where(blob_id))
+        reader = self._open(blob_id, self._search_order(blob_id))
         # The blob may have moved to a device that was already searched.
-        if reader is None and self._are_moved:
-            reader = self._open(blob_id, self._where(blob_id))
+        if reader is None and self._has_relocated_blobs:
+            reader = self._open(blob_id, self._search_order(blob_id))
         if reader is None:
             raise FileNotFoundError(f"there is no blob {blob_id.hex()}")
         return reader
@@ -677,19 +695,19 @@ class NodeBlobs(Blobs):
         problem: CorruptionError | DeviceError | None = None
         for number in numbers:
             if number != first and self._is_unresponsive(number):
-                problem = problem or DeviceHangsError(
+                problem = problem or DeviceHungError(
                     f"device {number}, which may hold the blob, is not responding"
                 )
                 continue
             try:
                 reader = self._devices[number].blobs.open(blob_id)
             except FileNotFoundError as error:
-                if number == first or self._are_moved:
+                if number == first or self._has_relocated_blobs:
                     problem = problem or self._missing_blob_error(number, error)
             except (CorruptionError, DeviceError) as error:
                 problem = problem or error
             else:
-                self._note_location(blob_id, number)
+                self._record_location(blob_id, number)
                 return self._with_failover(blob_id, number, reader)
         if problem is not None:
             raise problem
@@ -703,18 +721,18 @@ class NodeBlobs(Blobs):
         return None if reader is None else self._with_failover(blob_id, number, reader)
 
     def _with_failover(self, blob_id: BlobId, number: int, reader: BlobReader) -> BlobReader:
-        if self._are_moved or self._is_spread:
-            return _ReaderWithCopy(self, blob_id, number, reader)
+        if self._has_relocated_blobs or self._is_spread:
+            return _FailoverReader(self, blob_id, number, reader)
         return reader
 
     def _missing_blob_error(
         self, number: int, error: FileNotFoundError
     ) -> DeviceUnavailableError | None:
         """Returns an error if the device is lost, or None if only the blob is missing."""
-        if self._is_there(number):
+        if self._is_present(number):
             return None
         path = self._devices[number].path
-        self._marks.put_up(number, DeviceFlag.LOST, path, str(error))
+        self._flags.set_flag(number, DeviceFlag.LOST, path, str(error))
         unavailable = DeviceUnavailableError(
             f"device {number} ({path}) is lost. Mount the device and restart the server"
         )
@@ -728,7 +746,7 @@ class NodeBlobs(Blobs):
         # drain checks the source again after linking the copy.
         first = self.device_of(blob_id)
         for number in sorted(
-            self._where(blob_id), key=lambda it: not self._devices[it].is_draining
+            self._search_order(blob_id), key=lambda it: not self._devices[it].is_draining
         ):
             if self._is_spread and number != first and self._is_unresponsive(number):
                 continue  # A replica that remains there is later removed as an orphan or surplus.
@@ -742,7 +760,7 @@ class NodeBlobs(Blobs):
         """Lists the blobs on all devices except lost devices."""
         return self._pager.page(after, limit)
 
-    def _walk_ids(self, after: BlobId | None) -> Iterator[Listed]:
+    def _walk_ids(self, after: BlobId | None) -> Iterator[ListedBlob]:
         walks = []
         for device in self._devices.values():
             walk = self._until_lost(device, device.blobs.walk_ids(after))
@@ -754,34 +772,34 @@ class NodeBlobs(Blobs):
         """See `ReplicaStore.list_groups`."""
         # Groups with the same high bits share their directories.
         for _, neighbours in itertools.groupby(sorted(set(groups)), lambda group: group >> 8):
-            some = list(neighbours)
+            batch = list(neighbours)
             listings: list[Iterable[list[BlobId]]] = []
             for device in self._devices.values():
-                found = self._until_lost(device, device.blobs.list_groups(some))
-                padded = itertools.islice(itertools.chain(found, itertools.repeat([])), len(some))
+                found = self._until_lost(device, device.blobs.list_groups(batch))
+                padded = itertools.islice(itertools.chain(found, itertools.repeat([])), len(batch))
                 listings.append(list(padded) if device.is_draining else padded)
-            yield from zip(some, merge_groups(listings), strict=True)
+            yield from zip(batch, merge_groups(listings), strict=True)
 
     def _until_lost(self, device: BlobDevice, listing: Iterator[T]) -> Iterator[T]:
         """Yields the items of a device's listing. Ends early if the device has disappeared."""
         try:
             yield from listing
         except (FileNotFoundError, DeviceError) as error:
-            if self._is_there(device.number):
+            if self._is_present(device.number):
                 raise
-            self._marks.put_up(device.number, DeviceFlag.LOST, device.path, str(error))
+            self._flags.set_flag(device.number, DeviceFlag.LOST, device.path, str(error))
 
 
 def _write_batch(
     blobs: AdoptingBlobs, replicas: Sequence[tuple[BlobId, Buffer]], *, uses_mirrors: bool
 ) -> None:
     if uses_mirrors:
-        blobs.pack_copies(replicas)
+        blobs.pack_replicas(replicas)
     else:
-        blobs.take_copies(replicas)
+        blobs.store_replicas(replicas)
 
 
-class _ReaderWithCopy:
+class _FailoverReader:
     """A `BlobReader` for a blob that may exist on two devices.
 
     A failed device is still read while it is present. If a read fails, the reader switches to the
@@ -802,7 +820,7 @@ class _ReaderWithCopy:
         try:
             return self._reader.read(offset, size_bytes)
         except (CorruptionError, DeviceError):
-            copy = self._blobs.open_elsewhere(self._blob_id, self._holder)
+            copy = self._blobs.open_on_other_device(self._blob_id, self._holder)
             if copy is None:
                 raise
             self._reader.close()

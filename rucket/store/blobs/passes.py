@@ -17,20 +17,20 @@ class PassRunner:
     """Runs passes repeatedly. After a failure, the next step starts a new pass.
 
     Args:
-        begin: Starts a pass, which yields the bytes read and written for each unit of work.
+        start_pass: Starts a pass, which yields the bytes read and written for each unit of work.
 
     Attributes:
         is_complete: Whether the last step completed a pass.
     """
 
-    def __init__(self, begin: Callable[[], Iterator[int]]) -> None:
+    def __init__(self, start_pass: Callable[[], Iterator[int]]) -> None:
         self.is_complete = False
-        self._begin = begin
+        self._start_pass = start_pass
         self._running: Iterator[int] | None = None
 
     def step(self) -> int:
         """Advances the current pass and returns the number of bytes read and written."""
-        running, self._running = self._running or self._begin(), None
+        running, self._running = self._running or self._start_pass(), None
         self.is_complete = False
         cost_bytes = 0
         for cost in running:

@@ -36,27 +36,27 @@ def choose_device(
     candidates: Sequence[Candidate],
     size_bytes_expected: int | None,
     random: Random,
-    wanted: int | None = None,
+    preferred: int | None = None,
 ) -> Candidate:
     """Chooses one of the candidate devices. The list must not be empty.
 
-    The device with the number `wanted` is preferred. Devices without enough free space are
+    The device with the number `preferred` is preferred. Devices without enough free space are
     excluded. If that excludes all devices, the device with the most free space is returned, so that
     the write is still attempted.
     """
     needed = (size_bytes_expected or 0) + SPACE_MARGIN_BYTES
-    roomy = [candidate for candidate in candidates if candidate.free_bytes >= needed]
-    if len(roomy) == 1:
-        return roomy[0]
-    for candidate in roomy:
-        if candidate.number == wanted:
+    eligible = [candidate for candidate in candidates if candidate.free_bytes >= needed]
+    if len(eligible) == 1:
+        return eligible[0]
+    for candidate in eligible:
+        if candidate.number == preferred:
             return candidate
-    if not roomy:
+    if not eligible:
         return max(candidates, key=lambda candidate: candidate.free_bytes)
-    shares = [candidate.weight * candidate.free_bytes for candidate in roomy]
+    shares = [candidate.weight * candidate.free_bytes for candidate in eligible]
     point = random.uniform(0.0, sum(shares))
-    for candidate, share in zip(roomy, shares, strict=True):
+    for candidate, share in zip(eligible, shares, strict=True):
         point -= share
         if point < 0:
             return candidate
-    return roomy[-1]
+    return eligible[-1]

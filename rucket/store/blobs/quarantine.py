@@ -17,8 +17,8 @@ from typing import TYPE_CHECKING
 
 from rucket import removal
 from rucket.model.errors import DeviceError
-from rucket.store.blobs.blob_ids import PackedOrigin, birth_of
-from rucket.store.small_documents import names_in, rewrite_file
+from rucket.store.blobs.blob_ids import PackedOrigin, blob_origin
+from rucket.store.small_documents import list_directory_or_empty, rewrite_file
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
@@ -46,7 +46,7 @@ class FileQuarantine:
 
     def holds(self, blob_id: BlobId) -> bool:
         """Returns whether a blob is in this quarantine."""
-        return blob_id.hex() in names_in(self._disk, self._directory)
+        return blob_id.hex() in list_directory_or_empty(self._disk, self._directory)
 
     def isolate(self, blob_id: BlobId, report: bytes) -> str:
         """Durably moves a blob into quarantine and stores the JSON `report` beside it.
@@ -69,18 +69,20 @@ class FileQuarantine:
         return target
 
     def _move(self, blob_id: BlobId, target: str) -> None:
-        if isinstance(birth_of(blob_id), PackedOrigin):
+        if isinstance(blob_origin(blob_id), PackedOrigin):
             # Search in the same order as `DeviceBlobs.open`, which tries a separate file last.
             for store in (self._blobs.mirrors, self._blobs.packed):
                 with contextlib.suppress(FileNotFoundError):
-                    self._take_out(store, blob_id, target)
+                    self._extract_record(store, blob_id, target)
                     return
         source = self._blobs.files.path(blob_id)
         self._disk.rename(source, target)
         self._disk.sync_directory(self._directory)
         self._disk.sync_directory(posixpath.dirname(source))
 
-    def _take_out(self, packed: MirroredBlobs | PackedBlobs, blob_id: BlobId, target: str) -> None:
+    def _extract_record(
+        self, packed: MirroredBlobs | PackedBlobs, blob_id: BlobId, target: str
+    ) -> None:
         rewrite_file(self._disk, target, packed.salvage(blob_id))
         self._disk.sync_directory(self._directory)
         removal.remove_quarantined_record(self._disk, packed, blob_id, target)

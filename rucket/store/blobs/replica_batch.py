@@ -16,7 +16,7 @@ if TYPE_CHECKING:
     from rucket.store.blobs.file_blobs import FileBlobs, FileBlobWriter
 
 
-def write_copies(disk: Disk, files: FileBlobs, copies: Sequence[tuple[BlobId, Buffer]]) -> None:
+def write_replicas(disk: Disk, files: FileBlobs, replicas: Sequence[tuple[BlobId, Buffer]]) -> None:
     """Writes replicas of another node's blobs under the given IDs. Durable on return.
 
     Raises:
@@ -24,15 +24,15 @@ def write_copies(disk: Disk, files: FileBlobs, copies: Sequence[tuple[BlobId, Bu
     """
     writers: list[FileBlobWriter] = []
     try:
-        for blob_id, data in copies:
-            writer = files.take_copy(blob_id, None)  # A single write needs no preallocation.
+        for blob_id, data in replicas:
+            writer = files.create_replica(blob_id, None)  # A single write needs no preallocation.
             writers.append(writer)
             writer.write(data)
             writer.complete()
         for writer in writers:
             writer.sync_file()
         for writer in writers:
-            writer.give_name()
+            writer.link()
         for directory in dict.fromkeys(writer.directory for writer in writers):
             disk.sync_directory(directory)
     except BaseException:

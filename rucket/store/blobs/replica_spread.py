@@ -44,13 +44,13 @@ class ReplicaSpread:
     def _rank(self, prefix: bytes) -> Sequence[int]:
         # A replica does not carry its storage class. If the nodes are configured alike, the local
         # device with the number in the ID serves the same classes as the blob's first device.
-        wanted = self._classes.get(prefix[1], frozenset())
+        preferred_classes = self._classes.get(prefix[1], frozenset())
 
         def order(device: DeviceShare) -> tuple[bool, bool, bool, float]:
             digest = blake2b(prefix + bytes([device.number]), digest_size=6).digest()
             draw = (int.from_bytes(digest, "big") + 0.5) / (1 << 48)
             classes = device.storage_classes
             distance = -math.log(draw) / (device.share or 1.0)
-            return not device.share, classes != wanted, bool(classes), distance
+            return not device.share, classes != preferred_classes, bool(classes), distance
 
         return tuple(device.number for device in sorted(self._devices, key=order))

@@ -21,7 +21,7 @@ from rucket import removal
 from rucket.model.errors import CorruptionError, DeviceError
 from rucket.model.names import BlobId
 from rucket.store.blobs.blob_ids import BlobKind
-from rucket.store.blobs.draining import PIECE_SIZE_BYTES, copy_blob
+from rucket.store.blobs.draining import CHUNK_SIZE_BYTES, copy_blob
 from rucket.store.blobs.passes import BYTES_PER_STEP
 
 if TYPE_CHECKING:
@@ -45,7 +45,7 @@ class DeviceRescue:
 
     Args:
         source: The blobs of the device. No process may write new blobs to the device.
-        named_blobs: Looks up the referenced blobs in the index.
+        referenced_blobs: Looks up the referenced blobs in the index.
 
     Attributes:
         is_complete: Whether all referenced blobs exist on other devices.
@@ -55,17 +55,17 @@ class DeviceRescue:
         self,
         number: int,
         source: DeviceBlobs,
-        others: NodeBlobs,
-        named_blobs: BlobsByPrefix,
+        node_blobs: NodeBlobs,
+        referenced_blobs: BlobsByPrefix,
         observer: DeviceDrainMetrics,
     ) -> None:
         self.is_complete = False
         self._number = number
         self._source = source
-        self._others = others
-        self._named_blobs = named_blobs
+        self._node_blobs = node_blobs
+        self._referenced_blobs = referenced_blobs
         self._observer = observer
-        self._left_count = 0
+        self._skipped_count = 0
         self._blob_ids = self._list()
         self._blob_id: BlobId | None = None
         self._running: Iterator[int] = iter(())
@@ -83,9 +83,9 @@ class DeviceRescue:
         """
         cost_bytes = 0
         while cost_bytes < BYTES_PER_STEP:
-            if self._blob_id is None and not self._take_next():
-                self._observer.passed(self._left_count)
-                self.is_complete = not self._left_count
+            if self._blob_id is None and not self._start_next():
+                self._observer.passed(self._skipped_count)
+                self.is_complete = not self._skipped_count
                 return 0
             try:
                 cost_bytes += next(self._running)
@@ -97,11 +97,11 @@ class DeviceRescue:
                 raise
         return cost_bytes
 
-    def _take_next(self) -> bool:
+    def _start_next(self) -> bool:
         try:
             self._blob_id = next(self._blob_ids, None)
         except BaseException:
-            self._blob_ids, self._left_count = self._list(), 0
+            self._blob_ids, self._skipped_count = self._list(), 0
             raise
         if self._blob_id is None:
             return False
@@ -115,61 +115,64 @@ class DeviceRescue:
         """
         prefixes = tuple(bytes([kind, self._number]) for kind in BlobKind)
         for prefix in prefixes:
-            yield from map(BlobId, self._named_blobs(prefix))
+            yield from map(BlobId, self._referenced_blobs(prefix))
         try:
             for store in (self._source.files, self._source.mirrors):
                 for blob_id, _ in store.walk_ids(None):
-                    if not blob_id.startswith(prefixes) and self._is_named(blob_id):
+                    if not blob_id.startswith(prefixes) and self._is_referenced(blob_id):
                         yield blob_id
         except (DeviceError, FileNotFoundError) as error:
-            self._leave("the replicas and relocated blobs", error)
+            self._skip("the replicas and relocated blobs", error)
 
-    def _is_named(self, blob_id: BlobId) -> bool:
-        return any(True for _ in self._named_blobs(blob_id))
+    def _is_referenced(self, blob_id: BlobId) -> bool:
+        return any(True for _ in self._referenced_blobs(blob_id))
 
-    def _leave(self, what: str, why: Exception) -> None:
-        self._left_count += 1
+    def _skip(self, description: str, error: Exception) -> None:
+        self._skipped_count += 1
         _logger.error(
-            "failed device %d: cannot copy %s to other devices: %s", self._number, what, why
+            "failed device %d: cannot copy %s to other devices: %s",
+            self._number,
+            description,
+            error,
         )
 
-    def _leave_blob(self, blob_id: BlobId, why: Exception) -> None:
-        if self._is_named(blob_id):  # Otherwise, the blob was deleted in the meantime.
-            self._leave(f"blob {blob_id.hex()}", why)
+    def _skip_blob(self, blob_id: BlobId, error: Exception) -> None:
+        if self._is_referenced(blob_id):  # Otherwise, the blob was deleted in the meantime.
+            self._skip(f"blob {blob_id.hex()}", error)
 
     def _rescue(self, blob_id: BlobId) -> Iterator[int]:
         yield _CHECK_COST_BYTES
-        if (yield from self._is_elsewhere(blob_id)):
+        if (yield from self._has_intact_copy(blob_id)):
             return
         try:
             reader = self._source.open(blob_id)
         except (CorruptionError, DeviceError, FileNotFoundError) as error:
-            self._leave_blob(blob_id, error)
+            self._skip_blob(blob_id, error)
             return
         try:
-            read = _reading(reader, blob_id)
-            yield from copy_blob(self._others, self._number, blob_id, reader.size_bytes, read)
+            read = _source_reader(reader, blob_id)
+            yield from copy_blob(self._node_blobs, self._number, blob_id, reader.size_bytes, read)
         except CorruptionError as error:
-            self._leave_blob(blob_id, error)
+            self._skip_blob(blob_id, error)
             return
         finally:
             reader.close()
-        if self._is_named(blob_id):
+        if self._is_referenced(blob_id):
             self._observer.moved(reader.size_bytes)
         else:  # The blob was deleted during the copy, possibly before the copy was linked.
-            removal.remove_device_copies(self._others, self._number, blob_id)
+            removal.remove_device_copies(self._node_blobs, self._number, blob_id)
 
-    def _is_elsewhere(self, blob_id: BlobId) -> Generator[int, None, bool]:
+    def _has_intact_copy(self, blob_id: BlobId) -> Generator[int, None, bool]:
         """Returns whether another device has an intact copy of the blob.
 
         The copy is read in full, because a crash may have left it incomplete.
         """
-        copy = self._others.open_elsewhere(blob_id, self._number)
+        copy = self._node_blobs.open_on_other_device(blob_id, self._number)
         if copy is None:
             return False
         try:
-            for offset in range(0, copy.size_bytes, PIECE_SIZE_BYTES):
-                size_bytes = min(PIECE_SIZE_BYTES, copy.size_bytes - offset)
+            for offset in range(0, copy.size_bytes, CHUNK_SIZE_BYTES):
+                size_bytes = min(CHUNK_SIZE_BYTES, copy.size_bytes - offset)
                 yield len(copy.read(offset, size_bytes))
         except (CorruptionError, DeviceError):
             return False
@@ -178,7 +181,7 @@ class DeviceRescue:
         return True
 
 
-def _reading(reader: BlobReader, blob_id: BlobId) -> Callable[[int, int], bytes]:
+def _source_reader(reader: BlobReader, blob_id: BlobId) -> Callable[[int, int], bytes]:
     """Returns a read function that reports I/O errors as corruption.
 
     This keeps source errors from being attributed to the destination device.

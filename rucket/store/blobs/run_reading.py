@@ -14,10 +14,10 @@ if TYPE_CHECKING:
     from rucket.ports.blobs import BlobReader
 
 
-def read_run(
+def read_bulk(
     open_blob: Callable[[BlobId], BlobReader], blob_ids: Sequence[BlobId], size_bytes_max: int
 ) -> list[bytes | None]:
-    """See `ReplicaStore.read_run`."""
+    """See `ReplicaStore.read_bulk`."""
     bodies: list[bytes | None] = []
     total_bytes = 0
     for blob_id in blob_ids:

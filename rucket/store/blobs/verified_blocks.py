@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 Data = TypeVar("Data", bytes, "Buffer")
 
 
-def block_checks(data: Buffer, block_size_bytes: int) -> tuple[int, ...]:
+def block_checksums(data: Buffer, block_size_bytes: int) -> tuple[int, ...]:
     """Returns the CRC32C of each block of `data`. The last block may be short."""
     view = memoryview(data)
     starts = range(0, len(view), block_size_bytes)
@@ -46,10 +46,10 @@ class BlockChecksums:
             remaining_bytes = (
                 self._block_size_bytes - (self.size_bytes + start) % self._block_size_bytes
             )
-            piece = view[start : start + remaining_bytes]
-            self._block_crc = crc32c(piece, self._block_crc)
-            start += len(piece)
-            if len(piece) == remaining_bytes:
+            chunk = view[start : start + remaining_bytes]
+            self._block_crc = crc32c(chunk, self._block_crc)
+            start += len(chunk)
+            if len(chunk) == remaining_bytes:
                 self._checks.append(self._block_crc)
                 self._block_crc = 0
         self.size_bytes += len(view)
@@ -65,7 +65,7 @@ class VerifiedBlocks:
     """Reads a byte range of a file and verifies it against per-block checksums.
 
     Args:
-        checks: The CRC32C of each block. The last block may be short.
+        checksums: The CRC32C of each block. The last block may be short.
     """
 
     __slots__ = ("_block_size_bytes", "_checks", "_file", "_name", "_start", "size_bytes")
@@ -76,14 +76,14 @@ class VerifiedBlocks:
         start: int,
         size_bytes: int,
         block_size_bytes: int,
-        checks: Sequence[int],
+        checksums: Sequence[int],
         name: str,
     ) -> None:
         self._file = file
         self._start = start
         self.size_bytes = size_bytes
         self._block_size_bytes = block_size_bytes
-        self._checks = checks
+        self._checks = checksums
         self._name = name
 
     def read(self, offset: int, size_bytes: int) -> bytes:
@@ -93,17 +93,17 @@ class VerifiedBlocks:
             CorruptionError: A block in the range is corrupt.
             DeviceError: The file cannot be read.
         """
-        first, end = self.whole_blocks(offset, size_bytes)
+        first, end = self.align_to_blocks(offset, size_bytes)
         data = self._file.read_at(self._start + first, end - first)
-        return self.verified(data, first, end, offset, size_bytes)
+        return self.verify_and_slice(data, first, end, offset, size_bytes)
 
     def read_cached(self, offset: int, size_bytes: int) -> Buffer | None:
         """Like `read`, but returns None if the read would have to wait for the device."""
-        first, end = self.whole_blocks(offset, size_bytes)
+        first, end = self.align_to_blocks(offset, size_bytes)
         data = self._file.read_cached_at(self._start + first, end - first)
-        return None if data is None else self.verified(data, first, end, offset, size_bytes)
+        return None if data is None else self.verify_and_slice(data, first, end, offset, size_bytes)
 
-    def whole_blocks(self, offset: int, size_bytes: int) -> tuple[int, int]:
+    def align_to_blocks(self, offset: int, size_bytes: int) -> tuple[int, int]:
         """Returns the start and end offsets of a range, expanded to block boundaries."""
         assert offset >= 0
         assert offset + size_bytes <= self.size_bytes
@@ -111,7 +111,9 @@ class VerifiedBlocks:
         end = -(-(offset + size_bytes) // block) * block
         return offset // block * block, min(end, self.size_bytes)
 
-    def verified(self, data: Data, first: int, end: int, offset: int, size_bytes: int) -> Data:
+    def verify_and_slice(
+        self, data: Data, first: int, end: int, offset: int, size_bytes: int
+    ) -> Data:
         """Verifies the checksums of whole blocks, and returns the requested range from them.
 
         `first` and `end` are the byte offsets at which the given data starts and ends.
@@ -124,15 +126,15 @@ class VerifiedBlocks:
         block = self._block_size_bytes
         if end - first <= block:
             if data and crc32c(data) != self._checks[first // block]:
-                self._refuse(first // block)
+                self._raise_mismatch(first // block)
         else:
             view = memoryview(data)
             for number, start in enumerate(range(0, len(view), block), start=first // block):
                 if crc32c(view[start : start + block]) != self._checks[number]:
-                    self._refuse(number)
+                    self._raise_mismatch(number)
         if len(data) == size_bytes:
             return data
         return data[offset - first : offset - first + size_bytes]
 
-    def _refuse(self, number: int) -> None:
+    def _raise_mismatch(self, number: int) -> None:
         raise CorruptionError(self._name, f"checksum mismatch in block {number}")

@@ -117,10 +117,10 @@ def header_chain(header: CheckpointHeader) -> int:
 
 def encode_frame(rows: Sequence[TableRow], chain: int) -> tuple[bytes, int]:
     """Encodes a frame. Returns the bytes and the CRC to which the next frame is chained."""
-    pieces: list[bytes] = []
+    chunks: list[bytes] = []
     for table, key, value, attachment in rows:
-        pieces += (_ROW.pack(table, len(key), len(value), len(attachment)), key, value, attachment)
-    payload = b"".join(pieces)
+        chunks += (_ROW.pack(table, len(key), len(value), len(attachment)), key, value, attachment)
+    payload = b"".join(chunks)
     header = _FRAME.pack(_FRAME_MAGIC, len(payload), len(rows), chain)
     crc = crc32c(payload, crc32c(header))
     return b"".join((header, _CRC.pack(crc), payload)), crc

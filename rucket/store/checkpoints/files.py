@@ -28,7 +28,7 @@ from rucket.store.checkpoints.checkpoint_format import (
     encode_frame,
     header_chain,
 )
-from rucket.store.small_documents import names_in
+from rucket.store.small_documents import list_directory_or_empty
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
@@ -40,7 +40,7 @@ if TYPE_CHECKING:
     Pace = Callable[[int], None]
 
 SUFFIX: Final = ".ckpt"
-UNFINISHED_SUFFIX: Final = ".new"
+TEMPORARY_SUFFIX: Final = ".new"
 _FRAME_SIZE_BYTES: Final = 1024 * 1024
 _ROWS_PER_SCAN: Final = 500
 
@@ -88,10 +88,10 @@ def write_checkpoint(
 def write_dump(disk: Disk, path: str, snapshot: Snapshot, pace: Pace = no_pace) -> CheckpointFile:
     """Like `write_checkpoint`, but writes to the given `path`."""
     position, hlc = applied_position(snapshot)
-    unfinished = path + UNFINISHED_SUFFIX
+    temporary_path = path + TEMPORARY_SUFFIX
     with suppress(FileNotFoundError):
-        disk.remove(unfinished)
-    file = disk.create(unfinished)
+        disk.remove(temporary_path)
+    file = disk.create(temporary_path)
     try:
         try:
             row_count, size_bytes = _write(
@@ -100,10 +100,10 @@ def write_dump(disk: Disk, path: str, snapshot: Snapshot, pace: Pace = no_pace) 
             file.sync_data()
         finally:
             file.close()
-        disk.rename(unfinished, path)
+        disk.rename(temporary_path, path)
     except BaseException:
         with suppress(FileNotFoundError, OperatingError):
-            disk.remove(unfinished)
+            disk.remove(temporary_path)
         raise
     disk.sync_directory(posixpath.dirname(path))
     return CheckpointFile(path, position, hlc, row_count, size_bytes)
@@ -112,7 +112,7 @@ def write_dump(disk: Disk, path: str, snapshot: Snapshot, pace: Pace = no_pace) 
 def _rows(snapshot: Snapshot) -> Iterator[list[TableRow]]:
     for table in Table:
         start = b""
-        while found := snapshot.scan_whole(table, start, _ROWS_PER_SCAN):
+        while found := snapshot.scan_with_attachments(table, start, _ROWS_PER_SCAN):
             yield [(table, *row) for row in found]
             start = found[-1][0] + b"\0"
 
@@ -211,7 +211,7 @@ def describe_checkpoint(disk: Disk, path: str) -> CheckpointFile:
 def list_checkpoints(disk: Disk, directory: str) -> list[CheckpointFile]:
     """Returns the checkpoints that have an intact header and trailer, oldest first."""
     found: list[CheckpointFile] = []
-    for name in names_in(disk, directory):
+    for name in list_directory_or_empty(disk, directory):
         if name.endswith(SUFFIX):
             with suppress(FileNotFoundError, CorruptionError, UnknownFormatError):
                 found.append(describe_checkpoint(disk, posixpath.join(directory, name)))

@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Final
 from rucket.model.errors import CorruptionError, StorageFullError, UnknownFormatError
 from rucket.store.checkpoints.files import (
     SUFFIX,
-    UNFINISHED_SUFFIX,
+    TEMPORARY_SUFFIX,
     list_checkpoints,
     no_pace,
     verify_checkpoint,
@@ -27,7 +27,7 @@ if TYPE_CHECKING:
     from rucket.ports.index import IndexReader
     from rucket.store.checkpoints.files import CheckpointFile, Pace
 
-KEPT_COUNT: Final = 2
+RETAINED_COUNT: Final = 2
 DAMAGED_SUFFIX: Final = ".damaged"
 
 _logger = logging.getLogger(__name__)
@@ -43,12 +43,12 @@ class CheckpointLogRetention:
     def first_needed(self) -> int:
         """Returns the first record after the second-newest checkpoint, or 1 if there is none."""
         checkpoints = list_checkpoints(self._disk, self._directory)
-        if len(checkpoints) < KEPT_COUNT:
+        if len(checkpoints) < RETAINED_COUNT:
             return 1
-        return checkpoints[-KEPT_COUNT].position + 1
+        return checkpoints[-RETAINED_COUNT].position + 1
 
 
-def forget_checkpoints_after(disk: Disk, directory: str, position: int) -> None:
+def remove_checkpoints_after(disk: Disk, directory: str, position: int) -> None:
     """Durably removes the checkpoints that are newer than `position`.
 
     Such checkpoints include lost or discarded records whose sequence numbers will be reused.
@@ -64,7 +64,7 @@ def forget_checkpoints_after(disk: Disk, directory: str, position: int) -> None:
         disk.sync_directory(directory)
 
 
-class CheckpointKeeper:
+class CheckpointManager:
     """Creates checkpoints and removes old checkpoints. All calls block.
 
     Args:
@@ -96,12 +96,12 @@ class CheckpointKeeper:
         """
         with self._index.snapshot() as snapshot:
             checkpoint = write_checkpoint(
-                self._disk, self._directory, snapshot, self._reserve_space
+                self._disk, self._directory, snapshot, self._check_space_and_pace
             )
-        self._let_go()
+        self._prune()
         return checkpoint
 
-    def _reserve_space(self, size_bytes: int) -> None:
+    def _check_space_and_pace(self, size_bytes: int) -> None:
         if free_beyond_reserve(self._disk, self._directory) < 0:
             raise StorageFullError(
                 f"{self._directory}: the disk is almost full, and the remaining space is "
@@ -109,20 +109,20 @@ class CheckpointKeeper:
             )
         self._pace(size_bytes)
 
-    def _let_go(self) -> None:
+    def _prune(self) -> None:
         """Removes old checkpoints once two newer checkpoints have been fully verified."""
-        whole: list[CheckpointFile] = []
+        intact: list[CheckpointFile] = []
         for checkpoint in reversed(list_checkpoints(self._disk, self._directory)):
-            if len(whole) == KEPT_COUNT:
+            if len(intact) == RETAINED_COUNT:
                 self._disk.remove(checkpoint.path)
-            elif self._is_whole(checkpoint.path):
-                whole.append(checkpoint)
+            elif self._verify_or_quarantine(checkpoint.path):
+                intact.append(checkpoint)
         for name in self._disk.list_directory(self._directory):
-            if name.endswith(SUFFIX + UNFINISHED_SUFFIX):
+            if name.endswith(SUFFIX + TEMPORARY_SUFFIX):
                 with contextlib.suppress(FileNotFoundError):
                     self._disk.remove(posixpath.join(self._directory, name))
 
-    def _is_whole(self, path: str) -> bool:
+    def _verify_or_quarantine(self, path: str) -> bool:
         try:
             verify_checkpoint(self._disk, path, self._pace)
         except (CorruptionError, UnknownFormatError) as error:

@@ -14,7 +14,7 @@ import msgspec
 
 from rucket.ports.monitoring import RANGES, BucketSize
 from rucket.store.history.records import RecordFormat, open_for_writing
-from rucket.store.small_documents import names_in, replace_small_file
+from rucket.store.small_documents import list_directory_or_empty, replace_small_file
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
@@ -27,7 +27,7 @@ RECORD_COUNT_MAX: Final = 800
 
 _FORMAT: Final = RecordFormat(len(BucketSize.__struct_fields__))
 _NAME: Final = re.compile(r"(\d+)\.v1")
-_KEPT_RANGES: Final = tuple(RANGES[name] for name in ("24h", "7d", "30d"))
+_RETAINED_RANGES: Final = tuple(RANGES[name] for name in ("24h", "7d", "30d"))
 _EMPTY: Final = (0, 0, 0)
 
 
@@ -61,14 +61,14 @@ class BucketSizeFiles:
                 self._disk.remove(self._path(bucket_id))
             del last[bucket_id]
         for bucket_id, size in sorted(sizes.items(), key=lambda each: -each[1].size_bytes):
-            has_place = bucket_id in last or len(last) < BUCKET_COUNT_MAX
-            if has_place and _values(size) != last.get(bucket_id, _EMPTY):
+            can_track = bucket_id in last or len(last) < BUCKET_COUNT_MAX
+            if can_track and _values(size) != last.get(bucket_id, _EMPTY):
                 self._append(bucket_id, size)
                 last[bucket_id] = _values(size)
 
     def _read_last(self) -> dict[int, tuple[int, ...]]:
         last = {}
-        for name in names_in(self._disk, self._directory):
+        for name in list_directory_or_empty(self._disk, self._directory):
             if found := _NAME.fullmatch(name):
                 sizes = self.read(int(found[1]))
                 last[int(found[1])] = _values(sizes[-1]) if sizes else ()
@@ -80,8 +80,8 @@ class BucketSizeFiles:
             if count < RECORD_COUNT_MAX:
                 file.write_at(count * _FORMAT.size_bytes, [_encode(size)])
                 return
-        kept = _thin_out([*self.read(bucket_id), size], size.time_s)
-        replace_small_file(self._disk, self._path(bucket_id), b"".join(map(_encode, kept)))
+        retained = _downsample([*self.read(bucket_id), size], size.time_s)
+        replace_small_file(self._disk, self._path(bucket_id), b"".join(map(_encode, retained)))
 
     def _path(self, bucket_id: int) -> str:
         return f"{self._directory}/{bucket_id}.v1"
@@ -95,15 +95,15 @@ def _encode(size: BucketSize) -> bytes:
     return _FORMAT.encode(msgspec.structs.astuple(size))
 
 
-def _thin_out(sizes: Sequence[BucketSize], now_s: int) -> list[BucketSize]:
+def _downsample(sizes: Sequence[BucketSize], now_s: int) -> list[BucketSize]:
     """Keeps the last size of each displayed step, and the last size before the longest range.
 
     Sizes from the future are dropped. They were recorded while the clock was wrong.
     """
-    kept: dict[tuple[int, int], BucketSize] = {}
+    retained: dict[tuple[int, int], BucketSize] = {}
     for size in sizes:
         age_s = now_s - size.time_s
         if age_s >= 0:
-            step_s = next((each.step_s for each in _KEPT_RANGES if age_s <= each.span_s), 0)
-            kept[step_s, size.time_s // step_s if step_s else 0] = size
-    return sorted(kept.values(), key=lambda size: size.time_s)
+            step_s = next((each.step_s for each in _RETAINED_RANGES if age_s <= each.span_s), 0)
+            retained[step_s, size.time_s // step_s if step_s else 0] = size
+    return sorted(retained.values(), key=lambda size: size.time_s)

@@ -23,7 +23,7 @@ from rucket.store.index.row_versions import group_of
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from rucket.ports.index import IndexReader, Row, Snapshot, WholeRow
+    from rucket.ports.index import FullRow, IndexReader, Row, Snapshot
     from rucket.store.index.row_versions import RowVersions
 
 T = TypeVar("T")
@@ -49,16 +49,16 @@ class CachingIndexReader:
     """A caching `IndexReader` for a single thread.
 
     Args:
-        stamps: Indicates which rows have changed. Written by `ChangeTrackingIndex`.
+        row_versions: Indicates which rows have changed. Written by `ChangeTrackingIndex`.
         size_bytes_max: Maximum total size of the cached rows.
     """
 
     def __init__(
-        self, index: IndexReader, stamps: RowVersions, size_bytes_max: int = SIZE_BYTES_MAX
+        self, index: IndexReader, row_versions: RowVersions, size_bytes_max: int = SIZE_BYTES_MAX
     ) -> None:
         self.snapshot = index.snapshot
-        self._stamps = stamps
-        self._rows = _CachedRows(stamps, size_bytes_max)
+        self._row_versions = row_versions
+        self._rows = _CachedRows(row_versions, size_bytes_max)
 
     def read(self, find: Callable[[Snapshot], T]) -> T:
         """See `IndexReader.read`."""
@@ -66,7 +66,7 @@ class CachingIndexReader:
             return find(self._rows)
         except _CacheMissError:
             pass
-        newest = self._stamps.newest
+        newest = self._row_versions.newest
         with self.snapshot() as snapshot:
             return find(_CachingSnapshot(snapshot, self._rows, newest))
 
@@ -77,8 +77,8 @@ class _CachedRows:
     The cache has two generations. The old generation is dropped when the young generation is full.
     """
 
-    def __init__(self, stamps: RowVersions, size_bytes_max: int) -> None:
-        self._words = stamps.words
+    def __init__(self, row_versions: RowVersions, size_bytes_max: int) -> None:
+        self._words = row_versions.words
         self._generation_size_bytes_max = size_bytes_max // 2
         self._size_bytes = 0
         self._young: dict[tuple[Table, bytes], _Entry] = {}
@@ -102,23 +102,23 @@ class _CachedRows:
             row = self._old.get(name)
             if row is None:
                 raise _CacheMissError
-            self.remember(table, key, row)
+            self.add(table, key, row)
         if self._words[row[0]] > row[1]:
             raise _CacheMissError
         return row
 
     def scan(self, table: Table, start: bytes, stop: bytes | None, limit: int) -> list[Row]:
         """See `Snapshot.scan`."""
-        self._refuse(table, start, stop, limit)
+        self._raise_miss(table, start, stop, limit)
 
-    def scan_whole(self, table: Table, start: bytes, limit: int) -> list[WholeRow]:
-        """See `Snapshot.scan_whole`."""
-        self._refuse(table, start, limit)
+    def scan_with_attachments(self, table: Table, start: bytes, limit: int) -> list[FullRow]:
+        """See `Snapshot.scan_with_attachments`."""
+        self._raise_miss(table, start, limit)
 
-    def _refuse(self, *_: object) -> NoReturn:
+    def _raise_miss(self, *_: object) -> NoReturn:
         raise _CacheMissError
 
-    def remember(self, table: Table, key: bytes, row: _Entry) -> None:
+    def add(self, table: Table, key: bytes, row: _Entry) -> None:
         """Caches a row unless it is too large."""
         size_bytes = _OVERHEAD_BYTES + len(key) + len(row[2] or b"") + len(row[3] or b"")
         if size_bytes > _ROW_SIZE_BYTES_MAX:
@@ -138,18 +138,18 @@ class _CachingSnapshot:
         self._rows = rows
         self._newest = newest
         self.scan = snapshot.scan
-        self.scan_whole = snapshot.scan_whole
+        self.scan_with_attachments = snapshot.scan_with_attachments
 
     def get(self, table: Table, key: bytes) -> bytes | None:
         """See `Snapshot.get`."""
         value = self._snapshot.get(table, key)
         if table in CACHED_TABLES and (value is not None or table is Table.META):
-            self._rows.remember(table, key, (group_of(table, key), self._newest, value, None))
+            self._rows.add(table, key, (group_of(table, key), self._newest, value, None))
         return value
 
     def get_with_attachment(self, table: Table, key: bytes) -> tuple[bytes, bytes] | None:
         """See `Snapshot.get_with_attachment`."""
         found = self._snapshot.get_with_attachment(table, key)
         if found is not None and table in CACHED_TABLES:
-            self._rows.remember(table, key, (group_of(table, key), self._newest, *found))
+            self._rows.add(table, key, (group_of(table, key), self._newest, *found))
         return found

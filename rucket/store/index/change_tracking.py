@@ -10,7 +10,7 @@ from rucket.ports.index import Table
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
 
-    from rucket.ports.index import Index, Transaction, WholeRow
+    from rucket.ports.index import FullRow, Index, Transaction
     from rucket.store.index.row_versions import RowVersions
 
 CACHED_TABLES: Final = frozenset(
@@ -32,58 +32,58 @@ class ChangeTrackingIndex:
         index: The underlying index. All existing rows are marked as changed on construction.
     """
 
-    def __init__(self, index: Index, stamps: RowVersions) -> None:
+    def __init__(self, index: Index, row_versions: RowVersions) -> None:
         self._index = index
-        self._stamps = stamps
+        self._row_versions = row_versions
         self.snapshot = index.snapshot
         self.read = index.read
         self.sync = index.sync
         self.close = index.close
-        stamps.begin()
-        stamps.changes_anything()
-        stamps.end()
+        row_versions.begin()
+        row_versions.mark_all_changed()
+        row_versions.end()
 
     @contextmanager
     def transaction(self) -> Iterator[_ChangeTrackingTransaction]:
         """See `Index.transaction`."""
-        self._stamps.begin()
+        self._row_versions.begin()
         with self._index.transaction() as transaction:
-            yield _ChangeTrackingTransaction(transaction, self._stamps)
-        self._stamps.end()
+            yield _ChangeTrackingTransaction(transaction, self._row_versions)
+        self._row_versions.end()
 
 
 class _ChangeTrackingTransaction:
     """A `Transaction` that marks the rows that it changes."""
 
-    def __init__(self, transaction: Transaction, stamps: RowVersions) -> None:
+    def __init__(self, transaction: Transaction, row_versions: RowVersions) -> None:
         self._transaction = transaction
-        self._stamps = stamps
+        self._row_versions = row_versions
         self.get = transaction.get
         self.get_with_attachment = transaction.get_with_attachment
         self.scan = transaction.scan
-        self.scan_whole = transaction.scan_whole
+        self.scan_with_attachments = transaction.scan_with_attachments
 
     def put(self, table: Table, key: bytes, value: bytes, attachment: bytes = b"") -> None:
         """See `Transaction.put`."""
         if table in CACHED_TABLES:
-            self._stamps.changes(table, key)
+            self._row_versions.mark_changed(table, key)
         self._transaction.put(table, key, value, attachment)
 
-    def put_all(self, table: Table, rows: Sequence[WholeRow]) -> None:
+    def put_all(self, table: Table, rows: Sequence[FullRow]) -> None:
         """See `Transaction.put_all`."""
         if table in CACHED_TABLES:
             for key, _, _ in rows:
-                self._stamps.changes(table, key)
+                self._row_versions.mark_changed(table, key)
         self._transaction.put_all(table, rows)
 
     def delete(self, table: Table, key: bytes) -> None:
         """See `Transaction.delete`."""
         if table in CACHED_TABLES:
-            self._stamps.changes(table, key)
+            self._row_versions.mark_changed(table, key)
         self._transaction.delete(table, key)
 
     def delete_range(self, table: Table, start: bytes, stop: bytes) -> None:
         """See `Transaction.delete_range`."""
         if table in CACHED_TABLES:
-            self._stamps.changes_anything()
+            self._row_versions.mark_all_changed()
         self._transaction.delete_range(table, start, stop)

@@ -28,7 +28,7 @@ if TYPE_CHECKING:
 
 T = TypeVar("T")
 
-COLD_S = 5.0
+COLD_PERIOD_S = 5.0
 """The index counts as cached after this many seconds without a disk read."""
 
 
@@ -49,8 +49,8 @@ class OffloadingIndexReader:
         self._open_reader = open_reader
         self._clock = clock
         self.disk_read_count = disk_read_count
-        self._of_thread = threading.local()
-        self._cold_until_s = clock.monotonic_s() + COLD_S
+        self._thread_local = threading.local()
+        self._cold_until_s = clock.monotonic_s() + COLD_PERIOD_S
 
     def is_needed(self) -> bool:
         """See `OffloadingReader.is_needed`."""
@@ -62,19 +62,19 @@ class OffloadingIndexReader:
 
     def read(self, find: Callable[[ReadSnapshot], T]) -> T:
         """See `OffloadingReader.read`."""
-        reader: SqliteIndexReader | None = getattr(self._of_thread, "reader", None)
+        reader: SqliteIndexReader | None = getattr(self._thread_local, "reader", None)
         if reader is None:
-            reader = self._of_thread.reader = self._open_reader()
+            reader = self._thread_local.reader = self._open_reader()
         count = self.disk_read_count()
         with reader.snapshot() as snapshot:
             found = find(snapshot)
-        self.read_ended(count)
+        self.check_for_disk_reads(count)
         return found
 
-    def read_ended(self, count: int) -> None:
+    def check_for_disk_reads(self, count: int) -> None:
         """Enables offloading if the thread has read from disk since the given counter value."""
         if self.disk_read_count() != count:
-            self._cold_until_s = self._clock.monotonic_s() + COLD_S
+            self._cold_until_s = self._clock.monotonic_s() + COLD_PERIOD_S
 
 
 class _WatchedReader(IndexReader):
@@ -106,4 +106,4 @@ class _WatchedReader(IndexReader):
         traceback: TracebackType | None,
     ) -> None:
         self._opened.__exit__(kind, error, traceback)
-        self._offloading.read_ended(self._count)
+        self._offloading.check_for_disk_reads(self._count)

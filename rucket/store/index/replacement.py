@@ -29,18 +29,18 @@ _REPLACED: Final = "replaced.db"
 _SQLITE_SUFFIXES: Final = ("-wal", "-shm", "-journal")
 
 
-def unfinished_path(index_path: str) -> str:
+def staging_path(index_path: str) -> str:
     """The path at which the new index is built."""
     return posixpath.join(posixpath.dirname(index_path), _UNFINISHED)
 
 
-def discard_unfinished(disk: Disk, index_path: str) -> None:
+def discard_staged_index(disk: Disk, index_path: str) -> None:
     """Removes an incomplete new index, if any."""
-    _remove(disk, unfinished_path(index_path))
+    _remove(disk, staging_path(index_path))
 
 
 def replace_index(disk: Disk, index_path: str) -> None:
-    """Installs the complete, closed index at `unfinished_path`. Durable on return.
+    """Installs the complete, closed index at `staging_path`. Durable on return.
 
     Raises:
         CorruptionError: The new index was not closed and still has a SQLite WAL.
@@ -48,7 +48,7 @@ def replace_index(disk: Disk, index_path: str) -> None:
             resumes the replacement.
     """
     directory = posixpath.dirname(index_path)
-    unfinished = unfinished_path(index_path)
+    unfinished = staging_path(index_path)
     if posixpath.basename(unfinished) + "-wal" in disk.list_directory(directory):
         raise CorruptionError(unfinished, "SQLite's WAL file still exists next to the database")
     with closing(disk.open(unfinished)) as file:
@@ -77,7 +77,7 @@ def finish_replacement(disk: Disk, index_path: str) -> None:
             disk.rename(index_path, replaced)
         disk.rename(finished, index_path)
         disk.sync_directory(directory)
-    discard_unfinished(disk, index_path)
+    discard_staged_index(disk, index_path)
     _remove(disk, replaced)
 
 

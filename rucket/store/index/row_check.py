@@ -17,7 +17,7 @@ from rucket.model.errors import CorruptRowError
 from rucket.ports.index import Row, Table
 
 _CRC: Final = struct.Struct("<I")
-CHECK_SIZE_BYTES: Final = _CRC.size
+CHECKSUM_SIZE_BYTES: Final = _CRC.size
 _VALUE_SEEDS: Final = {table: crc32c(bytes([table, 0])) for table in Table}
 # Twice the longest object key, because each zero byte is escaped as two bytes.
 _KEY_SIZE_BYTES_MAX: Final = 4096
@@ -28,18 +28,20 @@ _RESIDUES: Final = [crc32c(_CRC.pack(size_bytes)) for size_bytes in range(_KEY_S
 _ATTACHMENT_SEEDS: Final = {table: crc32c(bytes([table, 1])) for table in Table}
 
 
-def value_with_check(table: Table, key: bytes, content: bytes) -> bytes:
+def value_with_checksum(table: Table, key: bytes, content: bytes) -> bytes:
     """Returns the stored form of a value, with its checksum appended."""
     return content + _CRC.pack(crc32c(key + content, _VALUE_SEEDS[table]) ^ len(key))
 
 
-def attachment_with_check(table: Table, key: bytes, stored_value: bytes, content: bytes) -> bytes:
+def attachment_with_checksum(
+    table: Table, key: bytes, stored_value: bytes, content: bytes
+) -> bytes:
     """Returns the stored form of an attachment, bound to the row's `stored_value`."""
     seed = crc32c(key + stored_value[-_CRC.size :], _ATTACHMENT_SEEDS[table])
     return content + _CRC.pack(crc32c(content, seed) ^ len(key))
 
 
-def checked_value(table: Table, key: bytes, stored: bytes) -> bytes:
+def verified_value(table: Table, key: bytes, stored: bytes) -> bytes:
     """Verifies the value stored at `key` and returns it without the checksum.
 
     If SQLite's own structures are damaged, `key` and `stored` may have any type.
@@ -47,34 +49,34 @@ def checked_value(table: Table, key: bytes, stored: bytes) -> bytes:
     Raises:
         CorruptRowError: The row is corrupt.
     """
-    return _checked(table, key, b"", stored, _VALUE_SEEDS[table])
+    return _verified(table, key, b"", stored, _VALUE_SEEDS[table])
 
 
-def checked_values(table: Table, rows: list[Row]) -> list[Row]:
+def verified_values(table: Table, rows: list[Row]) -> list[Row]:
     """Verifies the checksums of many rows, and returns the rows without the checksums.
 
-    This is faster than calling `checked_value` for each row, because the per-row work runs in C.
+    This is faster than calling `verified_value` for each row, because the per-row work runs in C.
     """
     seed = _VALUE_SEEDS[table]
     with suppress(TypeError, IndexError):
         intact = [
-            (key, stored[:-CHECK_SIZE_BYTES])
+            (key, stored[:-CHECKSUM_SIZE_BYTES])
             for key, stored in rows
             if crc32c(key + stored, seed) == _RESIDUES[len(key)]
         ]
         if len(intact) == len(rows):
             return intact
     # The slow path identifies the corrupt row.
-    return [(key, checked_value(table, key, stored)) for key, stored in rows]
+    return [(key, verified_value(table, key, stored)) for key, stored in rows]
 
 
-def checked_attachment(table: Table, key: bytes, stored_value: bytes, stored: bytes) -> bytes:
+def verified_attachment(table: Table, key: bytes, stored_value: bytes, stored: bytes) -> bytes:
     """Verifies an attachment and returns it without the checksum.
 
     The row's value must already be verified.
     """
     binding = stored_value[-_CRC.size :]
-    return _checked(table, key, binding, stored, _ATTACHMENT_SEEDS[table])
+    return _verified(table, key, binding, stored, _ATTACHMENT_SEEDS[table])
 
 
 def missing_attachment(table: Table, key: bytes) -> CorruptRowError:
@@ -82,7 +84,7 @@ def missing_attachment(table: Table, key: bytes) -> CorruptRowError:
     return _corrupt_row(table, key, "refers to a missing attachment")
 
 
-def _checked(table: Table, key: bytes, binding: bytes, stored: bytes, seed: int) -> bytes:
+def _verified(table: Table, key: bytes, binding: bytes, stored: bytes, seed: int) -> bytes:
     try:
         if crc32c(key + binding + stored, seed) == _RESIDUES[len(key)]:
             return stored[: -_CRC.size]
@@ -90,11 +92,11 @@ def _checked(table: Table, key: bytes, binding: bytes, stored: bytes, seed: int)
         pass  # The data is not bytes, or the key is too long. The slow path decides.
     try:
         content = stored[: -_CRC.size]
-        check = crc32c(content, crc32c(key + binding, seed)) ^ len(key)
-        fits = _CRC.unpack_from(stored, len(content))[0] == check
+        checksum = crc32c(content, crc32c(key + binding, seed)) ^ len(key)
+        matches = _CRC.unpack_from(stored, len(content))[0] == checksum
     except (TypeError, struct.error):
         raise _corrupt_row(table, key, "is malformed") from None
-    if not fits or not isinstance(key, bytes):
+    if not matches or not isinstance(key, bytes):
         raise _corrupt_row(table, key, "has a checksum mismatch")
     return content
 

@@ -62,11 +62,11 @@ class RowVersions:
         """Starts a transaction. The previous transaction must have been committed or aborted."""
         self._number = self.words[0] + 1
 
-    def changes(self, table: Table, key: bytes) -> None:
+    def mark_changed(self, table: Table, key: bytes) -> None:
         """Marks a row as changed by the current transaction. Call this before the commit."""
         self.words[group_of(table, key)] = self._number
 
-    def changes_anything(self) -> None:
+    def mark_all_changed(self) -> None:
         """Marks all rows as changed by the current transaction."""
         self.words[1:] = array("Q", [self._number]) * _GROUP_COUNT
 

@@ -9,8 +9,8 @@ values and attachments end with a CRC32C (`rucket.store.index.row_check`). Every
 connection, and only the node process writes.
 
 The node creates any missing tables when it opens the index. The original tables have fixed root
-pages, and `_places_view` records the root pages of later tables. Both allow a damaged schema to be
-detected.
+pages, and `_root_pages_view_sql` records the root pages of later tables. Both allow a damaged
+schema to be detected.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ from rucket.model.errors import (
 )
 from rucket.model.formats import unknown_format
 from rucket.ports.index import Index, IndexReader, Table
-from rucket.state.row_contents import WITH_ATTACHMENT
+from rucket.state.row_contents import TABLES_WITH_ATTACHMENT
 from rucket.store.index.sqlite_rows import SqliteRows
 
 if TYPE_CHECKING:
@@ -44,7 +44,7 @@ INDEX_FORMAT_VERSION = 3
 """Version of the row layout in SQLite. Adding a table does not change the version."""
 
 _OLDEST_FORMAT_VERSION = 3
-_LAST_FIRST_TABLE = Table.OUTCOMES
+_LAST_ORIGINAL_TABLE = Table.OUTCOMES
 _APPLICATION_ID = 0x524B5449  # "RKTI"
 _PAGE_SIZE_BYTES = 4096
 # A larger cache is slower, because SQLite scans its whole cache at commit after any B-tree
@@ -52,24 +52,24 @@ _PAGE_SIZE_BYTES = 4096
 _WRITER_CACHE_KIB = 16 * 1024
 _READER_CACHE_KIB = 8 * 1024
 _BUSY_TIMEOUT_MS = 5000
-_WAL_KEPT_BYTES = 64 * 1024 * 1024
-_MOVING_PASSES_MAX = 8
-_SMALL_REST_FRAMES = 1000
+_WAL_RESET_THRESHOLD_BYTES = 64 * 1024 * 1024
+_CHECKPOINT_PASSES_MAX = 8
+_SMALL_BACKLOG_FRAMES = 1000
 _WAL_HEADER_BYTES = 32
 _WAL_FRAME_BYTES = 24 + _PAGE_SIZE_BYTES
-_WRITTEN_AT_ONCE_BYTES = 1024 * 1024
+_REWRITE_CHUNK_BYTES = 1024 * 1024
 _RESTART_TIMEOUT_MS = 50
 _PROBLEM_COUNT_MAX = 100
 _FIRST_ROOT_PAGE = 2
-_PLACES = "later_tables"
+_ROOT_PAGES_VIEW = "later_tables"
 
-_COUNT_APART = "SELECT count(*) FROM attachments"
-_COUNT_NAMED = " + ".join(
+_COUNT_OVERFLOW = "SELECT count(*) FROM attachments"
+_COUNT_REFERENCED = " + ".join(
     f"(SELECT count(*) FROM t{table} WHERE typeof(attachment) = 'integer')"  # noqa: S608
-    for table in sorted(WITH_ATTACHMENT)
+    for table in sorted(TABLES_WITH_ATTACHMENT)
 )
 # In SQLite, values of all other types sort before BLOB values.
-_BEFORE_BYTES = {table: f"SELECT 1 FROM t{table} WHERE key < x'' LIMIT 1" for table in Table}  # noqa: S608
+_FIND_NON_BLOB_KEY = {table: f"SELECT 1 FROM t{table} WHERE key < x'' LIMIT 1" for table in Table}  # noqa: S608
 
 
 class _SqliteErrors:
@@ -140,7 +140,7 @@ class SqliteIndexReader(IndexReader):
     """An `IndexReader` with a single connection, for use by one thread at a time.
 
     Args:
-        is_inspection: Opens the index read-only, so that even closing the last connection changes
+        is_read_only: Opens the index read-only, so that even closing the last connection changes
             nothing.
 
     Raises:
@@ -148,9 +148,9 @@ class SqliteIndexReader(IndexReader):
         CorruptionError, UnknownFormatError: See `SqliteIndex`.
     """
 
-    def __init__(self, path: str, *, is_inspection: bool = False) -> None:
+    def __init__(self, path: str, *, is_read_only: bool = False) -> None:
         self._path = path
-        flags = apsw.SQLITE_OPEN_READONLY if is_inspection else apsw.SQLITE_OPEN_READWRITE
+        flags = apsw.SQLITE_OPEN_READONLY if is_read_only else apsw.SQLITE_OPEN_READWRITE
         try:
             self._connection = apsw.Connection(path, flags=flags)
         except apsw.CantOpenError as error:
@@ -162,7 +162,7 @@ class SqliteIndexReader(IndexReader):
             # Newer tables are missing until the node opens the index. Treat them as empty.
             self._connection.execute("PRAGMA temp_store = MEMORY")
             for table in _missing_tables(self._connection):
-                self._connection.execute(_make_table(table, "TEMP TABLE"))
+                self._connection.execute(_create_table_sql(table, "TEMP TABLE"))
             self._connection.execute("PRAGMA query_only = ON")
         self._rows = SqliteRows(self._connection)
         self._snapshots = _Snapshots(self._connection, self._rows, path)
@@ -177,32 +177,32 @@ class SqliteIndexReader(IndexReader):
             problems = [
                 f"index table t{table} has a key of a non-binary type, which lookups cannot find"
                 for table in Table
-                if self._connection.execute(_BEFORE_BYTES[table]).get is not None
+                if self._connection.execute(_FIND_NON_BLOB_KEY[table]).get is not None
             ]
             if size_bytes_max is not None:
                 page_count = self._connection.pragma("page_count")
                 if page_count * _PAGE_SIZE_BYTES > size_bytes_max:
                     return problems
-            problems += self._lost_attachments()
+            problems += self._orphaned_attachment_problems()
             found = self._connection.execute(f"PRAGMA integrity_check({_PROBLEM_COUNT_MAX})")
             return problems + [text for (text,) in found if text != "ok"]
         except (apsw.Error, UnicodeDecodeError) as error:
             return [str(error)]
 
-    def _lost_attachments(self) -> list[str]:
+    def _orphaned_attachment_problems(self) -> list[str]:
         """Detects attachments that belong to no row, by comparing counts.
 
         A missing attachment is detected when its row is read. If both faults occur, the counts may
         still match.
         """
-        query = f"SELECT ({_COUNT_APART}), {_COUNT_NAMED}"
-        ((count, named_count),) = self._connection.execute(query)
-        if count == named_count:
+        query = f"SELECT ({_COUNT_OVERFLOW}), {_COUNT_REFERENCED}"
+        ((count, referenced_count),) = self._connection.execute(query)
+        if count == referenced_count:
             return []
         return [
             (
                 f"the index's attachments table has {count} entries, but index rows reference "
-                f"{named_count}"
+                f"{referenced_count}"
             )
         ]
 
@@ -237,25 +237,27 @@ class SqliteIndex(Index):
 
     Args:
         disk: Used to sync the index files.
-        wal_kept_bytes: Size of SQLite's WAL above which `sync` briefly pauses writers so that the
-            WAL can be reset.
+        wal_reset_threshold_bytes: Size of SQLite's WAL above which `sync` briefly pauses writers so
+            that the WAL can be reset.
 
     Raises:
         UnknownFormatError: The index was written by a newer version of Rucket.
         CorruptionError: The file is not a Rucket index.
     """
 
-    def __init__(self, path: str, disk: Disk, *, wal_kept_bytes: int = _WAL_KEPT_BYTES) -> None:
+    def __init__(
+        self, path: str, disk: Disk, *, wal_reset_threshold_bytes: int = _WAL_RESET_THRESHOLD_BYTES
+    ) -> None:
         self._path = path
         self._disk = disk
-        self._wal_kept_bytes = wal_kept_bytes
-        self._shall_restart_wal = False
-        self._is_wal_known = False
+        self._wal_reset_threshold_bytes = wal_reset_threshold_bytes
+        self._should_restart_wal = False
+        self._is_wal_rewritten = False
         self._failure: OperatingError | None = None
         with _SqliteErrors(path):
             self._connect()
             try:
-                self._make_or_check()
+                self._ensure_schema()
             except BaseException:
                 self._connection.close()
                 raise
@@ -275,7 +277,7 @@ class SqliteIndex(Index):
         self._connection.execute("PRAGMA secure_delete = FAST")
         _configure(self._connection, _WRITER_CACHE_KIB)
 
-    def _make_or_check(self) -> None:
+    def _ensure_schema(self) -> None:
         format_version = self._connection.pragma("user_version")
         if format_version or self._connection.execute("SELECT count(*) FROM sqlite_schema").get:
             _check_format(self._connection, self._path)
@@ -285,8 +287,8 @@ class SqliteIndex(Index):
             return
         with self._connection:
             for table in Table:
-                if table <= _LAST_FIRST_TABLE:
-                    self._connection.execute(_make_table(table))
+                if table <= _LAST_ORIGINAL_TABLE:
+                    self._connection.execute(_create_table_sql(table))
             self._connection.execute(
                 "CREATE TABLE attachments (id INTEGER PRIMARY KEY, content BLOB NOT NULL)"
             )
@@ -296,10 +298,10 @@ class SqliteIndex(Index):
     def _add_tables(self) -> None:
         missing = _missing_tables(self._connection)
         for table in missing:
-            self._connection.execute(_make_table(table))
+            self._connection.execute(_create_table_sql(table))
         if missing:
-            self._connection.execute(f"DROP VIEW IF EXISTS {_PLACES}")
-            self._connection.execute(_places_view(_root_pages(self._connection)))
+            self._connection.execute(f"DROP VIEW IF EXISTS {_ROOT_PAGES_VIEW}")
+            self._connection.execute(_root_pages_view_sql(_root_pages(self._connection)))
         self._connection.pragma("user_version", INDEX_FORMAT_VERSION)
 
     @override
@@ -311,7 +313,7 @@ class SqliteIndex(Index):
     @override
     def transaction(self) -> Iterator[SqliteRows]:
         with _SqliteErrors(self._path):
-            if self._shall_restart_wal:
+            if self._should_restart_wal:
                 self._restart_wal()
             self._connection.execute("BEGIN IMMEDIATE")
             try:
@@ -336,7 +338,7 @@ class SqliteIndex(Index):
             raise self._failure
         try:
             self._sync_wal()
-            self._move_wal_in()
+            self._run_checkpoint()
         except StorageFullError:
             raise
         except OperatingError as error:
@@ -346,52 +348,52 @@ class SqliteIndex(Index):
     def _sync_wal(self) -> None:
         # A sync through any file descriptor makes all committed transactions durable.
         try:
-            wal = self._disk.open(self._path + "-wal", writable=not self._is_wal_known)
+            wal = self._disk.open(self._path + "-wal", writable=not self._is_wal_rewritten)
         except FileNotFoundError:
             return
         try:
-            if not self._is_wal_known:
-                self._write_wal_again(wal)
+            if not self._is_wal_rewritten:
+                self._rewrite_wal(wal)
             wal.sync_data()
         finally:
             wal.close()
-        self._is_wal_known = True
+        self._is_wal_rewritten = True
 
-    def _write_wal_again(self, wal: File) -> None:
+    def _rewrite_wal(self, wal: File) -> None:
         """Rewrites the pages that an earlier process left in SQLite's WAL without a checkpoint."""
         with (
             _SqliteErrors(self._path),
-            closing(self._connect_briefly()) as reader,
-            closing(self._connect_briefly()) as connection,
+            closing(self._open_temporary_connection()) as reader,
+            closing(self._open_temporary_connection()) as connection,
         ):
             # An open read transaction prevents SQLite from resetting its WAL.
             reader.execute("BEGIN")
             reader.pragma("schema_version")
-            frames, moved = connection.wal_checkpoint(mode=apsw.SQLITE_CHECKPOINT_NOOP)
-            if moved < frames:
-                start = _WAL_HEADER_BYTES + moved * _WAL_FRAME_BYTES if moved else 0
+            frames, checkpointed = connection.wal_checkpoint(mode=apsw.SQLITE_CHECKPOINT_NOOP)
+            if checkpointed < frames:
+                start = _WAL_HEADER_BYTES + checkpointed * _WAL_FRAME_BYTES if checkpointed else 0
                 end = _WAL_HEADER_BYTES + frames * _WAL_FRAME_BYTES
-                for offset in range(start, end, _WRITTEN_AT_ONCE_BYTES):
-                    size_bytes = min(_WRITTEN_AT_ONCE_BYTES, end - offset)
+                for offset in range(start, end, _REWRITE_CHUNK_BYTES):
+                    size_bytes = min(_REWRITE_CHUNK_BYTES, end - offset)
                     wal.write_at(offset, [wal.read_at(offset, size_bytes)])
             reader.execute("COMMIT")
 
-    def _connect_briefly(self) -> apsw.Connection:
+    def _open_temporary_connection(self) -> apsw.Connection:
         connection = apsw.Connection(self._path)
         connection.set_busy_timeout(_BUSY_TIMEOUT_MS)
         # A connection does not open the WAL until its first read, so it would checkpoint nothing.
         connection.pragma("schema_version")
         return connection
 
-    def _move_wal_in(self) -> None:
+    def _run_checkpoint(self) -> None:
         with (
             _SqliteErrors(self._path),
-            closing(self._connect_briefly()) as connection,
+            closing(self._open_temporary_connection()) as connection,
             suppress(apsw.BusyError),  # The writer is running a checkpoint.
         ):
-            self._move_wal(connection)
+            self._checkpoint_wal(connection)
 
-    def _move_wal(self, connection: apsw.Connection) -> None:
+    def _checkpoint_wal(self, connection: apsw.Connection) -> None:
         """Checkpoints SQLite's WAL into the database.
 
         Under continuous writes, the WAL always contains pages that are not yet checkpointed. SQLite
@@ -399,22 +401,22 @@ class SqliteIndex(Index):
         therefore checkpointed repeatedly until little remains, and the writer checkpoints the rest
         before its next transaction.
         """
-        moved_before = 0
-        for _ in range(_MOVING_PASSES_MAX):
-            frames, moved = connection.wal_checkpoint(mode=apsw.SQLITE_CHECKPOINT_PASSIVE)
-            if frames * _PAGE_SIZE_BYTES <= self._wal_kept_bytes:
+        previously_checkpointed = 0
+        for _ in range(_CHECKPOINT_PASSES_MAX):
+            frames, checkpointed = connection.wal_checkpoint(mode=apsw.SQLITE_CHECKPOINT_PASSIVE)
+            if frames * _PAGE_SIZE_BYTES <= self._wal_reset_threshold_bytes:
                 return
-            if moved - moved_before <= _SMALL_REST_FRAMES:
+            if checkpointed - previously_checkpointed <= _SMALL_BACKLOG_FRAMES:
                 break
-            moved_before = moved
-        self._shall_restart_wal = True
+            previously_checkpointed = checkpointed
+        self._should_restart_wal = True
 
     def _restart_wal(self) -> None:
         """Checkpoints the rest of SQLite's WAL, so that the next transaction resets the WAL.
 
         If a reader holds an old snapshot for too long, the reset waits for the next request.
         """
-        self._shall_restart_wal = False
+        self._should_restart_wal = False
         self._connection.set_busy_timeout(_RESTART_TIMEOUT_MS)
         with suppress(apsw.BusyError):
             self._connection.wal_checkpoint(mode=apsw.SQLITE_CHECKPOINT_RESTART)
@@ -425,7 +427,7 @@ class SqliteIndex(Index):
         self._connection.close()
 
 
-def _make_table(table: Table, kind: str = "TABLE") -> str:
+def _create_table_sql(table: Table, kind: str = "TABLE") -> str:
     return (
         f"CREATE {kind} t{table} (key BLOB PRIMARY KEY NOT NULL, "
         "value BLOB NOT NULL, attachment BLOB) WITHOUT ROWID"
@@ -443,25 +445,23 @@ def _missing_tables(connection: apsw.Connection) -> list[Table]:
     return [table for table in Table if f"t{table}" not in names]
 
 
-def _first_root_pages() -> dict[str, int]:
+def _original_root_pages() -> dict[str, int]:
     """Returns the root pages of the tables in the original schema.
 
     These pages are fixed, because the tables are always created first and in the same order.
     """
-    names = [f"t{table}" for table in Table if table <= _LAST_FIRST_TABLE]
-    return {
-        name: place for place, name in enumerate([*names, "attachments"], start=_FIRST_ROOT_PAGE)
-    }
+    names = [f"t{table}" for table in Table if table <= _LAST_ORIGINAL_TABLE]
+    return {name: page for page, name in enumerate([*names, "attachments"], start=_FIRST_ROOT_PAGE)}
 
 
-def _places_view(roots: dict[str, int]) -> str:
+def _root_pages_view_sql(roots: dict[str, int]) -> str:
     """Returns the SQL for a view that records the root pages of later-added tables.
 
     The view is never queried.
     """
-    later = sorted(roots.keys() - _first_root_pages().keys())
-    return f"CREATE VIEW {_PLACES} AS SELECT " + ", ".join(
-        f"{roots[name]} AS {name}" for name in later
+    added_tables = sorted(roots.keys() - _original_root_pages().keys())
+    return f"CREATE VIEW {_ROOT_PAGES_VIEW} AS SELECT " + ", ".join(
+        f"{roots[name]} AS {name}" for name in added_tables
     )
 
 
@@ -473,12 +473,14 @@ def _check_format(connection: apsw.Connection, path: str) -> None:
     if format_version not in known:
         raise unknown_format(path, format_version, known)
     # A table whose root page points to another table would hide all of its own rows.
-    roots, first = _root_pages(connection), _first_root_pages()
+    roots, first = _root_pages(connection), _original_root_pages()
     views = [
         text for (text,) in connection.execute("SELECT sql FROM sqlite_schema WHERE type = 'view'")
     ]
-    has_later = len(roots) > len(first)
-    if not first.items() <= roots.items() or views != ([_places_view(roots)] if has_later else []):
+    has_added_tables = len(roots) > len(first)
+    if not first.items() <= roots.items() or views != (
+        [_root_pages_view_sql(roots)] if has_added_tables else []
+    ):
         raise CorruptionError(path, "the database tables do not start at the expected page numbers")
     for name in roots.keys() - first.keys():
         number = int(name.removeprefix("t"))

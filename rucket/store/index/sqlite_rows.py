@@ -21,17 +21,17 @@ from typing import TYPE_CHECKING, Final
 from typing_extensions import override
 
 from rucket.model.errors import CorruptionError, CorruptRowError
-from rucket.ports.index import GroupEnd, ReadSnapshot, Row, Table, Transaction, WholeRow
-from rucket.state.row_contents import WITH_ATTACHMENT
+from rucket.ports.index import FullRow, KeyGrouping, ReadSnapshot, Row, Table, Transaction
+from rucket.state.row_contents import TABLES_WITH_ATTACHMENT
 from rucket.state.rows import prefix_end
 from rucket.store.index.row_check import (
-    CHECK_SIZE_BYTES,
-    attachment_with_check,
-    checked_attachment,
-    checked_value,
-    checked_values,
+    CHECKSUM_SIZE_BYTES,
+    attachment_with_checksum,
     missing_attachment,
-    value_with_check,
+    value_with_checksum,
+    verified_attachment,
+    verified_value,
+    verified_values,
 )
 
 if TYPE_CHECKING:
@@ -44,15 +44,15 @@ ATTACHMENT_IN_ROW_BYTES_MAX: Final = 400
 separately. Most attachments are blob lists, which fit within this limit.
 """
 
-_APART: Final = {
+_SELECT_OVERFLOW: Final = {
     table: f"(SELECT content FROM attachments WHERE id = t{table}.attachment)"  # noqa: S608
     for table in Table
 }
-_STORED_IN_ROW_BYTES_MAX: Final = ATTACHMENT_IN_ROW_BYTES_MAX + CHECK_SIZE_BYTES
+_STORED_IN_ROW_BYTES_MAX: Final = ATTACHMENT_IN_ROW_BYTES_MAX + CHECKSUM_SIZE_BYTES
 
 _GET = {table: f"SELECT value FROM t{table} WHERE key = ?" for table in Table}  # noqa: S608
 _GET_WITH_ATTACHMENT = {
-    table: f"SELECT value, attachment, {_APART[table]} FROM t{table} WHERE key = ?"  # noqa: S608
+    table: f"SELECT value, attachment, {_SELECT_OVERFLOW[table]} FROM t{table} WHERE key = ?"  # noqa: S608
     for table in Table
 }
 _SCAN = {
@@ -63,9 +63,9 @@ _SCAN_TO_END = {
     table: f"SELECT key, value FROM t{table} WHERE key >= ? ORDER BY key LIMIT ?"  # noqa: S608
     for table in Table
 }
-_SCAN_WHOLE = {
+_SCAN_WITH_ATTACHMENTS = {
     table: f"""
-        SELECT key, value, attachment, {_APART[table]} FROM t{table}
+        SELECT key, value, attachment, {_SELECT_OVERFLOW[table]} FROM t{table}
         WHERE key >= ? ORDER BY key LIMIT ?"""  # noqa: S608
     for table in Table
 }
@@ -93,15 +93,15 @@ _SCAN_GROUPS = {
 }
 _PUT = {table: f"INSERT OR REPLACE INTO t{table} VALUES (?, ?, ?)" for table in Table}  # noqa: S608
 _DELETE = {table: f"DELETE FROM t{table} WHERE key = ?" for table in Table}  # noqa: S608
-_PUT_APART: Final = "INSERT OR REPLACE INTO attachments VALUES (?, ?)"
-_DELETE_APART: Final = "DELETE FROM attachments WHERE id = ?"
-_FIND_APART = {
+_PUT_OVERFLOW: Final = "INSERT OR REPLACE INTO attachments VALUES (?, ?)"
+_DELETE_OVERFLOW: Final = "DELETE FROM attachments WHERE id = ?"
+_FIND_OVERFLOW = {
     table: f"""
-        SELECT value, attachment, {_APART[table]} FROM t{table}
+        SELECT value, attachment, {_SELECT_OVERFLOW[table]} FROM t{table}
         WHERE key = ? AND typeof(attachment) = 'integer'"""  # noqa: S608
     for table in Table
 }
-_KEYS_WITH_APART = {
+_KEYS_WITH_OVERFLOW = {
     table: f"""
         SELECT key FROM t{table}
         WHERE key >= ? AND key < ? AND typeof(attachment) = 'integer'"""  # noqa: S608
@@ -132,14 +132,14 @@ class SqliteRows(ReadSnapshot, Transaction):
     @override
     def get(self, table: Table, key: bytes) -> bytes | None:
         for (stored,) in self._execute(_GET[table], (key,)):
-            return checked_value(table, key, stored)
+            return verified_value(table, key, stored)
         return None
 
     @override
     def get_with_attachment(self, table: Table, key: bytes) -> tuple[bytes, bytes] | None:
-        for stored, attachment, apart in self._execute(_GET_WITH_ATTACHMENT[table], (key,)):
-            value = checked_value(table, key, stored)
-            return value, _whole(table, key, stored, attachment, apart)
+        for stored, attachment, overflow in self._execute(_GET_WITH_ATTACHMENT[table], (key,)):
+            value = verified_value(table, key, stored)
+            return value, _resolve_attachment(table, key, stored, attachment, overflow)
         return None
 
     @override
@@ -148,37 +148,39 @@ class SqliteRows(ReadSnapshot, Transaction):
             rows = self._execute(_SCAN_TO_END[table], (start, limit))
         else:
             rows = self._execute(_SCAN[table], (start, stop, limit))
-        found = checked_values(table, list(rows))
+        found = verified_values(table, list(rows))
         _check_order(table, start, [key for key, _ in found])
         return found
 
     @override
     def scan_groups(
-        self, table: Table, start: bytes, stop: bytes, group_end: GroupEnd, limit: int
+        self, table: Table, start: bytes, stop: bytes, grouping: KeyGrouping, limit: int
     ) -> list[Row]:
-        behind = prefix_end(group_end.mark)
+        behind = prefix_end(grouping.delimiter)
         assert behind is not None, "a prefix that consists only of 0xFF bytes has no upper bound"
         values = {
             "start": start,
             "stop": stop,
-            "mark": group_end.mark,
+            "mark": grouping.delimiter,
             "behind": behind,
-            "offset": group_end.offset,
+            "offset": grouping.offset,
             "limit": limit,
         }
-        found = checked_values(table, list(self._execute(_SCAN_GROUPS[table], values)))
+        found = verified_values(table, list(self._execute(_SCAN_GROUPS[table], values)))
         _check_order(table, start, [key for key, _ in found])
         return found
 
     @override
-    def scan_whole(self, table: Table, start: bytes, limit: int) -> list[WholeRow]:
+    def scan_with_attachments(self, table: Table, start: bytes, limit: int) -> list[FullRow]:
         found = [
             (
                 key,
-                checked_value(table, key, stored),
-                _whole(table, key, stored, attachment, apart),
+                verified_value(table, key, stored),
+                _resolve_attachment(table, key, stored, attachment, overflow),
             )
-            for key, stored, attachment, apart in self._execute(_SCAN_WHOLE[table], (start, limit))
+            for key, stored, attachment, overflow in self._execute(
+                _SCAN_WITH_ATTACHMENTS[table], (start, limit)
+            )
         ]
         _check_order(table, start, [key for key, _, _ in found])
         return found
@@ -188,31 +190,39 @@ class SqliteRows(ReadSnapshot, Transaction):
         self.put_all(table, [(key, value, attachment)])
 
     @override
-    def put_all(self, table: Table, rows: Sequence[WholeRow]) -> None:
-        kept: list[tuple[bytes, bytes, bytes | int | None]] = []
+    def put_all(self, table: Table, rows: Sequence[FullRow]) -> None:
+        encoded_rows: list[tuple[bytes, bytes, bytes | int | None]] = []
         for key, value, attachment in rows:
-            stored = value_with_check(table, key, value)
-            checked = attachment_with_check(table, key, stored, attachment) if attachment else None
-            if table in WITH_ATTACHMENT:
-                kept.append((key, stored, self._put_apart(self._find_apart(table, key), checked)))
+            stored = value_with_checksum(table, key, value)
+            stored_attachment = (
+                attachment_with_checksum(table, key, stored, attachment) if attachment else None
+            )
+            if table in TABLES_WITH_ATTACHMENT:
+                encoded_rows.append(
+                    (
+                        key,
+                        stored,
+                        self._put_overflow(self._find_overflow(table, key), stored_attachment),
+                    )
+                )
             else:
-                kept.append((key, stored, checked))
-        self._execute_many(_PUT[table], kept)
+                encoded_rows.append((key, stored, stored_attachment))
+        self._execute_many(_PUT[table], encoded_rows)
 
     @override
     def delete(self, table: Table, key: bytes) -> None:
-        if table in WITH_ATTACHMENT:
-            self._put_apart(self._find_apart(table, key), None)
+        if table in TABLES_WITH_ATTACHMENT:
+            self._put_overflow(self._find_overflow(table, key), None)
         self._execute(_DELETE[table], (key,))
 
     @override
     def delete_range(self, table: Table, start: bytes, stop: bytes) -> None:
-        if table in WITH_ATTACHMENT:
-            for (key,) in list(self._execute(_KEYS_WITH_APART[table], (start, stop))):
-                self._put_apart(self._find_apart(table, key), None)
+        if table in TABLES_WITH_ATTACHMENT:
+            for (key,) in list(self._execute(_KEYS_WITH_OVERFLOW[table], (start, stop))):
+                self._put_overflow(self._find_overflow(table, key), None)
         self._execute(_DELETE_RANGE[table], (start, stop))
 
-    def _put_apart(self, rowid: int | None, stored: bytes | None) -> bytes | int | None:
+    def _put_overflow(self, rowid: int | None, stored: bytes | None) -> bytes | int | None:
         """Stores an attachment in the `attachments` table if it is too large for its row.
 
         Args:
@@ -224,34 +234,34 @@ class SqliteRows(ReadSnapshot, Transaction):
             The value for the row's attachment column.
         """
         if stored is not None and len(stored) > _STORED_IN_ROW_BYTES_MAX:
-            self._execute(_PUT_APART, (rowid, stored))
+            self._execute(_PUT_OVERFLOW, (rowid, stored))
             return self._last_rowid() if rowid is None else rowid
         if rowid is not None:
-            self._execute(_DELETE_APART, (rowid,))
+            self._execute(_DELETE_OVERFLOW, (rowid,))
         return stored
 
-    def _find_apart(self, table: Table, key: bytes) -> int | None:
+    def _find_overflow(self, table: Table, key: bytes) -> int | None:
         """Returns the rowid of a row's separately stored attachment.
 
         Returns None if there is no such attachment, or if its checksum does not match the row.
         """
         try:
-            for stored, rowid, attachment in self._execute(_FIND_APART[table], (key,)):
-                checked_attachment(table, key, stored, attachment)
+            for stored, rowid, attachment in self._execute(_FIND_OVERFLOW[table], (key,)):
+                verified_attachment(table, key, stored, attachment)
                 return int(rowid)
         except (CorruptRowError, UnicodeDecodeError):
             pass
         return None
 
 
-def _whole(
-    table: Table, key: bytes, stored: bytes, attachment: bytes | int | None, apart: bytes | None
+def _resolve_attachment(
+    table: Table, key: bytes, stored: bytes, attachment: bytes | int | None, overflow: bytes | None
 ) -> bytes:
     """Returns the verified attachment of a row.
 
     Args:
         attachment: The row's attachment column.
-        apart: The separately stored attachment that the column refers to, if any.
+        overflow: The separately stored attachment that the column refers to, if any.
 
     Raises:
         CorruptRowError: The attachment is corrupt or missing.
@@ -259,7 +269,7 @@ def _whole(
     if attachment is None:
         return b""
     if not isinstance(attachment, int):
-        return checked_attachment(table, key, stored, attachment)
-    if apart is None:
+        return verified_attachment(table, key, stored, attachment)
+    if overflow is None:
         raise missing_attachment(table, key)
-    return checked_attachment(table, key, stored, apart)
+    return verified_attachment(table, key, stored, overflow)

@@ -52,16 +52,16 @@ _SEGMENT_HEADER = struct.Struct("<8sHHIQQQI")
 _FRAME_MAGIC = b"RKFR"
 _FRAME_HEADER = struct.Struct("<4sIIIQQ")
 _CRC = struct.Struct("<I")
-_FRAME_CHECK = struct.Struct("<II")
+_FRAME_CHECKSUM = struct.Struct("<II")
 _SALT = struct.Struct("<Q")
 _RECORD = struct.Struct("<IBQ")
 _RECORD_COMMAND = 1
 
-FRAME_HEADER_SIZE_BYTES = _FRAME_HEADER.size + _FRAME_CHECK.size
+FRAME_HEADER_SIZE_BYTES = _FRAME_HEADER.size + _FRAME_CHECKSUM.size
 _RECORD_PREFIX_SIZE_BYTES = _RECORD.size - _CRC.size
 
 
-def blocks(size_bytes: int) -> int:
+def round_up_to_block(size_bytes: int) -> int:
     """Rounds `size_bytes` up to a whole number of blocks."""
     return -(-size_bytes // BLOCK_SIZE_BYTES) * BLOCK_SIZE_BYTES
 
@@ -167,12 +167,12 @@ def encode_frame(
 
     Returns the bytes and the CRC to which the next frame is chained.
     """
-    pieces = []
+    chunks = []
     for entry in entries:
         size = _RECORD_PREFIX_SIZE_BYTES + len(entry.payload)
-        pieces.append(_RECORD.pack(size, _RECORD_COMMAND, entry.hlc))
-        pieces.append(entry.payload)
-    payload = b"".join(pieces)
+        chunks.append(_RECORD.pack(size, _RECORD_COMMAND, entry.hlc))
+        chunks.append(entry.payload)
+    payload = b"".join(chunks)
     header = _FRAME_HEADER.pack(
         _FRAME_MAGIC,
         len(payload),
@@ -182,20 +182,20 @@ def encode_frame(
         synced_sequence_number,
     )
     crc = crc32c(payload, crc32c(header, crc32c(_SALT.pack(salt))))
-    frame = b"".join((header, _FRAME_CHECK.pack(crc, 0), payload))
-    return frame.ljust(blocks(len(frame)), b"\0"), crc
+    frame = b"".join((header, _FRAME_CHECKSUM.pack(crc, 0), payload))
+    return frame.ljust(round_up_to_block(len(frame)), b"\0"), crc
 
 
 def frame_size_bytes(payloads: Sequence[bytes]) -> int:
     """Returns the size of the frame that `encode_frame` would produce for these payloads."""
     records = sum(_RECORD.size + len(payload) for payload in payloads)
-    return blocks(FRAME_HEADER_SIZE_BYTES + records)
+    return round_up_to_block(FRAME_HEADER_SIZE_BYTES + records)
 
 
 def frame_size_at(data: memoryview) -> int:
     """Returns the padded size of the frame at the start of `data`, or 0 if there is no frame."""
     magic, payload_size, *_ = _FRAME_HEADER.unpack_from(data)
-    return blocks(FRAME_HEADER_SIZE_BYTES + payload_size) if magic == _FRAME_MAGIC else 0
+    return round_up_to_block(FRAME_HEADER_SIZE_BYTES + payload_size) if magic == _FRAME_MAGIC else 0
 
 
 def check_frame(segment: memoryview, offset: int, salt: int) -> CheckedFrame | None:
@@ -208,13 +208,13 @@ def check_frame(segment: memoryview, offset: int, salt: int) -> CheckedFrame | N
     )
     if magic != _FRAME_MAGIC or start + payload_size > len(segment):
         return None
-    check_offset = offset + _FRAME_HEADER.size
-    crc, reserved = _FRAME_CHECK.unpack_from(segment, check_offset)
+    checksum_offset = offset + _FRAME_HEADER.size
+    crc, reserved = _FRAME_CHECKSUM.unpack_from(segment, checksum_offset)
     payload = segment[start : start + payload_size]
-    header_crc = crc32c(segment[offset:check_offset], crc32c(_SALT.pack(salt)))
+    header_crc = crc32c(segment[offset:checksum_offset], crc32c(_SALT.pack(salt)))
     if reserved or crc != crc32c(payload, header_crc):
         return None
-    size_bytes = blocks(FRAME_HEADER_SIZE_BYTES + payload_size)
+    size_bytes = round_up_to_block(FRAME_HEADER_SIZE_BYTES + payload_size)
     return CheckedFrame(first, first + record_count - 1, synced, chain, crc, size_bytes, payload)
 
 
@@ -246,8 +246,8 @@ def _decode_records(payload: memoryview, first: int) -> tuple[LogEntry, ...] | N
         size, kind, hlc = _RECORD.unpack_from(payload, offset)
         end = offset + _CRC.size + size
         if kind != _RECORD_COMMAND:
-            what = f"record {first + len(entries)} of the log"
-            raise UnknownFormatError(what, kind, _RECORD_COMMAND, "type")
+            description = f"record {first + len(entries)} of the log"
+            raise UnknownFormatError(description, kind, _RECORD_COMMAND, "type")
         if size < _RECORD_PREFIX_SIZE_BYTES or end > len(payload):
             return None
         command = bytes(payload[offset + _RECORD.size : end])

@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING, Final
 from rucket.model.errors import CorruptionError, UnknownFormatError
 from rucket.state.commands import MalformedCommandError, decode_command
 from rucket.store.wal.frame import BLOCK_SIZE_BYTES, SegmentHeader, decode_segment_header
-from rucket.store.wal.recovery import check_frames, check_succession, read_frames
+from rucket.store.wal.recovery import check_frames, check_segment_sequence, read_frames
 from rucket.store.wal.segment_files import read_segment_bytes, segment_names
 
 if TYPE_CHECKING:
@@ -32,7 +32,7 @@ _READS_MAX: Final = 3
 
 
 @dataclass(frozen=True, slots=True)
-class SegmentReading:
+class SegmentScan:
     """The readable contents of a segment.
 
     Attributes:
@@ -52,7 +52,7 @@ class SegmentReading:
     damage: CorruptionError | UnknownFormatError | None
 
 
-def read_segments(disk: Disk, directory: str) -> Iterator[SegmentReading]:
+def read_segments(disk: Disk, directory: str) -> Iterator[SegmentScan]:
     """Yields the segments of a WAL, holding a single segment in memory at a time."""
     names = segment_names(disk, directory)
     for position, name in enumerate(names):
@@ -63,7 +63,7 @@ def read_segments(disk: Disk, directory: str) -> Iterator[SegmentReading]:
             continue  # A running server has just removed the segment.
 
 
-def read_segment(disk: Disk, directory: str, name: str, successor: str | None) -> SegmentReading:
+def read_segment(disk: Disk, directory: str, name: str, successor: str | None) -> SegmentScan:
     """Reads a segment. `successor` is the name of the next segment, if any.
 
     Raises:
@@ -71,40 +71,40 @@ def read_segment(disk: Disk, directory: str, name: str, successor: str | None) -
         DeviceError: The segment cannot be read.
     """
     path = posixpath.join(directory, name)
-    following: SegmentHeader | None = None
+    next_header: SegmentHeader | None = None
     if successor is not None:
         try:
             block = read_segment_bytes(disk, posixpath.join(directory, successor), BLOCK_SIZE_BYTES)
-            following = decode_segment_header(block, successor)
+            next_header = decode_segment_header(block, successor)
         except (CorruptionError, UnknownFormatError):
-            following = None  # The damage is reported when the successor is read.
-    reading = _take_apart(path, name, read_segment_bytes(disk, path), following)
+            next_header = None  # The damage is reported when the successor is read.
+    scan = _parse_segment(path, name, read_segment_bytes(disk, path), next_header)
     for _ in range(_READS_MAX - 1):
-        if reading.damage is None or successor is not None:
+        if scan.damage is None or successor is not None:
             break
-        reading = _take_apart(path, name, read_segment_bytes(disk, path), following)
-    return reading
+        scan = _parse_segment(path, name, read_segment_bytes(disk, path), next_header)
+    return scan
 
 
-def _take_apart(
-    path: str, name: str, data: bytes, following: SegmentHeader | None
-) -> SegmentReading:
+def _parse_segment(
+    path: str, name: str, data: bytes, next_header: SegmentHeader | None
+) -> SegmentScan:
     try:
         header = decode_segment_header(data[:BLOCK_SIZE_BYTES], path)
     except (CorruptionError, UnknownFormatError) as error:
-        return SegmentReading(name, None, [], None, 0, error)
+        return SegmentScan(name, None, [], None, 0, error)
     frames: list[tuple[int, Frame]] = []
     end: SegmentEnd | None = None
     damage: CorruptionError | UnknownFormatError | None = None
     try:
-        for frame, end in read_frames(path, data, following):
+        for frame, end in read_frames(path, data, next_header):
             if frame is not None:
                 frames.append((end.offset - frame.size_bytes, frame))
     except (CorruptionError, UnknownFormatError) as error:
         damage = error
     stop = BLOCK_SIZE_BYTES if end is None else end.offset
     tail_size_bytes = max(0, len(data.rstrip(b"\0")) - stop)
-    return SegmentReading(name, header, frames, end, tail_size_bytes, damage)
+    return SegmentScan(name, header, frames, end, tail_size_bytes, damage)
 
 
 @dataclass(slots=True)
@@ -143,25 +143,25 @@ def check_log(
     check = LogCheck()
     names = segment_names(disk, directory)
     headers: list[tuple[str, SegmentHeader]] = []
-    for reading in read_segments(disk, directory):
-        _check_segment(check, reading)
-        if reading.header is not None:
-            headers.append((reading.name, reading.header))
+    for scan in read_segments(disk, directory):
+        _check_segment(check, scan)
+        if scan.header is not None:
+            headers.append((scan.name, scan.header))
         check.segment_count += 1
         progress(check.segment_count, len(names))
     try:
-        check_succession([name for name, _ in headers], [header for _, header in headers])
+        check_segment_sequence([name for name, _ in headers], [header for _, header in headers])
     except CorruptionError as error:
-        check.problems.append((error.what, error.detail))
+        check.problems.append((error.subject, error.detail))
     return check
 
 
-def _check_segment(check: LogCheck, reading: SegmentReading) -> None:
-    if reading.damage is not None:
-        check.problems.append((reading.name, str(reading.damage)))
-    if reading.header is None:
+def _check_segment(check: LogCheck, scan: SegmentScan) -> None:
+    if scan.damage is not None:
+        check.problems.append((scan.name, str(scan.damage)))
+    if scan.header is None:
         return
-    first = reading.header.first_sequence_number
+    first = scan.header.first_sequence_number
     if check.segment_count == 0:
         check.first_sequence_number = first
     elif first != check.last_sequence_number + 1:
@@ -169,25 +169,25 @@ def _check_segment(check: LogCheck, reading: SegmentReading) -> None:
             f"the segment starts at record {first}, but the previous record is "
             f"{check.last_sequence_number}"
         )
-        check.problems.append((reading.name, detail))
+        check.problems.append((scan.name, detail))
     check.last_sequence_number = first - 1
-    for _, frame in reading.frames:
+    for _, frame in scan.frames:
         for entry in frame.entries:
             if entry.hlc <= check.last_hlc:
                 detail = (
                     f"the timestamp of record {entry.sequence_number} is not later than that of "
                     "the previous record"
                 )
-                check.problems.append((reading.name, detail))
+                check.problems.append((scan.name, detail))
             try:
                 decode_command(entry.payload)
             except (MalformedCommandError, UnknownFormatError) as error:
                 detail = f"record {entry.sequence_number} is not a valid command: {error}"
-                check.problems.append((reading.name, detail))
+                check.problems.append((scan.name, detail))
             check.last_hlc = entry.hlc
             check.last_sequence_number = entry.sequence_number
             check.record_count += 1
-    check.tail_size_bytes = reading.tail_size_bytes
+    check.tail_size_bytes = scan.tail_size_bytes
 
 
 @dataclass(frozen=True, slots=True)
@@ -236,8 +236,10 @@ def read_entries(disk: Disk, directory: str, after: int) -> Iterator[Sequence[Lo
         if header.first_sequence_number <= after + 1:
             first = position
     if headers and headers[first][1].first_sequence_number > after + 1:
-        begin = headers[first][1].first_sequence_number
-        raise CorruptionError(directory, f"the log starts at record {begin} instead of {after + 1}")
+        first_available = headers[first][1].first_sequence_number
+        raise CorruptionError(
+            directory, f"the log starts at record {first_available} instead of {after + 1}"
+        )
     for position in range(first, len(headers)):
         name, _ = headers[position]
         successor = headers[position + 1][1] if position + 1 < len(headers) else None
@@ -270,7 +272,7 @@ def log_bytes_after(disk: Disk, directory: str, sequence_number: int) -> int:
 def _headers(disk: Disk, directory: str) -> list[tuple[str, SegmentHeader]]:
     names = segment_names(disk, directory)
     headers = [_header(disk, posixpath.join(directory, name)) for name in names]
-    check_succession(names, [header for _, header in headers])
+    check_segment_sequence(names, [header for _, header in headers])
     return headers
 
 

@@ -61,7 +61,7 @@ class SegmentEnd(NamedTuple):
 
 
 def read_frames(
-    name: str, data: bytes, successor: SegmentHeader | None, begin: SegmentEnd | None = None
+    name: str, data: bytes, successor: SegmentHeader | None, resume_at: SegmentEnd | None = None
 ) -> Iterator[tuple[Frame | None, SegmentEnd]]:
     """Yields each frame of a segment together with the position after the frame.
 
@@ -70,24 +70,24 @@ def read_frames(
     Args:
         data: The contents of the whole file.
         successor: The header of the next segment, or None for the newest segment.
-        begin: A position from an earlier call at which to resume, or None to start at the
+        resume_at: A position from an earlier call at which to resume, or None to start at the
             beginning.
 
     Raises:
         CorruptionError: An acknowledged frame has been lost.
         UnknownFormatError: The segment or a record was written by a newer version of Rucket.
     """
-    for checked, end in check_frames(name, data, successor, begin):
+    for checked, end in check_frames(name, data, successor, resume_at):
         yield None if checked is None else checked.decode(), end
 
 
 def check_frames(
-    name: str, data: bytes, successor: SegmentHeader | None, begin: SegmentEnd | None = None
+    name: str, data: bytes, successor: SegmentHeader | None, resume_at: SegmentEnd | None = None
 ) -> Iterator[tuple[CheckedFrame | None, SegmentEnd]]:
     """Like `read_frames`, but several times faster because the records are not decoded."""
     header = decode_segment_header(data[:BLOCK_SIZE_BYTES], name)
     view, salt = memoryview(data), header.salt
-    end = begin or SegmentEnd(BLOCK_SIZE_BYTES, header.chain, header.first_sequence_number - 1)
+    end = resume_at or SegmentEnd(BLOCK_SIZE_BYTES, header.chain, header.first_sequence_number - 1)
     unsynced: deque[tuple[int, int]] = deque()
     while successor is None or end.offset < successor.previous_end:
         frame = check_frame(view, end.offset, salt)
@@ -96,7 +96,7 @@ def check_frames(
             or frame.chain != end.chain
             or frame.first_sequence_number != end.last_sequence_number + 1
         ):
-            _refuse_damage(name, data, end, salt, successor)
+            _raise_unless_torn_tail(name, data, end, salt, successor)
             break
         unsynced.append((frame.last_sequence_number, end.offset))
         while unsynced[0][0] <= frame.synced_sequence_number and len(unsynced) > 1:
@@ -117,15 +117,15 @@ def check_frames(
     yield None, end
 
 
-def _refuse_damage(
+def _raise_unless_torn_tail(
     name: str, data: bytes, end: SegmentEnd, salt: int, successor: SegmentHeader | None
 ) -> None:
     missing = end.last_sequence_number + 1
-    where = f"record {missing} at byte {end.offset} can't be read"
+    problem = f"record {missing} at byte {end.offset} can't be read"
     if successor is not None:
         raise CorruptionError(
             name,
-            f"{where}, but later records exist, so acknowledged data has been lost; {_ADVICE}",
+            f"{problem}, but later records exist, so acknowledged data has been lost; {_ADVICE}",
         )
     view, offset = memoryview(data), end.offset
     while (offset := find_frame(data, offset)) >= 0:
@@ -133,14 +133,14 @@ def _refuse_damage(
         if later is not None and later.synced_sequence_number >= missing:
             raise CorruptionError(
                 name,
-                f"{where}, but the frame at byte {offset} shows that records up to "
+                f"{problem}, but the frame at byte {offset} shows that records up to "
                 f"{later.synced_sequence_number} were durable, so acknowledged data has been "
                 f"lost; {_ADVICE}",
             )
         offset += BLOCK_SIZE_BYTES
 
 
-def check_succession(names: Sequence[str], headers: Sequence[SegmentHeader]) -> None:
+def check_segment_sequence(names: Sequence[str], headers: Sequence[SegmentHeader]) -> None:
     """Checks that the segment numbers are consecutive.
 
     Raises:

@@ -56,19 +56,19 @@ class FoundFrame:
 
 
 @dataclass(frozen=True, slots=True)
-class Salvage:
+class SalvagePlan:
     """The plan for a repair: which records are kept, discarded or unreadable.
 
     Attributes:
         kept: The contiguous frames that form the new WAL.
         first_sequence_number: The first record of the new WAL.
-        given_up: Readable frames after a gap whose records the index has not applied.
+        discarded: Readable frames after a gap whose records the index has not applied.
         lost: Inclusive ranges of unreadable records that the index has not applied.
     """
 
     kept: tuple[FoundFrame, ...]
     first_sequence_number: int
-    given_up: tuple[FoundFrame, ...]
+    discarded: tuple[FoundFrame, ...]
     lost: tuple[tuple[int, int], ...]
 
     @property
@@ -129,7 +129,7 @@ def _frames(
         offset, chain = offset + frame.size_bytes, frame.crc
 
 
-def plan_salvage(frames: Sequence[FoundFrame], applied: int | None) -> Salvage:
+def plan_salvage(frames: Sequence[FoundFrame], applied: int | None) -> SalvagePlan:
     """Plans the repair of a WAL from its readable frames.
 
     Args:
@@ -141,17 +141,17 @@ def plan_salvage(frames: Sequence[FoundFrame], applied: int | None) -> Salvage:
         chosen = runs[0] if runs else []
         applied = chosen[0].first_sequence_number - 1 if chosen else 0
     else:
-        chosen = next((run for run in runs if _touches(run, applied)), [])
+        chosen = next((run for run in runs if _continues_from(run, applied)), [])
     first = chosen[0].first_sequence_number if chosen else applied + 1
     kept_last = chosen[-1].last_sequence_number if chosen else applied
-    given_up = tuple(frame for frame in frames if frame.first_sequence_number > kept_last)
+    discarded = tuple(frame for frame in frames if frame.first_sequence_number > kept_last)
     lost: list[tuple[int, int]] = []
     expected = kept_last + 1
-    for frame in given_up:
+    for frame in discarded:
         if frame.first_sequence_number > expected:
             lost.append((expected, frame.first_sequence_number - 1))
         expected = frame.last_sequence_number + 1
-    return Salvage(tuple(chosen), first, given_up, tuple(lost))
+    return SalvagePlan(tuple(chosen), first, discarded, tuple(lost))
 
 
 def _runs(frames: Sequence[FoundFrame]) -> list[list[FoundFrame]]:
@@ -164,11 +164,11 @@ def _runs(frames: Sequence[FoundFrame]) -> list[list[FoundFrame]]:
     return runs
 
 
-def _touches(run: list[FoundFrame], applied: int) -> bool:
+def _continues_from(run: list[FoundFrame], applied: int) -> bool:
     return run[0].first_sequence_number <= applied + 1 <= run[-1].last_sequence_number + 1
 
 
-def records_of(disk: Disk, directory: str, frames: Iterable[FoundFrame]) -> Iterator[Frame]:
+def reread_frames(disk: Disk, directory: str, frames: Iterable[FoundFrame]) -> Iterator[Frame]:
     """Rereads the given frames, holding a single segment in memory at a time.
 
     Raises:
@@ -226,7 +226,7 @@ def write_log(
     _write_segment(files, header, frames, size_bytes)
 
 
-def first_header(salvage: Salvage, segment_number: int, random: Random) -> SegmentHeader:
+def first_header(salvage: SalvagePlan, segment_number: int, random: Random) -> SegmentHeader:
     """Returns the header for the first segment of a WAL that has no predecessor."""
     return SegmentHeader(segment_number, salvage.first_sequence_number, _salt(random), 0, 0)
 
@@ -238,16 +238,16 @@ def _salt(random: Random) -> int:
 def _write_segment(
     files: SegmentFiles, header: SegmentHeader, frames: list[bytes], size_bytes: int
 ) -> None:
-    spare = files.make_spare(size_bytes - BLOCK_SIZE_BYTES)
+    spare = files.create_spare(size_bytes - BLOCK_SIZE_BYTES)
     try:
         if frames:
             spare.file.write_at(BLOCK_SIZE_BYTES, frames)
-        files.make_segment(spare, header)
+        files.activate_spare(spare, header)
     finally:
         spare.file.close()
 
 
-def begin_log(
+def create_empty_log(
     disk: Disk, directory: str, first_sequence_number: int, segment_number: int, random: Random
 ) -> None:
     """Durably creates an empty WAL whose first record will be `first_sequence_number`.
@@ -269,7 +269,7 @@ def begin_log(
     replace_small_file(disk, path, header.encode())
 
 
-def newest_seen(disk: Disk, directory: str) -> tuple[int, int]:
+def highest_readable_position(disk: Disk, directory: str) -> tuple[int, int]:
     """Returns the highest sequence number and HLC timestamp among all readable records.
 
     Records after any damage are included. Both values are 0 if there are no records.

@@ -9,18 +9,23 @@ from typing import TYPE_CHECKING
 
 from rucket.model.errors import OperatingError, StorageFullError
 from rucket.store.reserve import free_beyond_reserve
-from rucket.store.small_documents import names_in
-from rucket.store.wal.frame import BLOCK_SIZE_BYTES, SegmentHeader, blocks, decode_segment_header
+from rucket.store.small_documents import list_directory_or_empty
+from rucket.store.wal.frame import (
+    BLOCK_SIZE_BYTES,
+    SegmentHeader,
+    decode_segment_header,
+    round_up_to_block,
+)
 
 if TYPE_CHECKING:
     from rucket.ports.disk import Disk, File
     from rucket.store.wal.recovery import SegmentEnd
 
 SUFFIX = ".wal"
-_UNFINISHED_SUFFIX = ".new"
+_TEMPORARY_SUFFIX = ".new"
 _ZEROS = bytes(1024 * 1024)
-_HASTY_SIZE_BYTES = 4 * 1024 * 1024
-_CAPACITY_SHARE = 32
+_ON_DEMAND_SIZE_BYTES = 4 * 1024 * 1024
+_CAPACITY_DIVISOR = 32
 """A preallocated segment takes at most 1/32 of the disk, so that the preallocated segments of two
 logs fit in the reserved space.
 """
@@ -49,7 +54,7 @@ def segment_number_of(name: str) -> int:
 
 def segment_names(disk: Disk, directory: str) -> list[str]:
     """Returns the segment names in order, or an empty list if the directory is missing."""
-    return [name for name in names_in(disk, directory) if name.endswith(SUFFIX)]
+    return [name for name in list_directory_or_empty(disk, directory) if name.endswith(SUFFIX)]
 
 
 def read_segment_bytes(disk: Disk, path: str, size_bytes: int | None = None) -> bytes:
@@ -73,7 +78,7 @@ class SegmentFiles:
     def __init__(self, disk: Disk, directory: str, segment_size_bytes: int) -> None:
         self._disk = disk
         self._directory = directory
-        self._segment_size_bytes = blocks(segment_size_bytes)
+        self._segment_size_bytes = round_up_to_block(segment_size_bytes)
         self._spare_count = 0
 
     def prepare(self) -> list[str]:
@@ -84,7 +89,7 @@ class SegmentFiles:
         self._disk.make_directory(self._directory)
         names = self._disk.list_directory(self._directory)
         for name in names:
-            if name.endswith(_UNFINISHED_SUFFIX):
+            if name.endswith(_TEMPORARY_SUFFIX):
                 self._disk.remove(self.path(name))
         return [name for name in names if name.endswith(SUFFIX)]
 
@@ -130,13 +135,16 @@ class SegmentFiles:
         self._disk.sync_directory(self._directory)
         return self._disk.open(self.path(name), writable=True)
 
-    def make_spare_at_once(self, needed_bytes: int) -> SpareSegment:
+    def create_spare_on_demand(self, needed_bytes: int) -> SpareSegment:
         """Creates a small spare segment quickly, because a writer is waiting for it."""
-        return self._make_spare(
-            max(min(self._segment_size_bytes, _HASTY_SIZE_BYTES), BLOCK_SIZE_BYTES + needed_bytes)
+        return self._create_spare(
+            max(
+                min(self._segment_size_bytes, _ON_DEMAND_SIZE_BYTES),
+                BLOCK_SIZE_BYTES + needed_bytes,
+            )
         )
 
-    def make_spare_in_advance(self) -> SpareSegment:
+    def preallocate_spare(self) -> SpareSegment:
         """Creates a spare segment before it is needed. The segment is smaller on a small disk.
 
         A cluster node has two logs, which create their spares at the same time when the node
@@ -145,26 +153,28 @@ class SegmentFiles:
         Raises:
             StorageFullError: Too little space would remain for deletes.
         """
-        share_bytes = blocks(self._disk.capacity_bytes(self._directory) // _CAPACITY_SHARE)
-        size_bytes = min(self._segment_size_bytes, max(share_bytes, _HASTY_SIZE_BYTES))
+        share_bytes = round_up_to_block(
+            self._disk.capacity_bytes(self._directory) // _CAPACITY_DIVISOR
+        )
+        size_bytes = min(self._segment_size_bytes, max(share_bytes, _ON_DEMAND_SIZE_BYTES))
         if free_beyond_reserve(self._disk, self._directory) < size_bytes:
             raise StorageFullError(
                 f"{self._directory}: the disk is almost full, and the remaining space is "
                 "reserved for deletions"
             )
-        return self._make_spare(size_bytes)
+        return self._create_spare(size_bytes)
 
-    def make_spare(self, needed_bytes: int = 0) -> SpareSegment:
+    def create_spare(self, needed_bytes: int = 0) -> SpareSegment:
         """Creates a zero-filled spare segment that can hold a frame of the given size.
 
         The zeros are actually written. Syncing blocks that are only preallocated also writes file
         system metadata, which takes several times as long.
         """
-        return self._make_spare(max(self._segment_size_bytes, BLOCK_SIZE_BYTES + needed_bytes))
+        return self._create_spare(max(self._segment_size_bytes, BLOCK_SIZE_BYTES + needed_bytes))
 
-    def _make_spare(self, size_bytes: int) -> SpareSegment:
+    def _create_spare(self, size_bytes: int) -> SpareSegment:
         self._spare_count += 1
-        path = self.path(f"spare-{self._spare_count}{_UNFINISHED_SUFFIX}")
+        path = self.path(f"spare-{self._spare_count}{_TEMPORARY_SUFFIX}")
         file = self._disk.create(path)
         try:
             for offset in range(0, size_bytes, len(_ZEROS)):
@@ -176,7 +186,7 @@ class SegmentFiles:
             raise
         return SpareSegment(file, path, size_bytes)
 
-    def make_segment(self, spare: SpareSegment, header: SegmentHeader) -> None:
+    def activate_spare(self, spare: SpareSegment, header: SegmentHeader) -> None:
         """Durably turns a spare into a segment.
 
         The file is renamed only after it is synced, so a visible segment is always complete.

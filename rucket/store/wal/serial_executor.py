@@ -11,7 +11,7 @@ if TYPE_CHECKING:
 
     from rucket.ports.tasks import Promise, Tasks
 
-    Settle = Callable[[OperatingError | None], None]
+    CompletionCallback = Callable[[OperatingError | None], None]
 
 
 class SerialExecutor:
@@ -27,7 +27,7 @@ class SerialExecutor:
         self._waiting: list[Promise[None]] = []
         self.is_busy = False
 
-    async def idle(self) -> None:
+    async def wait_idle(self) -> None:
         """Waits until no operation is running."""
         while self.is_busy:
             # Each task needs its own promise, because cancelling a task cancels the awaited
@@ -36,7 +36,9 @@ class SerialExecutor:
             self._waiting.append(promise)
             await promise
 
-    def submit(self, work: Callable[[], None], settle: Settle) -> Promise[OperatingError | None]:
+    def submit(
+        self, work: Callable[[], None], on_done: CompletionCallback
+    ) -> Promise[OperatingError | None]:
         """Runs `work` in a worker thread. The executor must be idle.
 
         Returns:
@@ -45,11 +47,14 @@ class SerialExecutor:
         assert not self.is_busy
         self.is_busy = True
         done = self._tasks.promise()
-        self._tasks.spawn_essential(self._execute(work, settle, done), "wal-work")
+        self._tasks.spawn_essential(self._execute(work, on_done, done), "wal-work")
         return done
 
     async def _execute(
-        self, work: Callable[[], None], settle: Settle, done: Promise[OperatingError | None]
+        self,
+        work: Callable[[], None],
+        on_done: CompletionCallback,
+        done: Promise[OperatingError | None],
     ) -> None:
         failure: OperatingError | None = None
         try:
@@ -59,7 +64,7 @@ class SerialExecutor:
         except BaseException as error:
             done.set_exception(error)
             raise
-        settle(failure)
+        on_done(failure)
         self.is_busy = False
         waiting, self._waiting = self._waiting, []
         for promise in waiting:

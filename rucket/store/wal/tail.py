@@ -35,7 +35,7 @@ class _OpenSegment:
 
     Attributes:
         last_sequence_number: The last record before that position.
-        following: The header of the next segment, once that segment exists.
+        next_header: The header of the next segment, once that segment exists.
     """
 
     file: File
@@ -44,7 +44,7 @@ class _OpenSegment:
     offset: int
     chain: int
     last_sequence_number: int
-    following: SegmentHeader | None = None
+    next_header: SegmentHeader | None = None
 
 
 class LogTail:
@@ -82,7 +82,7 @@ class LogTail:
             try:
                 frame = self._next_frame(segment)
                 if frame is None:
-                    segment = self._segment = self._enter_next(segment)
+                    segment = self._segment = self._open_next(segment)
                     continue
             except LogPositionLostError:
                 if not found:
@@ -132,21 +132,21 @@ class LogTail:
         before = header.first_sequence_number - 1
         return _OpenSegment(file, name, header, BLOCK_SIZE_BYTES, header.chain, before)
 
-    def _following(self, segment: _OpenSegment) -> SegmentHeader | None:
+    def _next_header(self, segment: _OpenSegment) -> SegmentHeader | None:
         """Returns the header of the segment after `segment`, if it exists."""
-        if segment.following is None:
+        if segment.next_header is None:
             name = segment_name(segment.header.segment_number + 1)
             try:
                 following = self._open(name)
             except FileNotFoundError:
                 return None
             following.file.close()
-            segment.following = following.header
-        return segment.following
+            segment.next_header = following.header
+        return segment.next_header
 
     def _next_frame(self, segment: _OpenSegment) -> Frame | None:
         """Reads the next frame of `segment`. Returns None at the end of the segment."""
-        following = self._following(segment)
+        following = self._next_header(segment)
         if following is not None and segment.offset >= following.previous_end:
             return None
         data = memoryview(segment.file.read_at(segment.offset, _READ_SIZE_BYTES))
@@ -161,7 +161,7 @@ class LogTail:
         ):
             if following is None and self._has_moved(segment):
                 # The writer has just rolled over, or a snapshot install has replaced the WAL.
-                return None if self._following(segment) is None else self._next_frame(segment)
+                return None if self._next_header(segment) is None else self._next_frame(segment)
             raise CorruptionError(
                 segment.name,
                 f"the committed record {segment.last_sequence_number + 1} at byte "
@@ -178,17 +178,17 @@ class LogTail:
         Raises:
             LogPositionLostError: The segment with the next record has been removed.
         """
-        now = self._seek(segment.last_sequence_number)
-        now.file.close()
-        return now.name != segment.name
+        current = self._seek(segment.last_sequence_number)
+        current.file.close()
+        return current.name != segment.name
 
-    def _enter_next(self, segment: _OpenSegment) -> _OpenSegment:
+    def _open_next(self, segment: _OpenSegment) -> _OpenSegment:
         """Opens the next segment, after checking that it continues the current segment."""
-        if segment.following is None:  # The WAL has been replaced.
+        if segment.next_header is None:  # The WAL has been replaced.
             successor = self._seek(segment.last_sequence_number)
             segment.file.close()
             return successor
-        ends = segment.following.previous_end, segment.following.previous_chain
+        ends = segment.next_header.previous_end, segment.next_header.previous_chain
         # After a snapshot install, the node has a different WAL.
         if ends != (segment.offset, segment.chain) and not self._has_moved(segment):
             raise CorruptionError(
@@ -197,7 +197,7 @@ class LogTail:
                 "header",
             )
         try:
-            successor = self._open(segment_name(segment.following.segment_number))
+            successor = self._open(segment_name(segment.next_header.segment_number))
         except FileNotFoundError:
             successor = self._seek(segment.last_sequence_number)  # Raises the appropriate error.
         segment.file.close()

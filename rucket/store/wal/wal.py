@@ -48,7 +48,7 @@ from rucket.store.wal.frame import (
     encode_frame,
     frame_size_bytes,
 )
-from rucket.store.wal.recovery import SegmentEnd, check_frames, check_succession, read_frames
+from rucket.store.wal.recovery import SegmentEnd, check_frames, check_segment_sequence, read_frames
 from rucket.store.wal.segment_files import SegmentFiles, SpareSegment, segment_name
 from rucket.store.wal.serial_executor import SerialExecutor
 
@@ -111,9 +111,9 @@ class Wal(Log):
         self._files = SegmentFiles(disk, directory, segment_size_bytes)
         self._segment_age_s = segment_age_s
         self._segments: list[_Segment] = []
-        self._ends: dict[int, list[SegmentEnd]] = {}
+        self._frame_ends: dict[int, list[SegmentEnd]] = {}
         self._file: File | None = None
-        self._began_s = 0.0
+        self._segment_started_s = 0.0
         self._end = SegmentEnd(0, 0, 0)
         self.synced_sequence_number = 0
         self._last_sync_s = 0.0
@@ -127,7 +127,7 @@ class Wal(Log):
         self._strategy = sync
         self._schedule = SyncSchedule(sync)
         self._executor = SerialExecutor(tasks)
-        self._alarm: Promise[None] | None = None
+        self._timer_wakeup: Promise[None] | None = None
         self._failure: LogFailedError | None = None
 
     def open(self) -> None:
@@ -142,12 +142,12 @@ class Wal(Log):
         self._segments = [
             _Segment(self._files.read_header(name), self._files.size_bytes(name)) for name in names
         ]
-        check_succession(names, [segment.header for segment in self._segments])
-        if not names or not self._go_on_in(names[-1]):
+        check_segment_sequence(names, [segment.header for segment in self._segments])
+        if not names or not self._resume_segment(names[-1]):
             self._start_segment(0)
         self._report_segments()
 
-    def _go_on_in(self, name: str) -> bool:
+    def _resume_segment(self, name: str) -> bool:
         """Recovers the newest segment, and resumes writing to it if possible.
 
         Returns False if the segment has a torn tail or an older format. A new segment is then
@@ -155,7 +155,7 @@ class Wal(Log):
         """
         header, _ = self._segments[-1]
         data, newest = self._files.read(name), None
-        ends = self._ends[header.segment_number] = []
+        ends = self._frame_ends[header.segment_number] = []
         for checked, end in check_frames(self._files.path(name), data, None):
             self._end = end
             if checked is not None:
@@ -169,7 +169,7 @@ class Wal(Log):
         if not is_current or not data.endswith(bytes(len(data) - self._end.offset)):
             return False
         self._file = self._files.resume(name)
-        self._began_s = self._clock.monotonic_s()
+        self._segment_started_s = self._clock.monotonic_s()
         return True
 
     def _start_segment(self, needed_bytes: int) -> None:
@@ -189,8 +189,8 @@ class Wal(Log):
         )
         spare, self._spare = self._spare, None
         if spare is None or spare.size_bytes < BLOCK_SIZE_BYTES + needed_bytes:
-            spare = self._files.make_spare_at_once(needed_bytes)
-        self._files.make_segment(spare, header)
+            spare = self._files.create_spare_on_demand(needed_bytes)
+        self._files.activate_spare(spare, header)
         if self._file is not None:
             self._file.close()
         self._file = spare.file
@@ -199,13 +199,13 @@ class Wal(Log):
 
     async def _prepare_spare(self) -> None:
         try:
-            self._spare = await self._tasks.run_blocking(self._files.make_spare_in_advance)
+            self._spare = await self._tasks.run_blocking(self._files.preallocate_spare)
         except OperatingError as error:
             # No writer is waiting yet. The writer that needs the segment will hit the error again.
             self._no_spare_until_s = self._clock.monotonic_s() + _SPARE_RETRY_S
             _logger.warning("cannot create a spare log segment: %s", error)
 
-    def _prepare_spare_in_time(self) -> None:
+    def _prepare_spare_if_due(self) -> None:
         """Starts creating the next segment in the background, so that writers need not wait.
 
         This happens when the current segment reaches half of its size or age limit.
@@ -216,7 +216,7 @@ class Wal(Log):
             and self._clock.monotonic_s() >= self._no_spare_until_s
             and (
                 self._end.offset > self._segments[-1].size_bytes // 2
-                or self._clock.monotonic_s() - self._began_s > self._segment_age_s / 2
+                or self._clock.monotonic_s() - self._segment_started_s > self._segment_age_s / 2
             )
         ):
             self._spare_task = self._tasks.spawn(self._prepare_spare(), "wal-spare-segment")
@@ -242,30 +242,30 @@ class Wal(Log):
 
     @override
     async def run(self, apply: ApplyEntries, refuse: RefusePayloads) -> None:
-        self._ends.clear()
+        self._frame_ends.clear()
         has_timer = self._strategy.mode in {SyncMode.PERIODIC, SyncMode.THRESHOLD}
         spawn = self._tasks.spawn_essential
-        timer = spawn(self._sync_in_time(), "wal-sync-timer") if has_timer else None
+        timer = spawn(self._run_sync_timer(), "wal-sync-timer") if has_timer else None
         try:
             while True:
-                await self._until_work()
+                await self._wait_for_work()
                 payloads = self._take_batch()
                 try:
                     entries = await self._append(payloads)
                 except StorageFullError as error:
                     refuse(payloads, error)
                 except DeviceError as error:
-                    raise _failed(error) from error
+                    raise _log_failure(error) from error
                 else:
                     pause = apply(entries)
-                    self._prepare_spare_in_time()
+                    self._prepare_spare_if_due()
                     if pause is not None:
                         await pause
         finally:
             if timer is not None:
                 timer.cancel()
 
-    async def _until_work(self) -> None:
+    async def _wait_for_work(self) -> None:
         """Waits until there are commands to write. Starts any sync that is due before returning."""
         while True:
             if self._failure is not None:
@@ -276,7 +276,7 @@ class Wal(Log):
             elif not self._is_sync_due():
                 return
             elif self._executor.is_busy:
-                await self._executor.idle()
+                await self._executor.wait_idle()
             else:
                 self._begin_sync()
 
@@ -307,31 +307,31 @@ class Wal(Log):
             StorageFullError: The disk is full. Nothing was written.
             LogFailedError: A write or a sync failed.
         """
-        return await self._by_itself(self._append(payloads))
+        return await self._write_directly(self._append(payloads))
 
-    async def take_over(self, entries: list[LogEntry]) -> None:
+    async def append_entries(self, entries: list[LogEntry]) -> None:
         """Like `append`, for entries that already have sequence numbers and timestamps."""
         needed_bytes = frame_size_bytes([entry.payload for entry in entries])
-        await self._by_itself(
-            self._write_frame(partial(self._put_down, entries, needed_bytes), needed_bytes)
+        await self._write_directly(
+            self._write_frame(partial(self._write_entries, entries, needed_bytes), needed_bytes)
         )
 
-    def take_over_at_once(self, entries: list[LogEntry]) -> None:
-        """A blocking variant of `take_over` for use during startup."""
+    def append_entries_blocking(self, entries: list[LogEntry]) -> None:
+        """A blocking variant of `append_entries` for use during startup."""
         needed_bytes = frame_size_bytes([entry.payload for entry in entries])
         if self._end.offset + needed_bytes > self._segments[-1].size_bytes:
             self._start_segment(needed_bytes)
-        self._put_down(entries, needed_bytes)
+        self._write_entries(entries, needed_bytes)
 
-    async def _by_itself(self, writing: Awaitable[list[LogEntry]]) -> list[LogEntry]:
-        self._ends.clear()
+    async def _write_directly(self, writing: Awaitable[list[LogEntry]]) -> list[LogEntry]:
+        self._frame_ends.clear()
         try:
             entries = await writing
         except DeviceError as error:
-            raise _failed(error) from error
+            raise _log_failure(error) from error
         if self._failure is not None:
             raise self._failure
-        self._prepare_spare_in_time()
+        self._prepare_spare_if_due()
         return entries
 
     async def _append(self, payloads: Sequence[bytes]) -> list[LogEntry]:
@@ -348,19 +348,19 @@ class Wal(Log):
         self, write: Callable[[], list[LogEntry]], needed_bytes: int
     ) -> list[LogEntry]:
         if self._needs_segment(needed_bytes):
-            await self._executor.idle()
+            await self._executor.wait_idle()
             work = partial(self._start_segment, needed_bytes)
-            failure = await self._executor.submit(work, self._segment_started)
+            failure = await self._executor.submit(work, self._on_segment_started)
             if failure is not None:
                 raise failure
         is_quick = self._last_sync_s <= _QUICK_SYNC_S_MAX
         run = self._tasks.run_briefly if is_quick else self._tasks.run_blocking
         entries = await run(write)
         if not self._strategy.is_always:
-            self._schedule.wrote(len(entries), needed_bytes, self._clock.monotonic_s())
+            self._schedule.record_write(len(entries), needed_bytes, self._clock.monotonic_s())
             self._report_unsynced()
-            if self._alarm is not None:
-                self._alarm.set_result(None)
+            if self._timer_wakeup is not None:
+                self._timer_wakeup.set_result(None)
             if self._is_sync_due() and not self._executor.is_busy:
                 self._begin_sync()
         if self._observer is not None:
@@ -371,15 +371,15 @@ class Wal(Log):
         if self._end.offset + needed_bytes > self._segments[-1].size_bytes:
             return True
         has_frames = self._end.unsynced_offset is not None
-        is_old = self._clock.monotonic_s() - self._began_s >= self._segment_age_s
+        is_old = self._clock.monotonic_s() - self._segment_started_s >= self._segment_age_s
         return has_frames and is_old and self._spare is not None
 
-    def _segment_started(self, failure: OperatingError | None) -> None:
+    def _on_segment_started(self, failure: OperatingError | None) -> None:
         if failure is None:
-            self._all_synced()
+            self._mark_all_synced()
             self._report_segments()
         elif not isinstance(failure, StorageFullError):
-            self._failure = _failed(failure)
+            self._failure = _log_failure(failure)
 
     def _write(self, payloads: Sequence[bytes], needed_bytes: int) -> list[LogEntry]:
         first = self._end.last_sequence_number + 1
@@ -387,16 +387,16 @@ class Wal(Log):
             LogEntry(first + position, self._hlc.now().value, payload)
             for position, payload in enumerate(payloads)
         ]
-        return self._put_down(entries, needed_bytes)
+        return self._write_entries(entries, needed_bytes)
 
-    def _put_down(self, entries: list[LogEntry], needed_bytes: int) -> list[LogEntry]:
+    def _write_entries(self, entries: list[LogEntry], needed_bytes: int) -> list[LogEntry]:
         frame, crc = encode_frame(
             entries, self._end.chain, self.synced_sequence_number, self._segments[-1].header.salt
         )
         assert self._file is not None
         assert len(frame) == needed_bytes
         if self._end.unsynced_offset is None:
-            self._began_s = self._clock.monotonic_s()
+            self._segment_started_s = self._clock.monotonic_s()
         try:
             self._file.write_at(self._end.offset, [frame])
         except StorageFullError as error:
@@ -429,52 +429,52 @@ class Wal(Log):
 
     @override
     async def sync(self) -> None:
-        wanted = self._end.last_sequence_number
-        while self.synced_sequence_number < wanted:
+        target = self._end.last_sequence_number
+        while self.synced_sequence_number < target:
             if self._failure is not None:
                 raise self._failure
             if self._executor.is_busy:
-                await self._executor.idle()
+                await self._executor.wait_idle()
             else:
                 await self._begin_sync()
 
     def _begin_sync(self) -> Promise[OperatingError | None]:
         """Starts a background sync of all writes so far."""
-        self._schedule.began()
+        self._schedule.record_sync_start()
         last = self._end.last_sequence_number
 
-        def settle(failure: OperatingError | None) -> None:
+        def on_done(failure: OperatingError | None) -> None:
             if failure is None:
                 self.synced_sequence_number = max(self.synced_sequence_number, last)
-                self._schedule.ended()
+                self._schedule.record_sync_end()
                 self._report_unsynced()
             else:
-                self._failure = _failed(failure)
+                self._failure = _log_failure(failure)
                 self._wake()
 
-        return self._executor.submit(self._sync_newest, settle)
+        return self._executor.submit(self._sync_newest, on_done)
 
     def _is_sync_due(self) -> bool:
         return self._schedule.due_in_s(self._clock.monotonic_s()) <= 0
 
-    async def _sync_in_time(self) -> None:
+    async def _run_sync_timer(self) -> None:
         """Starts syncs that become due while no new writes arrive."""
         while self._failure is None:
             delay_s = self._schedule.due_in_s(self._clock.monotonic_s())
             if delay_s == math.inf:
-                self._alarm = self._tasks.promise()
-                await self._alarm
+                self._timer_wakeup = self._tasks.promise()
+                await self._timer_wakeup
             elif delay_s > 0:
                 await self._tasks.sleep(delay_s)
             elif self._executor.is_busy:
-                await self._executor.idle()
+                await self._executor.wait_idle()
             else:
                 self._begin_sync()
 
-    def _all_synced(self) -> None:
+    def _mark_all_synced(self) -> None:
         self.synced_sequence_number = self._end.last_sequence_number
-        self._schedule.began()
-        self._schedule.ended()
+        self._schedule.record_sync_start()
+        self._schedule.record_sync_end()
         self._report_unsynced()
 
     def _report_unsynced(self) -> None:
@@ -495,25 +495,25 @@ class Wal(Log):
         """Yields the entries after sequence number `after`. Must be called before `run`."""
         if after >= self._end.last_sequence_number:
             return
-        firsts = [segment.header.first_sequence_number for segment in self._segments]
-        if firsts[0] > after + 1:
+        segment_starts = [segment.header.first_sequence_number for segment in self._segments]
+        if segment_starts[0] > after + 1:
             raise CorruptionError(
                 self._directory,
-                f"the log starts at record {firsts[0]}, but the index needs the records from "
-                f"{after + 1} onward. Restore the data directory from a backup",
+                f"the log starts at record {segment_starts[0]}, but the index needs the records "
+                f"from {after + 1} onward. Restore the data directory from a backup",
             )
-        for position in range(bisect_right(firsts, after + 1) - 1, len(firsts)):
+        for position in range(bisect_right(segment_starts, after + 1) - 1, len(segment_starts)):
             header, _ = self._segments[position]
-            successor = begin = None
-            if position + 1 < len(firsts):
+            successor = resume_at = None
+            if position + 1 < len(segment_starts):
                 successor = self._segments[position + 1].header
             # Skip the frames before `after` that `open` has already verified.
-            ends = self._ends.get(header.segment_number, [])
+            ends = self._frame_ends.get(header.segment_number, [])
             if known := bisect_right(ends, after, key=attrgetter("last_sequence_number")):
-                begin = ends[known - 1]
+                resume_at = ends[known - 1]
             name = segment_name(header.segment_number)
             path, data = self._files.path(name), self._files.read(name)
-            for frame, _ in read_frames(path, data, successor, begin):
+            for frame, _ in read_frames(path, data, successor, resume_at):
                 entries = frame.entries if frame is not None else ()
                 if entries and entries[0].sequence_number <= after:
                     entries = tuple(entry for entry in entries if entry.sequence_number > after)
@@ -536,7 +536,7 @@ class Wal(Log):
         """Returns the disk space that the segments occupy."""
         return sum(segment.size_bytes for segment in self._segments)
 
-    def first_within(self, size_bytes: int) -> int:
+    def oldest_record_within(self, size_bytes: int) -> int:
         """Returns the oldest record that remains if the WAL is trimmed to the given size.
 
         Only whole segments are counted.
@@ -568,7 +568,7 @@ class Wal(Log):
             self._file.close()
 
 
-def _failed(error: OperatingError) -> LogFailedError:
+def _log_failure(error: OperatingError) -> LogFailedError:
     failure = LogFailedError(
         f"cannot write the log ({error}). The node will recover from the data on disk"
     )

@@ -24,7 +24,7 @@ from rucket.state.iam.trust import arn_of_user
 from rucket.state.rows import find_statistics
 from rucket.wire.admin.account_access import (
     access_to,
-    is_own,
+    is_own_bucket,
     is_permitted,
     permitted_bucket,
     requester_of,
@@ -46,12 +46,12 @@ if TYPE_CHECKING:
 class AccountApi:
     """The handlers that describe the requester's own account."""
 
-    def __init__(self, gateway: ServiceContext) -> None:
-        self._gateway = gateway
+    def __init__(self, context: ServiceContext) -> None:
+        self._context = context
 
     def routes(self) -> list[Route]:
         """Returns the routes."""
-        policies = AccountPolicies(self._gateway)
+        policies = AccountPolicies(self._context)
         return [
             Route(f"{ACCOUNT_PATH}/buckets", self._buckets, methods=["GET"]),
             Route(f"{ACCOUNT_PATH}/buckets/{{name}}", self._bucket, methods=["GET"]),
@@ -63,29 +63,29 @@ class AccountApi:
 
     async def _buckets(self, request: Request) -> Response:
         """Lists all buckets of the account, or only those that the requester may list."""
-        access, everything = access_to(request, "s3:ListAllMyBuckets"), f"{BUCKET_ARN_PREFIX}*"
-        decision = decide_action(access, everything)
+        access, all_buckets_arn = access_to(request, "s3:ListAllMyBuckets"), f"{BUCKET_ARN_PREFIX}*"
+        decision = decide_action(access, all_buckets_arn)
         if decision.is_explicit_deny:
-            enforce(access, everything, decision)
+            enforce(access, all_buckets_arn, decision)
         buckets, after = await search_buckets(
-            self._gateway,
+            self._context,
             access.requester.canonical_id,
             page_query(request),
             lambda bucket: decision.is_allowed or is_permitted(request, bucket, "s3:ListBucket"),
         )
-        described = [self._describe(request, bucket) for bucket in buckets]
-        return json_response({"buckets": described, "next": after})
+        summaries = [self._describe(request, bucket) for bucket in buckets]
+        return json_response({"buckets": summaries, "next": after})
 
     async def _bucket(self, request: Request) -> Response:
         name = request.path_params["name"]
-        bucket = permitted_bucket(self._gateway, request, name, "s3:ListBucket")
+        bucket = permitted_bucket(self._context, request, name, "s3:ListBucket")
         return json_response(self._describe(request, bucket))
 
     def _describe(self, request: Request, bucket: BucketInfo) -> dict[str, object]:
         """Returns a bucket's summary, with None in the fields that the requester may not see."""
-        with self._gateway.index.snapshot() as snapshot:
+        with self._context.index.snapshot() as snapshot:
             counts = find_statistics(snapshot, bucket.bucket_id) or BucketStatistics()
-            quota = quota_view(snapshot, bucket) if is_own(request, bucket) else None
+            quota = quota_view(snapshot, bucket) if is_own_bucket(request, bucket) else None
         policy = bucket.configurations.get(POLICY)
         fields_by_action: dict[str, dict[str, object]] = {
             "s3:ListBucket": {"object_count": counts.object_count, "size_bytes": counts.size_bytes},
@@ -104,18 +104,18 @@ class AccountApi:
                 "public": policy is not None and read_policy(policy).is_public
             },
         }
-        described: dict[str, object] = {
+        summary: dict[str, object] = {
             "name": bucket.name,
             "created": format_iso8601(physical_ms_of(bucket.created_hlc)),
         }
         for action, fields in fields_by_action.items():
-            described |= fields if is_permitted(request, bucket, action) else dict.fromkeys(fields)
-        return described
+            summary |= fields if is_permitted(request, bucket, action) else dict.fromkeys(fields)
+        return summary
 
     async def _features(self, request: Request) -> Response:
-        settings, encryption = self._gateway.settings, self._gateway.encryption
+        settings, encryption = self._context.settings, self._context.encryption
         owner_id, keys = requester_of(request).canonical_id, encryption.key_service
-        with self._gateway.index.snapshot() as snapshot:
+        with self._context.index.snapshot() as snapshot:
             notification_targets = usable_targets(settings, snapshot, owner_id)
             replication_targets = [
                 target
@@ -126,10 +126,10 @@ class AccountApi:
             {
                 "region": settings.region,
                 "storage_classes": sorted(STORAGE_CLASSES | settings.archive_classes),
-                "transition_classes": [*filter(settings.offers, CLASSES_BY_COLDNESS)],
+                "transition_classes": [*filter(settings.offers_storage_class, CLASSES_BY_COLDNESS)],
                 "encryption": {
                     "available": encryption.ring is not None,
-                    "on_by_default": encryption.is_on,
+                    "on_by_default": encryption.is_enabled,
                     "kms_keys": [] if keys is None else keys.key_ids,
                 },
                 "replication_targets": replication_targets,
@@ -140,8 +140,8 @@ class AccountApi:
     async def _users(self, request: Request) -> Response:
         account_id = requester_of(request).account_id
         authorize_action(access_to(request, "iam:ListUsers"), f"arn:aws:iam::{account_id}:user/")
-        users, after = await search_iam_users(self._gateway, account_id, page_query(request))
-        described = [
+        users, after = await search_iam_users(self._context, account_id, page_query(request))
+        summaries = [
             {
                 "name": user.iam.name,
                 "path": user.iam.path,
@@ -152,4 +152,4 @@ class AccountApi:
             for user in users
             if user.iam is not None
         ]
-        return json_response({"users": described, "next": after})
+        return json_response({"users": summaries, "next": after})

@@ -32,7 +32,7 @@ def access_to(request: Request, action: str) -> Access:
 
 
 def permitted_bucket(
-    gateway: ServiceContext, request: Request, name: str, action: str
+    context: ServiceContext, request: Request, name: str, action: str
 ) -> BucketInfo:
     """Returns a bucket after authorizing a bucket action.
 
@@ -40,7 +40,7 @@ def permitted_bucket(
         NoSuchBucket: The bucket does not exist.
         AccessDenied: The action is not allowed.
     """
-    return head_bucket(gateway, access_to(request, action), name)
+    return head_bucket(context, access_to(request, action), name)
 
 
 def is_permitted(request: Request, bucket: BucketInfo, action: str) -> bool:
@@ -48,6 +48,6 @@ def is_permitted(request: Request, bucket: BucketInfo, action: str) -> bool:
     return decide(access_to(request, action), bucket).is_allowed
 
 
-def is_own(request: Request, bucket: BucketInfo) -> bool:
+def is_own_bucket(request: Request, bucket: BucketInfo) -> bool:
     """Returns whether a bucket belongs to the requester's account."""
     return bucket.owner_id == requester_of(request).canonical_id

@@ -42,34 +42,34 @@ class PolicyCheck(msgspec.Struct, forbid_unknown_fields=True):
 class AccountPolicies:
     """The handlers of the policy routes below ``/_admin/v1/account``."""
 
-    def __init__(self, gateway: ServiceContext) -> None:
-        self._gateway = gateway
+    def __init__(self, context: ServiceContext) -> None:
+        self._context = context
 
     async def check(self, request: Request) -> Response:
         """Validates a policy without storing it or reading any bucket."""
-        wanted = decode_document(await request.body(), PolicyCheck)
-        if wanted.type not in ("bucket", "identity", "trust"):
+        payload = decode_document(await request.body(), PolicyCheck)
+        if payload.type not in ("bucket", "identity", "trust"):
             raise InvalidArgument("The field `type` must be bucket, identity or trust.")
-        if (wanted.type == "bucket") != bool(wanted.bucket):
+        if (payload.type == "bucket") != bool(payload.bucket):
             raise InvalidArgument(
                 "The field `bucket` is required for a bucket policy, and is not allowed for "
                 "other policy types."
             )
         try:
-            warnings = self._validate(wanted)
+            warnings = self._validate(payload)
         except MalformedPolicy as error:
             return json_response({"valid": False, "error": error.message, "warnings": []})
         return json_response({"valid": True, "error": "", "warnings": warnings})
 
-    def _validate(self, wanted: PolicyCheck) -> list[str]:
-        document = wanted.policy.encode()
-        if wanted.type == "identity":
+    def _validate(self, payload: PolicyCheck) -> list[str]:
+        document = payload.policy.encode()
+        if payload.type == "identity":
             return _unknown_actions(check_identity_policy(document))
-        if wanted.type == "trust":
+        if payload.type == "trust":
             check_trust_policy(document)
             return []
-        policy = check_policy(document, wanted.bucket)
-        check_keys_for_version(policy, self._gateway.index.read(cluster_version))
+        policy = check_policy(document, payload.bucket)
+        check_keys_for_version(policy, self._context.index.read(cluster_version))
         if policy.is_public:
             return [
                 "This policy makes the bucket public. Anyone can use the access that it allows."
@@ -78,22 +78,22 @@ class AccountPolicies:
 
     async def simulate(self, request: Request) -> Response:
         """Simulates a request to one of the account's buckets."""
-        wanted = decode_document(await request.body(), Simulation)
-        bucket = permitted_bucket(self._gateway, request, wanted.bucket, "s3:GetBucketPolicy")
-        if wanted.policy is not None:
-            head_bucket(self._gateway, access_to(request, "s3:PutBucketPolicy"), bucket.name)
-        if wanted.user:
-            wanted.user = self._authorize_user(request, wanted.user)
+        payload = decode_document(await request.body(), Simulation)
+        bucket = permitted_bucket(self._context, request, payload.bucket, "s3:GetBucketPolicy")
+        if payload.policy is not None:
+            head_bucket(self._context, access_to(request, "s3:PutBucketPolicy"), bucket.name)
+        if payload.user:
+            payload.user = self._authorize_user(request, payload.user)
         # The result would otherwise reveal whether the object exists.
         reads_object = is_permitted(request, bucket, "s3:ListBucket")
-        return json_response(simulate(self._gateway, wanted, reads_object=reads_object))
+        return json_response(simulate(self._context, payload, reads_object=reads_object))
 
     def _authorize_user(self, request: Request, name: str) -> str:
         """Returns the full name of a user in the requester's account."""
         account_id = requester_of(request).account_id
         access = access_to(request, "iam:SimulatePrincipalPolicy")
         for full_name in (f"{account_id}/{name}", name):
-            user = find_requester(self._gateway, full_name)
+            user = find_requester(self._context, full_name)
             if user is not None and user.account_id == account_id:
                 resource = user.arn if user.identity else user.caller_arn
                 if user.user_id != access.requester.user_id:

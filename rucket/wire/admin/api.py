@@ -32,8 +32,11 @@ from rucket.service.admin.name_search import search_account_names
 from rucket.service.admin.node_safety import Check, check_nodes
 from rucket.service.admin.object_location import locate_object
 from rucket.service.admin.redundancy_survey import find_lost_objects
-from rucket.service.admin.upgrades import finish_upgrade, see_upgrade
-from rucket.service.bucket_replication.administration import see_replication, try_again
+from rucket.service.admin.upgrades import finish_upgrade, get_upgrade
+from rucket.service.bucket_replication.administration import (
+    get_replication_status,
+    retry_replication,
+)
 from rucket.service.identity import user_administration
 from rucket.service.identity.user_administration import NewAccessKey, UserRequest, UserView
 from rucket.wire.admin import sessions
@@ -65,7 +68,7 @@ ADMIN_BUCKETS = frozenset({"_admin", "_cluster", "_geo"})
 valid bucket names.
 """
 
-REGION_STATUS_PATH = b"/_cluster/status"
+CLUSTER_STATUS_PATH = b"/_cluster/status"
 """The path of the status route. It is served from this node's local state, because it must work
 when the cluster is unavailable.
 """
@@ -90,7 +93,7 @@ class _UpdateUser(msgspec.Struct, forbid_unknown_fields=True):
     disabled: bool | None = None
 
 
-class _GiveBucket(msgspec.Struct, forbid_unknown_fields=True):
+class _ChangeBucketOwner(msgspec.Struct, forbid_unknown_fields=True):
     user: str
 
 
@@ -110,23 +113,23 @@ class _Maintenance(msgspec.Struct, forbid_unknown_fields=True):
     duration_s: float
 
 
-class _Switch(msgspec.Struct, forbid_unknown_fields=True):
+class _SetPaused(msgspec.Struct, forbid_unknown_fields=True):
     paused: bool
 
 
-class _TryAgain(msgspec.Struct, forbid_unknown_fields=True):
+class _RetryReplication(msgspec.Struct, forbid_unknown_fields=True):
     all: bool = False
 
 
 class AdminApi:
     """Routes admin requests to their handlers."""
 
-    def __init__(self, gateway: ServiceContext) -> None:
-        self._gateway = gateway
+    def __init__(self, context: ServiceContext) -> None:
+        self._context = context
         self._application = Starlette(
             routes=[
                 Route(f"{_PREFIX}/info", self._info, methods=["GET"]),
-                Route(REGION_STATUS_PATH.decode(), self._region, methods=["GET"]),
+                Route(CLUSTER_STATUS_PATH.decode(), self._cluster_status, methods=["GET"]),
                 Route("/_cluster/nodes", self._nodes, methods=["GET", "POST"]),
                 Route("/_cluster/nodes/{name}", self._node, methods=["DELETE"]),
                 Route("/_cluster/nodes/{name}/maintenance", self._maintenance, methods=["POST"]),
@@ -136,13 +139,15 @@ class AdminApi:
                 Route("/_cluster/ok-to-stop", self._ok_to_stop, methods=["GET"]),
                 Route("/_cluster/safe-to-destroy", self._safe_to_destroy, methods=["GET"]),
                 Route("/_cluster/lost-objects", self._lost_objects, methods=["GET"]),
-                *AccountApi(gateway).routes(),
-                *GeoAdmin(gateway).routes(),
-                *MonitoringAdmin(gateway).routes(),
-                *ServiceKeyAdmin(gateway).routes(),
-                *QuotaAdmin(gateway).routes(),
+                *AccountApi(context).routes(),
+                *GeoAdmin(context).routes(),
+                *MonitoringAdmin(context).routes(),
+                *ServiceKeyAdmin(context).routes(),
+                *QuotaAdmin(context).routes(),
                 Route(f"{_PREFIX}/buckets", self._buckets, methods=["GET"]),
-                Route(f"{_PREFIX}/buckets/{{name}}/owner", self._give_bucket, methods=["PUT"]),
+                Route(
+                    f"{_PREFIX}/buckets/{{name}}/owner", self._change_bucket_owner, methods=["PUT"]
+                ),
                 Route(f"{_PREFIX}/devices", self._devices, methods=["GET"]),
                 Route(f"{_PREFIX}/devices/{{number:int}}", self._device, methods=["DELETE"]),
                 Route(f"{_PREFIX}/devices/{{number:int}}/losses", self._losses, methods=["GET"]),
@@ -175,16 +180,16 @@ class AdminApi:
 
     def authorize(self, scope: Scope, request: S3Request) -> None:
         """See `authorize_route`."""
-        authorize_route(self._gateway.settings, self._application.routes, scope, request)
+        authorize_route(self._context.settings, self._application.routes, scope, request)
 
-    async def answer(self, scope: Scope, body: bytes) -> S3Response:
+    async def handle(self, scope: Scope, body: bytes) -> S3Response:
         """Executes an authorized request."""
         exchange = _InProcessCall(body)
         await self._application(dict(scope), exchange.receive, exchange.send)
         return exchange.response
 
     async def _info(self, _request: Request) -> Response:
-        settings = self._gateway.settings
+        settings = self._context.settings
         started_at = datetime.fromtimestamp(settings.started_at_ms / 1000, UTC)
         return json_response(
             {
@@ -196,32 +201,35 @@ class AdminApi:
         )
 
     async def _revoke_sessions(self, request: Request) -> Response:
-        wanted = decode_document(await request.body(), sessions.Revocation)
-        await sessions.revoke(self._gateway, wanted)
-        return json_response({"revoked": wanted})
+        payload = decode_document(await request.body(), sessions.Revocation)
+        await sessions.revoke(self._context, payload)
+        return json_response({"revoked": payload})
 
-    async def _region(self, _request: Request) -> Response:
-        return json_response(await cluster_administration.see_cluster(self._gateway))
+    async def _cluster_status(self, _request: Request) -> Response:
+        return json_response(await cluster_administration.get_cluster_view(self._context))
 
     async def _nodes(self, request: Request) -> Response:
         if request.method == "GET":
-            nodes = await cluster_administration.list_nodes(self._gateway)
-            placement = cluster_administration.see_placement(self._gateway)
-            named = [{**msgspec.structs.asdict(node), "left": _named(node.work)} for node in nodes]
-            return json_response({"nodes": named, "placement": placement})
-        wanted = decode_document(await request.body(), _AddNode)
+            nodes = await cluster_administration.list_nodes(self._context)
+            placement = cluster_administration.get_placement(self._context)
+            node_objects = [
+                {**msgspec.structs.asdict(node), "left": _backlog_object(node.work)}
+                for node in nodes
+            ]
+            return json_response({"nodes": node_objects, "placement": placement})
+        payload = decode_document(await request.body(), _AddNode)
         change = await cluster_administration.add_node(
-            self._gateway,
-            wanted.name,
-            wanted.address,
-            may_vote=wanted.may_vote,
-            is_planned=wanted.dry_run,
+            self._context,
+            payload.name,
+            payload.address,
+            may_vote=payload.may_vote,
+            is_planned=payload.dry_run,
         )
-        return json_response(change, status=200 if wanted.dry_run else 201)
+        return json_response(change, status=200 if payload.dry_run else 201)
 
     async def _node(self, request: Request) -> Response:
         change = await cluster_administration.remove_node(
-            self._gateway,
+            self._context,
             request.path_params["name"],
             is_lost=_flag(request, "force"),
             is_planned=_flag(request, "dry_run"),
@@ -230,14 +238,14 @@ class AdminApi:
 
     async def _upgrade(self, request: Request) -> Response:
         """Reports the state of the upgrade to this release. A POST finalizes the upgrade."""
-        ask = see_upgrade if request.method == "GET" else finish_upgrade
-        return json_response(await ask(self._gateway))
+        operation = get_upgrade if request.method == "GET" else finish_upgrade
+        return json_response(await operation(self._context))
 
     async def _maintenance(self, request: Request) -> Response:
         name = request.path_params["name"]
-        wanted = decode_document(await request.body(), _Maintenance)
+        payload = decode_document(await request.body(), _Maintenance)
         until_ms = await cluster_administration.announce_maintenance(
-            self._gateway, name, wanted.duration_s
+            self._context, name, payload.duration_s
         )
         return json_response({"name": name, "maintenance_until_ms": until_ms})
 
@@ -247,23 +255,23 @@ class AdminApi:
         if not (query.get("bucket") and query.get("key")):
             raise InvalidArgument("The bucket and key parameters are required.")
         location = await locate_object(
-            self._gateway, query["bucket"], query["key"], query.get("version_id")
+            self._context, query["bucket"], query["key"], query.get("version_id")
         )
         return json_response(location)
 
     async def _rebalance(self, request: Request) -> Response:
         if request.method == "GET":
-            seen = await cluster_administration.see_rebalance(self._gateway)
+            rebalance = await cluster_administration.get_rebalance(self._context)
         else:
-            wanted = decode_document(await request.body(), _Switch)
-            seen = await cluster_administration.pause_rebalance(
-                self._gateway, is_paused=wanted.paused
+            payload = decode_document(await request.body(), _SetPaused)
+            rebalance = await cluster_administration.pause_rebalance(
+                self._context, is_paused=payload.paused
             )
-        left = {
-            name: _named(work, is_counting=name in seen.counting)
-            for name, work in seen.nodes.items()
+        backlogs = {
+            name: _backlog_object(work, is_counting=name in rebalance.counting)
+            for name, work in rebalance.nodes.items()
         }
-        return json_response({**msgspec.structs.asdict(seen), "left": left})
+        return json_response({**msgspec.structs.asdict(rebalance), "left": backlogs})
 
     async def _ok_to_stop(self, request: Request) -> Response:
         return await self._check_nodes(request, Check.STOP)
@@ -273,45 +281,45 @@ class AdminApi:
         return await self._check_nodes(request, check)
 
     async def _check_nodes(self, request: Request, check: Check) -> Response:
-        cluster_administration.cluster_of(self._gateway)
+        cluster_administration.cluster_of(self._context)
         names = ",".join(request.query_params.getlist("nodes")).split(",")
         if not all(names):
             raise InvalidArgument("Specify the nodes to check, for example ?nodes=node-1,node-2.")
-        return json_response(await check_nodes(self._gateway, names, check))
+        return json_response(await check_nodes(self._context, names, check))
 
     async def _lost_objects(self, request: Request) -> Response:
-        cluster_administration.cluster_of(self._gateway)
+        cluster_administration.cluster_of(self._context)
         try:
             start = bytes.fromhex(request.query_params.get("after", ""))
         except ValueError as error:
             raise InvalidArgument(
                 "The parameter `after` is invalid. Use the `next` value from the previous response."
             ) from error
-        return json_response(await find_lost_objects(self._gateway, start))
+        return json_response(await find_lost_objects(self._context, start))
 
     async def _buckets(self, request: Request) -> Response:
         buckets, after = bucket_administration.list_buckets(
-            self._gateway, request.query_params.get("after", "")
+            self._context, request.query_params.get("after", "")
         )
         return json_response({"buckets": buckets, "next": after})
 
-    async def _give_bucket(self, request: Request) -> Response:
-        wanted = decode_document(await request.body(), _GiveBucket)
+    async def _change_bucket_owner(self, request: Request) -> Response:
+        payload = decode_document(await request.body(), _ChangeBucketOwner)
         name = request.path_params["name"]
         return json_response(
-            await bucket_administration.give_bucket(self._gateway, name, wanted.user)
+            await bucket_administration.transfer_bucket(self._context, name, payload.user)
         )
 
     async def _devices(self, _request: Request) -> Response:
-        return json_response({"devices": await device_administration.list_devices(self._gateway)})
+        return json_response({"devices": await device_administration.list_devices(self._context)})
 
     async def _device(self, request: Request) -> Response:
-        await device_administration.forget_device(self._gateway, request.path_params["number"])
+        await device_administration.forget_device(self._context, request.path_params["number"])
         return Response(status_code=204)
 
     async def _losses(self, request: Request) -> Response:
         losses = await device_administration.find_losses(
-            self._gateway, request.path_params["number"], request.query_params.get("after", "")
+            self._context, request.path_params["number"], request.query_params.get("after", "")
         )
         if losses is None:
             return json_response({"objects": [], "next": "", "others_have_copies": True})
@@ -320,33 +328,33 @@ class AdminApi:
         )
 
     async def _jobs(self, _request: Request) -> Response:
-        return json_response(await job_administration.list_jobs(self._gateway))
+        return json_response(await job_administration.list_jobs(self._context))
 
     async def _job(self, request: Request) -> Response:
-        wanted = decode_document(await request.body(), _Switch)
+        payload = decode_document(await request.body(), _SetPaused)
         name = request.path_params["name"]
         return json_response(
-            await job_administration.switch_job(self._gateway, name, is_paused=wanted.paused)
+            await job_administration.set_job_paused(self._context, name, is_paused=payload.paused)
         )
 
     async def _start_job(self, request: Request) -> Response:
-        await job_administration.run_job(self._gateway, request.path_params["name"])
+        await job_administration.run_job(self._context, request.path_params["name"])
         return Response(status_code=202)
 
     async def _simulate(self, request: Request) -> Response:
         return json_response(
-            simulate(self._gateway, decode_document(await request.body(), Simulation))
+            simulate(self._context, decode_document(await request.body(), Simulation))
         )
 
     async def _replication(self, request: Request) -> Response:
         return json_response(
-            {"targets": see_replication(self._gateway, request.path_params["bucket"])}
+            {"targets": get_replication_status(self._context, request.path_params["bucket"])}
         )
 
     async def _retry_replication(self, request: Request) -> Response:
-        wanted = decode_document(await request.body() or b"{}", _TryAgain)
+        payload = decode_document(await request.body() or b"{}", _RetryReplication)
         bucket = request.path_params["bucket"]
-        targets = await try_again(self._gateway, bucket, compares_all=wanted.all)
+        targets = await retry_replication(self._context, bucket, compares_all=payload.all)
         return json_response({"targets": targets})
 
     async def _users(self, request: Request) -> Response:
@@ -354,31 +362,31 @@ class AdminApi:
             return await self._create_user(request)
         if request.query_params.keys() & {"search", "after", "limit"}:
             return await self._page_of_users(request)
-        views = await user_administration.list_users(self._gateway)
+        views = await user_administration.list_users(self._context)
         return json_response({"users": [_user_object(view) for view in views]})
 
     async def _page_of_users(self, request: Request) -> Response:
-        names, after = await search_account_names(self._gateway, page_query(request))
+        names, after = await search_account_names(self._context, page_query(request))
         users = []
         for name in names:
             with suppress(NoSuchUser):  # The user was deleted during the search.
-                users.append(_user_object(user_administration.get_user(self._gateway, name)))
+                users.append(_user_object(user_administration.get_user(self._context, name)))
         return json_response({"users": users, "next": after})
 
     async def _create_user(self, request: Request) -> Response:
-        wanted = decode_document(await request.body(), _CreateUser)
+        payload = decode_document(await request.body(), _CreateUser)
         access_key: NewAccessKey | None = None
-        if wanted.create_access_key:
+        if payload.create_access_key:
             access_key = user_administration.new_access_key(
-                self._gateway, wanted.access_key_id, wanted.secret_access_key
+                self._context, payload.access_key_id, payload.secret_access_key
             )
-        elif wanted.access_key_id or wanted.secret_access_key:
+        elif payload.access_key_id or payload.secret_access_key:
             raise InvalidArgument(
                 "The request specifies an access key, but create_access_key is false."
             )
         view = await user_administration.create_user(
-            self._gateway,
-            UserRequest(wanted.name, wanted.canonical_id, wanted.display_name, wanted.email),
+            self._context,
+            UserRequest(payload.name, payload.canonical_id, payload.display_name, payload.email),
             access_key,
         )
         return json_response({**_user_object(view), **_access_key_object(access_key)}, status=201)
@@ -386,35 +394,35 @@ class AdminApi:
     async def _user(self, request: Request) -> Response:
         name = request.path_params["name"]
         if request.method == "DELETE":
-            await user_administration.delete_user(self._gateway, name)
+            await user_administration.delete_user(self._context, name)
             return Response(status_code=204)
         if request.method == "PATCH":
-            wanted = decode_document(await request.body(), _UpdateUser)
+            payload = decode_document(await request.body(), _UpdateUser)
             view = await user_administration.update_user(
-                self._gateway,
+                self._context,
                 name,
-                wanted.display_name,
-                wanted.email,
-                is_disabled=wanted.disabled,
+                payload.display_name,
+                payload.email,
+                is_disabled=payload.disabled,
             )
             return json_response(_user_object(view))
-        return json_response(_user_object(user_administration.get_user(self._gateway, name)))
+        return json_response(_user_object(user_administration.get_user(self._context, name)))
 
     async def _access_keys(self, request: Request) -> Response:
         name = request.path_params["name"]
         if request.method == "POST":
-            wanted = decode_document(await request.body() or b"{}", _CreateAccessKey)
+            payload = decode_document(await request.body() or b"{}", _CreateAccessKey)
             access_key = user_administration.new_access_key(
-                self._gateway, wanted.access_key_id, wanted.secret_access_key
+                self._context, payload.access_key_id, payload.secret_access_key
             )
-            await user_administration.create_access_key(self._gateway, name, access_key)
+            await user_administration.create_access_key(self._context, name, access_key)
             return json_response(_access_key_object(access_key), status=201)
-        view = user_administration.get_user(self._gateway, name)
+        view = user_administration.get_user(self._context, name)
         return json_response({"access_keys": _user_object(view)["access_keys"]})
 
     async def _access_key(self, request: Request) -> Response:
         await user_administration.delete_access_key(
-            self._gateway, request.path_params["name"], request.path_params["access_key_id"]
+            self._context, request.path_params["name"], request.path_params["access_key_id"]
         )
         return Response(status_code=204)
 
@@ -491,7 +499,9 @@ def _user_object(view: UserView) -> dict[str, object]:
     }
 
 
-def _named(work: NodeWork | None, *, is_counting: bool = False) -> dict[str, int | None] | None:
+def _backlog_object(
+    work: NodeWork | None, *, is_counting: bool = False
+) -> dict[str, int | None] | None:
     """Returns a node's backlog as a dictionary. The status response includes it alongside the
     unlabeled arrays in its `work` and `nodes` fields.
     """

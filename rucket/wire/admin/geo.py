@@ -30,8 +30,8 @@ class _Restore(msgspec.Struct, forbid_unknown_fields=True):
 class GeoAdmin:
     """The handlers for the ``/_geo`` routes."""
 
-    def __init__(self, gateway: ServiceContext) -> None:
-        self._gateway = gateway
+    def __init__(self, context: ServiceContext) -> None:
+        self._context = context
 
     def routes(self) -> list[Route]:
         """Returns the ``/_geo`` routes."""
@@ -44,25 +44,25 @@ class GeoAdmin:
         ]
 
     async def _status(self, _request: Request) -> Response:
-        return json_response(await status.view_regions(self._gateway))
+        return json_response(await status.view_regions(self._context))
 
     async def _join(self, request: Request) -> Response:
-        wanted = decode_document(await request.body() or b"{}", _Join)
-        return json_response(await joining.join(self._gateway, is_planned=wanted.dry_run))
+        payload = decode_document(await request.body() or b"{}", _Join)
+        return json_response(await joining.join(self._context, is_planned=payload.dry_run))
 
     async def _conflicts(self, request: Request) -> Response:
         parameters = request.query_params
         bucket, after = parameters.get("bucket", ""), parameters.get("after", "")
-        return json_response(conflicts.list_conflicts(self._gateway, bucket, after))
+        return json_response(conflicts.list_conflicts(self._context, bucket, after))
 
     async def _bucket(self, request: Request) -> Response:
         name = request.path_params["name"]
         if request.method == "PUT":
-            wanted = decode_document(await request.body(), bucket_placement.PlacementChange)
-            await bucket_placement.place_bucket(self._gateway, name, wanted)
-        return json_response(bucket_placement.view_placement(self._gateway, name))
+            payload = decode_document(await request.body(), bucket_placement.PlacementChange)
+            await bucket_placement.set_bucket_placement(self._context, name, payload)
+        return json_response(bucket_placement.view_placement(self._context, name))
 
     async def _restore(self, request: Request) -> Response:
-        wanted = decode_document(await request.body(), _Restore)
-        await conflicts.restore_conflict(self._gateway, wanted.bucket, wanted.key, wanted.id)
+        payload = decode_document(await request.body(), _Restore)
+        await conflicts.restore_conflict(self._context, payload.bucket, payload.key, payload.id)
         return json_response({})

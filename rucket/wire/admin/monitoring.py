@@ -8,9 +8,9 @@ from typing import TYPE_CHECKING, Final
 from starlette.routing import Route
 
 from rucket.model.errors import AccessDenied, OperatingError
-from rucket.service.admin.history import DEFAULT_RANGE, see_bucket_history, see_history
-from rucket.service.admin.overview import State, see_overview
-from rucket.wire.admin.account_access import is_own, is_permitted, permitted_bucket
+from rucket.service.admin.history import DEFAULT_RANGE, get_bucket_history, get_history
+from rucket.service.admin.overview import State, get_overview
+from rucket.wire.admin.account_access import is_own_bucket, is_permitted, permitted_bucket
 from rucket.wire.admin.documents import json_response
 
 if TYPE_CHECKING:
@@ -27,21 +27,21 @@ PATHS_WITHOUT_QUORUM: Final = frozenset(
 _CATCH_UP_S_MAX: Final = 2.0
 
 
-async def try_to_catch_up(gateway: ServiceContext) -> None:
+async def try_to_catch_up(context: ServiceContext) -> None:
     """Waits briefly for the cluster's latest changes, such as a new or revoked permission.
 
     Without a quorum, the request is authorized with the last state that this node knows.
     """
-    if gateway.cluster is not None:
+    if context.cluster is not None:
         with suppress(OperatingError, TimeoutError):
-            await gateway.tasks.within(_CATCH_UP_S_MAX, gateway.cluster.read_barrier())
+            await context.tasks.within(_CATCH_UP_S_MAX, context.cluster.read_barrier())
 
 
 class MonitoringAdmin:
     """The handlers for the monitoring routes."""
 
-    def __init__(self, gateway: ServiceContext) -> None:
-        self._gateway = gateway
+    def __init__(self, context: ServiceContext) -> None:
+        self._context = context
 
     def routes(self) -> list[Route]:
         """Returns the monitoring routes."""
@@ -53,12 +53,12 @@ class MonitoringAdmin:
         ]
 
     async def _overview(self, _request: Request) -> Response:
-        return json_response(await see_overview(self._gateway))
+        return json_response(await get_overview(self._context))
 
     async def _problems(self, _request: Request) -> Response:
-        overview = await see_overview(self._gateway)
-        silent = (State.UNREACHABLE, State.UNKNOWN)
-        unchecked = [node.name for node in overview.nodes if node.state in silent]
+        overview = await get_overview(self._context)
+        unresponsive_states = (State.UNREACHABLE, State.UNKNOWN)
+        unchecked = [node.name for node in overview.nodes if node.state in unresponsive_states]
         return json_response(
             {"state": overview.state, "problems": overview.problems, "unchecked_nodes": unchecked}
         )
@@ -66,15 +66,15 @@ class MonitoringAdmin:
     async def _history(self, request: Request) -> Response:
         query = request.query_params
         range_name, node = query.get("range", DEFAULT_RANGE), query.get("node", "")
-        return json_response(await see_history(self._gateway, range_name, node))
+        return json_response(await get_history(self._context, range_name, node))
 
     async def _bucket(self, request: Request) -> Response:
         name = request.path_params["name"]
-        bucket = permitted_bucket(self._gateway, request, name, "s3:ListBucket")
-        if not is_own(request, bucket):
+        bucket = permitted_bucket(self._context, request, name, "s3:ListBucket")
+        if not is_own_bucket(request, bucket):
             raise AccessDenied("Only the account that owns a bucket can see its history.")
         range_name = request.query_params.get("range", DEFAULT_RANGE)
-        history = await see_bucket_history(self._gateway, bucket, range_name)
+        history = await get_bucket_history(self._context, bucket, range_name)
         if not is_permitted(request, bucket, "s3:ListBucketVersions"):
             history.series["noncurrent_size_bytes"] = [None] * len(history.times)
         return json_response(history)

@@ -10,7 +10,7 @@ from rucket.wire.http.headers import parse_number
 if TYPE_CHECKING:
     from starlette.requests import Request
 
-_LIMIT: Final = 100
+_DEFAULT_LIMIT: Final = 100
 _LIMIT_MAX: Final = 500
 
 
@@ -29,7 +29,7 @@ def page_query(request: Request) -> PageQuery:
         InvalidArgument: The limit is out of range.
     """
     query = request.query_params
-    limit = parse_number(query.get("limit", str(_LIMIT)))
+    limit = parse_number(query.get("limit", str(_DEFAULT_LIMIT)))
     if limit is None or not 1 <= limit <= _LIMIT_MAX:
         raise InvalidArgument(f"The parameter `limit` must be a number from 1 to {_LIMIT_MAX}.")
     return PageQuery(query.get("search", "").lower(), query.get("after", ""), limit)

@@ -56,7 +56,7 @@ class Simulation(msgspec.Struct, forbid_unknown_fields=True):
 
 
 def simulate(
-    gateway: ServiceContext, wanted: Simulation, *, reads_object: bool = True
+    context: ServiceContext, simulation: Simulation, *, reads_object: bool = True
 ) -> dict[str, object]:
     """Returns the authorization decision and its reason.
 
@@ -67,84 +67,84 @@ def simulate(
         InvalidArgument, NoSuchBucket, NoSuchUser, MalformedPolicy: the simulation is invalid.
     """
     names = {action.lower(): action for action in ACTIONS}
-    action = names.get(wanted.action.lower())
+    action = names.get(simulation.action.lower())
     if action is None:
         raise InvalidArgument(
-            f"The action {wanted.action} is not a bucket or object action. Use an action such as "
-            "s3:GetObject."
+            f"The action {simulation.action} is not a bucket or object action. Use an action "
+            "such as s3:GetObject."
         )
-    if (action in OBJECT_ACTIONS) != bool(wanted.key):
-        about = (
+    if (action in OBJECT_ACTIONS) != bool(simulation.key):
+        requirement = (
             "an object, so a key is required"
             if action in OBJECT_ACTIONS
             else "a bucket, so a key is not allowed"
         )
-        raise InvalidArgument(f"The action {action} applies to {about}.")
-    request = _request(gateway, wanted)
+        raise InvalidArgument(f"The action {action} applies to {requirement}.")
+    request = _request(context, simulation)
     access = access_of(request, action)
-    with gateway.index.snapshot() as snapshot:
-        bucket = existing_bucket(snapshot, wanted.bucket)
+    with context.index.snapshot() as snapshot:
+        bucket = existing_bucket(snapshot, simulation.bucket)
         request.owner_accounts[bucket.owner_id] = account_id_of(
-            gateway.settings, snapshot, bucket.owner_id
+            context.settings, snapshot, bucket.owner_id
         )
         metadata = None
-        is_about_version = reads_object and action in OBJECT_ACTIONS - ACTIONS_WITHOUT_VERSION
-        if is_about_version:
-            metadata = _find_object(snapshot, bucket, wanted)
-    if wanted.policy is not None:
-        document = wanted.policy.encode()
+        targets_version = reads_object and action in OBJECT_ACTIONS - ACTIONS_WITHOUT_VERSION
+        if targets_version:
+            metadata = _find_object(snapshot, bucket, simulation)
+    if simulation.policy is not None:
+        document = simulation.policy.encode()
         check_policy(document, bucket.name)
         configurations = {**bucket.configurations, POLICY: document}
         bucket = msgspec.structs.replace(bucket, configurations=configurations)
     response = _explain(decide(access, bucket, metadata))
-    if is_about_version:
+    if targets_version:
         response["object_exists"] = metadata is not None
     return response
 
 
-def _request(gateway: ServiceContext, wanted: Simulation) -> S3Request:
+def _request(context: ServiceContext, simulation: Simulation) -> S3Request:
     """Builds the request as if it had just been signed with an Authorization header."""
-    now_ms = gateway.clock.wall_ms()
+    now_ms = context.clock.wall_ms()
     requester, headers = ANONYMOUS, {}
-    if wanted.user:
-        found = find_requester(gateway, wanted.user)
+    if simulation.user:
+        found = find_requester(context, simulation.user)
         if found is None:
             raise NoSuchUser
         requester = found
         headers = {"authorization": "AWS4-HMAC-SHA256", "x-amz-date": format_basic(now_ms)}
     try:
-        address = ipaddress.ip_address(wanted.source_ip)
+        address = ipaddress.ip_address(simulation.source_ip)
     except ValueError as error:
         raise InvalidArgument(
-            f"The source address {wanted.source_ip} is not an IP address."
+            f"The source address {simulation.source_ip} is not an IP address."
         ) from error
-    version = {"versionId": wanted.version_id} if wanted.version_id else {}
+    version = {"versionId": simulation.version_id} if simulation.version_id else {}
     return S3Request(
-        method="PUT" if wanted.action.lower() == "s3:putobject" else "",
-        bucket=wanted.bucket,
-        key=wanted.key or None,
-        query=parse_query(urlencode(version | wanted.query).encode()),
-        headers=headers | {name.lower(): value for name, value in wanted.headers.items()},
+        method="PUT" if simulation.action.lower() == "s3:putobject" else "",
+        bucket=simulation.bucket,
+        key=simulation.key or None,
+        query=parse_query(urlencode(version | simulation.query).encode()),
+        headers=headers | {name.lower(): value for name, value in simulation.headers.items()},
         requester=requester,
         body=NO_BODY,
         raw_path="",
-        scheme="https" if wanted.secure_transport else "http",
+        scheme="https" if simulation.secure_transport else "http",
         host="",
         request_id="",
         remote=f"[{address}]:0",
         received_ms=now_ms,
-        region=gateway.settings.region,
-        tls_version="TLSv1.3" if wanted.secure_transport else "",
+        region=context.settings.region,
+        tls_version="TLSv1.3" if simulation.secure_transport else "",
     )
 
 
 def _find_object(
-    snapshot: Snapshot, bucket: BucketInfo, wanted: Simulation
+    snapshot: Snapshot, bucket: BucketInfo, simulation: Simulation
 ) -> ObjectMetadata | None:
-    if not wanted.version_id:
-        return find_object(snapshot, bucket.bucket_id, wanted.key)
-    version = parse_version_id(wanted.version_id)
-    found = find_version(snapshot, bucket.bucket_id, wanted.key, version)
+    if not simulation.version_id:
+        return find_object(snapshot, bucket.bucket_id, simulation.key)
+    version = parse_version_id(simulation.version_id)
+    found = find_version(snapshot, bucket.bucket_id, simulation.key, version)
     return None if found is None else found[0]
 
 

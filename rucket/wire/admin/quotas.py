@@ -29,8 +29,8 @@ class _Limits(msgspec.Struct, forbid_unknown_fields=True):
 class QuotaAdmin:
     """Serves the routes that list, show, set and remove quotas."""
 
-    def __init__(self, gateway: ServiceContext) -> None:
-        self._gateway = gateway
+    def __init__(self, context: ServiceContext) -> None:
+        self._context = context
 
     def routes(self) -> list[Route]:
         """Returns the routes of this part of the admin API."""
@@ -40,24 +40,24 @@ class QuotaAdmin:
         ]
 
     async def _list(self, request: Request) -> Response:
-        quotas, after = list_quotas(self._gateway, request.query_params.get("after", ""))
+        quotas, after = list_quotas(self._context, request.query_params.get("after", ""))
         return json_response({"quotas": quotas, "next": after})
 
     async def _quota(self, request: Request) -> Response:
         name = request.path_params["name"]
         if request.method == "DELETE":
-            await set_quota(self._gateway, name, max_bytes=None, max_objects=None)
+            await set_quota(self._context, name, max_bytes=None, max_objects=None)
             return Response(status_code=204)
         if request.method != "PUT":
-            return json_response(get_quota(self._gateway, name))
-        wanted = decode_document(await request.body(), _Limits)
-        if wanted == _Limits():
+            return json_response(get_quota(self._context, name))
+        limits = decode_document(await request.body(), _Limits)
+        if limits == _Limits():
             raise InvalidArgument("Specify max_bytes, max_objects or both.")
-        old = get_quota(self._gateway, name)
+        old = get_quota(self._context, name)
         view = await set_quota(
-            self._gateway,
+            self._context,
             name,
-            max_bytes=old.max_bytes if wanted.max_bytes is UNSET else wanted.max_bytes,
-            max_objects=old.max_objects if wanted.max_objects is UNSET else wanted.max_objects,
+            max_bytes=old.max_bytes if limits.max_bytes is UNSET else limits.max_bytes,
+            max_objects=old.max_objects if limits.max_objects is UNSET else limits.max_objects,
         )
         return json_response(view)

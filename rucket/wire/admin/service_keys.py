@@ -35,10 +35,10 @@ if TYPE_CHECKING:
     from rucket.service.gateway import ServiceContext
     from rucket.state.service_keys import ServiceKey
 
-_LIMIT: Final = 100
+_DEFAULT_LIMIT: Final = 100
 _LIMIT_MAX: Final = 500
 _MS_PER_S: Final = 1000
-_LATEST: Final = datetime(9999, 1, 1, tzinfo=UTC)
+_EXPIRATION_MAX: Final = datetime(9999, 1, 1, tzinfo=UTC)
 
 
 class KeyChange(msgspec.Struct, forbid_unknown_fields=True):
@@ -64,15 +64,15 @@ class NewKey(KeyChange, forbid_unknown_fields=True):
 class ServiceKeyAdmin:
     """The handlers for the service key routes."""
 
-    def __init__(self, gateway: ServiceContext) -> None:
-        self._gateway = gateway
+    def __init__(self, context: ServiceContext) -> None:
+        self._context = context
 
     def routes(self) -> list[Route]:
         """Returns the service key routes."""
-        one = f"{SERVICE_KEYS_PATH}/{{access_key_id}}"
+        key_path = f"{SERVICE_KEYS_PATH}/{{access_key_id}}"
         routes = [
             Route(SERVICE_KEYS_PATH, self._keys, methods=["GET", "POST"]),
-            Route(one, self._key, methods=["GET", "PATCH", "DELETE"]),
+            Route(key_path, self._key, methods=["GET", "PATCH", "DELETE"]),
         ]
         for route in routes:  # Starlette adds HEAD, which has no action to authorize.
             route.methods = (route.methods or set()) - {"HEAD"}
@@ -82,83 +82,89 @@ class ServiceKeyAdmin:
         return await self._create(request) if request.method == "POST" else self._list(request)
 
     async def _create(self, request: Request) -> Response:
-        wanted = decode_document(await request.body(), NewKey)
-        secret = wanted.secret_access_key or ""
-        is_chosen = bool(wanted.access_key_id or secret)
-        owner = self._owner(request.scope[ACCESS], wanted.user, needs_admin=is_chosen)
-        new = new_access_key(self._gateway, wanted.access_key_id, secret)
+        payload = decode_document(await request.body(), NewKey)
+        secret = payload.secret_access_key or ""
+        has_custom_credentials = bool(payload.access_key_id or secret)
+        owner = self._owner(request.scope[ACCESS], payload.user, needs_admin=has_custom_credentials)
+        new_key = new_access_key(self._context, payload.access_key_id, secret)
         await service_keys.create_service_key(
-            self._gateway, user_id_of(owner), new, _properties(wanted)
+            self._context, user_id_of(owner), new_key, _properties(payload)
         )
-        shown = self._show(new.access_key_id)
-        return json_response({**shown, "secret_access_key": new.secret_access_key}, status=201)
+        summary = self._describe_by_id(new_key.access_key_id)
+        return json_response(
+            {**summary, "secret_access_key": new_key.secret_access_key}, status=201
+        )
 
     def _list(self, request: Request) -> Response:
         query, access, settings = (
             request.query_params,
             request.scope[ACCESS],
-            self._gateway.settings,
+            self._context.settings,
         )
         user_id = None
         if query.get("all") == "true":
             authorize_key_action(settings, access, None)
         else:
             user_id = user_id_of(self._owner(access, query.get("user", "")))
-        limit = parse_number(query.get("limit", str(_LIMIT)))
+        limit = parse_number(query.get("limit", str(_DEFAULT_LIMIT)))
         if limit is None or not 1 <= limit <= _LIMIT_MAX:
             raise InvalidArgument(f"The parameter `limit` must be a number from 1 to {_LIMIT_MAX}.")
-        with self._gateway.index.snapshot() as snapshot:
+        with self._context.index.snapshot() as snapshot:
             after = query.get("after", "")
             keys, after = service_keys.list_service_keys(snapshot, user_id, after, limit)
-            own = [key for key in keys if user_id is None or has_owner(settings, snapshot, key)]
-            shown = [self._described(snapshot, key) for key in own]
-        return json_response({"service_keys": shown, "next": after})
+            owned_keys = [
+                key for key in keys if user_id is None or has_owner(settings, snapshot, key)
+            ]
+            summaries = [self._describe(snapshot, key) for key in owned_keys]
+        return json_response({"service_keys": summaries, "next": after})
 
     async def _key(self, request: Request) -> Response:
-        gateway, key_id = self._gateway, request.path_params["access_key_id"]
+        context, key_id = self._context, request.path_params["access_key_id"]
         is_update = request.method == "PATCH"
-        wanted = decode_document(await request.body(), KeyChange) if is_update else KeyChange()
-        with gateway.index.snapshot() as snapshot:
+        payload = decode_document(await request.body(), KeyChange) if is_update else KeyChange()
+        with context.index.snapshot() as snapshot:
             key = find_service_key(snapshot, key_id)
-            is_owned = key is not None and has_owner(gateway.settings, snapshot, key)
-        owner = resolve_user(gateway, key.record.user_id) if key and is_owned else None
-        is_chosen = wanted.secret_access_key is not None
-        authorize_key_action(gateway.settings, request.scope[ACCESS], owner, needs_admin=is_chosen)
+            is_owned = key is not None and has_owner(context.settings, snapshot, key)
+        owner = resolve_user(context, key.record.user_id) if key and is_owned else None
+        has_custom_credentials = payload.secret_access_key is not None
+        authorize_key_action(
+            context.settings, request.scope[ACCESS], owner, needs_admin=has_custom_credentials
+        )
         if key is None:
             raise _no_such_key()
         if request.method == "DELETE":
-            await service_keys.delete_service_key(gateway, key)
+            await service_keys.delete_service_key(context, key)
             return Response(status_code=204)
         if is_update:
             await service_keys.update_service_key(
-                gateway, key, _properties(wanted), wanted.secret_access_key
+                context, key, _properties(payload), payload.secret_access_key
             )
-        return json_response(self._show(key_id))
+        return json_response(self._describe_by_id(key_id))
 
     def _owner(self, access: Access, name: str, *, needs_admin: bool = False) -> Requester:
         """Authorizes the request and returns the owner of the keys. The owner is the user with the
         given name, or the requester if no name is given.
         """
-        owner = find_requester(self._gateway, name) if name else access.requester
-        authorize_key_action(self._gateway.settings, access, owner, needs_admin=needs_admin)
+        owner = find_requester(self._context, name) if name else access.requester
+        authorize_key_action(self._context.settings, access, owner, needs_admin=needs_admin)
         if owner is None:
             raise NoSuchUser(f"There is no user {name}. Specify an IAM user as ACCOUNT_ID/NAME.")
         if owner.role_arn:
             raise InvalidArgument("A role cannot own service keys. Specify a user.")
         return owner
 
-    def _show(self, access_key_id: str) -> dict[str, object]:
-        with self._gateway.index.snapshot() as snapshot:
+    def _describe_by_id(self, access_key_id: str) -> dict[str, object]:
+        with self._context.index.snapshot() as snapshot:
             key = find_service_key(snapshot, access_key_id)
             if key is None:
                 raise _no_such_key()
-            return self._described(snapshot, key)
+            return self._describe(snapshot, key)
 
-    def _described(self, snapshot: Snapshot, key: ServiceKey) -> dict[str, object]:
-        settings, use = self._gateway.settings, last_use(snapshot, key.access_key_id)
+    def _describe(self, snapshot: Snapshot, key: ServiceKey) -> dict[str, object]:
+        settings, last_used = self._context.settings, last_use(snapshot, key.access_key_id)
         is_owned = has_owner(settings, snapshot, key)
         status = "disabled" if key.is_disabled else "active"
-        if 0 < key.expires_ms <= self._gateway.clock.wall_ms():
+        if 0 < key.expires_ms <= self._context.clock.wall_ms():
             status = "expired"
         return {
             "access_key_id": key.access_key_id,
@@ -170,13 +176,13 @@ class ServiceKeyAdmin:
             "policy": msgspec.Raw(key.policy) if key.policy else None,
             "created": format_iso8601(key.record.created_ms),
             "expiration": format_iso8601(key.expires_ms) if key.expires_ms else None,
-            "last_used": None if use is None else format_iso8601(use[0].used_ms),
+            "last_used": None if last_used is None else format_iso8601(last_used[0].used_ms),
         }
 
 
 def expires_ms_of(expiration: datetime) -> int:
     """Validates the expiration of a service key and converts it to Unix milliseconds."""
-    if expiration.tzinfo is None or expiration >= _LATEST:
+    if expiration.tzinfo is None or expiration >= _EXPIRATION_MAX:
         raise InvalidArgument(
             "The expiration must have a time zone and be before the year 9999, as in "
             "2030-01-31T12:00:00Z. Use null for a key that never expires."
@@ -185,15 +191,15 @@ def expires_ms_of(expiration: datetime) -> int:
     return max(1, round(expiration.timestamp() * _MS_PER_S))
 
 
-def _properties(wanted: KeyChange) -> KeyProperties:
+def _properties(payload: KeyChange) -> KeyProperties:
     policy = expires_ms = None
-    if wanted.policy is not UNSET:
-        policy = b"" if wanted.policy is None else msgspec.json.encode(wanted.policy)
-    if isinstance(wanted.expiration, datetime):
-        expires_ms = expires_ms_of(wanted.expiration)
-    elif wanted.expiration is None:
+    if payload.policy is not UNSET:
+        policy = b"" if payload.policy is None else msgspec.json.encode(payload.policy)
+    if isinstance(payload.expiration, datetime):
+        expires_ms = expires_ms_of(payload.expiration)
+    elif payload.expiration is None:
         expires_ms = 0
-    return KeyProperties(wanted.name, wanted.description, policy, expires_ms, wanted.disabled)
+    return KeyProperties(payload.name, payload.description, policy, expires_ms, payload.disabled)
 
 
 def _no_such_key() -> NoSuchAccessKey:

@@ -25,21 +25,21 @@ class Revocation(msgspec.Struct, forbid_unknown_fields=True, omit_defaults=True)
     subject: str | None = None
 
 
-async def revoke(gateway: ServiceContext, wanted: Revocation) -> None:
+async def revoke(context: ServiceContext, selection: Revocation) -> None:
     """Revokes the selected sessions.
 
     Raises:
         S3Error: The selection is ambiguous, or names something that does not exist.
     """
-    match wanted:
+    match selection:
         case Revocation(str(access_key_id), None, None, None, None):
-            await revocation.revoke_session(gateway, access_key_id)
+            await revocation.revoke_session(context, access_key_id)
         case Revocation(None, str(user), None, None, None):
-            await revocation.revoke_user(gateway, user)
+            await revocation.revoke_user(context, user)
         case Revocation(None, None, str(role_arn), None, None):
-            await revocation.revoke_role(gateway, role_arn)
+            await revocation.revoke_role(context, role_arn)
         case Revocation(None, None, None, str(issuer), subject):
-            await revocation.revoke_web_identity(gateway, issuer, subject)
+            await revocation.revoke_web_identity(context, issuer, subject)
         case _:
             raise InvalidArgument(
                 "Specify exactly one of the following: an access key ID, a user, a role ARN or "

@@ -27,7 +27,7 @@ REDIRECT_LOCATION = "x-amz-website-redirect-location"
 REDIRECT_LOCATION_SIZE_BYTES_MAX = 2 * 1024
 _MD5_SIZE_BYTES = 16
 _LENGTH_DIGITS_MAX = 19
-_KEPT_VERBATIM = frozenset(
+_STORED_VERBATIM = frozenset(
     {
         "cache-control",
         "content-disposition",
@@ -57,17 +57,17 @@ def collect_content_headers(headers: Mapping[str, str]) -> dict[str, str]:
     Raises:
         InvalidRedirectLocation: the website redirect location is invalid.
     """
-    present = sorted(headers.keys() & _KEPT_VERBATIM)
-    kept = {name: headers[name] for name in present if headers[name]}
-    if REDIRECT_LOCATION in kept:
-        _check_redirect_location(kept[REDIRECT_LOCATION])
-    kept.setdefault("content-type", DEFAULT_CONTENT_TYPE)
+    present = sorted(headers.keys() & _STORED_VERBATIM)
+    stored = {name: headers[name] for name in present if headers[name]}
+    if REDIRECT_LOCATION in stored:
+        _check_redirect_location(stored[REDIRECT_LOCATION])
+    stored.setdefault("content-type", DEFAULT_CONTENT_TYPE)
     encoding = headers.get("content-encoding")
     if encoding:
         encoding = strip_aws_chunked(encoding)
         if encoding:
-            kept["content-encoding"] = encoding
-    return kept
+            stored["content-encoding"] = encoding
+    return stored
 
 
 def _check_redirect_location(location: str) -> None:

@@ -21,11 +21,11 @@ _ENCODED_KEEPING_SLASH = [
 ]
 _REPLACEMENTS = [(bytes([byte]), encoded.encode()) for byte, encoded in enumerate(_ENCODED)]
 _PERCENT = ord("%")
-_REPLACED_KINDS_MAX = 12
+_DISTINCT_REPLACEMENTS_MAX = 12
 """If the input has at most this many distinct bytes to escape, replacing each of them in a separate
 pass is faster than a table lookup for every byte.
 """
-_SHOWN_BYTES_MAX = 1024
+_QUOTED_BYTES_MAX = 1024
 
 
 def uri_encode(data: bytes, *, keep_slash: bool = False) -> str:
@@ -38,14 +38,14 @@ def uri_encode(data: bytes, *, keep_slash: bool = False) -> str:
     reserved = data.translate(None, _UNRESERVED_AND_SLASH if keep_slash else _UNRESERVED)
     if not reserved:
         return data.decode("ascii")
-    kinds = set(reserved)
-    if len(kinds) > _REPLACED_KINDS_MAX:
+    distinct_bytes = set(reserved)
+    if len(distinct_bytes) > _DISTINCT_REPLACEMENTS_MAX:
         table = _ENCODED_KEEPING_SLASH if keep_slash else _ENCODED
         return "".join([table[byte] for byte in data])
-    if _PERCENT in kinds:  # first, because the other replacements add percent signs
-        kinds.remove(_PERCENT)
+    if _PERCENT in distinct_bytes:  # first, because the other replacements add percent signs
+        distinct_bytes.remove(_PERCENT)
         data = data.replace(b"%", b"%25")
-    for byte in kinds:
+    for byte in distinct_bytes:
         data = data.replace(*_REPLACEMENTS[byte])
     return data.decode("ascii")
 
@@ -101,4 +101,4 @@ def _latin_1(raw: bytes) -> str:
 
 def invalid_uri(raw: bytes) -> InvalidURI:
     """Builds an InvalidURI error that quotes the start of ``raw``."""
-    return InvalidURI(URI=raw[:_SHOWN_BYTES_MAX].decode("latin-1"))
+    return InvalidURI(URI=raw[:_QUOTED_BYTES_MAX].decode("latin-1"))

@@ -51,7 +51,7 @@ class RequestTarget(msgspec.Struct, frozen=True):
     is_control: bool = False
 
 
-class NamedBucket(NamedTuple):
+class HostBucket(NamedTuple):
     """The bucket that a host name addresses, through either the S3 API or its website."""
 
     name: str
@@ -113,12 +113,12 @@ def resolve_target(host: str, raw_path: bytes, names: HostNames) -> RequestTarge
     return resolve_path(raw_path, bucket_of_host(host, names))
 
 
-def resolve_path(raw_path: bytes, named: NamedBucket | None) -> RequestTarget:
+def resolve_path(raw_path: bytes, host_bucket: HostBucket | None) -> RequestTarget:
     """Like `resolve_target`, for a Host header that has already been resolved."""
     if raw_path[:1] != b"/":
         raise invalid_uri(raw_path)
-    if named is not None:
-        return RequestTarget(named.name, _key(raw_path[1:]), is_virtual_host=True)
+    if host_bucket is not None:
+        return RequestTarget(host_bucket.name, _key(raw_path[1:]), is_virtual_host=True)
     raw_bucket, _, raw_key = raw_path[1:].partition(b"/")
     if not raw_bucket:
         if raw_key:
@@ -163,7 +163,7 @@ def _key(raw_key: bytes) -> ObjectKey | None:
     return check_object_key(percent_decode(raw_key)) if raw_key else None
 
 
-def bucket_of_host(host: str, names: HostNames) -> NamedBucket | None:
+def bucket_of_host(host: str, names: HostNames) -> HostBucket | None:
     """Returns the bucket that a ``Host`` header addresses, or None for a path-style request."""
     # Clients control the cache keys, so long values are not cached.
     if len(host) > _CACHED_HOST_LENGTH_MAX:
@@ -171,7 +171,7 @@ def bucket_of_host(host: str, names: HostNames) -> NamedBucket | None:
     return _cached_bucket_of_host(host, names)
 
 
-def _find_bucket_of_host(host: str, names: HostNames) -> NamedBucket | None:
+def _find_bucket_of_host(host: str, names: HostNames) -> HostBucket | None:
     """Matches a host against the configured domains.
 
     If the host is a custom domain, the whole host name is the bucket name. Otherwise, the longest
@@ -184,15 +184,15 @@ def _find_bucket_of_host(host: str, names: HostNames) -> NamedBucket | None:
             name = before
     name = name.removesuffix(".")
     if name in names.custom_domains:
-        return NamedBucket(name, is_website=False)
+        return HostBucket(name, is_website=False)
     if name in names.custom_website_domains or name in names.website_domains:
-        return NamedBucket(name, is_website=True)
+        return HostBucket(name, is_website=True)
     if name in names.domains:
         return None
     domains = (*names.domains, *names.website_domains)
     best = max((each for each in domains if name.endswith(f".{each}")), key=len, default="")
     bucket = name[: -len(best) - 1] if best else ""
-    return NamedBucket(bucket, is_website=best in names.website_domains) if bucket else None
+    return HostBucket(bucket, is_website=best in names.website_domains) if bucket else None
 
 
 _cached_bucket_of_host = lru_cache(maxsize=_CACHED_HOSTS_MAX)(_find_bucket_of_host)

@@ -104,15 +104,15 @@ def parse_basic(text: str) -> int | None:
 def _parse_basic(text: str) -> int | None:
     if text[8] != "T" or text[15] != "Z" or not text.isascii():
         return None
-    day, clock = text[:8], text[9:15]
-    if not (day.isdigit() and clock.isdigit()):
+    day, time_of_day = text[:8], text[9:15]
+    if not (day.isdigit() and time_of_day.isdigit()):
         return None
-    hour, minute, second = int(clock[:2]), int(clock[2:4]), int(clock[4:])
+    hour, minute, second = int(time_of_day[:2]), int(time_of_day[2:4]), int(time_of_day[4:])
     try:
         day_ms = _basic_day_ms(day)
     except ValueError:
         return None
-    return _with_clock(day_ms, hour, minute, second)
+    return _add_time_of_day(day_ms, hour, minute, second)
 
 
 def parse_http_date(text: str) -> int | None:
@@ -121,8 +121,8 @@ def parse_http_date(text: str) -> int | None:
     The standard format has a fast path. The obsolete RFC 9110 formats, numeric zones and ISO 8601
     use a slower parser.
     """
-    moment = _parse_imf_fixdate(text)
-    return _parse_leniently(text) if moment is None else moment
+    timestamp_ms = _parse_imf_fixdate(text)
+    return _parse_leniently(text) if timestamp_ms is None else timestamp_ms
 
 
 def _parse_imf_fixdate(text: str) -> int | None:
@@ -139,10 +139,10 @@ def _parse_imf_fixdate(text: str) -> int | None:
     except ValueError:
         return None
     day_ms = (ordinal - _EPOCH_ORDINAL) * _DAY_S * _SECOND_MS
-    return _with_clock(day_ms, int(digits[6:8]), int(digits[8:10]), int(digits[10:]))
+    return _add_time_of_day(day_ms, int(digits[6:8]), int(digits[8:10]), int(digits[10:]))
 
 
-def _with_clock(day_ms: int, hour: int, minute: int, second: int) -> int | None:
+def _add_time_of_day(day_ms: int, hour: int, minute: int, second: int) -> int | None:
     """Adds a time of day to `day_ms`. ``second`` may be 60, to allow for leap seconds."""
     if hour >= 24 or minute >= 60 or second > 60:  # noqa: PLR2004 -- time-of-day limits
         return None
@@ -154,11 +154,11 @@ def _parse_leniently(text: str) -> int | None:
         return None
     for date_format in _LENIENT_FORMATS:
         try:
-            moment = datetime.strptime(text, date_format)  # noqa: DTZ007 -- UTC just below
-            if moment.tzinfo is None:
-                moment = moment.replace(tzinfo=UTC)
+            parsed = datetime.strptime(text, date_format)  # noqa: DTZ007 -- UTC just below
+            if parsed.tzinfo is None:
+                parsed = parsed.replace(tzinfo=UTC)
             # The conversion to UTC can move the year out of range.
-            return int(moment.astimezone(UTC).timestamp() * _SECOND_MS)
+            return int(parsed.astimezone(UTC).timestamp() * _SECOND_MS)
         except (ValueError, OverflowError):
             continue
     return None

@@ -34,7 +34,7 @@ _VERSION_2_NAMES = frozenset({"content-md5", "content-type"})
 _CONDITIONS = frozenset({"if-match", "if-modified-since", "if-none-match", "if-unmodified-since"})
 _COPY_SOURCE = "x-amz-copy-source"
 _NAME = re.compile(r"[a-z0-9!#$%&'*+.^_`|~-]+")  # RFC 9110 §5.1, in lower case
-_OF_THE_SIGNATURE = frozenset(
+_SIGNATURE_PARAMETERS = frozenset(
     {
         "x-amz-algorithm",
         "x-amz-content-sha256",
@@ -46,11 +46,11 @@ _OF_THE_SIGNATURE = frozenset(
         "x-amz-signedheaders",
     }
 )
-_OF_A_BODY = frozenset(
+_BODY_PARAMETERS = frozenset(
     {"x-amz-decoded-content-length", "x-amz-sdk-checksum-algorithm", "x-amz-trailer"}
 )
-_OF_A_BODY_PREFIX = "x-amz-checksum-"
-_ORDINARY = frozenset(
+_CHECKSUM_PREFIX = "x-amz-checksum-"
+_NON_HEADER_PARAMETERS = frozenset(
     {
         "X-Amz-Algorithm",
         "X-Amz-Content-Sha256",
@@ -77,7 +77,7 @@ _ORDINARY = frozenset(
 """Common query parameters that never represent a header."""
 
 
-def carried_headers(raw_query: bytes) -> dict[str, str]:
+def headers_from_query(raw_query: bytes) -> dict[str, str]:
     """Returns the parameters that represent headers, including the signature parameters.
 
     Returns:
@@ -108,7 +108,7 @@ def carried_headers(raw_query: bytes) -> dict[str, str]:
     return headers
 
 
-def with_carried_headers(
+def with_query_headers(
     headers: Mapping[str, str], query: QueryParameters, raw_query: bytes
 ) -> Mapping[str, str]:
     """Returns the effective headers: the real headers plus the headers carried in the query.
@@ -120,18 +120,18 @@ def with_carried_headers(
 
     Raises:
         InvalidRequest: the query contains a copy source, which S3 accepts only as a header.
-        InvalidArgument: see `carried_headers`.
+        InvalidArgument: see `headers_from_query`.
     """
-    if query.keys() <= _ORDINARY:
+    if query.keys() <= _NON_HEADER_PARAMETERS:
         return headers
-    carried = {
+    query_headers = {
         name: value
-        for name, value in carried_headers(raw_query).items()
+        for name, value in headers_from_query(raw_query).items()
         if name not in headers
-        and name not in _OF_THE_SIGNATURE
-        and name not in _OF_A_BODY
-        and not name.startswith(_OF_A_BODY_PREFIX)
+        and name not in _SIGNATURE_PARAMETERS
+        and name not in _BODY_PARAMETERS
+        and not name.startswith(_CHECKSUM_PREFIX)
     }
-    if _COPY_SOURCE in carried:
+    if _COPY_SOURCE in query_headers:
         raise InvalidRequest(f"{_COPY_SOURCE} must be sent as a header, not in the URL.")
-    return {**carried, **headers}
+    return {**query_headers, **headers}

@@ -13,7 +13,7 @@ from rucket.state.iam.kinds import RecordType
 from rucket.state.iam.links import USER
 from rucket.wire.iam.call import PAGING, Operation
 from rucket.wire.iam.pages import page_of
-from rucket.wire.iam.subjects import named
+from rucket.wire.iam.subjects import authorized_subject
 
 if TYPE_CHECKING:
     from rucket.wire.iam.call import Call, Value
@@ -24,14 +24,14 @@ def _empty_list(subject_type: str | None, name: str, parameters: str) -> Operati
         if subject_type is None:
             call.authorize("*")
         else:
-            named(call, subject_type)
+            authorized_subject(call, subject_type)
         return page_of(call, name, {})
 
     return Operation(run, f"{parameters} {PAGING}")
 
 
-async def _missing(what: str, call: Call) -> Value:
-    raise NoSuchEntity(f"The user {named(call, USER).name} has no {what}.")
+async def _missing(entity: str, call: Call) -> Value:
+    raise NoSuchEntity(f"The user {authorized_subject(call, USER).name} has no {entity}.")
 
 
 OPERATIONS: Final = {

@@ -17,7 +17,7 @@ from rucket.wire.iam.admin_grants import authorize_grants_of
 from rucket.wire.iam.call import PAGING, Operation
 from rucket.wire.iam.pages import page_of
 from rucket.wire.iam.subjects import authorize_for, subject_of_user
-from rucket.wire.iam.users import named_user
+from rucket.wire.iam.users import authorized_user
 
 if TYPE_CHECKING:
     from rucket.model.records import IamUser, User
@@ -45,15 +45,15 @@ def _keys_of_root(call: Call) -> dict[str, dict[str, Value]]:
     }
 
 
-def _keys_of_user(call: Call, user: User, known: IamUser) -> dict[str, dict[str, Value]]:
+def _keys_of_user(call: Call, user: User, iam_user: IamUser) -> dict[str, dict[str, Value]]:
     return {
         key.access_key_id: _metadata(
-            known.name,
+            iam_user.name,
             key.access_key_id,
             physical_ms_of(key.created_hlc),
-            is_active=key.access_key_id not in known.inactive_access_key_ids,
+            is_active=key.access_key_id not in iam_user.inactive_access_key_ids,
         )
-        for key in iam.access_keys_of(call.gateway, user)
+        for key in iam.access_keys_of(call.context, user)
     }
 
 
@@ -72,68 +72,70 @@ def authorize_new_key(call: Call, user: User) -> None:
 
 
 async def _create_access_key(call: Call) -> Value:
-    if root_keys.is_about_root(call):
-        new = await root_keys.create_key(call)
+    if root_keys.targets_root_user(call):
+        new_key = await root_keys.create_key(call)
         keys = _keys_of_root(call)
     else:
-        user, known = named_user(call)
+        user, iam_user = authorized_user(call)
         authorize_new_key(call, user)
-        new = await iam.add_access_key(call.gateway, user)
-        keys = _keys_of_user(call, user, known)
-    if new.access_key_id not in keys:
+        new_key = await iam.add_access_key(call.context, user)
+        keys = _keys_of_user(call, user, iam_user)
+    if new_key.access_key_id not in keys:
         raise ConcurrentModification(
             "Another request has changed the user at the same time. List the user's access keys "
             "to check whether the new key exists."
         )
-    return {"AccessKey": {**keys[new.access_key_id], "SecretAccessKey": new.secret_access_key}}
+    return {
+        "AccessKey": {**keys[new_key.access_key_id], "SecretAccessKey": new_key.secret_access_key}
+    }
 
 
 async def _list_access_keys(call: Call) -> Value:
-    is_root = root_keys.is_about_root(call)
-    keys = _keys_of_root(call) if is_root else _keys_of_user(call, *named_user(call))
+    is_root = root_keys.targets_root_user(call)
+    keys = _keys_of_root(call) if is_root else _keys_of_user(call, *authorized_user(call))
     return page_of(call, "AccessKeyMetadata", keys)
 
 
 async def _update_access_key(call: Call) -> Value:
     is_active = call.choice("Status", "Active", "Inactive") == "Active"
-    if root_keys.is_about_root(call):
-        await root_keys.switch_key(call, is_active=is_active)
+    if root_keys.targets_root_user(call):
+        await root_keys.set_key_status(call, is_active=is_active)
     else:
-        user, _ = named_user(call)
-        await iam.switch_access_key(
-            call.gateway, user, call.text("AccessKeyId"), is_active=is_active
+        user, _ = authorized_user(call)
+        await iam.set_access_key_active(
+            call.context, user, call.text("AccessKeyId"), is_active=is_active
         )
     return {}
 
 
 async def _delete_access_key(call: Call) -> Value:
-    if root_keys.is_about_root(call):
+    if root_keys.targets_root_user(call):
         await root_keys.delete_key(call)
     else:
-        user, _ = named_user(call)
-        await iam.remove_access_key(call.gateway, user, call.text("AccessKeyId"))
+        user, _ = authorized_user(call)
+        await iam.remove_access_key(call.context, user, call.text("AccessKeyId"))
     return {}
 
 
 async def _get_access_key_last_used(call: Call) -> Value:
-    gateway, key_id = call.gateway, call.text("AccessKeyId")
+    gateway, key_id = call.context, call.text("AccessKeyId")
     with gateway.index.snapshot() as snapshot:
         user, last = _user_of_key(gateway.settings, snapshot, key_id), last_use(snapshot, key_id)
-    known = None if user is None else user.iam
+    iam_user = None if user is None else user.iam
     requester = call.requester
-    if user is not None and known is not None and known.root_id == requester.canonical_id:
+    if user is not None and iam_user is not None and iam_user.root_id == requester.canonical_id:
         authorize_for(call, subject_of_user(user))
     elif user is not None and user.canonical_id == requester.canonical_id:
         call.authorize("root")
     else:
         call.authorize("user/*")
         raise NoSuchEntity(f"The Access Key with id {key_id} cannot be found.")
-    used: dict[str, Value] = {"ServiceName": "N/A", "Region": "N/A"}
+    last_used: dict[str, Value] = {"ServiceName": "N/A", "Region": "N/A"}
     if last is not None:
         use, region = last
         date = format_iso8601(use.used_ms)
-        used = {"LastUsedDate": date, "ServiceName": use.service, "Region": region}
-    return {"UserName": (known or user).name, "AccessKeyLastUsed": used}
+        last_used = {"LastUsedDate": date, "ServiceName": use.service, "Region": region}
+    return {"UserName": (iam_user or user).name, "AccessKeyLastUsed": last_used}
 
 
 def _user_of_key(settings: ServiceSettings, snapshot: Snapshot, key_id: str) -> User | None:

@@ -12,13 +12,13 @@ from rucket.state.iam.lookups import find_record
 from rucket.state.iam.trust import trust_policy_of
 from rucket.state.iam.user_facts import POLICIES_SIZE_BYTES_MAX
 from rucket.state.users.user_view import find_user_by_id
-from rucket.wire.iam.call import PAGING, Operation, rest
+from rucket.wire.iam.call import PAGING, Operation, pagination_elements
 from rucket.wire.iam.groups import groups_of
 from rucket.wire.iam.permissions import (
     attached_element,
     attached_policies_of,
     boundary_element,
-    encoded,
+    encode_policy,
     inline_policies_of,
 )
 from rucket.wire.iam.policies import built_in_policies, policy_element, version_element
@@ -62,16 +62,16 @@ async def _get_summary(call: Call) -> Value:
         "UserPolicySizeQuota": POLICIES_SIZE_BYTES_MAX,
         "VersionsPerPolicyQuota": quotas.VERSIONS_MAX,
     }
-    with call.gateway.index.snapshot() as snapshot:
-        for name, counted in (
+    with call.context.index.snapshot() as snapshot:
+        for name, entity_type in (
             ("Users", links.USER),
             ("Groups", RecordType.GROUP),
             ("Roles", RecordType.ROLE),
             ("Policies", RecordType.POLICY),
             ("Providers", RecordType.OIDC_PROVIDER),
         ):
-            summary[name] = links.type_count(snapshot, call.requester.account_id, counted)
-            summary[f"{name}Quota"] = quotas.PER_ACCOUNT_MAX[counted]
+            summary[name] = links.type_count(snapshot, call.requester.account_id, entity_type)
+            summary[f"{name}Quota"] = quotas.PER_ACCOUNT_MAX[entity_type]
     return {"SummaryMap": tuple((name, str(value)) for name, value in sorted(summary.items()))}
 
 
@@ -90,7 +90,7 @@ async def _get_details(call: Call) -> Value:
     limit = min(limit, _DETAILS_PER_PAGE_MAX)
     lists: dict[str, list[Value]] = {name: [] for _, name in _SECTIONS.values()}
     found: list[tuple[str, str, Subject]] = []
-    with call.gateway.index.snapshot() as snapshot:
+    with call.context.index.snapshot() as snapshot:
         for section in [*_SECTIONS][[*_SECTIONS].index(first or "User") :]:
             if section in filters and len(found) <= limit:
                 start = after if section == first else ""
@@ -98,7 +98,10 @@ async def _get_details(call: Call) -> Value:
                 found += [(section, *each) for each in subjects]
         for section, _, subject in found[:limit]:
             lists[_SECTIONS[section][1]].append(_details(snapshot, account_id, subject))
-    return {**lists, **rest(":".join(found[limit - 1][:2]) if len(found) > limit else None)}
+    return {
+        **lists,
+        **pagination_elements(":".join(found[limit - 1][:2]) if len(found) > limit else None),
+    }
 
 
 def _subjects(
@@ -131,11 +134,11 @@ def _details(snapshot: Snapshot, account_id: str, subject: Subject) -> Value:
     else:
         details = record_element(subject.record)
     if (trust := trust_policy_of(snapshot, subject.id)) is not None:
-        details |= {"AssumeRolePolicyDocument": encoded(trust), "InstanceProfileList": []}
+        details |= {"AssumeRolePolicyDocument": encode_policy(trust), "InstanceProfileList": []}
     return {
         **details,
         f"{TITLES[subject.type]}PolicyList": [
-            {"PolicyName": name, "PolicyDocument": encoded(document)}
+            {"PolicyName": name, "PolicyDocument": encode_policy(document)}
             for name, document in sorted(inline_policies_of(snapshot, subject).items())
         ],
         "AttachedManagedPolicies": [

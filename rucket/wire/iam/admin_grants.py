@@ -38,12 +38,12 @@ def authorize_grant(call: Call, documents: Iterable[bytes]) -> None:
     """Checks that the requester may grant the admin actions that the given policies allow."""
     access = access_of(call.request, f"iam:{call.action}")
     for document in documents:
-        authorize_policy_grant(call.gateway.settings, access, document)
+        authorize_policy_grant(call.context.settings, access, document)
 
 
 def authorize_grants_of(call: Call, subject: Subject) -> None:
     """Checks that the requester may grant the admin actions that a user, group or role has."""
-    if is_in_root_account(call.gateway.settings, call.requester):
+    if is_in_root_account(call.context.settings, call.requester):
         authorize_grant(call, documents_of(call, subject))
 
 
@@ -59,7 +59,7 @@ def authorize_removal(call: Call, subject: Subject, documents: Iterable[bytes]) 
         denied = denied_admin_actions(document)
         if denied.by_name:
             access = access_of(call.request, f"iam:{call.action}")
-            authorize_admin_grant(call.gateway.settings, access)
+            authorize_admin_grant(call.context.settings, access)
         elif denied.by_wildcard:
             authorize_grants_of(call, subject)
 
@@ -69,8 +69,8 @@ def documents_of(call: Call, subject: Subject) -> list[bytes]:
 
     The policies of disabled groups are included, because a group can be enabled again.
     """
-    cache = call.gateway.identities
-    with call.gateway.index.snapshot() as snapshot:
+    cache = call.context.identities
+    with call.context.index.snapshot() as snapshot:
         if subject.type == USER and subject.user.iam is not None:
             policies = identity_of_user(cache, snapshot, subject.id, subject.user.iam).policies
             group_ids = values_of(snapshot, MEMBERSHIP, subject.id)

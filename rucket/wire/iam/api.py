@@ -57,8 +57,8 @@ BODY_SIZE_BYTES_MAX: Final = 512 * 1024
 """Large enough for the longest policy that AWS accepts, with every character percent-encoded."""
 
 _PARAMETERS_MAX: Final = 4096
-_EVERYWHERE: Final = ("Action", "Version")
-_SENDERS_STATUS_MAX: Final = 499
+_COMMON_PARAMETERS: Final = ("Action", "Version")
+_CLIENT_ERROR_STATUS_MAX: Final = 499
 
 _OPERATIONS: Final[dict[str, Operation]] = {
     **absent_features.OPERATIONS,
@@ -109,21 +109,21 @@ def read_form(body: bytes, raw_query: bytes = b"") -> dict[str, str]:
     return in_query | in_body
 
 
-async def answer(
-    request: S3Request, gateway: ServiceContext, form: Mapping[str, str], access_key_id: str = ""
+async def handle(
+    request: S3Request, context: ServiceContext, form: Mapping[str, str], access_key_id: str = ""
 ) -> S3Response:
     """Executes an IAM or STS request.
 
     Raises:
         S3Error: the request failed.
     """
-    call = Call(request, gateway, form, access_key_id)
+    call = Call(request, context, form, access_key_id)
     operation = _OPERATIONS.get(call.action)
     if request.requester.is_anonymous and not (operation and operation.is_anonymous):
         raise MissingAuthenticationToken
     if operation is None:
         raise InvalidAction(f"The operation {call.action or 'without a name'} is not supported.")
-    accepted = {*operation.parameters.split(), *_EVERYWHERE}
+    accepted = {*operation.parameters.split(), *_COMMON_PARAMETERS}
     if unknown := {name.partition(".")[0] for name in form} - accepted:
         # Reject unknown parameters. Ignoring a permissions boundary, for example, would create an
         # unrestricted user.
@@ -148,13 +148,15 @@ def error_response(error: S3Error, request_id: str, operation_name: str = "") ->
     status = HTTPStatus.FORBIDDEN.value if isinstance(error, ExpiredToken) else status_of(error)
     operation = _OPERATIONS.get(operation_name)
     namespace = IAM if operation is None else operation.namespace
-    text: Value = {
-        "Type": "Sender" if status <= _SENDERS_STATUS_MAX else "Receiver",
+    fields: Value = {
+        "Type": "Sender" if status <= _CLIENT_ERROR_STATUS_MAX else "Receiver",
         "Code": error.code,
         "Message": message_of(error),
     }
-    identity = _element("RequestId", request_id)
-    return _document(status, "ErrorResponse", namespace, _element("Error", text), identity)
+    request_id_element = _element("RequestId", request_id)
+    return _document(
+        status, "ErrorResponse", namespace, _element("Error", fields), request_id_element
+    )
 
 
 def _document(status: int, name: str, namespace: str, *parts: str) -> S3Response:
@@ -168,7 +170,7 @@ def _element(name: str, value: Value) -> str:
     if isinstance(value, str):
         content = escape(value)
     elif isinstance(value, dict):
-        content = "".join(_element(inner, found) for inner, found in value.items())
+        content = "".join(_element(child_name, child) for child_name, child in value.items())
     elif isinstance(value, tuple):
         content = "".join(_element("entry", {"key": key, "value": text}) for key, text in value)
     else:

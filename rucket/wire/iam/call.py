@@ -20,7 +20,7 @@ STS: Final = "https://sts.amazonaws.com/doc/2011-06-15/"
 PAGING: Final = "MaxItems Marker"
 LIMIT_MAX: Final = 1000
 
-_LIMIT: Final = 100
+_DEFAULT_LIMIT: Final = 100
 
 Value: TypeAlias = "str | bool | dict[str, Value] | list[Value] | tuple[tuple[str, str], ...]"
 """A value to render as XML. A dict is rendered as named elements, a list as a sequence of members,
@@ -49,11 +49,11 @@ class Call:
     def __init__(
         self,
         request: S3Request,
-        gateway: ServiceContext,
+        context: ServiceContext,
         parameters: Mapping[str, str],
         access_key_id: str = "",
     ) -> None:
-        self.gateway = gateway
+        self.context = context
         self.requester = request.requester
         self.request = request
         self.access_key_id = access_key_id
@@ -115,7 +115,7 @@ class Call:
         """Returns the pagination marker and the maximum number of items that the request asks
         for.
         """
-        return self.text("Marker", ""), self.number("MaxItems", 1, LIMIT_MAX, _LIMIT)
+        return self.text("Marker", ""), self.number("MaxItems", 1, LIMIT_MAX, _DEFAULT_LIMIT)
 
     def arn(self, resource: str) -> str:
         """Returns the ARN of an IAM resource, such as ``role/x``, in the requester's account."""
@@ -139,7 +139,7 @@ class Call:
         authorize_action(access.with_values(keys) if keys else access, arn)
 
 
-def rest(marker: str | None) -> dict[str, Value]:
+def pagination_elements(marker: str | None) -> dict[str, Value]:
     """Returns the pagination elements of a response. `marker` is None on the last page."""
     if marker is None:
         return {"IsTruncated": False}

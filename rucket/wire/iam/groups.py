@@ -8,22 +8,22 @@ from typing import TYPE_CHECKING, Final
 from rucket.model.errors import NoSuchEntity
 from rucket.service.identity import iam_records
 from rucket.service.identity.iam_commits import commit_writes
-from rucket.service.identity.iam_validation import LONG_NAME, PATH, checked
+from rucket.service.identity.iam_validation import LONG_NAME, PATH, validate_parameter
 from rucket.state.iam import links
 from rucket.state.iam.kinds import RecordType, values_of
 from rucket.state.iam.lookups import find_referenced
 from rucket.state.iam.user_facts import MEMBERSHIP
 from rucket.state.users.user_view import find_user_by_id
 from rucket.wire.iam.admin_grants import authorize_grants_of, authorize_removal, documents_of
-from rucket.wire.iam.call import PAGING, Operation, rest
+from rucket.wire.iam.call import PAGING, Operation, pagination_elements
 from rucket.wire.iam.pages import page_of
 from rucket.wire.iam.records import delete_record, list_records, record_element
-from rucket.wire.iam.subjects import find_subject, named, not_found, subject_of_record
+from rucket.wire.iam.subjects import authorized_subject, find_subject, not_found, subject_of_record
 from rucket.wire.iam.users import user_element
 
 if TYPE_CHECKING:
     from rucket.ports.index import Snapshot
-    from rucket.state.iam.lookups import Found
+    from rucket.state.iam.lookups import ResolvedRecord
     from rucket.wire.iam.call import Call, Value
     from rucket.wire.iam.subjects import Subject
 
@@ -31,24 +31,24 @@ _GROUP: Final = RecordType.GROUP
 _MEMBERS_PER_PAGE_MAX: Final = 500
 
 
-def groups_of(snapshot: Snapshot, user_id: str) -> list[Found]:
+def groups_of(snapshot: Snapshot, user_id: str) -> list[ResolvedRecord]:
     """Returns the groups of a user, including any that another region has deleted."""
     groups = [find_referenced(snapshot, each) for each in values_of(snapshot, MEMBERSHIP, user_id)]
     return [group for group in groups if group is not None]
 
 
 async def _create_group(call: Call) -> Value:
-    name = checked("GroupName", call.text("GroupName"), LONG_NAME)
-    path = checked("Path", call.text("Path", "/"), PATH)
+    name = validate_parameter("GroupName", call.text("GroupName"), LONG_NAME)
+    path = validate_parameter("Path", call.text("Path", "/"), PATH)
     call.authorize(f"group{path}{name}")
-    group = await iam_records.create_record(call.gateway, call.requester, _GROUP, name, path=path)
+    group = await iam_records.create_record(call.context, call.requester, _GROUP, name, path=path)
     return {"Group": record_element(group)}
 
 
 async def _get_group(call: Call) -> Value:
-    group, (marker, limit) = named(call, _GROUP).record, call.page()
+    group, (marker, limit) = authorized_subject(call, _GROUP).record, call.page()
     limit = min(limit, _MEMBERS_PER_PAGE_MAX)
-    with call.gateway.index.snapshot() as snapshot:
+    with call.context.index.snapshot() as snapshot:
         members = links.links_to(
             snapshot, group.account_id, links.MEMBER, group.record_id, after=marker, limit=limit + 1
         )
@@ -56,17 +56,17 @@ async def _get_group(call: Call) -> Value:
     return {
         "Group": record_element(group),
         "Users": [user_element(user) for user in users if user is not None],
-        **rest(members[limit - 1].member if len(members) > limit else None),
+        **pagination_elements(members[limit - 1].member if len(members) > limit else None),
     }
 
 
 async def _update_group(call: Call) -> Value:
-    group = named(call, _GROUP).record
+    group = authorized_subject(call, _GROUP).record
     name, path = call.text("NewGroupName", ""), call.text("NewPath", "")
-    new_name = checked("NewGroupName", name or group.name, LONG_NAME)
-    call.authorize(f"group{checked('NewPath', path or group.path, PATH)}{new_name}")
+    new_name = validate_parameter("NewGroupName", name or group.name, LONG_NAME)
+    call.authorize(f"group{validate_parameter('NewPath', path or group.path, PATH)}{new_name}")
     authorize_grants_of(call, subject_of_record(group))  # Single sign-on selects groups by name.
-    await iam_records.update_group(call.gateway, group, name, path)
+    await iam_records.update_group(call.context, group, name, path)
     return {}
 
 
@@ -79,35 +79,37 @@ def _member(call: Call) -> Subject:
 
 
 async def _add_user(call: Call) -> Value:
-    group, user = named(call, _GROUP), _member(call)
+    group, user = authorized_subject(call, _GROUP), _member(call)
     authorize_grants_of(call, group)
-    await commit_writes(call.gateway, MEMBERSHIP.write(user.id, value=True, name=group.id))
+    await commit_writes(call.context, MEMBERSHIP.write(user.id, value=True, name=group.id))
     return {}
 
 
 async def _remove_user(call: Call) -> Value:
     name, user = call.text("GroupName"), find_subject(call, links.USER, call.text("UserName"))
-    with call.gateway.index.snapshot() as snapshot:
+    with call.context.index.snapshot() as snapshot:
         groups = [] if user is None else groups_of(snapshot, user.id)
     groups = [group for group in groups if group.name.lower() == name.lower()]
     if user is None or not groups:
-        named(call, _GROUP)
+        authorized_subject(call, _GROUP)
         raise NoSuchEntity(f"The user {_member(call).name} is not a member of the group {name}.")
     for group in groups:
         call.authorize(group.arn)
         authorize_removal(call, user, documents_of(call, subject_of_record(group)))
     await commit_writes(
-        call.gateway, *(MEMBERSHIP.write(user.id, None, g.record_id) for g in groups)
+        call.context, *(MEMBERSHIP.write(user.id, None, g.record_id) for g in groups)
     )
     return {}
 
 
 async def _list_groups_for_user(call: Call) -> Value:
-    user = named(call, links.USER)
-    with call.gateway.index.snapshot() as snapshot:
+    user = authorized_subject(call, links.USER)
+    with call.context.index.snapshot() as snapshot:
         groups = groups_of(snapshot, user.id)
-    listed = {f"{group.name.lower()} {group.record_id}": record_element(group) for group in groups}
-    return page_of(call, "Groups", listed)
+    elements = {
+        f"{group.name.lower()} {group.record_id}": record_element(group) for group in groups
+    }
+    return page_of(call, "Groups", elements)
 
 
 OPERATIONS: Final = {

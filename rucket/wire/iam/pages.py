@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from rucket.service.identity.iam_validation import PATH_PREFIX, checked
-from rucket.wire.iam.call import rest
+from rucket.service.identity.iam_validation import PATH_PREFIX, validate_parameter
+from rucket.wire.iam.call import pagination_elements
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -20,9 +20,9 @@ def page_of(call: Call, name: str, items: Mapping[str, Value]) -> dict[str, Valu
     marker, limit = call.page()
     keys = sorted(key for key in items if key > marker)
     next_marker = keys[limit - 1] if len(keys) > limit else None
-    return {name: [items[key] for key in keys[:limit]], **rest(next_marker)}
+    return {name: [items[key] for key in keys[:limit]], **pagination_elements(next_marker)}
 
 
 def path_prefix_of(call: Call) -> str:
     """Returns the PathPrefix parameter."""
-    return checked("PathPrefix", call.text("PathPrefix", "/"), PATH_PREFIX)
+    return validate_parameter("PathPrefix", call.text("PathPrefix", "/"), PATH_PREFIX)

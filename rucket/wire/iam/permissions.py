@@ -10,7 +10,7 @@ from rucket.model.errors import NoSuchEntity
 from rucket.service.authorization.admin_actions import allows_admin_actions
 from rucket.service.identity import iam
 from rucket.service.identity.iam_commits import commit_writes
-from rucket.service.identity.iam_validation import LONG_NAME, checked, identity_document
+from rucket.service.identity.iam_validation import LONG_NAME, identity_document, validate_parameter
 from rucket.service.identity.identities import document_of
 from rucket.state.iam.kinds import INLINE_POLICY, RecordType, is_built_in, values_of
 from rucket.state.iam.links import USER
@@ -28,10 +28,10 @@ from rucket.wire.iam.subjects import (
     BOUNDARY_KEY,
     POLICY_KEY,
     TITLES,
+    authorized_subject,
     boundary_arn_of,
     find_subject,
-    named,
-    naming_parameter,
+    identifying_parameter,
     not_found,
     subject_of_policy,
 )
@@ -65,7 +65,7 @@ class RequestedPolicy:
         return self._policy.id
 
 
-def encoded(document: bytes) -> str:
+def encode_policy(document: bytes) -> str:
     """Percent-encodes a policy document, as IAM does in its responses."""
     return quote(document, safe="")
 
@@ -79,8 +79,8 @@ def inline_policies_of(snapshot: Snapshot, subject: Subject) -> dict[str, bytes]
 
 
 def _inline_policy(call: Call, subject: Subject) -> tuple[str, bytes]:
-    name = checked("PolicyName", call.text("PolicyName"), LONG_NAME)
-    with call.gateway.index.snapshot() as snapshot:
+    name = validate_parameter("PolicyName", call.text("PolicyName"), LONG_NAME)
+    with call.context.index.snapshot() as snapshot:
         document = inline_policies_of(snapshot, subject).get(name)
     if document is None:
         raise NoSuchEntity(f"The {subject.type} policy with name {name} cannot be found.")
@@ -88,46 +88,46 @@ def _inline_policy(call: Call, subject: Subject) -> tuple[str, bytes]:
 
 
 async def _put_policy(subject_type: str, call: Call) -> Value:
-    subject = named(call, subject_type)
-    name = checked("PolicyName", call.text("PolicyName"), LONG_NAME)
+    subject = authorized_subject(call, subject_type)
+    name = validate_parameter("PolicyName", call.text("PolicyName"), LONG_NAME)
     size_max = INLINE_SIZE_MAX.get(subject_type, POLICIES_SIZE_BYTES_MAX)
     document = identity_document(call.text("PolicyDocument"), size_max)
     authorize_grant(call, [document])
-    with call.gateway.index.snapshot() as snapshot:
+    with call.context.index.snapshot() as snapshot:
         replaced = inline_policies_of(snapshot, subject).get(name)
     if replaced is not None and replaced != document:
         authorize_removal(call, subject, [replaced])
     if subject_type == USER:
-        await iam.put_policy(call.gateway, subject.user, name, document)
+        await iam.put_policy(call.context, subject.user, name, document)
     else:
-        await commit_writes(call.gateway, INLINE_POLICY.write(subject.id, document, name))
+        await commit_writes(call.context, INLINE_POLICY.write(subject.id, document, name))
     return {}
 
 
 async def _get_policy(subject_type: str, call: Call) -> Value:
-    subject = named(call, subject_type)
+    subject = authorized_subject(call, subject_type)
     name, document = _inline_policy(call, subject)
     return {
-        naming_parameter(subject_type): subject.name,
+        identifying_parameter(subject_type): subject.name,
         "PolicyName": name,
-        "PolicyDocument": encoded(document),
+        "PolicyDocument": encode_policy(document),
     }
 
 
 async def _delete_policy(subject_type: str, call: Call) -> Value:
-    subject = named(call, subject_type)
+    subject = authorized_subject(call, subject_type)
     name, document = _inline_policy(call, subject)
     authorize_removal(call, subject, [document])
     if subject_type == USER:
-        await iam.delete_policy(call.gateway, subject.user, name)
+        await iam.delete_policy(call.context, subject.user, name)
     else:
-        await commit_writes(call.gateway, INLINE_POLICY.write(subject.id, None, name))
+        await commit_writes(call.context, INLINE_POLICY.write(subject.id, None, name))
     return {}
 
 
 async def _list_policies(subject_type: str, call: Call) -> Value:
-    subject = named(call, subject_type)
-    with call.gateway.index.snapshot() as snapshot:
+    subject = authorized_subject(call, subject_type)
+    with call.context.index.snapshot() as snapshot:
         names = inline_policies_of(snapshot, subject)
     return page_of(call, "PolicyNames", {name: name for name in names})
 
@@ -149,23 +149,23 @@ def attached_element(policy: Subject) -> Value:
 
 async def _attach(subject_type: str, call: Call) -> Value:
     policy = RequestedPolicy(call, call.text("PolicyArn"))
-    subject = named(call, subject_type, policy.as_key(POLICY_KEY))
+    subject = authorized_subject(call, subject_type, policy.as_key(POLICY_KEY))
     policy_id = policy.existing_id()
-    document = call.gateway.index.read(lambda snapshot: document_of(snapshot, policy_id))
+    document = call.context.index.read(lambda snapshot: document_of(snapshot, policy_id))
     authorize_grant(call, [] if document is None else [document])
     if subject_type == USER and is_built_in(policy_id):
-        await iam.attach_policy(call.gateway, subject.user, policy_id)
+        await iam.attach_policy(call.context, subject.user, policy_id)
     else:
         write = subject.attachment_kind.write(subject.id, value=True, name=policy_id)
-        await commit_writes(call.gateway, write)
+        await commit_writes(call.context, write)
     return {}
 
 
 async def _detach(subject_type: str, call: Call) -> Value:
     policy = RequestedPolicy(call, call.text("PolicyArn"))
-    subject = named(call, subject_type, policy.as_key(POLICY_KEY))
+    subject = authorized_subject(call, subject_type, policy.as_key(POLICY_KEY))
     # Matching the ARN also finds a policy that another region has deleted.
-    with call.gateway.index.snapshot() as snapshot:
+    with call.context.index.snapshot() as snapshot:
         attached = attached_policies_of(snapshot, subject)
     detached = [each for each in attached if each.arn == policy.arn]
     policy_ids = [each.id for each in detached]
@@ -174,23 +174,23 @@ async def _detach(subject_type: str, call: Call) -> Value:
     for each in detached:
         authorize_removal(call, subject, documents_of(call, each))
     if subject_type == USER and is_built_in(policy_ids[0]):
-        await iam.detach_policy(call.gateway, subject.user, policy_ids[0])
+        await iam.detach_policy(call.context, subject.user, policy_ids[0])
     else:
         writes = [subject.attachment_kind.write(subject.id, None, each.id) for each in detached]
-        await commit_writes(call.gateway, *writes)
+        await commit_writes(call.context, *writes)
     return {}
 
 
 async def _list_attached(subject_type: str, call: Call) -> Value:
-    subject, prefix = named(call, subject_type), path_prefix_of(call)
-    with call.gateway.index.snapshot() as snapshot:
+    subject, prefix = authorized_subject(call, subject_type), path_prefix_of(call)
+    with call.context.index.snapshot() as snapshot:
         policies = attached_policies_of(snapshot, subject)
-    listed = {
+    elements = {
         f"{policy.name} {policy.id}": attached_element(policy)
         for policy in policies
         if policy.path.startswith(prefix)
     }
-    return page_of(call, "AttachedPolicies", listed)
+    return page_of(call, "AttachedPolicies", elements)
 
 
 # --- Permissions boundaries
@@ -205,19 +205,19 @@ def boundary_element(snapshot: Snapshot, subject: Subject) -> dict[str, Value]:
 
 async def _put_boundary(subject_type: str, call: Call) -> Value:
     policy = RequestedPolicy(call, call.text("PermissionsBoundary"))
-    subject = named(call, subject_type, policy.as_key(BOUNDARY_KEY))
+    subject = authorized_subject(call, subject_type, policy.as_key(BOUNDARY_KEY))
     policy_id = policy.existing_id()
-    document = call.gateway.index.read(lambda snapshot: document_of(snapshot, policy_id))
+    document = call.context.index.read(lambda snapshot: document_of(snapshot, policy_id))
     if document is not None and allows_admin_actions(document):
         authorize_grants_of(call, subject)
-    await commit_writes(call.gateway, subject.boundary_kind.write(subject.id, policy_id))
+    await commit_writes(call.context, subject.boundary_kind.write(subject.id, policy_id))
     return {}
 
 
 async def _delete_boundary(subject_type: str, call: Call) -> Value:
-    subject = named(call, subject_type)
+    subject = authorized_subject(call, subject_type)
     authorize_grants_of(call, subject)
-    await commit_writes(call.gateway, subject.boundary_kind.write(subject.id, None))
+    await commit_writes(call.context, subject.boundary_kind.write(subject.id, None))
     return {}
 
 
@@ -225,8 +225,10 @@ _WITH_POLICIES: Final = (USER, RecordType.GROUP, RecordType.ROLE)
 _WITH_BOUNDARY: Final = (USER, RecordType.ROLE)
 
 OPERATIONS: Final = {
-    action.format(TITLES[each]): Operation(partial(run, each), f"{naming_parameter(each)} {more}")
-    for types, action, run, more in (
+    action.format(TITLES[each]): Operation(
+        partial(run, each), f"{identifying_parameter(each)} {parameters}"
+    )
+    for types, action, run, parameters in (
         (_WITH_POLICIES, "Put{}Policy", _put_policy, "PolicyName PolicyDocument"),
         (_WITH_POLICIES, "Get{}Policy", _get_policy, "PolicyName"),
         (_WITH_POLICIES, "Delete{}Policy", _delete_policy, "PolicyName"),

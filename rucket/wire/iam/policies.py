@@ -16,8 +16,8 @@ from rucket.service.identity.iam_validation import (
     POLICY_DESCRIPTION,
     POLICY_PATH,
     VERSION_ID,
-    checked,
     identity_document,
+    validate_parameter,
 )
 from rucket.service.identity.policy_versions import default_version_of, version_id_of, versions_of
 from rucket.state.iam import kinds, links
@@ -27,13 +27,13 @@ from rucket.state.iam.quotas import MANAGED_SIZE_MAX
 from rucket.state.users.user_view import find_user_by_id
 from rucket.wire.http.timestamps import format_iso8601
 from rucket.wire.iam.admin_grants import authorize_grant, authorize_removal, documents_of
-from rucket.wire.iam.call import PAGING, Operation, rest
+from rucket.wire.iam.call import PAGING, Operation, pagination_elements
 from rucket.wire.iam.pages import page_of, path_prefix_of
-from rucket.wire.iam.permissions import encoded
+from rucket.wire.iam.permissions import encode_policy
 from rucket.wire.iam.records import date_of, delete_record
 from rucket.wire.iam.subjects import (
     TITLES,
-    named,
+    authorized_subject,
     subject_of_policy,
     subject_of_record,
     subject_of_user,
@@ -65,15 +65,17 @@ def policy_element(snapshot: Snapshot, account_id: str, policy: Subject) -> dict
         policy_id, created = "ANPA" + base64.b32encode(digest).decode()[:16], date_of(0)
     else:
         policy_id, created = policy.id, date_of(policy.record.created_hlc)
-    attached, bounded = (links.link_count(snapshot, account_id, r, policy.id) for r in _ANY_USAGE)
+    attachment_count, boundary_count = (
+        links.link_count(snapshot, account_id, r, policy.id) for r in _ANY_USAGE
+    )
     return {
         "PolicyName": policy.name,
         "PolicyId": policy_id,
         "Arn": policy.arn,
         "Path": policy.path,
         "DefaultVersionId": version_id_of(snapshot, policy.id, default),
-        "AttachmentCount": str(attached),
-        "PermissionsBoundaryUsageCount": str(bounded),
+        "AttachmentCount": str(attachment_count),
+        "PermissionsBoundaryUsageCount": str(boundary_count),
         "IsAttachable": True,
         "CreateDate": created,
         "UpdateDate": max(created, format_iso8601(default.created_ms)),
@@ -85,7 +87,7 @@ def version_element(
 ) -> Value:
     """Returns a version of a policy."""
     return {
-        **({"Document": encoded(version.document)} if with_document else {}),
+        **({"Document": encode_policy(version.document)} if with_document else {}),
         "VersionId": version_id_of(snapshot, policy_id, version),
         "IsDefaultVersion": version == default_version_of(snapshot, policy_id),
         "CreateDate": format_iso8601(version.created_ms),
@@ -98,8 +100,8 @@ def built_in_policies(snapshot: Snapshot) -> list[Subject]:
     return [policy for policy in policies if policy is not None]
 
 
-def _described(call: Call, policy: Subject) -> Value:
-    with call.gateway.index.snapshot() as snapshot:
+def _policy_result(call: Call, policy: Subject) -> Value:
+    with call.context.index.snapshot() as snapshot:
         _require_existing(snapshot, policy)
         element = policy_element(snapshot, call.requester.account_id, policy)
         if description := kinds.DESCRIPTION.get(snapshot, policy.id):
@@ -119,27 +121,29 @@ def _new_document(call: Call) -> bytes:
 
 
 async def _create_policy(call: Call) -> Value:
-    name = checked("PolicyName", call.text("PolicyName"), LONG_NAME)
-    path = checked("Path", call.text("Path", "/"), POLICY_PATH)
-    description = checked("Description", call.text("Description", ""), POLICY_DESCRIPTION)
+    name = validate_parameter("PolicyName", call.text("PolicyName"), LONG_NAME)
+    path = validate_parameter("Path", call.text("Path", "/"), POLICY_PATH)
+    description = validate_parameter(
+        "Description", call.text("Description", ""), POLICY_DESCRIPTION
+    )
     tags = requested_tags(call, _POLICY)
     authorize_creation(call, _POLICY, f"policy{path}{name}", tags)
-    version = policy_versions.new_version(call.gateway, 1, _new_document(call))
+    version = policy_versions.new_version(call.context, 1, _new_document(call))
 
-    def facts(policy_id: str) -> list[EntityWrite]:
+    def attribute_writes(policy_id: str) -> list[EntityWrite]:
         writes = policy_versions.version_writes(policy_id, version, is_default=True)
         if description:
             writes.append(kinds.DESCRIPTION.write(policy_id, description))
         return writes + tag_writes(_POLICY, policy_id, tags)
 
     policy = await iam_records.create_record(
-        call.gateway, call.requester, _POLICY, name, path=path, facts=facts
+        call.context, call.requester, _POLICY, name, path=path, facts=attribute_writes
     )
-    return _described(call, subject_of_record(policy))
+    return _policy_result(call, subject_of_record(policy))
 
 
 async def _get_policy(call: Call) -> Value:
-    return _described(call, named(call, _POLICY))
+    return _policy_result(call, authorized_subject(call, _POLICY))
 
 
 def _relations(call: Call) -> tuple[str, ...]:
@@ -159,7 +163,7 @@ async def _list_policies(call: Call) -> Value:
     relations = _relations(call)
     only_used = call.flag("OnlyAttached") or relations != _ANY_USAGE
     call.authorize(f"policy{prefix}")
-    with call.gateway.index.snapshot() as snapshot:
+    with call.context.index.snapshot() as snapshot:
 
         def is_wanted(policy: Subject) -> bool:
             counts = (links.link_count(snapshot, account_id, each, policy.id) for each in relations)
@@ -176,7 +180,7 @@ async def _list_policies(call: Call) -> Value:
                 _POLICY,
                 after="" if is_in_built_ins else marker,
                 limit=limit - len(page),
-                is_wanted=lambda found: is_wanted(subject_of_record(found)),
+                predicate=lambda found: is_wanted(subject_of_record(found)),
             )
             page += map(subject_of_record, records)
         elif len(page) > limit or (
@@ -184,12 +188,16 @@ async def _list_policies(call: Call) -> Value:
         ):
             page, next_marker = page[:limit], page[limit - 1].arn
         elements: list[Value] = [policy_element(snapshot, account_id, each) for each in page]
-    return {"Policies": elements, **rest(next_marker)}
+    return {"Policies": elements, **pagination_elements(next_marker)}
 
 
 async def _list_entities(call: Call) -> Value:
-    policy, prefix, (marker, limit) = named(call, _POLICY), path_prefix_of(call), call.page()
-    only = call.choice(
+    policy, prefix, (marker, limit) = (
+        authorized_subject(call, _POLICY),
+        path_prefix_of(call),
+        call.page(),
+    )
+    entity_filter = call.choice(
         "EntityFilter",
         "User",
         "Role",
@@ -200,7 +208,7 @@ async def _list_entities(call: Call) -> Value:
     )
     limit = min(limit, _LINKS_PER_PAGE_MAX)
     lists: dict[str, list[Value]] = {"PolicyGroups": [], "PolicyUsers": [], "PolicyRoles": []}
-    with call.gateway.index.snapshot() as snapshot:
+    with call.context.index.snapshot() as snapshot:
         members = sorted(
             {
                 link.member
@@ -211,7 +219,7 @@ async def _list_entities(call: Call) -> Value:
                     relation,
                     policy.id,
                     after=marker,
-                    member_prefix=only.lower(),
+                    member_prefix=entity_filter.lower(),
                     limit=limit + 1,
                 )
             }
@@ -223,7 +231,7 @@ async def _list_entities(call: Call) -> Value:
                 lists[f"Policy{title}s"].append(
                     {f"{title}Name": holder.name, f"{title}Id": holder.id}
                 )
-    return {**lists, **rest(members[limit - 1] if len(members) > limit else None)}
+    return {**lists, **pagination_elements(members[limit - 1] if len(members) > limit else None)}
 
 
 def _holder(snapshot: Snapshot, member: str) -> Subject | None:
@@ -236,9 +244,9 @@ def _holder(snapshot: Snapshot, member: str) -> Subject | None:
 
 
 # --- Versions
-def _named_version(call: Call, policy: Subject) -> PolicyVersion:
-    version_id = checked("VersionId", call.text("VersionId"), VERSION_ID)
-    with call.gateway.index.snapshot() as snapshot:
+def _requested_version(call: Call, policy: Subject) -> PolicyVersion:
+    version_id = validate_parameter("VersionId", call.text("VersionId"), VERSION_ID)
+    with call.context.index.snapshot() as snapshot:
         version = versions_of(snapshot, policy.id).get(version_id)
     if version is None:
         raise NoSuchEntity(f"Policy {policy.arn} version {version_id} does not exist.")
@@ -246,27 +254,27 @@ def _named_version(call: Call, policy: Subject) -> PolicyVersion:
 
 
 async def _create_version(call: Call) -> Value:
-    policy = named(call, _POLICY)
+    policy = authorized_subject(call, _POLICY)
     policy_id = policy.record.record_id
     if call.flag("SetAsDefault"):
         authorize_removal(call, policy, documents_of(call, policy))
     version = await policy_versions.add_version(
-        call.gateway, policy_id, _new_document(call), is_default=call.flag("SetAsDefault")
+        call.context, policy_id, _new_document(call), is_default=call.flag("SetAsDefault")
     )
-    with call.gateway.index.snapshot() as snapshot:
+    with call.context.index.snapshot() as snapshot:
         return {"PolicyVersion": version_element(snapshot, policy_id, version, with_document=False)}
 
 
 async def _get_version(call: Call) -> Value:
-    policy = named(call, _POLICY)
-    version = _named_version(call, policy)
-    with call.gateway.index.snapshot() as snapshot:
+    policy = authorized_subject(call, _POLICY)
+    version = _requested_version(call, policy)
+    with call.context.index.snapshot() as snapshot:
         return {"PolicyVersion": version_element(snapshot, policy.id, version, with_document=True)}
 
 
 async def _list_versions(call: Call) -> Value:
-    policy = named(call, _POLICY)
-    with call.gateway.index.snapshot() as snapshot:
+    policy = authorized_subject(call, _POLICY)
+    with call.context.index.snapshot() as snapshot:
         newest_first = {
             f"{_NUMBER_MAX - version.number:012}.{version.nonce}": version_element(
                 snapshot, policy.id, version, with_document=False
@@ -277,18 +285,18 @@ async def _list_versions(call: Call) -> Value:
 
 
 async def _set_default_version(call: Call) -> Value:
-    policy = named(call, _POLICY)
-    policy_id, version = policy.record.record_id, _named_version(call, policy)
+    policy = authorized_subject(call, _POLICY)
+    policy_id, version = policy.record.record_id, _requested_version(call, policy)
     authorize_grant(call, [version.document])
     authorize_removal(call, policy, documents_of(call, policy))
-    await commit_writes(call.gateway, kinds.DEFAULT_VERSION.write(policy_id, version))
+    await commit_writes(call.context, kinds.DEFAULT_VERSION.write(policy_id, version))
     return {}
 
 
 async def _delete_version(call: Call) -> Value:
-    policy = named(call, _POLICY)
-    policy_id, version = policy.record.record_id, _named_version(call, policy)
-    await commit_writes(call.gateway, kinds.POLICY_VERSION.write(policy_id, None, version.name))
+    policy = authorized_subject(call, _POLICY)
+    policy_id, version = policy.record.record_id, _requested_version(call, policy)
+    await commit_writes(call.context, kinds.POLICY_VERSION.write(policy_id, None, version.name))
     return {}
 
 

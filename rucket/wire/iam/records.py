@@ -7,16 +7,16 @@ from typing import TYPE_CHECKING
 from rucket.model.hlc import physical_ms_of
 from rucket.service.identity import iam_records
 from rucket.wire.http.timestamps import format_iso8601
-from rucket.wire.iam.call import rest
+from rucket.wire.iam.call import pagination_elements
 from rucket.wire.iam.pages import path_prefix_of
-from rucket.wire.iam.subjects import TITLES, named
+from rucket.wire.iam.subjects import TITLES, authorized_subject
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
     from rucket.ports.index import Snapshot
     from rucket.state.iam.kinds import RecordType
-    from rucket.state.iam.lookups import Found
+    from rucket.state.iam.lookups import ResolvedRecord
     from rucket.wire.iam.call import Call, Value
 
 
@@ -25,7 +25,7 @@ def date_of(hlc: int) -> str:
     return format_iso8601(physical_ms_of(hlc))
 
 
-def record_element(found: Found) -> dict[str, Value]:
+def record_element(found: ResolvedRecord) -> dict[str, Value]:
     """Returns the elements that identify a group or role."""
     title = TITLES[found.type]
     return {
@@ -39,24 +39,24 @@ def record_element(found: Found) -> dict[str, Value]:
 
 async def delete_record(record_type: RecordType, call: Call) -> Value:
     """Deletes the record that a request names."""
-    await iam_records.delete_record(call.gateway, named(call, record_type).record)
+    await iam_records.delete_record(call.context, authorized_subject(call, record_type).record)
     return {}
 
 
 async def list_records(
-    record_type: RecordType, element: Callable[[Snapshot, Found], Value], call: Call
+    record_type: RecordType, element: Callable[[Snapshot, ResolvedRecord], Value], call: Call
 ) -> Value:
     """Returns a page of the account's groups or roles."""
     prefix, (marker, limit) = path_prefix_of(call), call.page()
     call.authorize(f"{record_type}{prefix}")
-    with call.gateway.index.snapshot() as snapshot:
+    with call.context.index.snapshot() as snapshot:
         page, next_marker = iam_records.list_records(
             snapshot,
             call.requester.account_id,
             record_type,
             after=marker,
             limit=limit,
-            is_wanted=lambda found: found.path.startswith(prefix),
+            predicate=lambda found: found.path.startswith(prefix),
         )
         elements = [element(snapshot, found) for found in page]
-    return {f"{TITLES[record_type]}s": elements, **rest(next_marker)}
+    return {f"{TITLES[record_type]}s": elements, **pagination_elements(next_marker)}

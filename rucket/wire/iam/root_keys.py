@@ -25,7 +25,7 @@ if TYPE_CHECKING:
 _NAME: Final = "iam-access-key"
 
 
-def is_about_root(call: Call) -> bool:
+def targets_root_user(call: Call) -> bool:
     """Returns whether the request comes from a root user and refers to that user's own keys.
 
     Raises:
@@ -51,8 +51,8 @@ def _is_permanent(call: Call) -> bool:
 
 def keys_of_root(call: Call) -> list[ServiceKey]:
     """Returns the keys that the requester has created through IAM."""
-    user_id, settings = call.requester.canonical_id, call.gateway.settings
-    with call.gateway.index.snapshot() as snapshot:
+    user_id, settings = call.requester.canonical_id, call.context.settings
+    with call.context.index.snapshot() as snapshot:
         keys = [
             find_service_key(snapshot, each) for each in values_of(snapshot, OWNED_KEY, user_id)
         ]
@@ -69,23 +69,23 @@ async def create_key(call: Call) -> NewAccessKey:
     """Creates a key, or raises `LimitExceeded`."""
     if len(keys_of_root(call)) >= ACCESS_KEYS_MAX:
         raise LimitExceeded(f"Cannot exceed quota for AccessKeysPerUser: {ACCESS_KEYS_MAX}")
-    key, user_id = new_access_key(call.gateway), call.requester.canonical_id
-    await service_keys.create_service_key(call.gateway, user_id, key, KeyProperties(name=_NAME))
+    key, user_id = new_access_key(call.context), call.requester.canonical_id
+    await service_keys.create_service_key(call.context, user_id, key, KeyProperties(name=_NAME))
     return key
 
 
-async def switch_key(call: Call, *, is_active: bool) -> None:
+async def set_key_status(call: Call, *, is_active: bool) -> None:
     """Activates or deactivates the key that the request names."""
     properties = KeyProperties(is_disabled=not is_active)
-    await service_keys.update_service_key(call.gateway, _named_key(call), properties, None)
+    await service_keys.update_service_key(call.context, _requested_key(call), properties, None)
 
 
 async def delete_key(call: Call) -> None:
     """Deletes the key that the request names."""
-    await service_keys.delete_service_key(call.gateway, _named_key(call))
+    await service_keys.delete_service_key(call.context, _requested_key(call))
 
 
-def _named_key(call: Call) -> ServiceKey:
+def _requested_key(call: Call) -> ServiceKey:
     key_id = call.text("AccessKeyId")
     for key in keys_of_root(call):
         if key.access_key_id == key_id:

@@ -21,7 +21,7 @@ from rucket.service.identity.principals import (
 from rucket.state.iam.kinds import RecordType
 from rucket.state.iam.links import USER
 from rucket.wire.http.headers import parse_number
-from rucket.wire.iam.call import PAGING, Operation, rest
+from rucket.wire.iam.call import PAGING, Operation, pagination_elements
 from rucket.wire.iam.subjects import authorize_for, find_subject, not_found
 
 if TYPE_CHECKING:
@@ -51,11 +51,11 @@ async def _simulate_principal_policy(call: Call) -> Value:
         raise not_found(arn["type"], arn["name"])
     authorize_for(call, subject)
     if subject.type == USER:
-        requester = resolve_user(call.gateway, subject.id)
+        requester = resolve_user(call.context, subject.id)
     elif subject.type == RecordType.ROLE:
-        requester = resolve_role(call.gateway, subject.id)
+        requester = resolve_role(call.context, subject.id)
     else:
-        requester = _unnamed_user(call, resolve_grants(call.gateway, (), (subject.id,)))
+        requester = _unnamed_user(call, resolve_grants(call.context, (), (subject.id,)))
     if requester is None:
         raise InvalidInput(
             f"The principal {subject.arn} is disabled, so it has no permissions to simulate."
@@ -93,11 +93,14 @@ async def _simulate(call: Call, requester: Requester) -> Value:
     results: list[Value] = []
     for position in range(start, stop):
         action, resource = actions[position // len(resources)], resources[position % len(resources)]
-        evaluation = evaluate(call.gateway.settings, scenario, action, resource)
+        evaluation = evaluate(call.context.settings, scenario, action, resource)
         results.append(_result(action, resource, evaluation))
         if len(results) % _RESULTS_PER_SLICE == 0:
-            await call.gateway.tasks.sleep(0)  # Large policies must not block other requests.
-    return {"EvaluationResults": results, **rest(str(stop) if stop < count else None)}
+            await call.context.tasks.sleep(0)  # Large policies must not block other requests.
+    return {
+        "EvaluationResults": results,
+        **pagination_elements(str(stop) if stop < count else None),
+    }
 
 
 def _principal_arn(call: Call, parameter: str) -> re.Match[str]:

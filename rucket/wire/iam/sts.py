@@ -47,7 +47,7 @@ _NO_LDAP: Final = (
 )
 _NO_SNS: Final = "Rucket does not support SNS. To receive events, configure bucket notifications."
 
-REFUSALS: Final = {
+UNSUPPORTED_ACTIONS: Final = {
     **dict.fromkeys(
         "AssumeRoleWithSAML CreateSAMLProvider DeleteSAMLProvider GetSAMLProvider "
         "UpdateSAMLProvider ListSAMLProviderTags TagSAMLProvider UntagSAMLProvider".split(),
@@ -66,26 +66,28 @@ REFUSALS: Final = {
 """The actions that are deliberately not supported, each with its alternative."""
 
 
-def refuse_by_name(action: str) -> None:
-    """Refuses an action in `REFUSALS`. Call this before authentication, because SNS clients sign
-    for a service that Rucket does not know.
+def reject_unsupported_action(action: str) -> None:
+    """Refuses an action in `UNSUPPORTED_ACTIONS`.
+
+    Call this before authentication, because SNS clients sign for a service that Rucket does not
+    know.
 
     Raises:
         InvalidAction: The action is deliberately not supported.
     """
-    if action in REFUSALS:
-        raise InvalidAction(f"{action} is not available. {REFUSALS[action]}")
+    if action in UNSUPPORTED_ACTIONS:
+        raise InvalidAction(f"{action} is not available. {UNSUPPORTED_ACTIONS[action]}")
 
 
 async def _get_session_token(call: Call) -> Value:
     request = SessionRequest(duration_s=_duration_s(call, LIFETIME_S_MAX))
-    issued = await assume_role.get_session_token(call.gateway, _caller(call), request)
+    issued = await assume_role.get_session_token(call.context, _caller(call), request)
     return {"Credentials": _credentials(issued)}
 
 
 async def _get_sign_in_token(call: Call) -> Value:
     duration_s = _duration_s(call, ROLE_DURATION_S_MAX) or ROLE_DURATION_S_MAX
-    issued = await sign_in.get_sign_in_token(call.gateway, _caller(call), duration_s)
+    issued = await sign_in.get_sign_in_token(call.context, _caller(call), duration_s)
     return {
         "Credentials": _credentials(issued),
         "Arn": issued.requester.caller_arn,
@@ -94,14 +96,14 @@ async def _get_sign_in_token(call: Call) -> Value:
 
 
 async def _sign_out(call: Call) -> Value:
-    await sign_in.sign_out(call.gateway, _caller(call))
+    await sign_in.sign_out(call.context, _caller(call))
     return {}
 
 
 async def _assume_role(call: Call) -> Value:
     request = _session_request(call)
     run = assume_role.assume_role if request.role_arn else assume_role.narrow
-    return _assumed(await run(call.gateway, _caller(call), request))
+    return _assume_role_result(await run(call.context, _caller(call), request))
 
 
 async def _assume_role_with_web_identity(call: Call) -> Value:
@@ -111,11 +113,11 @@ async def _assume_role_with_web_identity(call: Call) -> Value:
             f"WebIdentityToken may have at most {_WEB_TOKEN_LENGTH_MAX} characters."
         )
     access = access_of(call.request, f"sts:{call.action}")
-    issued = await assume_role_with_web_identity(call.gateway, access, token, request)
+    issued = await assume_role_with_web_identity(call.context, access, token, request)
     origin = issued.claims.origin
     assert isinstance(origin, WebOrigin)
     return {
-        **_assumed(issued),
+        **_assume_role_result(issued),
         "SubjectFromWebIdentityToken": origin.subject,
         "Provider": origin.issuer,
         "Audience": origin.audience,
@@ -165,7 +167,7 @@ def _session_request(call: Call) -> SessionRequest:
     )
 
 
-def _assumed(issued: IssuedSession) -> dict[str, Value]:
+def _assume_role_result(issued: IssuedSession) -> dict[str, Value]:
     requester = issued.requester
     result: dict[str, Value] = {
         "Credentials": _credentials(issued),

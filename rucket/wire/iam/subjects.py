@@ -12,13 +12,13 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 from rucket.model.errors import InvalidInput, NoSuchEntity, ValidationError
 from rucket.service.authorization.managed_policies import MANAGED_POLICIES
-from rucket.service.identity.iam_validation import LONG_NAME, checked
+from rucket.service.identity.iam_validation import LONG_NAME, validate_parameter
 from rucket.state.iam import kinds, user_facts
 from rucket.state.iam.kinds import RecordType, is_built_in, values_of
 from rucket.state.iam.links import USER
 from rucket.state.iam.lookups import find_by_arn, find_by_name, find_referenced
 from rucket.state.iam.trust import arn_of_user
-from rucket.state.rows import find_user, name_below
+from rucket.state.rows import find_user, qualified_user_name
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -27,7 +27,7 @@ if TYPE_CHECKING:
     from rucket.ports.index import Snapshot
     from rucket.state.entities import EntityKind
     from rucket.state.iam.kinds import Tag
-    from rucket.state.iam.lookups import Found
+    from rucket.state.iam.lookups import ResolvedRecord
     from rucket.wire.iam.call import Call
 
     Keys = Mapping[str, tuple[str, ...]]
@@ -44,7 +44,7 @@ TITLES: Final[dict[str, str]] = {
 }
 """The name of each subject type as it appears in IAM action and parameter names."""
 
-_NAMED_BY_ARN: Final = (RecordType.POLICY, RecordType.OIDC_PROVIDER)
+_IDENTIFIED_BY_ARN: Final = (RecordType.POLICY, RecordType.OIDC_PROVIDER)
 _ARN: Final = re.compile(r"arn:aws:iam::(aws|[0-9]{12}):([a-z-]+)/[!-~]{1,2000}")
 
 
@@ -62,7 +62,7 @@ class Subject(NamedTuple):
     name: str
     path: str
     arn: str
-    stored: User | Found | None
+    stored: User | ResolvedRecord | None
 
     @property
     def user(self) -> User:
@@ -72,7 +72,7 @@ class Subject(NamedTuple):
         return self.stored
 
     @property
-    def record(self) -> Found:
+    def record(self) -> ResolvedRecord:
         """The stored record of the group, role, policy or provider.
 
         Raises:
@@ -104,7 +104,7 @@ def subject_of_user(user: User) -> Subject:
     return Subject(USER, user.canonical_id, user.iam.name, user.iam.path, arn_of_user(user), user)
 
 
-def subject_of_record(found: Found) -> Subject:
+def subject_of_record(found: ResolvedRecord) -> Subject:
     """Returns a record as a subject."""
     return Subject(found.type, found.record_id, found.name, found.path, found.arn, found)
 
@@ -129,11 +129,11 @@ def boundary_arn_of(snapshot: Snapshot, subject: Subject) -> str | None:
     return f"arn:aws:iam::aws:missing/{policy_id}" if policy is None else policy.arn
 
 
-def naming_parameter(subject_type: str) -> str:
+def identifying_parameter(subject_type: str) -> str:
     """Returns the name of the request parameter that identifies a subject of this type, such as
     ``RoleName``.
     """
-    return TITLES[subject_type] + ("Arn" if subject_type in _NAMED_BY_ARN else "Name")
+    return TITLES[subject_type] + ("Arn" if subject_type in _IDENTIFIED_BY_ARN else "Name")
 
 
 def find_subject(call: Call, subject_type: str, name: str) -> Subject | None:
@@ -143,13 +143,16 @@ def find_subject(call: Call, subject_type: str, name: str) -> Subject | None:
         ValidationError, InvalidInput: The name or ARN is malformed.
     """
     account_id = call.requester.account_id
-    with call.gateway.index.snapshot() as snapshot:
+    with call.context.index.snapshot() as snapshot:
         if subject_type == USER:
-            user = find_user(snapshot, name_below(account_id, checked("UserName", name, LONG_NAME)))
+            user = find_user(
+                snapshot,
+                qualified_user_name(account_id, validate_parameter("UserName", name, LONG_NAME)),
+            )
             return None if user is None or user.iam is None else subject_of_user(user)
         record_type = RecordType(subject_type)
-        if record_type not in _NAMED_BY_ARN:
-            checked(naming_parameter(subject_type), name, LONG_NAME)
+        if record_type not in _IDENTIFIED_BY_ARN:
+            validate_parameter(identifying_parameter(subject_type), name, LONG_NAME)
             found = find_by_name(snapshot, account_id, record_type, name)
         elif (match := _ARN.fullmatch(name)) is None or match[2] != record_type:
             raise InvalidInput(f"The ARN of the {record_type} is not valid.")
@@ -160,7 +163,7 @@ def find_subject(call: Call, subject_type: str, name: str) -> Subject | None:
         return None if found is None else subject_of_record(found)
 
 
-def named(call: Call, subject_type: str, keys: Keys | None = None) -> Subject:
+def authorized_subject(call: Call, subject_type: str, keys: Keys | None = None) -> Subject:
     """Finds the subject that the request names, and authorizes the request for that subject. If a
     request for a user has no UserName, the subject is the requester.
 
@@ -171,7 +174,7 @@ def named(call: Call, subject_type: str, keys: Keys | None = None) -> Subject:
         AccessDenied: No policy allows the request.
         NoSuchEntity: The subject does not exist.
     """
-    parameter, identity = naming_parameter(subject_type), call.requester.identity
+    parameter, identity = identifying_parameter(subject_type), call.requester.identity
     if subject_type == USER and not call.optional(parameter):
         if identity is None or identity.is_role:
             raise ValidationError(
@@ -182,7 +185,9 @@ def named(call: Call, subject_type: str, keys: Keys | None = None) -> Subject:
         name = call.text(parameter)
     subject = find_subject(call, subject_type, name)
     if subject is None:
-        call.authorize(name if subject_type in _NAMED_BY_ARN else f"{subject_type}/{name}", keys)
+        call.authorize(
+            name if subject_type in _IDENTIFIED_BY_ARN else f"{subject_type}/{name}", keys
+        )
         raise not_found(subject_type, name)
     authorize_for(call, subject, keys)
     return subject
@@ -190,18 +195,18 @@ def named(call: Call, subject_type: str, keys: Keys | None = None) -> Subject:
 
 def authorize_for(call: Call, subject: Subject, keys: Keys | None = None) -> None:
     """Authorizes the request with the subject's tags and permissions boundary as condition keys."""
-    own: dict[str, tuple[str, ...]] = {}
-    with call.gateway.index.snapshot() as snapshot:
+    subject_keys: dict[str, tuple[str, ...]] = {}
+    with call.context.index.snapshot() as snapshot:
         for tag in values_of(snapshot, subject.tag_kind, subject.id).values():
-            own[f"aws:resourcetag/{tag.key.lower()}"] = (tag.value,)
-            own[f"iam:resourcetag/{tag.key.lower()}"] = (tag.value,)
+            subject_keys[f"aws:resourcetag/{tag.key.lower()}"] = (tag.value,)
+            subject_keys[f"iam:resourcetag/{tag.key.lower()}"] = (tag.value,)
         if (boundary_arn := boundary_arn_of(snapshot, subject)) is not None:
-            own[BOUNDARY_KEY] = (boundary_arn,)
-    call.authorize(subject.arn, {**own, **(keys or {})})
+            subject_keys[BOUNDARY_KEY] = (boundary_arn,)
+    call.authorize(subject.arn, {**subject_keys, **(keys or {})})
 
 
 def not_found(subject_type: str, name: str) -> NoSuchEntity:
     """Builds the error for a subject that does not exist."""
-    if subject_type in _NAMED_BY_ARN:
+    if subject_type in _IDENTIFIED_BY_ARN:
         return NoSuchEntity(f"The {subject_type} {name} does not exist.")
     return NoSuchEntity(f"The {subject_type} with name {name} cannot be found.")

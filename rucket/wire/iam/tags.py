@@ -15,7 +15,7 @@ from rucket.state.iam.user_facts import USER_TAG
 from rucket.wire.iam.admin_grants import authorize_grants_of
 from rucket.wire.iam.call import PAGING, Operation
 from rucket.wire.iam.pages import page_of
-from rucket.wire.iam.subjects import TITLES, named, naming_parameter
+from rucket.wire.iam.subjects import TITLES, authorized_subject, identifying_parameter
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -25,7 +25,7 @@ if TYPE_CHECKING:
     from rucket.wire.iam.call import Call, Value
     from rucket.wire.iam.subjects import Keys, Subject
 
-_IGNORING_CASE: Final = (USER, RecordType.ROLE)
+_CASE_INSENSITIVE_TYPES: Final = (USER, RecordType.ROLE)
 
 
 def requested_tags(call: Call, subject_type: str) -> list[Tag]:
@@ -34,7 +34,7 @@ def requested_tags(call: Call, subject_type: str) -> list[Tag]:
     if any(member.keys() != {"Key", "Value"} for member in members):
         raise ValidationError("Each member of Tags must have a Key and a Value.")
     tags = [Tag(member["Key"], member["Value"]) for member in members]
-    check_tags(tags, ignores_case=subject_type in _IGNORING_CASE)
+    check_tags(tags, ignores_case=subject_type in _CASE_INSENSITIVE_TYPES)
     return tags
 
 
@@ -42,7 +42,7 @@ def authorize_creation(
     call: Call, subject_type: str, resource: str, tags: Sequence[Tag], keys: Keys | None = None
 ) -> None:
     """Authorizes the creation of a subject. Creating it with tags needs the tagging action too."""
-    all_keys = {**_keys_of(tags), **(keys or {})}
+    all_keys = {**_condition_keys(tags), **(keys or {})}
     call.authorize(resource, all_keys)
     if tags:
         call.authorize(resource, all_keys, f"iam:Tag{TITLES[subject_type]}")
@@ -66,10 +66,10 @@ def _tags_by_name(snapshot: Snapshot, subject: Subject) -> dict[str, Value]:
 
 
 def _entity_name(subject_type: str, key: str) -> str:
-    return key.lower() if subject_type in _IGNORING_CASE else key
+    return key.lower() if subject_type in _CASE_INSENSITIVE_TYPES else key
 
 
-def _keys_of(tags: Sequence[Tag]) -> Keys:
+def _condition_keys(tags: Sequence[Tag]) -> Keys:
     keys: dict[str, tuple[str, ...]] = {}
     for tag in tags:
         name = f"aws:requesttag/{tag.key.lower()}"
@@ -77,7 +77,7 @@ def _keys_of(tags: Sequence[Tag]) -> Keys:
     return {**keys, "aws:tagkeys": tuple(tag.key for tag in tags)} if tags else {}
 
 
-def _changeable_id(subject: Subject) -> str:
+def _mutable_subject_id(subject: Subject) -> str:
     return subject.id if subject.type == USER else subject.record.record_id
 
 
@@ -91,9 +91,9 @@ def _authorize_principal_tags(call: Call, subject: Subject) -> None:
 
 async def _tag(subject_type: str, call: Call) -> Value:
     tags = requested_tags(call, subject_type)
-    subject = named(call, subject_type, _keys_of(tags))
+    subject = authorized_subject(call, subject_type, _condition_keys(tags))
     _authorize_principal_tags(call, subject)
-    await commit_writes(call.gateway, *tag_writes(subject_type, _changeable_id(subject), tags))
+    await commit_writes(call.context, *tag_writes(subject_type, _mutable_subject_id(subject), tags))
     return {}
 
 
@@ -103,28 +103,30 @@ async def _untag(subject_type: str, call: Call) -> Value:
         raise ValidationError(f"TagKeys may have at most {TAGS_MAX} members.")
     for key in keys:
         check_tag_key(key)
-    subject = named(call, subject_type, {"aws:tagkeys": tuple(keys)} if keys else {})
-    with call.gateway.index.snapshot() as snapshot:
-        stored = values_of(snapshot, subject.tag_kind, _changeable_id(subject))
+    subject = authorized_subject(call, subject_type, {"aws:tagkeys": tuple(keys)} if keys else {})
+    with call.context.index.snapshot() as snapshot:
+        stored = values_of(snapshot, subject.tag_kind, _mutable_subject_id(subject))
     names = sorted(stored.keys() & {_entity_name(subject_type, key) for key in keys})
     # A key that differs only in case removes the same tag, so the stored keys must be allowed too.
     if (stored_keys := tuple(stored[name].key for name in names)) and {*stored_keys} - {*keys}:
-        named(call, subject_type, {"aws:tagkeys": stored_keys})
+        authorized_subject(call, subject_type, {"aws:tagkeys": stored_keys})
     _authorize_principal_tags(call, subject)
-    await commit_writes(call.gateway, *(subject.tag_kind.write(subject.id, None, n) for n in names))
+    await commit_writes(call.context, *(subject.tag_kind.write(subject.id, None, n) for n in names))
     return {}
 
 
 async def _list_tags(subject_type: str, call: Call) -> Value:
-    subject = named(call, subject_type)
-    with call.gateway.index.snapshot() as snapshot:
+    subject = authorized_subject(call, subject_type)
+    with call.context.index.snapshot() as snapshot:
         return page_of(call, "Tags", _tags_by_name(snapshot, subject))
 
 
 OPERATIONS: Final = {
-    action.format(TITLES[each]): Operation(partial(run, each), f"{naming_parameter(each)} {more}")
+    action.format(TITLES[each]): Operation(
+        partial(run, each), f"{identifying_parameter(each)} {parameters}"
+    )
     for each in (USER, RecordType.ROLE, RecordType.POLICY, RecordType.OIDC_PROVIDER)
-    for action, run, more in (
+    for action, run, parameters in (
         ("Tag{}", _tag, "Tags"),
         ("Untag{}", _untag, "TagKeys"),
         ("List{}Tags", _list_tags, PAGING),

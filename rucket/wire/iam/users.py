@@ -5,16 +5,21 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from rucket.service.identity import iam
-from rucket.service.identity.iam_validation import PATH, SHORT_NAME, checked
+from rucket.service.identity.iam_validation import PATH, SHORT_NAME, validate_parameter
 from rucket.state.iam.links import USER
 from rucket.state.iam.trust import arn_of_user
 from rucket.state.iam.user_facts import USER_BOUNDARY
 from rucket.wire.iam.admin_grants import authorize_grants_of
-from rucket.wire.iam.call import PAGING, Operation, rest
+from rucket.wire.iam.call import PAGING, Operation, pagination_elements
 from rucket.wire.iam.pages import path_prefix_of
 from rucket.wire.iam.permissions import RequestedPolicy, boundary_element
 from rucket.wire.iam.records import date_of
-from rucket.wire.iam.subjects import BOUNDARY_KEY, authorize_for, named, subject_of_user
+from rucket.wire.iam.subjects import (
+    BOUNDARY_KEY,
+    authorize_for,
+    authorized_subject,
+    subject_of_user,
+)
 from rucket.wire.iam.tags import authorize_creation, requested_tags, tag_writes, tags_element
 
 if TYPE_CHECKING:
@@ -23,14 +28,14 @@ if TYPE_CHECKING:
     from rucket.wire.iam.call import Call, Value
 
 
-def named_user(call: Call) -> tuple[User, IamUser]:
+def authorized_user(call: Call) -> tuple[User, IamUser]:
     """Authorizes and returns the user that the request names, which defaults to the requester.
 
     Raises:
         AccessDenied: No policy allows the request.
         NoSuchEntity: The user does not exist.
     """
-    user = named(call, USER).user
+    user = authorized_subject(call, USER).user
     assert user.iam is not None, "the lookup must return an IAM user"
     return user, user.iam
 
@@ -49,26 +54,26 @@ def user_element(user: User) -> dict[str, Value]:
     }
 
 
-def _described(call: Call, user: User) -> Value:
+def _user_result(call: Call, user: User) -> Value:
     subject = subject_of_user(user)
-    with call.gateway.index.snapshot() as snapshot:
+    with call.context.index.snapshot() as snapshot:
         details = {**boundary_element(snapshot, subject), **tags_element(snapshot, subject)}
     return {"User": {**user_element(user), **details}}
 
 
 async def _create_user(call: Call) -> Value:
-    name = checked("UserName", call.text("UserName"), SHORT_NAME)
-    path = checked("Path", call.text("Path", "/"), PATH)
+    name = validate_parameter("UserName", call.text("UserName"), SHORT_NAME)
+    path = validate_parameter("Path", call.text("Path", "/"), PATH)
     tags = requested_tags(call, USER)
     boundary = RequestedPolicy(call, call.text("PermissionsBoundary", ""))
     authorize_creation(call, USER, f"user{path}{name}", tags, boundary.as_key(BOUNDARY_KEY))
 
-    def facts(user_id: str) -> list[EntityWrite]:
+    def attribute_writes(user_id: str) -> list[EntityWrite]:
         writes = [USER_BOUNDARY.write(user_id, boundary.existing_id())] if boundary.arn else []
         return writes + tag_writes(USER, user_id, tags)
 
-    return _described(
-        call, await iam.create_iam_user(call.gateway, call.requester, name, path, facts)
+    return _user_result(
+        call, await iam.create_iam_user(call.context, call.requester, name, path, attribute_writes)
     )
 
 
@@ -85,34 +90,34 @@ async def _get_user(call: Call) -> Value:
                 "CreateDate": date_of(0),
             }
         }
-    return _described(call, named(call, USER).user)
+    return _user_result(call, authorized_subject(call, USER).user)
 
 
 async def _list_users(call: Call) -> Value:
     prefix, (marker, limit) = path_prefix_of(call), call.page()
     call.authorize(f"user{prefix}")
     page = iam.list_iam_users(
-        call.gateway, call.requester.account_id, path_prefix=prefix, after=marker, limit=limit
+        call.context, call.requester.account_id, path_prefix=prefix, after=marker, limit=limit
     )
-    return {"Users": [*map(user_element, page.users)], **rest(page.next_after)}
+    return {"Users": [*map(user_element, page.users)], **pagination_elements(page.next_after)}
 
 
 async def _update_user(call: Call) -> Value:
-    user = named(call, USER)
+    user = authorized_subject(call, USER)
     name, path = call.text("NewUserName", ""), call.text("NewPath", "")
-    new_name = checked("NewUserName", name or user.name, SHORT_NAME)
-    new_arn = call.arn(f"user{checked('NewPath', path or user.path, PATH)}{new_name}")
+    new_name = validate_parameter("NewUserName", name or user.name, SHORT_NAME)
+    new_arn = call.arn(f"user{validate_parameter('NewPath', path or user.path, PATH)}{new_name}")
     authorize_for(call, user._replace(arn=new_arn))
     authorize_grants_of(call, user)
     if new_name != user.name:
-        await iam.rename_iam_user(call.gateway, user.user, new_name, path)
+        await iam.rename_iam_user(call.context, user.user, new_name, path)
     elif path:
-        await iam.move_iam_user(call.gateway, user.user, path)
+        await iam.move_iam_user(call.context, user.user, path)
     return {}
 
 
 async def _delete_user(call: Call) -> Value:
-    await iam.delete_iam_user(call.gateway, named(call, USER).user)
+    await iam.delete_iam_user(call.context, authorized_subject(call, USER).user)
     return {}
 
 

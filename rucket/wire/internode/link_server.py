@@ -35,7 +35,7 @@ from rucket.model.link_messages import (
 )
 from rucket.model.names import BlobId
 from rucket.model.replica_messages import MalformedMessageError, decode_batch
-from rucket.ports.asgi import IS_ONE_TOO_MANY
+from rucket.ports.asgi import IS_OVER_CONNECTION_LIMIT
 from rucket.ports.duplex import UPGRADE, ServingHandler
 from rucket.ports.spans import NO_SPAN
 from rucket.service.blocking_work import BlockingWork, clean_up
@@ -72,7 +72,7 @@ before this timeout expires.
 """
 
 _PATH: Final = LINK_PATH.encode()
-_OFFER: Final = (b"upgrade", PROTOCOL.encode())
+_UPGRADE_HEADER: Final = (b"upgrade", PROTOCOL.encode())
 _REASON_SIZE_BYTES_MAX: Final = 500
 
 _logger = logging.getLogger(__name__)
@@ -86,7 +86,7 @@ class LinkService:
         begin_span: starts the span of a request that belongs to the given remote span.
 
     Attributes:
-        held_bytes: the memory that is reserved for the pending requests of all links.
+        reserved_bytes: the memory that is reserved for the pending requests of all links.
     """
 
     def __init__(
@@ -98,14 +98,14 @@ class LinkService:
         self.store = store
         self.tasks = tasks
         self.begin_span = begin_span
-        self.held_bytes = 0
+        self.reserved_bytes = 0
 
-    def in_front_of(self, application: Application) -> Application:
+    def wrap(self, application: Application) -> Application:
         """Returns an application that accepts links and passes on all other requests."""
 
         async def route(scope: Scope, receive: Receive, send: Send) -> None:
-            is_link = scope["raw_path"] == _PATH and _OFFER in scope["headers"]
-            if is_link and not scope[IS_ONE_TOO_MANY]:
+            is_link = scope["raw_path"] == _PATH and _UPGRADE_HEADER in scope["headers"]
+            if is_link and not scope[IS_OVER_CONNECTION_LIMIT]:
                 await send({"type": UPGRADE, "protocol": PROTOCOL, "handler": ServedLink(self)})
             else:
                 await application(scope, receive, send)
@@ -124,10 +124,10 @@ class ServedLink(ServingHandler):
         self._reader = FrameReader()
         self._writer = FrameWriter()
         self._uploads: dict[int, _Upload] = {}
-        self._held_bytes = 0
+        self._reserved_bytes = 0
         self._task_count = 0
         self._is_stopping = self._is_closed = False
-        self._has_received = self._owes_keep_alive = False
+        self._has_received = self._needs_keep_alive = False
         self._has_sent = True
         self._received_s: float | None = None
         self._sent_s = 0.0
@@ -142,7 +142,7 @@ class ServedLink(ServingHandler):
     def received(self, data: memoryview) -> None:
         if self._is_closed:
             return
-        self._has_received = self._owes_keep_alive = True
+        self._has_received = self._needs_keep_alive = True
         try:
             for message in self._reader.feed(data):
                 self._handle(*decode_message(FROM_CLIENT, message))
@@ -168,7 +168,7 @@ class ServedLink(ServingHandler):
             self._has_received, self._received_s = False, now_s
         elif now_s - self._received_s > IDLE_S_MAX:
             self._abort()
-        is_busy = self._held_bytes or self._owes_keep_alive
+        is_busy = self._reserved_bytes or self._needs_keep_alive
         if self._has_sent or not is_busy or self._writer.queued_bytes:
             self._has_sent, self._sent_s = False, now_s
         elif now_s - self._sent_s >= KEEP_ALIVE_S:
@@ -193,8 +193,8 @@ class ServedLink(ServingHandler):
         while self._writer.queued_bytes and stream.is_writable:
             stream.write(self._writer.take())
         # A link without running work must be read, because only its next message can free memory.
-        is_full = self._service.held_bytes > MEMORY_BYTES_MAX
-        stream.set_reading(wanted=not (is_full and self._task_count))
+        is_full = self._service.reserved_bytes > MEMORY_BYTES_MAX
+        stream.set_reading(enabled=not (is_full and self._task_count))
         is_busy = self._task_count or self._uploads or self._writer.queued_bytes
         if self._is_stopping and not is_busy:
             self._is_closed = True
@@ -203,32 +203,32 @@ class ServedLink(ServingHandler):
     # --- requests and replies
 
     def _handle(self, header: ClientMessage, body: memoryview) -> None:
-        if self._held_bytes + self._writer.queued_bytes > LINK_BYTES_MAX:
+        if self._reserved_bytes + self._writer.queued_bytes > LINK_BYTES_MAX:
             raise MalformedMessageError("the client has exceeded its flow control window")
         match header:
             case StoreBatch():
-                self._hold(len(body))
+                self._reserve(len(body))
                 self._spawn(self._store_batch(header, body))
             case StorePiece():
-                self._hold(len(body))
-                self._add_piece(header, body)
+                self._reserve(len(body))
+                self._add_chunk(header, body)
             case Read():
-                self._hold(header.size_bytes)
+                self._reserve(header.size_bytes)
                 self._read(header)
             case CancelUpload():
                 self._cancel(header.upload)
             case Ping():
                 self._send(Reply(header.call))
             case KeepAlive():
-                self._owes_keep_alive = False
+                self._needs_keep_alive = False
 
-    def _hold(self, size_bytes: int) -> None:
-        self._held_bytes += size_bytes + CALL_COST_BYTES
-        self._service.held_bytes += size_bytes + CALL_COST_BYTES
+    def _reserve(self, size_bytes: int) -> None:
+        self._reserved_bytes += size_bytes + CALL_COST_BYTES
+        self._service.reserved_bytes += size_bytes + CALL_COST_BYTES
 
     def _release(self, size_bytes: int) -> None:
-        self._held_bytes -= size_bytes + CALL_COST_BYTES
-        self._service.held_bytes -= size_bytes + CALL_COST_BYTES
+        self._reserved_bytes -= size_bytes + CALL_COST_BYTES
+        self._service.reserved_bytes -= size_bytes + CALL_COST_BYTES
 
     def _spawn(self, work: Coroutine[None, None, None]) -> None:
         async def run() -> None:
@@ -243,7 +243,7 @@ class ServedLink(ServingHandler):
 
     def _send(self, header: ServerMessage, body: Buffer = b"", lane: Lane = Lane.CONTROL) -> None:
         if not self._is_closed:
-            self._has_sent, self._owes_keep_alive = True, False
+            self._has_sent, self._needs_keep_alive = True, False
             self._writer.add(lane, (encode_header(header), body))
 
     def _reply(self, call: int, size_bytes: int, error: Exception | None) -> None:
@@ -311,8 +311,8 @@ class ServedLink(ServingHandler):
         try:
             with span:
                 device = self._store.device_of(BlobId(request.blob_id))
-                reading = self._tasks.run_near_device(device, read)
-                found = await self._tasks.within(READ_S_MAX, reading)
+                pending_read = self._tasks.run_cacheable_on_device(device, read)
+                found = await self._tasks.within(READ_S_MAX, pending_read)
         except Exception as error:  # noqa: BLE001 - the client receives the error
             self._reply(request.call, request.size_bytes, error)
         else:
@@ -328,32 +328,34 @@ class ServedLink(ServingHandler):
     async def _store_batch(self, request: StoreBatch, body: memoryview) -> None:
         try:
             with self._begin_span(request.trace):
-                if copies := decode_batch(body):
-                    device = self._store.device_for_replica(copies[0][0])
-                    storing = self._tasks.run_on_device(device, self._store.take_copies, copies)
-                    await self._tasks.result_of(device, storing)
+                if replicas := decode_batch(body):
+                    device = self._store.device_for_replica(replicas[0][0])
+                    pending_store = self._tasks.run_on_device(
+                        device, self._store.store_replicas, replicas
+                    )
+                    await self._tasks.await_device(device, pending_store)
         except Exception as error:  # noqa: BLE001 - the client receives the error
             self._reply(request.call, len(body), error)
         else:
             self._reply(request.call, len(body), None)
 
-    def _add_piece(self, piece: StorePiece, body: memoryview) -> None:
-        upload = self._uploads.get(piece.upload)
-        if upload is None and piece.call == piece.upload and len(self._uploads) < UPLOAD_COUNT_MAX:
-            upload = _Upload(self._store, piece, self._begin_span(piece.trace))
-            self._uploads[piece.upload] = upload
-        if upload is None or upload.has_last or upload.error is not None:
+    def _add_chunk(self, chunk: StorePiece, body: memoryview) -> None:
+        upload = self._uploads.get(chunk.upload)
+        if upload is None and chunk.call == chunk.upload and len(self._uploads) < UPLOAD_COUNT_MAX:
+            upload = _Upload(self._store, chunk, self._begin_span(chunk.trace))
+            self._uploads[chunk.upload] = upload
+        if upload is None or upload.has_last_chunk or upload.error is not None:
             reason = "the upload has already ended, or too many uploads are in progress"
-            self._reply(piece.call, len(body), OperatingError(reason))
+            self._reply(chunk.call, len(body), OperatingError(reason))
             return
-        upload.queued.append((piece, body))
-        upload.has_last = piece.crc is not None
-        if upload.has_last or not piece.is_deferred:
+        upload.queued.append((chunk, body))
+        upload.has_last_chunk = chunk.crc is not None
+        if upload.has_last_chunk or not chunk.is_deferred:
             self._run(upload)
 
     def _cancel(self, number: int) -> None:
         upload = self._uploads.get(number)
-        if upload is not None and not upload.has_last:
+        if upload is not None and not upload.has_last_chunk:
             upload.error = upload.error or OperatingError("the upload was cancelled")
             self._run(upload)
 
@@ -365,26 +367,26 @@ class ServedLink(ServingHandler):
     async def _write_queued(self, upload: _Upload) -> None:
         work: BlockingWork[None] | None = None
         while upload.queued:
-            pieces, upload.queued = upload.queued, []
+            chunks, upload.queued = upload.queued, []
             if upload.error is None:
-                work = BlockingWork(self._tasks, "write copy", upload.device, upload.write, pieces)
+                work = BlockingWork(self._tasks, "write copy", upload.device, upload.write, chunks)
                 try:
                     await work.result()
                 except Exception as error:  # noqa: BLE001 - the client receives the error
                     upload.error = error
-            for piece, body in pieces:
-                self._reply(piece.call, len(body), upload.error)
+            for chunk, body in chunks:
+                self._reply(chunk.call, len(body), upload.error)
             self._update()
         upload.is_running = False
         if upload.error is not None:
             self._tasks.spawn(self._discard(upload, work), "abort copy")
-        if upload.error is not None or upload.has_last:
+        if upload.error is not None or upload.has_last_chunk:
             del self._uploads[upload.number]
             upload.span.end("" if upload.error is None else type(upload.error).__name__)
 
     async def _discard(self, upload: _Upload, work: BlockingWork[None] | None) -> None:
         if work is not None:
-            await work.ended()  # A write that has timed out may still be running.
+            await work.wait()  # A write that has timed out may still be running.
         await clean_up(self._tasks, upload.device, upload.abort)
 
 
@@ -399,7 +401,7 @@ class _Upload:
         self.number = first.upload
         self.span = span
         self.queued: list[tuple[StorePiece, memoryview]] = []
-        self.is_running = self.has_last = False
+        self.is_running = self.has_last_chunk = False
         self.error: Exception | None = None
         self._store = store
         self._blob_id = BlobId(first.blob_id)
@@ -408,23 +410,23 @@ class _Upload:
         self._writer: BlobWriter | None = None
         self._written_bytes = self._crc = 0
 
-    def write(self, pieces: Sequence[tuple[StorePiece, memoryview]]) -> None:
+    def write(self, chunks: Sequence[tuple[StorePiece, memoryview]]) -> None:
         """Writes the chunks. After the last chunk, verifies the blob and makes it durable."""
         size_bytes = self._size_bytes
-        self._written_bytes += sum(len(body) for _, body in pieces)
+        self._written_bytes += sum(len(body) for _, body in chunks)
         limit_bytes = BLOB_SIZE_BYTES_MAX if size_bytes is None else size_bytes
         if not self._written_bytes <= limit_bytes <= BLOB_SIZE_BYTES_MAX:
             raise MalformedMessageError("the blob exceeds its announced size or the size limit")
-        bodies, crc = [body for _, body in pieces if body], pieces[-1][0].crc
+        bodies, crc = [body for _, body in chunks if body], chunks[-1][0].crc
         for body in bodies:
             self._crc = crc32c(body, self._crc)
         if crc is not None and (crc != self._crc or size_bytes not in (None, self._written_bytes)):
             raise MalformedMessageError("CRC32C or size mismatch in the received blob")
         if self._writer is None:
             if crc is not None and len(bodies) == 1:
-                self._store.take_copies([(self._blob_id, bodies[0])])
+                self._store.store_replicas([(self._blob_id, bodies[0])])
                 return
-            self._writer = self._store.take_copy(self._blob_id, size_bytes)
+            self._writer = self._store.create_replica(self._blob_id, size_bytes)
         for body in bodies:
             self._writer.write(body)
         if crc is not None:

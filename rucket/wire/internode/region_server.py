@@ -17,7 +17,7 @@ from rucket.model.errors import (
     CorruptionError,
     OperatingError,
     OverloadedError,
-    RegionRefusesError,
+    RegionRejectedError,
     StorageFullError,
     UnknownFormatError,
 )
@@ -39,15 +39,15 @@ from rucket.model.region_messages import (
     decode_piece,
     encode_message,
 )
-from rucket.ports.asgi import FORWARDED_BUCKET, IS_FORWARDED, IS_ONE_TOO_MANY, TLS_VERSION
-from rucket.service.bucket_replication.status import replicated_from_here
+from rucket.ports.asgi import FORWARDED_BUCKET, IS_FORWARDED, IS_OVER_CONNECTION_LIMIT, TLS_VERSION
+from rucket.service.bucket_replication.status import replication_watermarks
 from rucket.service.geo.coordination import coordinator_of
 from rucket.service.geo.incoming import RECEIVED_PREFIX, IncomingChanges
-from rucket.service.geo.uploads import open_upload, take_piece
+from rucket.service.geo.uploads import open_upload, store_piece
 from rucket.service.geo.watermarks import replicated_from_region
 from rucket.state.authorization_epoch import authorization_epoch
 from rucket.state.cluster_version import cluster_version
-from rucket.state.rules.bucket_merging import joined_as
+from rucket.state.rules.bucket_merging import joined_region_name
 from rucket.state.rules.stream_rules import stream_position
 
 if TYPE_CHECKING:
@@ -60,7 +60,7 @@ IDLE_S_MAX: Final = 60.0
 _FORWARDED: Final = FORWARDED_HEADER.encode()
 _FORWARDED_SCHEME: Final = FORWARDED_SCHEME_HEADER.encode()
 _ID = "[0-9a-f]{32}"
-_PIECE = re.compile(rf"/uploads/([0-9a-f]{{48}})/({_ID})/([0-9]{{1,5}})")
+_CHUNK_PATH = re.compile(rf"/uploads/([0-9a-f]{{48}})/({_ID})/([0-9]{{1,5}})")
 
 
 class _RefusedError(Exception):
@@ -78,12 +78,12 @@ class RegionsApp:
         s3: the application that handles forwarded client requests.
     """
 
-    def __init__(self, gateway: ServiceContext, s3: Application) -> None:
-        self._gateway = gateway
+    def __init__(self, context: ServiceContext, s3: Application) -> None:
+        self._context = context
         self._s3 = s3
-        self._incoming = IncomingChanges(gateway)
-        self._coordinator = coordinator_of(gateway)
-        self._held_bytes = 0
+        self._incoming = IncomingChanges(context)
+        self._coordinator = coordinator_of(context)
+        self._reserved_bytes = 0
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         """Handles a request."""
@@ -107,7 +107,7 @@ class RegionsApp:
             status, body = error.status, str(error).encode()
         except MalformedMessageError as error:
             status, body = HTTPStatus.BAD_REQUEST, str(error).encode()
-        except RegionRefusesError as error:
+        except RegionRejectedError as error:
             status, body = HTTPStatus.CONFLICT, str(error).encode()
         except StorageFullError as error:
             status, body = HTTPStatus.INSUFFICIENT_STORAGE, str(error).encode()
@@ -124,20 +124,20 @@ class RegionsApp:
         await send(start)
 
     async def _response_for(self, scope: Scope, receive: Receive) -> bytes:
-        if scope[IS_ONE_TOO_MANY]:
+        if scope[IS_OVER_CONNECTION_LIMIT]:
             raise _RefusedError(HTTPStatus.SERVICE_UNAVAILABLE, "too many connections")
         path = scope["raw_path"].decode("latin-1").removeprefix(PATH)
         match scope["method"], path:
             case "GET", "":
-                return encode_message(self._greeting(scope["query_string"].decode("latin-1")))
+                return encode_message(self._handshake(scope["query_string"].decode("latin-1")))
             case "POST", "/changes":
                 batch = decode_message(await self._read(scope, receive), Batch)
                 self._check_joined()
-                return encode_message(await self._incoming.observe(batch))
+                return encode_message(await self._incoming.apply(batch))
             case "POST", "/uploads":
                 request = decode_message(await self._read(scope, receive), UploadRequest)
                 self._check_joined()
-                return encode_message(await open_upload(self._gateway, request))
+                return encode_message(await open_upload(self._context, request))
             case "POST", "/keys" if self._coordinator is not None:
                 keys = decode_message(await self._read(scope, receive), KeyRequest)
                 self._check_joined()
@@ -146,32 +146,42 @@ class RegionsApp:
                 write = decode_message(await self._read(scope, receive), ConditionalWrite)
                 self._check_joined()
                 return encode_message(await self._coordinator.decisions.respond(write))
-            case "PUT", _ if found := _PIECE.fullmatch(path):
+            case "PUT", _ if found := _CHUNK_PATH.fullmatch(path):
                 data = decode_piece(await self._read(scope, receive))
                 name, upload_id, number = found.groups()
-                place = name, bytes.fromhex(upload_id), int(number)
-                if not await take_piece(self._gateway, *place, data):
+                location = name, bytes.fromhex(upload_id), int(number)
+                if not await store_piece(self._context, *location, data):
                     raise _RefusedError(HTTPStatus.NOT_FOUND, "there is no such upload")
                 return b""
             case _:
                 raise _RefusedError(HTTPStatus.NOT_FOUND, "the requested operation is unknown")
 
-    def _greeting(self, region: str) -> RegionHandshake:
-        with self._gateway.index.snapshot() as snapshot:
-            joined = joined_as(snapshot)
-            heard = stream_position(snapshot, RECEIVED_PREFIX + region) if region else None
-            reported = replicated_from_region(snapshot, self._gateway.settings.other_regions)
-            replicated = replicated_from_here(snapshot)
+    def _handshake(self, region: str) -> RegionHandshake:
+        with self._context.index.snapshot() as snapshot:
+            joined = joined_region_name(snapshot)
+            received_position = (
+                stream_position(snapshot, RECEIVED_PREFIX + region) if region else None
+            )
+            reported = replicated_from_region(snapshot, self._context.settings.other_regions)
+            replicated = replication_watermarks(snapshot)
             version, epoch = cluster_version(snapshot), authorization_epoch(snapshot)
-        wall_ms = self._gateway.clock.wall_ms()
-        own_name = self._gateway.settings.region
+        wall_ms = self._context.clock.wall_ms()
+        local_region = self._context.settings.region
         return RegionHandshake(
-            PROTOCOL_VERSION, own_name, joined, wall_ms, heard, reported, replicated, version, epoch
+            PROTOCOL_VERSION,
+            local_region,
+            joined,
+            wall_ms,
+            received_position,
+            reported,
+            replicated,
+            version,
+            epoch,
         )
 
     def _check_joined(self) -> None:
-        if not self._gateway.index.read(joined_as):
-            raise RegionRefusesError(
+        if not self._context.index.read(joined_region_name):
+            raise RegionRejectedError(
                 "the receiving region has not joined the other regions. Run `rucket geo join` "
                 "in that region"
             )
@@ -184,17 +194,17 @@ class RegionsApp:
             raise _RefusedError(
                 HTTPStatus.REQUEST_ENTITY_TOO_LARGE, "the request body is too large"
             )
-        if self._held_bytes and self._held_bytes + size_bytes > IN_MEMORY_BYTES_MAX:
+        if self._reserved_bytes and self._reserved_bytes + size_bytes > IN_MEMORY_BYTES_MAX:
             raise _RefusedError(
                 HTTPStatus.SERVICE_UNAVAILABLE, "too much data is being received concurrently"
             )
-        self._held_bytes += size_bytes
+        self._reserved_bytes += size_bytes
         try:
             body = bytearray()
             is_last = False
             while not is_last:
                 try:
-                    message = await self._gateway.tasks.within(IDLE_S_MAX, receive())
+                    message = await self._context.tasks.within(IDLE_S_MAX, receive())
                 except TimeoutError as error:
                     raise _RefusedError(
                         HTTPStatus.REQUEST_TIMEOUT, "timed out waiting for the request body"
@@ -205,4 +215,4 @@ class RegionsApp:
                 is_last = not message["more_body"]
             return body
         finally:
-            self._held_bytes -= size_bytes
+            self._reserved_bytes -= size_bytes

@@ -31,31 +31,31 @@ from rucket.model.errors import (
     UnknownFormatError,
 )
 from rucket.model.group_messages import (
+    BULK_READ_SIZE_BYTES_MAX,
     DIGESTS_SIZE_BYTES_MAX,
-    RUN_SIZE_BYTES_MAX,
     confirmation_of,
     decode_digests,
+    encode_bulk_read,
     encode_confirmations,
-    encode_run,
 )
 from rucket.model.names import ID_SIZE_BYTES, BlobId
 from rucket.model.replica_messages import (
+    BACKLOG,
     BATCH_SIZE_BYTES_MAX,
     CRC,
     CRC_HEADER,
+    DISK_USAGE,
     HEAD_SIZE_BYTES,
     IDS_PER_REQUEST_MAX,
     NUMBER,
     PATH,
     READ_SIZE_BYTES_MAX,
-    ROOM,
-    WORK,
     MalformedMessageError,
     decode_batch,
     decode_ids,
     encode_sizes,
 )
-from rucket.ports.asgi import IS_ONE_TOO_MANY
+from rucket.ports.asgi import IS_OVER_CONNECTION_LIMIT
 from rucket.ports.cluster import NodeReport
 from rucket.ports.replicas import BlobHead, DiskUsage
 from rucket.service.blocking_work import BlockingWork, clean_up
@@ -122,7 +122,7 @@ class ReplicaApp:
             this service.
         watermark_hlc: returns this node's garbage collection watermark. Blocks.
         report: returns this node's report, which includes its backlog. Blocks.
-        room: returns the usage of this node's devices. Blocks.
+        disk_usage: returns the usage of this node's devices. Blocks.
         log: returns the log records after a sequence number. Blocks, and raises
             LogPositionLostError if they are unavailable.
         jobs: returns the status of this node's background jobs. Blocks.
@@ -138,7 +138,7 @@ class ReplicaApp:
         tasks: Tasks,
         watermark_hlc: Callable[[], int],
         report: Callable[[], NodeReport] = NodeReport,
-        room: Callable[[], DiskUsage] = lambda: DiskUsage(0, 0),
+        disk_usage: Callable[[], DiskUsage] = lambda: DiskUsage(0, 0),
         log: Callable[[int], Sequence[LogEntry]] = _no_log,
         jobs: Callable[[], tuple[JobStatus, ...]] = tuple,
         permit_deletion: Callable[[Sequence[BlobId]], Awaitable[removal.Permit]] = _permit_all,
@@ -149,7 +149,7 @@ class ReplicaApp:
         self._tasks = tasks
         self._watermark_hlc = watermark_hlc
         self._report = report
-        self._free_space = room
+        self._disk_usage = disk_usage
         self._log = log
         self._jobs = jobs
         self._permit_deletion = permit_deletion
@@ -181,7 +181,7 @@ class ReplicaApp:
         await send(start)
 
     async def _response_for(self, scope: Scope, receive: Receive) -> tuple[int, HeaderPairs, bytes]:
-        if scope[IS_ONE_TOO_MANY]:
+        if scope[IS_OVER_CONNECTION_LIMIT]:
             raise _RefusedError(HTTPStatus.SERVICE_UNAVAILABLE, "too many connections")
         route = scope["method"], scope["raw_path"].decode("latin-1").removeprefix(PATH)
         match route:
@@ -192,13 +192,13 @@ class ReplicaApp:
                 return HTTPStatus.OK, [], NUMBER.pack(watermark_hlc)
             case "GET", "/work":
                 report = await self._tasks.run_blocking(self._report)
-                return HTTPStatus.OK, [], WORK.pack(*msgspec.structs.astuple(report.work))
+                return HTTPStatus.OK, [], BACKLOG.pack(*msgspec.structs.astuple(report.work))
             case "GET", "/report":
                 report = await self._tasks.run_blocking(self._report)
                 return HTTPStatus.OK, [], msgspec.json.encode(report)
             case "GET", "/room":
-                room = await self._tasks.run_blocking(self._free_space)
-                return HTTPStatus.OK, [], ROOM.pack(*room)
+                disk_usage = await self._tasks.run_blocking(self._disk_usage)
+                return HTTPStatus.OK, [], DISK_USAGE.pack(*disk_usage)
             case "GET", path if found := _LOG.fullmatch(path):
                 entries = await self._tasks.run_blocking(self._log, int(found[1]))
                 return HTTPStatus.OK, [], msgspec.msgpack.encode(entries)
@@ -220,12 +220,12 @@ class ReplicaApp:
                 await self._delete(await _read_ids(self._tasks, scope, receive))
                 return HTTPStatus.OK, [], b""
             case "POST", "/batch":
-                await self._take_batch(scope, receive)
+                await self._receive_batch(scope, receive)
                 return HTTPStatus.OK, [], b""
             case "GET", name:
                 return await self._read(_blob_id(name), scope)
             case "PUT", name:
-                await self._take(_blob_id(name), scope, receive)
+                await self._receive_replica(_blob_id(name), scope, receive)
                 return HTTPStatus.OK, [], b""
             case _:
                 raise _RefusedError(
@@ -235,7 +235,7 @@ class ReplicaApp:
 
     # --- queries
 
-    async def _of_each(
+    async def _map_by_device(
         self, blob_ids: Sequence[BlobId], work: Callable[[list[BlobId]], list[T]]
     ) -> list[T]:
         """Runs `work` on each device's threads and returns the result for each blob."""
@@ -243,9 +243,11 @@ class ReplicaApp:
         for blob_id in blob_ids:
             by_device.setdefault(self._store.device_of(blob_id), []).append(blob_id)
         found: dict[BlobId, T] = {}
-        for device, some in by_device.items():
-            working = self._tasks.run_near_device(device, work, some)
-            found.update(zip(some, await self._tasks.result_of(device, working), strict=True))
+        for device, device_blob_ids in by_device.items():
+            pending = self._tasks.run_cacheable_on_device(device, work, device_blob_ids)
+            found.update(
+                zip(device_blob_ids, await self._tasks.await_device(device, pending), strict=True)
+            )
         return [found[blob_id] for blob_id in blob_ids]
 
     async def _sizes(self, scope: Scope, receive: Receive) -> list[int | None]:
@@ -256,18 +258,19 @@ class ReplicaApp:
         self, scope: Scope, receive: Receive, size_bytes: int = HEAD_SIZE_BYTES
     ) -> list[BlobHead | None]:
         blob_ids, head_of = await _read_ids(self._tasks, scope, receive), self._store.head_of
-        return await self._of_each(
-            blob_ids, lambda some: [head_of(each, size_bytes) for each in some]
+        return await self._map_by_device(
+            blob_ids,
+            lambda device_blob_ids: [head_of(each, size_bytes) for each in device_blob_ids],
         )
 
     async def _confirm(self, scope: Scope, receive: Receive) -> list[int | None]:
-        _announced_size_bytes(scope, DIGESTS_SIZE_BYTES_MAX)
-        digests = decode_digests(await _read_whole(self._tasks, receive))
+        _declared_size_bytes(scope, DIGESTS_SIZE_BYTES_MAX)
+        digests = decode_digests(await _read_body(self._tasks, receive))
         if self._groups is None:
             return [None] * len(digests)
         groups = await self._tasks.run_blocking(self._groups.blobs_of, digests)
         blob_ids = list(itertools.chain.from_iterable(groups))
-        numbers = iter(await self._of_each(blob_ids, self._groups.numbers_of))
+        numbers = iter(await self._map_by_device(blob_ids, self._groups.fragment_numbers_of))
         return [confirmation_of(itertools.islice(numbers, len(each))) for each in groups]
 
     async def _read_run(self, scope: Scope, receive: Receive) -> bytes:
@@ -276,34 +279,43 @@ class ReplicaApp:
         """
         store, blob_ids = self._store, await _read_ids(self._tasks, scope, receive)
         device = store.device_of(blob_ids[0])
-        some = list(itertools.takewhile(lambda each: store.device_of(each) == device, blob_ids))
-        reading = self._tasks.run_near_device(
-            device, lambda: encode_run(some, store.read_run(some, RUN_SIZE_BYTES_MAX))
+        device_blob_ids = list(
+            itertools.takewhile(lambda each: store.device_of(each) == device, blob_ids)
         )
-        return await self._tasks.result_of(device, reading)
+        pending_read = self._tasks.run_cacheable_on_device(
+            device,
+            lambda: encode_bulk_read(
+                device_blob_ids, store.read_bulk(device_blob_ids, BULK_READ_SIZE_BYTES_MAX)
+            ),
+        )
+        return await self._tasks.await_device(device, pending_read)
 
     async def _delete(self, blob_ids: Sequence[BlobId]) -> None:
         permit = await self._permit_deletion(blob_ids)
         for device, part in permit.by_device(self._store.device_of).items():
-            deleting = self._tasks.run_near_device(device, removal.remove, self._store, part)
-            await self._tasks.result_of(device, deleting)
+            pending_delete = self._tasks.run_cacheable_on_device(
+                device, removal.remove, self._store, part
+            )
+            await self._tasks.await_device(device, pending_delete)
 
     async def _read(self, blob_id: BlobId, scope: Scope) -> tuple[int, HeaderPairs, bytes]:
-        wanted = _RANGE.fullmatch(_header(scope, b"range"))
-        if wanted is None:
+        range_match = _RANGE.fullmatch(_header(scope, b"range"))
+        if range_match is None:
             raise _RefusedError(
                 HTTPStatus.BAD_REQUEST,
                 "the Range header is missing or does not have the form bytes=FIRST-LAST",
             )
-        first, last = map(int, wanted.groups())
+        first, last = map(int, range_match.groups())
         if not 0 <= last - first < READ_SIZE_BYTES_MAX:
             reason = (
                 f"the requested range is invalid: it must cover 1 to {READ_SIZE_BYTES_MAX} bytes"
             )
             raise _RefusedError(HTTPStatus.REQUESTED_RANGE_NOT_SATISFIABLE, reason)
         device = self._store.device_of(blob_id)
-        reading = self._tasks.run_near_device(device, self._read_range, blob_id, first, last + 1)
-        data = await self._tasks.result_of(device, reading)
+        pending_read = self._tasks.run_cacheable_on_device(
+            device, self._read_range, blob_id, first, last + 1
+        )
+        data = await self._tasks.await_device(device, pending_read)
         headers = [(CRC_HEADER.encode(), b"%d" % crc32c(data))]
         return HTTPStatus.PARTIAL_CONTENT, headers, data
 
@@ -319,52 +331,52 @@ class ReplicaApp:
 
     # --- incoming replicas
 
-    async def _take_batch(self, scope: Scope, receive: Receive) -> None:
-        size_bytes = _announced_size_bytes(scope, BATCH_SIZE_BYTES_MAX)
+    async def _receive_batch(self, scope: Scope, receive: Receive) -> None:
+        size_bytes = _declared_size_bytes(scope, BATCH_SIZE_BYTES_MAX)
         if self._batch_bytes + size_bytes > BATCH_MEMORY_BYTES_MAX:
             raise _RefusedError(
                 HTTPStatus.SERVICE_UNAVAILABLE, "too much data is being received concurrently"
             )
         self._batch_bytes += size_bytes
         try:
-            copies = decode_batch(await _read_whole(self._tasks, receive))
-            if not copies:
+            replicas = decode_batch(await _read_body(self._tasks, receive))
+            if not replicas:
                 return
-            device = self._store.device_of(copies[0][0])
-            taking = self._tasks.run_on_device(device, self._store.take_copies, copies)
-            await self._tasks.result_of(device, taking)
+            device = self._store.device_of(replicas[0][0])
+            pending_store = self._tasks.run_on_device(device, self._store.store_replicas, replicas)
+            await self._tasks.await_device(device, pending_store)
         finally:
             self._batch_bytes -= size_bytes
 
-    async def _take(self, blob_id: BlobId, scope: Scope, receive: Receive) -> None:
+    async def _receive_replica(self, blob_id: BlobId, scope: Scope, receive: Receive) -> None:
         size_bytes: int | None = None
         if _header(scope, b"content-length"):
-            size_bytes = _announced_size_bytes(scope, BLOB_SIZE_BYTES_MAX + CRC.size) - CRC.size
+            size_bytes = _declared_size_bytes(scope, BLOB_SIZE_BYTES_MAX + CRC.size) - CRC.size
             if size_bytes < 0:
                 raise _RefusedError(HTTPStatus.BAD_REQUEST, "the CRC32C of the blob is missing")
         device = self._store.device_of(blob_id)
-        copy = _IncomingReplica(self._store, blob_id, size_bytes)
+        replica = _IncomingReplica(self._store, blob_id, size_bytes)
         work: BlockingWork[None] | None = None
         try:
             is_last = False
             while not is_last:
-                piece, is_last = await _next_piece(self._tasks, receive, IDLE_S_MAX)
+                chunk, is_last = await _next_chunk(self._tasks, receive, IDLE_S_MAX)
                 if work is not None:
                     await work.result()
-                work = BlockingWork(self._tasks, "write copy", device, copy.take, piece, is_last)
+                work = BlockingWork(self._tasks, "write copy", device, replica.feed, chunk, is_last)
             assert work is not None, "the request body must have at least one chunk"
             await work.result()
         except BaseException:
-            self._tasks.spawn(_give_up(self._tasks, device, copy, work), "abort copy")
+            self._tasks.spawn(_abort_replica(self._tasks, device, replica, work), "abort copy")
             raise
 
 
-async def _give_up(
-    tasks: Tasks, device: int, copy: _IncomingReplica, work: BlockingWork[None] | None
+async def _abort_replica(
+    tasks: Tasks, device: int, replica: _IncomingReplica, work: BlockingWork[None] | None
 ) -> None:
     if work is not None:
-        await work.ended()
-    await clean_up(tasks, device, copy.abort)
+        await work.wait()
+    await clean_up(tasks, device, replica.abort)
 
 
 class _IncomingReplica:
@@ -375,24 +387,24 @@ class _IncomingReplica:
         self._blob_id = blob_id
         self._size_bytes = size_bytes
         self._writer: BlobWriter | None = None
-        self._end = b""  # the last bytes received, which may be the checksum
+        self._tail = b""  # the last bytes received, which may be the checksum
         self._written_bytes = 0
         self._crc = 0
 
-    def take(self, piece: bytes | bytearray, is_last: bool) -> None:  # noqa: FBT001 - a port calls it
+    def feed(self, chunk: bytes | bytearray, is_last: bool) -> None:  # noqa: FBT001 - a port calls it
         """Writes a chunk of the body, but holds back the last bytes because they may be the
         checksum. After the last chunk, verifies the checksum and finishes the blob.
         """
         if self._writer is None:
-            self._writer = self._store.take_copy(self._blob_id, self._size_bytes)
-        if len(piece) < CRC.size:
-            piece, self._end = self._end + piece, b""
-        view = memoryview(piece)
-        self._write(self._writer, memoryview(self._end))
+            self._writer = self._store.create_replica(self._blob_id, self._size_bytes)
+        if len(chunk) < CRC.size:
+            chunk, self._tail = self._tail + chunk, b""
+        view = memoryview(chunk)
+        self._write(self._writer, memoryview(self._tail))
         self._write(self._writer, view[: -CRC.size])
-        self._end = bytes(view[-CRC.size :])
+        self._tail = bytes(view[-CRC.size :])
         if is_last:
-            if self._end != CRC.pack(self._crc):
+            if self._tail != CRC.pack(self._crc):
                 raise MalformedMessageError("CRC32C mismatch in the received blob")
             self._writer.finish()
 
@@ -422,10 +434,12 @@ def _blob_id(name: str) -> BlobId:
 
 
 def _header(scope: Scope, name: bytes) -> bytes:
-    return next((bytes(value) for found, value in scope["headers"] if found == name), b"")
+    return next(
+        (bytes(value) for header_name, value in scope["headers"] if header_name == name), b""
+    )
 
 
-def _announced_size_bytes(scope: Scope, size_bytes_max: int) -> int:
+def _declared_size_bytes(scope: Scope, size_bytes_max: int) -> int:
     text = _header(scope, b"content-length")
     if not text:
         raise _RefusedError(HTTPStatus.LENGTH_REQUIRED, "the request needs a Content-Length header")
@@ -437,21 +451,21 @@ def _announced_size_bytes(scope: Scope, size_bytes_max: int) -> int:
 
 
 async def _read_ids(tasks: Tasks, scope: Scope, receive: Receive) -> list[BlobId]:
-    _announced_size_bytes(scope, IDS_PER_REQUEST_MAX * ID_SIZE_BYTES)
-    return decode_ids(await _read_whole(tasks, receive))
+    _declared_size_bytes(scope, IDS_PER_REQUEST_MAX * ID_SIZE_BYTES)
+    return decode_ids(await _read_body(tasks, receive))
 
 
-async def _read_whole(tasks: Tasks, receive: Receive) -> bytearray:
+async def _read_body(tasks: Tasks, receive: Receive) -> bytearray:
     """Reads a whole body whose size has already been checked."""
     body = bytearray()
     is_last = False
     while not is_last:
-        piece, is_last = await _next_piece(tasks, receive, SMALL_IDLE_S_MAX)
-        body += piece
+        chunk, is_last = await _next_chunk(tasks, receive, SMALL_IDLE_S_MAX)
+        body += chunk
     return body
 
 
-async def _next_piece(
+async def _next_chunk(
     tasks: Tasks, receive: Receive, idle_s_max: float
 ) -> tuple[bytes | bytearray, bool]:
     """Returns the next chunk of a body and whether it is the last chunk."""

@@ -40,8 +40,8 @@ from rucket.wire.minio import (
 from rucket.wire.minio.authentication import Signer, authenticate
 from rucket.wire.minio.call import AdminCall
 from rucket.wire.minio.errors import MinioError, error_response
-from rucket.wire.minio.refusals import refusal
-from rucket.wire.s3.protocol.body import NO_BODY, read_small
+from rucket.wire.minio.refusals import unsupported_error
+from rucket.wire.s3.protocol.body import NO_BODY, read_small_body
 from rucket.wire.s3.protocol.operation import S3Response
 
 if TYPE_CHECKING:
@@ -85,9 +85,9 @@ class RequestParts(NamedTuple):
 class MinioApi:
     """Serves the requests of one gateway process."""
 
-    def __init__(self, gateway: ServiceContext) -> None:
-        self._gateway = gateway
-        self._derivations = KeyDerivationQueue(gateway.tasks)
+    def __init__(self, context: ServiceContext) -> None:
+        self._context = context
+        self._derivations = KeyDerivationQueue(context.tasks)
 
     async def serve(self, exchange: Exchange, path: str, parts: RequestParts) -> S3Response:
         """Serves a request for a path that is relative to ``/minio/``.
@@ -97,20 +97,20 @@ class MinioApi:
         """
         try:
             route = _route_of(exchange.method, path)
-            require_network(exchange.remote, self._gateway.settings.admin_networks)
+            require_network(exchange.remote, self._context.settings.admin_networks)
             return await self._execute(exchange, route, parts)
         except MinioError as error:
             exchange.error_code = error.code
             return error_response(error, exchange.request_id)
 
     async def _execute(self, exchange: Exchange, route: Route, parts: RequestParts) -> S3Response:
-        gateway, derivations = self._gateway, self._derivations
-        if gateway.cluster is not None:
-            await gateway.cluster.read_barrier()
-        await await_startup_version(gateway)
+        context, derivations = self._context, self._derivations
+        if context.cluster is not None:
+            await context.cluster.read_barrier()
+        await await_startup_version(context)
         signer = self._authenticate(exchange, route)
-        incoming = parts.body(signer.context)
-        body = await read_small(incoming, BODY_SIZE_BYTES_MAX)
+        incoming = parts.body(signer.signing_context)
+        body = await read_small_body(incoming, BODY_SIZE_BYTES_MAX)
         secret, is_encrypted = signer.secret, route.decrypts or route.encrypts
         with derivations.admitted(signer.requester.user_id) if is_encrypted else nullcontext():
             scheme = payload_encryption.response_scheme(body)
@@ -120,26 +120,26 @@ class MinioApi:
                 # The permissions may have been revoked while the body was received and decrypted.
                 signer = self._authenticate(exchange, route)
             request = parts.request(parse_query(exchange.raw_query), signer.requester)
-            audited: dict[str, str] = {}
-            exchange.form = audited
-            result = await route.run(AdminCall(request, gateway, body, audited))
+            audit_parameters: dict[str, str] = {}
+            exchange.form = audit_parameters
+            result = await route.run(AdminCall(request, context, body, audit_parameters))
             if result is None:
                 return S3Response(status=route.status)
             document = msgspec.json.encode(result)
             if route.encrypts:
-                random = gateway.random.token_bytes(payload_encryption.RANDOM_BYTES)
+                random = context.random.token_bytes(payload_encryption.RANDOM_BYTES)
                 encrypt = partial(payload_encryption.encrypt, secret, document, random, scheme)
                 document = await derivations.run(encrypt)
         content_type = "application/octet-stream" if route.encrypts else JSON
         return S3Response(route.status, [("content-type", content_type)], document)
 
     def _authenticate(self, exchange: Exchange, route: Route) -> Signer:
-        signer = authenticate(self._gateway, exchange)
-        if route.is_for_any_account or is_in_root_account(self._gateway.settings, signer.requester):
+        signer = authenticate(self._context, exchange)
+        if route.is_for_any_account or is_in_root_account(self._context.settings, signer.requester):
             return signer
         if exchange.trail is not None:
-            refused = Decision(is_allowed=False, reason=Reason.NOT_IN_ROOT_ACCOUNT)
-            exchange.trail.record("admin:*", "*", refused)
+            denial = Decision(is_allowed=False, reason=Reason.NOT_IN_ROOT_ACCOUNT)
+            exchange.trail.record("admin:*", "*", denial)
         raise AccessDenied(
             "`mc admin` manages only the root user's account. Use the IAM API, for example with "
             "`aws iam`, to manage the users of another account."
@@ -149,7 +149,7 @@ class MinioApi:
 def _route_of(method: str, path: str) -> Route:
     api, _, rest = path.partition("/")
     if api != "admin":
-        raise refusal(path)
+        raise unsupported_error(path)
     version, _, name = rest.partition("/")
     if version != _VERSION:
         # Newer clients try /v4 first, and repeat the request with /v3 only after this status.
@@ -160,5 +160,5 @@ def _route_of(method: str, path: str) -> Route:
         )
     route = ROUTES.get(f"{method} {name}")
     if route is None:
-        raise refusal(name)
+        raise unsupported_error(name)
     return route

@@ -12,7 +12,7 @@ from rucket.state.iam.links import USER
 from rucket.wire.http.timestamps import format_iso8601
 from rucket.wire.iam.admin_grants import authorize_grant, authorize_removal, documents_of
 from rucket.wire.iam.permissions import attached_policies_of
-from rucket.wire.iam.subjects import POLICY_KEY, TITLES, naming_parameter
+from rucket.wire.iam.subjects import POLICY_KEY, TITLES, identifying_parameter
 from rucket.wire.minio.call import Route
 from rucket.wire.minio.errors import MinioError, not_found
 from rucket.wire.minio.users import group_names_of, policy_names_of
@@ -34,23 +34,25 @@ class _Association(msgspec.Struct):
 class _Change:
     """Changes the policies of a user or group, once all changes have been authorized."""
 
-    def __init__(self, call: AdminCall, wanted: _Association) -> None:
-        if bool(wanted.user) == bool(wanted.group):
+    def __init__(self, call: AdminCall, association: _Association) -> None:
+        if bool(association.user) == bool(association.group):
             raise InvalidArgument("Specify either a user or a group.")
-        if len(wanted.policies) > _POLICIES_MAX:
+        if len(association.policies) > _POLICIES_MAX:
             raise InvalidArgument(f"Specify at most {_POLICIES_MAX} policies.")
         self._call = call
-        self._type, self._name = (USER, wanted.user) if wanted.user else (_GROUP, wanted.group)
+        self._type, self._name = (
+            (USER, association.user) if association.user else (_GROUP, association.group)
+        )
         self._steps: dict[tuple[str, str], str] = {}
-        self.policy_names = list(dict.fromkeys(wanted.policies))
-        call.audited[naming_parameter(self._type)] = self._name
-        call.audited["PolicyName"] = ",".join(self.policy_names)
+        self.policy_names = list(dict.fromkeys(association.policies))
+        call.audit_parameters[identifying_parameter(self._type)] = self._name
+        call.audit_parameters["PolicyName"] = ",".join(self.policy_names)
 
     def attached(self) -> list[Subject]:
         """Returns the policies that are attached now."""
         if (holder := self._call.find(self._type, self._name)) is None:
             return []
-        with self._call.gateway.index.snapshot() as snapshot:
+        with self._call.context.index.snapshot() as snapshot:
             return attached_policies_of(snapshot, holder)
 
     def attach(self, name: str) -> None:
@@ -59,8 +61,8 @@ class _Change:
         action, _ = self._authorize("Attach", name, policy)
         if policy is None or policy.name != name:
             raise not_found(RecordType.POLICY, name)
-        attaching = self._call.as_iam(action)
-        authorize_grant(attaching, documents_of(attaching, policy))
+        attach_call = self._call.as_iam(action)
+        authorize_grant(attach_call, documents_of(attach_call, policy))
         if all(each.id != policy.id for each in self.attached()):
             self._steps[action, policy.arn] = name
 
@@ -74,8 +76,8 @@ class _Change:
                 raise not_found(RecordType.POLICY, name)
         for policy in policies:
             action, holder = self._authorize("Detach", name, policy)
-            detaching = self._call.as_iam(action)
-            authorize_removal(detaching, holder, documents_of(detaching, policy))
+            detach_call = self._call.as_iam(action)
+            authorize_removal(detach_call, holder, documents_of(detach_call, policy))
             self._steps[action, policy.arn] = name
 
     def _authorize(self, verb: str, name: str, policy: Subject | None) -> tuple[str, Subject]:
@@ -86,16 +88,16 @@ class _Change:
     async def apply(self) -> list[str]:
         """Makes the planned changes, and returns the names of the affected policies."""
         for action, arn in self._steps:
-            holder = {naming_parameter(self._type): self._name}
+            holder = {identifying_parameter(self._type): self._name}
             await self._call.iam(action, PolicyArn=arn, **holder)
         return list(dict.fromkeys(self._steps.values()))
 
 
-async def _applied(call: AdminCall, change: _Change, element: str) -> object:
+async def _apply_change(call: AdminCall, change: _Change, element: str) -> object:
     if not change.policy_names:
         raise InvalidArgument("Specify at least one policy.")
     if names := await change.apply():
-        return {element: names, "updatedAt": format_iso8601(call.gateway.clock.wall_ms())}
+        return {element: names, "updatedAt": format_iso8601(call.context.clock.wall_ms())}
     raise MinioError(
         "XMinioAdminPolicyChangeAlreadyApplied", "The specified policy change is already in effect."
     )
@@ -105,14 +107,14 @@ async def _attach(call: AdminCall) -> object:
     change = _Change(call, call.document(_Association))
     for name in change.policy_names:
         change.attach(name)
-    return await _applied(call, change, "policiesAttached")
+    return await _apply_change(call, change, "policiesAttached")
 
 
 async def _detach(call: AdminCall) -> object:
     change = _Change(call, call.document(_Association))
     for name in change.policy_names:
         change.detach(name)
-    return await _applied(call, change, "policiesDetached")
+    return await _apply_change(call, change, "policiesDetached")
 
 
 async def _set(call: AdminCall) -> None:
@@ -159,7 +161,7 @@ async def _policy_mapping(call: AdminCall, name: str, arn: str) -> object:
             PolicyUsageFilter="PermissionsPolicy",
         )
         mapping[f"{title.lower()}s"] = sorted(each[f"{title}Name"] for each in holders) or None
-    await call.gateway.tasks.sleep(0)
+    await call.context.tasks.sleep(0)
     return mapping
 
 
@@ -169,17 +171,17 @@ async def _entities(call: AdminCall) -> object:
         (name, call.subject(RecordType.POLICY, name, "ListEntitiesForPolicy").arn) for name in names
     ]
     if not (users or groups or names):
-        used = await call.iam_list(
+        attached_policies = await call.iam_list(
             "ListPolicies", "Policies", PolicyUsageFilter="PermissionsPolicy"
         )
-        policies = sorted((each["PolicyName"], each["Arn"]) for each in used)
+        policies = sorted((each["PolicyName"], each["Arn"]) for each in attached_policies)
     mappings = {
         "userMappings": [_user_mapping(call, name) for name in users],
         "groupMappings": [_group_mapping(call, name) for name in groups],
         "policyMappings": [await _policy_mapping(call, *each) for each in policies],
     }
     found = {name: each for name, each in mappings.items() if each}
-    return {"timestamp": format_iso8601(call.gateway.clock.wall_ms()), **found}
+    return {"timestamp": format_iso8601(call.context.clock.wall_ms()), **found}
 
 
 ROUTES: Final = {

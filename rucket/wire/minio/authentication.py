@@ -9,7 +9,7 @@ import msgspec
 
 from rucket.model.errors import AccessDenied, SignatureDoesNotMatch
 from rucket.service.gateway import signing_regions
-from rucket.service.identity.key_use import note_authenticated
+from rucket.service.identity.key_use import record_authenticated
 from rucket.service.sessions.credentials import resolve_credentials
 from rucket.wire.sigv4 import header_auth
 from rucket.wire.sigv4.canonical_request import SignedRequest, canonical_query
@@ -26,11 +26,11 @@ class Signer:
     """The sender of a request, and the secret key with which the sender encrypts bodies."""
 
     requester: Requester
-    context: SigningContext
+    signing_context: SigningContext
     secret: str = field(repr=False)
 
 
-def authenticate(gateway: ServiceContext, exchange: Exchange) -> Signer:
+def authenticate(context: ServiceContext, exchange: Exchange) -> Signer:
     """Verifies a Version 4 signature. Version 2 would not cover the query parameters.
 
     Raises:
@@ -42,19 +42,19 @@ def authenticate(gateway: ServiceContext, exchange: Exchange) -> Signer:
     request = SignedRequest(
         exchange.method, exchange.raw_path, exchange.raw_query, exchange.headers
     )
-    parsed = header_auth.parse(request, signing_regions(gateway.settings))
-    credentials = resolve_credentials(gateway, parsed.access_key_id, parsed.security_token, now_ms)
+    parsed = header_auth.parse(request, signing_regions(context.settings))
+    credentials = resolve_credentials(context, parsed.access_key_id, parsed.security_token, now_ms)
     secret = credentials.secret_access_key
     try:
-        context = header_auth.verify(request, parsed, secret, now_ms)
+        signing_context = header_auth.verify(request, parsed, secret, now_ms)
     except SignatureDoesNotMatch:
         parsed = msgspec.structs.replace(
             parsed, canonical_query=_sorted_by_name(exchange.raw_query)
         )
-        context = header_auth.verify(request, parsed, secret, now_ms)
-    note_authenticated(gateway, credentials.requester, parsed.access_key_id)
+        signing_context = header_auth.verify(request, parsed, secret, now_ms)
+    record_authenticated(context, credentials.requester, parsed.access_key_id)
     exchange.access_key_id = parsed.access_key_id
-    return Signer(credentials.requester, context, secret)
+    return Signer(credentials.requester, signing_context, secret)
 
 
 def _sorted_by_name(raw_query: bytes) -> str:

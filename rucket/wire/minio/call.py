@@ -30,7 +30,7 @@ if TYPE_CHECKING:
 
 T = TypeVar("T")
 
-LISTED_MAX = 50_000
+LIST_ITEMS_MAX = 50_000
 """The maximum number of items in a listing. MinIO's API has no pagination."""
 
 
@@ -55,17 +55,22 @@ class AdminCall:
     """An authenticated request with its decrypted body.
 
     Attributes:
-        audited: Receives the names that the request refers to, as IAM parameters for the audit log.
+        audit_parameters: Receives the names that the request refers to, as IAM parameters for the
+            audit log.
     """
 
     def __init__(
-        self, request: S3Request, gateway: ServiceContext, body: bytes, audited: dict[str, str]
+        self,
+        request: S3Request,
+        context: ServiceContext,
+        body: bytes,
+        audit_parameters: dict[str, str],
     ) -> None:
         self.request = request
         self.requester = request.requester
-        self.gateway = gateway
+        self.context = context
         self.body = body
-        self.audited = audited
+        self.audit_parameters = audit_parameters
 
     def parameter(self, name: str) -> str:
         """Returns a required query parameter."""
@@ -83,7 +88,7 @@ class AdminCall:
 
     def as_iam(self, action: str, **parameters: str) -> Call:
         """Returns this request as a request for an IAM action."""
-        return Call(self.request, self.gateway, {"Action": action, **parameters})
+        return Call(self.request, self.context, {"Action": action, **parameters})
 
     async def iam(self, action: str, **parameters: str) -> Any:
         """Authorizes and runs an IAM operation, and returns its result."""
@@ -96,20 +101,20 @@ class AdminCall:
         while True:
             page = await self.iam(action, **parameters, MaxItems=str(LIMIT_MAX), Marker=marker)
             items += page[element]
-            if len(items) > LISTED_MAX:
+            if len(items) > LIST_ITEMS_MAX:
                 raise InvalidArgument(
-                    f"The result has more than {LISTED_MAX} items. Use the IAM action {action}, "
-                    "which supports pagination."
+                    f"The result has more than {LIST_ITEMS_MAX} items. Use the IAM action "
+                    f"{action}, which supports pagination."
                 )
             if not (marker := page.get("Marker", "")):
                 return items
-            await self.gateway.tasks.sleep(0)
+            await self.context.tasks.sleep(0)
 
     def find(self, subject_type: str, name: str) -> Subject | None:
         """Looks up a user, group or policy by name, ignoring case and without authorization."""
         if subject_type != RecordType.POLICY:
             return find_subject(self.as_iam(""), subject_type, name)
-        with self.gateway.index.snapshot() as snapshot:
+        with self.context.index.snapshot() as snapshot:
             policy_id = find_policy_id(snapshot, self.requester.account_id, name)
             return None if policy_id is None else subject_of_policy(snapshot, policy_id)
 
@@ -133,26 +138,26 @@ class AdminCall:
         """Raises AccessDenied unless the requester may perform an IAM action on a subject."""
         authorize_for(self.as_iam(action), subject, keys)
 
-    def may(self, action: str, subject: Subject) -> bool:
+    def is_allowed(self, action: str, subject: Subject) -> bool:
         """Returns whether an IAM action is allowed, for a part of a response that is optional."""
         unaudited = msgspec.structs.replace(self.request, trail=None)
         try:
-            authorize_for(Call(unaudited, self.gateway, {"Action": action}), subject)
+            authorize_for(Call(unaudited, self.context, {"Action": action}), subject)
         except AccessDenied:
             return False
         return True
 
     def authorize_admin(self, action: str) -> None:
         """Raises AccessDenied unless an ``admin:`` action is allowed."""
-        authorize_admin_action(self.gateway.settings, access_of(self.request, action))
+        authorize_admin_action(self.context.settings, access_of(self.request, action))
 
-    def may_admin(self, action: str) -> bool:
-        """Like `may`, for an ``admin:`` action."""
+    def is_admin_allowed(self, action: str) -> bool:
+        """Like `is_allowed`, for an ``admin:`` action."""
         access = access_of(self.request, action)
-        return decide_admin_action(self.gateway.settings, access).is_allowed
+        return decide_admin_action(self.context.settings, access).is_allowed
 
 
-def is_enabling(status: str) -> bool:
+def parse_enabled_status(status: str) -> bool:
     """Parses the status of a user or group."""
     if status not in ("enabled", "disabled"):
         raise InvalidArgument("The status must be `enabled` or `disabled`.")

@@ -9,14 +9,14 @@ import msgspec
 
 from rucket.model.errors import DeleteConflict, EntityAlreadyExists
 from rucket.service.identity.iam_commits import commit_writes
-from rucket.service.minio.users import refuse_other_case
+from rucket.service.minio.users import reject_case_conflict
 from rucket.state.iam import links
 from rucket.state.iam.kinds import GROUP_DISABLED, RecordType
 from rucket.wire.iam.admin_grants import authorize_grants_of, authorize_removal, documents_of
 from rucket.wire.iam.permissions import attached_policies_of, inline_policies_of
 from rucket.wire.iam.records import date_of
 from rucket.wire.iam.subjects import POLICY_KEY
-from rucket.wire.minio.call import Route, is_enabling
+from rucket.wire.minio.call import Route, parse_enabled_status
 from rucket.wire.minio.errors import MinioError, not_found
 from rucket.wire.minio.users import group_names_of, policy_names_of
 
@@ -33,8 +33,8 @@ class _Members(msgspec.Struct, rename="camel"):
     is_remove: bool = False
 
 
-def _named(call: AdminCall, action: str) -> Subject:
-    call.audited["GroupName"] = name = call.parameter("group")
+def _requested_group(call: AdminCall, action: str) -> Subject:
+    call.audit_parameters["GroupName"] = name = call.parameter("group")
     return call.subject(_GROUP, name, action)
 
 
@@ -49,18 +49,18 @@ def _existing_users(call: AdminCall, names: list[str]) -> list[Subject]:
 
 
 async def _update_members(call: AdminCall) -> None:
-    wanted = call.document(_Members)
-    names = list(dict.fromkeys(wanted.members or ()))
-    call.audited |= {"GroupName": wanted.group, "UserName": ",".join(names)}
-    if not wanted.is_remove:
-        await _add_members(call, wanted.group, names)
+    payload = call.document(_Members)
+    names = list(dict.fromkeys(payload.members or ()))
+    call.audit_parameters |= {"GroupName": payload.group, "UserName": ",".join(names)}
+    if not payload.is_remove:
+        await _add_members(call, payload.group, names)
     elif names:
-        group = call.subject(_GROUP, wanted.group, "RemoveUserFromGroup")
+        group = call.subject(_GROUP, payload.group, "RemoveUserFromGroup")
         for user in _existing_users(call, names):
             if group.name in group_names_of(call, user):
                 await call.iam("RemoveUserFromGroup", GroupName=group.name, UserName=user.name)
     else:
-        await _remove(call, call.subject(_GROUP, wanted.group, "DeleteGroup"))
+        await _remove(call, call.subject(_GROUP, payload.group, "DeleteGroup"))
 
 
 async def _add_members(call: AdminCall, name: str, user_names: list[str]) -> None:
@@ -71,14 +71,14 @@ async def _add_members(call: AdminCall, name: str, user_names: list[str]) -> Non
             await call.iam("CreateGroup", GroupName=name)
     if (group := call.find(_GROUP, name)) is not None:
         call.authorize("AddUserToGroup", group)
-        refuse_other_case(_GROUP, name, group.name)
+        reject_case_conflict(_GROUP, name, group.name)
     for user in _existing_users(call, user_names):
         await call.iam("AddUserToGroup", GroupName=name, UserName=user.name)
 
 
 async def _remove(call: AdminCall, group: Subject) -> None:
     """Deletes an empty group with its policies. Nothing changes unless every step is allowed."""
-    with call.gateway.index.snapshot() as snapshot:
+    with call.context.index.snapshot() as snapshot:
         count = links.link_count(snapshot, call.requester.account_id, links.MEMBER, group.id)
         attached = attached_policies_of(snapshot, group)
         inline = inline_policies_of(snapshot, group)
@@ -92,8 +92,8 @@ async def _remove(call: AdminCall, group: Subject) -> None:
         call.authorize("DetachGroupPolicy", group, {POLICY_KEY: (policy.arn,)})
     if inline:
         call.authorize("DeleteGroupPolicy", group)
-    deleting = call.as_iam("DeleteGroup")
-    authorize_removal(deleting, group, documents_of(deleting, group))
+    delete_call = call.as_iam("DeleteGroup")
+    authorize_removal(delete_call, group, documents_of(delete_call, group))
     for arn in {policy.arn for policy in attached}:
         await call.iam("DetachGroupPolicy", GroupName=group.name, PolicyArn=arn)
     for name in inline:
@@ -105,22 +105,24 @@ async def _remove(call: AdminCall, group: Subject) -> None:
 
 
 async def _set_status(call: AdminCall) -> None:
-    call.audited["Status"] = status = call.parameter("status")
-    group = _named(call, "UpdateGroup")
-    if is_enabling(status):
+    call.audit_parameters["Status"] = status = call.parameter("status")
+    group = _requested_group(call, "UpdateGroup")
+    if parse_enabled_status(status):
         # Enabling a group gives its policies to its members, as adding the members would.
         call.authorize("AddUserToGroup", group)
         authorize_grants_of(call.as_iam("UpdateGroup"), group)
     else:
         call.authorize("RemoveUserFromGroup", group)
-    await commit_writes(call.gateway, GROUP_DISABLED.write(group.id, not is_enabling(status)))
+    await commit_writes(
+        call.context, GROUP_DISABLED.write(group.id, not parse_enabled_status(status))
+    )
 
 
 async def _info(call: AdminCall) -> object:
-    group = _named(call, "GetGroup")
+    group = _requested_group(call, "GetGroup")
     members = await call.iam_list("GetGroup", "Users", GroupName=group.name)
-    is_disabled = call.gateway.index.read(lambda snapshot: GROUP_DISABLED.get(snapshot, group.id))
-    may_list = call.may("ListAttachedGroupPolicies", group)
+    is_disabled = call.context.index.read(lambda snapshot: GROUP_DISABLED.get(snapshot, group.id))
+    may_list = call.is_allowed("ListAttachedGroupPolicies", group)
     return {
         "name": group.name,
         "status": "disabled" if is_disabled else "enabled",

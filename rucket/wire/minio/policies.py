@@ -8,11 +8,11 @@ from typing import TYPE_CHECKING, Final
 import msgspec
 
 from rucket.model.errors import EntityAlreadyExists, InvalidInput, MalformedPolicy, NoSuchEntity
-from rucket.service.identity.iam_validation import LONG_NAME, checked
+from rucket.service.identity.iam_validation import LONG_NAME, validate_parameter
 from rucket.service.identity.identities import document_of
 from rucket.service.identity.policy_versions import default_version_of, versions_of
 from rucket.service.minio.policy_translation import original_of, translate_policy
-from rucket.service.minio.users import refuse_other_case
+from rucket.service.minio.users import reject_case_conflict
 from rucket.state.iam import links
 from rucket.state.iam.kinds import RecordType
 from rucket.state.iam.quotas import VERSIONS_MAX
@@ -27,31 +27,31 @@ if TYPE_CHECKING:
 _POLICY: Final = RecordType.POLICY
 
 
-async def translated(call: AdminCall, document: bytes) -> bytes:
+async def to_iam_policy(call: AdminCall, document: bytes) -> bytes:
     """Translates a MinIO policy to an IAM policy.
 
     Raises:
         MalformedPolicy: The document is invalid, or a statement would change its meaning. The API
             has no way to report a warning.
     """
-    translation = await call.gateway.tasks.run_blocking(translate_policy, document)
+    translation = await call.context.tasks.run_blocking(translate_policy, document)
     if translation.losses:
         raise MalformedPolicy(f"{translation.losses[0]} Change or remove the statement.")
     return translation.document
 
 
-async def shown(call: AdminCall, document: bytes) -> bytes:
+async def to_minio_policy(call: AdminCall, document: bytes) -> bytes:
     """Returns a stored policy in the form that MinIO's clients should see."""
-    return await call.gateway.tasks.run_blocking(original_of, document)
+    return await call.context.tasks.run_blocking(original_of, document)
 
 
 def _name(call: AdminCall) -> str:
-    call.audited["PolicyName"] = name = call.parameter("name")
-    return checked("The policy name", name, LONG_NAME)
+    call.audit_parameters["PolicyName"] = name = call.parameter("name")
+    return validate_parameter("The policy name", name, LONG_NAME)
 
 
 def _is_in_use(call: AdminCall, policy: Subject) -> bool:
-    with call.gateway.index.snapshot() as snapshot:
+    with call.context.index.snapshot() as snapshot:
         return any(
             links.link_count(snapshot, call.requester.account_id, relation, policy.id)
             for relation in (links.ATTACHED, links.BOUNDED)
@@ -60,7 +60,7 @@ def _is_in_use(call: AdminCall, policy: Subject) -> bool:
 
 def _other_versions(call: AdminCall, policy: Subject) -> list[str]:
     """Returns the IDs of the versions other than the default version, newest first."""
-    with call.gateway.index.snapshot() as snapshot:
+    with call.context.index.snapshot() as snapshot:
         default = default_version_of(snapshot, policy.id)
         return [name for name, each in versions_of(snapshot, policy.id).items() if each != default]
 
@@ -73,7 +73,7 @@ async def _create(call: AdminCall) -> None:
         call.as_iam("CreatePolicy").authorize(f"policy/{name}")
     else:
         call.authorize("CreatePolicyVersion", policy)
-    document = await translated(call, call.body)
+    document = await to_iam_policy(call, call.body)
     if policy is None or policy.stored is None:
         if policy is not None and _is_in_use(call, policy):
             # MinIO would change the permissions of everyone who has the built-in policy.
@@ -87,17 +87,17 @@ async def _create(call: AdminCall) -> None:
     if (policy := call.find(_POLICY, name)) is None:
         raise NoSuchEntity(f"The policy {name} was deleted by another request. Try again.")
     call.authorize("CreatePolicyVersion", policy)
-    refuse_other_case(_POLICY, name, policy.name)
+    reject_case_conflict(_POLICY, name, policy.name)
     await _replace(call, policy, document)
 
 
 async def _replace(call: AdminCall, policy: Subject, document: bytes) -> None:
-    replacing = call.as_iam("CreatePolicyVersion")
-    current = documents_of(replacing, policy)
+    replace_call = call.as_iam("CreatePolicyVersion")
+    current = documents_of(replace_call, policy)
     if current == [document]:
         return
-    authorize_grant(replacing, [document])
-    authorize_removal(replacing, policy, current)
+    authorize_grant(replace_call, [document])
+    authorize_removal(replace_call, policy, current)
     for version_id in _other_versions(call, policy)[VERSIONS_MAX - 2 :]:
         with suppress(NoSuchEntity):
             await call.iam("DeletePolicyVersion", PolicyArn=policy.arn, VersionId=version_id)
@@ -127,8 +127,8 @@ async def _remove(call: AdminCall) -> None:
 
 
 async def _document(call: AdminCall, policy: Subject) -> msgspec.Raw:
-    document = call.gateway.index.read(lambda snapshot: document_of(snapshot, policy.id))
-    return msgspec.Raw(await shown(call, document or b"{}"))
+    document = call.context.index.read(lambda snapshot: document_of(snapshot, policy.id))
+    return msgspec.Raw(await to_minio_policy(call, document or b"{}"))
 
 
 async def _info(call: AdminCall) -> object:
@@ -136,20 +136,20 @@ async def _info(call: AdminCall) -> object:
     document = await _document(call, policy)
     if call.request.query.get("v") != "2":
         return document
-    described: dict[str, object] = {"PolicyName": policy.name, "Policy": document}
-    if policy.stored is not None and call.may("GetPolicy", policy):
+    policy_info: dict[str, object] = {"PolicyName": policy.name, "Policy": document}
+    if policy.stored is not None and call.is_allowed("GetPolicy", policy):
         dates = (await call.iam("GetPolicy", PolicyArn=policy.arn))["Policy"]
-        described |= {name: dates[name] for name in ("CreateDate", "UpdateDate")}
-    return described
+        policy_info |= {name: dates[name] for name in ("CreateDate", "UpdateDate")}
+    return policy_info
 
 
 async def _list(call: AdminCall) -> object:
     documents: dict[str, object] = {}
-    for listed in await call.iam_list("ListPolicies", "Policies"):
-        if (policy := call.find(_POLICY, listed["PolicyName"])) is not None:
-            may_read = call.may("GetPolicyVersion", policy)
+    for entry in await call.iam_list("ListPolicies", "Policies"):
+        if (policy := call.find(_POLICY, entry["PolicyName"])) is not None:
+            may_read = call.is_allowed("GetPolicyVersion", policy)
             documents[policy.name] = await _document(call, policy) if may_read else {}
-        await call.gateway.tasks.sleep(0)
+        await call.context.tasks.sleep(0)
     return documents
 
 

@@ -25,25 +25,25 @@ class _Quota(msgspec.Struct):
 
 
 def _bucket(call: AdminCall, action: str) -> str:
-    call.audited["BucketName"] = bucket = call.parameter("bucket")
+    call.audit_parameters["BucketName"] = bucket = call.parameter("bucket")
     call.authorize_admin(action)
     return bucket
 
 
 async def _set(call: AdminCall) -> None:
-    bucket, wanted = _bucket(call, "admin:SetBucketQuota"), call.document(_Quota)
-    if wanted.rate or wanted.requests or wanted.quotatype not in ("", "hard"):
+    bucket, payload = _bucket(call, "admin:SetBucketQuota"), call.document(_Quota)
+    if payload.rate or payload.requests or payload.quotatype not in ("", "hard"):
         raise InvalidArgument("Rucket supports only hard quotas on the size of a bucket.")
     await set_quota(
-        call.gateway,
+        call.context,
         bucket,
-        max_bytes=wanted.size or wanted.quota or None,
-        max_objects=get_quota(call.gateway, bucket).max_objects,
+        max_bytes=payload.size or payload.quota or None,
+        max_objects=get_quota(call.context, bucket).max_objects,
     )
 
 
 async def _get(call: AdminCall) -> object:
-    max_bytes = get_quota(call.gateway, _bucket(call, "admin:GetBucketQuota")).max_bytes
+    max_bytes = get_quota(call.context, _bucket(call, "admin:GetBucketQuota")).max_bytes
     return _Quota() if max_bytes is None else _Quota(max_bytes, max_bytes, quotatype="hard")
 
 

@@ -90,7 +90,7 @@ _REPLACEMENTS: Final = (
 """The start of a path, the feature that it belongs to, and what to do instead."""
 
 
-def refusal(name: str) -> MinioError:
+def unsupported_error(name: str) -> MinioError:
     """Builds the error for a path that is relative to ``/minio/admin/v3/`` or to ``/minio/``."""
     feature = f"the MinIO request {name[:_NAME_LENGTH_MAX]!r}"
     advice = "Run `rucket admin --help` to see Rucket's own commands"

@@ -34,28 +34,28 @@ async def _statistics(call: AdminCall) -> dict[str, BucketStatistics]:
     """Returns the statistics of all buckets, or of the account's buckets that the requester may
     list.
     """
-    sees_all = call.may_admin("admin:ListBuckets")
+    can_list_all = call.is_admin_allowed("admin:ListBuckets")
 
-    def may(action: str, bucket: BucketInfo) -> bool:
-        if sees_all or bucket.owner_id != call.requester.canonical_id:
-            return sees_all
+    def is_permitted(action: str, bucket: BucketInfo) -> bool:
+        if can_list_all or bucket.owner_id != call.requester.canonical_id:
+            return can_list_all
         return decide(access_of(call.request, action), bucket).is_allowed
 
     found: dict[str, BucketStatistics] = {}
     start = b""
     while True:
-        with call.gateway.index.snapshot() as snapshot:
+        with call.context.index.snapshot() as snapshot:
             rows = snapshot.scan(Table.BUCKETS, start, None, _BUCKETS_PER_SLICE)
             for bucket in BUCKET.decode_all([value for _, value in rows]):
-                if may("s3:ListBucket", bucket):
+                if is_permitted("s3:ListBucket", bucket):
                     counts = find_statistics(snapshot, bucket.bucket_id) or BucketStatistics()
-                    if not may("s3:ListBucketVersions", bucket):
+                    if not is_permitted("s3:ListBucketVersions", bucket):
                         counts = BucketStatistics(counts.object_count, counts.size_bytes)
                     found[bucket.name] = counts
         if len(rows) < _BUCKETS_PER_SLICE:
             return found
         start = rows[-1][0] + b"\0"
-        await call.gateway.tasks.sleep(0)
+        await call.context.tasks.sleep(0)
 
 
 def _usage(buckets: Iterable[BucketStatistics]) -> dict[str, int]:
@@ -72,11 +72,11 @@ def _usage(buckets: Iterable[BucketStatistics]) -> dict[str, int]:
 
 async def _data_usage(call: AdminCall) -> object:
     buckets = await _statistics(call)
-    if not buckets and not call.may_admin("admin:ListBuckets"):
+    if not buckets and not call.is_admin_allowed("admin:ListBuckets"):
         raise AccessDenied("You do not have permission to list any bucket in your account.")
     total = _usage(buckets.values())
     return {
-        "lastUpdate": format_iso8601(call.gateway.clock.wall_ms()),
+        "lastUpdate": format_iso8601(call.context.clock.wall_ms()),
         "objectsTotalSize": total.pop("size"),
         **total,
         "bucketsCount": len(buckets),
@@ -102,26 +102,26 @@ def _drive(index: int, device: DeviceView) -> dict[str, object]:
 async def _info(call: AdminCall) -> object:
     """Describes the nodes. The uptime, version and drives are known only for this node."""
     call.authorize_admin("admin:GetServerInfo")
-    gateway, settings = call.gateway, call.gateway.settings
+    gateway, settings = call.context, call.context.settings
     devices = []
-    if gateway.devices is not None and call.may_admin("admin:ListDevices"):
+    if gateway.devices is not None and call.is_admin_allowed("admin:ListDevices"):
         devices = await device_administration.list_devices(gateway)
     drives = [_drive(*each) for each in enumerate(d for d in devices if d.state != "drained")]
-    own_name, network = call.request.host, {call.request.host: "online"}
-    if gateway.cluster is not None and call.may_admin("admin:ListNodes"):
-        own_name = (await gateway.cluster.view()).node
+    local_name, network = call.request.host, {call.request.host: "online"}
+    if gateway.cluster is not None and call.is_admin_allowed("admin:ListNodes"):
+        local_name = (await gateway.cluster.view()).node
         network = {
             node.name: "offline" if node.role == UNREACHABLE else "online"
             for node in await cluster_administration.list_nodes(gateway)
         }
-    own = {
+    local_details = {
         "uptime": max(0, gateway.clock.wall_ms() - settings.started_at_ms) // _MS_PER_S,
         "version": settings.version,
         "drives": drives,
     }
     servers = [
         {"state": state, "endpoint": name, "network": network, "poolNumber": 1, "poolNumbers": [1]}
-        | (own if name == own_name else {})
+        | (local_details if name == local_name else {})
         for name, state in network.items()
     ]
     buckets = await _statistics(call)

@@ -24,8 +24,8 @@ from rucket.wire.admin.service_keys import expires_ms_of
 from rucket.wire.http.timestamps import format_iso8601
 from rucket.wire.minio.call import Route
 from rucket.wire.minio.errors import MinioError, not_found
-from rucket.wire.minio.policies import shown, translated
-from rucket.wire.minio.refusals import refusal
+from rucket.wire.minio.policies import to_iam_policy, to_minio_policy
+from rucket.wire.minio.refusals import unsupported_error
 from rucket.wire.s3.protocol.request_conditions import access_of
 
 if TYPE_CHECKING:
@@ -62,32 +62,32 @@ def _authorize(
     call: AdminCall, action: str, owner: Requester | None, *, needs_admin: bool = False
 ) -> None:
     access = access_of(call.request, f"admin:{action}")
-    authorize_key_action(call.gateway.settings, access, owner, needs_admin=needs_admin)
+    authorize_key_action(call.context.settings, access, owner, needs_admin=needs_admin)
 
 
 def _stored_name(call: AdminCall, name: str) -> str:
     """Returns Rucket's name for a MinIO user. MinIO's name for the root user is its access key."""
-    for user in call.gateway.settings.users:
+    for user in call.context.settings.users:
         if user.is_root and name == user.access_key_id:
             return user.name
     return f"{call.requester.account_id}/{name}"
 
 
 def _minio_name(call: AdminCall, user_id: str) -> str:
-    for configured in call.gateway.settings.users:
+    for configured in call.context.settings.users:
         if configured.canonical_id == user_id:
             return configured.access_key_id if configured.is_root else configured.name
-    user = call.gateway.index.read(lambda snapshot: find_user_by_id(snapshot, user_id))
+    user = call.context.index.read(lambda snapshot: find_user_by_id(snapshot, user_id))
     if user is None:
         return ""
-    is_here = user.iam is not None and user.iam.root_id == call.requester.canonical_id
-    return user.iam.name if user.iam is not None and is_here else user.name
+    is_same_account = user.iam is not None and user.iam.root_id == call.requester.canonical_id
+    return user.iam.name if user.iam is not None and is_same_account else user.name
 
 
 def _find_owner(call: AdminCall, name: str) -> Requester | None:
-    owner = find_requester(call.gateway, _stored_name(call, name)) if name else call.requester
-    is_other_case = name and owner is not None and owner.identity and owner.name != name
-    return None if is_other_case else owner
+    owner = find_requester(call.context, _stored_name(call, name)) if name else call.requester
+    has_case_mismatch = name and owner is not None and owner.identity and owner.name != name
+    return None if has_case_mismatch else owner
 
 
 def _owner(call: AdminCall, name: str, action: str, *, needs_admin: bool = False) -> Requester:
@@ -103,8 +103,8 @@ def _owner(call: AdminCall, name: str, action: str, *, needs_admin: bool = False
 
 def _key(call: AdminCall, action: str, *, needs_admin: bool = False) -> ServiceKey:
     """Authorizes an action on the key that the request names."""
-    gateway = call.gateway
-    call.audited["AccessKeyId"] = key_id = call.parameter("accessKey")
+    gateway = call.context
+    call.audit_parameters["AccessKeyId"] = key_id = call.parameter("accessKey")
     with gateway.index.snapshot() as snapshot:
         key = find_service_key(snapshot, key_id)
         is_owned = key is not None and has_owner(gateway.settings, snapshot, key)
@@ -121,7 +121,7 @@ async def _policy(call: AdminCall, policy: msgspec.Raw) -> bytes | None:
     document = bytes(policy)
     if document in (b"", b"null"):
         return None
-    return b"" if is_empty_policy(document) else await translated(call, document)
+    return b"" if is_empty_policy(document) else await to_iam_policy(call, document)
 
 
 def _expires_ms(expiration: datetime | None) -> int | None:
@@ -132,56 +132,61 @@ def _expires_ms(expiration: datetime | None) -> int | None:
 
 
 async def _add(call: AdminCall) -> object:
-    wanted = call.document(_NewAccount)
-    call.audited["UserName"] = wanted.target_user or call.requester.name
-    chosen = wanted.access_key, wanted.secret_key
-    if _GENERATED_BY_MC.fullmatch(" ".join(chosen)) and not call.may_admin(
+    payload = call.document(_NewAccount)
+    call.audit_parameters["UserName"] = payload.target_user or call.requester.name
+    custom_credentials = payload.access_key, payload.secret_key
+    if _GENERATED_BY_MC.fullmatch(" ".join(custom_credentials)) and not call.is_admin_allowed(
         "admin:CreateServiceKey"
     ):
         # mc always sends credentials, but only administrators may choose them. It prints the
         # credentials of the response.
-        chosen = "", ""
-    owner = _owner(call, wanted.target_user, "CreateServiceKey", needs_admin=any(chosen))
-    new, expires_ms = new_access_key(call.gateway, *chosen), _expires_ms(wanted.expiration)
+        custom_credentials = "", ""
+    owner = _owner(
+        call, payload.target_user, "CreateServiceKey", needs_admin=any(custom_credentials)
+    )
+    new_key, expires_ms = (
+        new_access_key(call.context, *custom_credentials),
+        _expires_ms(payload.expiration),
+    )
     properties = KeyProperties(
-        wanted.name,
-        wanted.description or wanted.comment,
-        await _policy(call, wanted.policy),
+        payload.name,
+        payload.description or payload.comment,
+        await _policy(call, payload.policy),
         expires_ms,
     )
-    await service_keys.create_service_key(call.gateway, user_id_of(owner), new, properties)
-    call.audited["AccessKeyId"] = new.access_key_id
+    await service_keys.create_service_key(call.context, user_id_of(owner), new_key, properties)
+    call.audit_parameters["AccessKeyId"] = new_key.access_key_id
     return {
         "credentials": {
-            "accessKey": new.access_key_id,
-            "secretKey": new.secret_access_key,
+            "accessKey": new_key.access_key_id,
+            "secretKey": new_key.secret_access_key,
             "expiration": format_iso8601(expires_ms or 0),
         }
     }
 
 
 async def _update(call: AdminCall) -> None:
-    wanted = call.document(_AccountChange)
-    key = _key(call, "UpdateServiceKey", needs_admin=bool(wanted.new_secret_key))
-    if wanted.new_status not in _IS_DISABLED:
+    payload = call.document(_AccountChange)
+    key = _key(call, "UpdateServiceKey", needs_admin=bool(payload.new_secret_key))
+    if payload.new_status not in _IS_DISABLED:
         raise InvalidArgument("The status must be `on` or `off`.")
     properties = KeyProperties(
-        wanted.new_name or None,
-        wanted.new_description or None,
-        await _policy(call, wanted.new_policy),
-        _expires_ms(wanted.new_expiration),
-        _IS_DISABLED[wanted.new_status],
+        payload.new_name or None,
+        payload.new_description or None,
+        await _policy(call, payload.new_policy),
+        _expires_ms(payload.new_expiration),
+        _IS_DISABLED[payload.new_status],
     )
-    secret = wanted.new_secret_key or None
-    if properties.given() or secret:
-        await service_keys.update_service_key(call.gateway, key, properties, secret)
+    secret = payload.new_secret_key or None
+    if properties.specified_fields() or secret:
+        await service_keys.update_service_key(call.context, key, properties, secret)
 
 
 async def _delete(call: AdminCall) -> None:
-    await service_keys.delete_service_key(call.gateway, _key(call, "DeleteServiceKey"))
+    await service_keys.delete_service_key(call.context, _key(call, "DeleteServiceKey"))
 
 
-def _described(key: ServiceKey, user_name: str) -> dict[str, object]:
+def _describe(key: ServiceKey, user_name: str) -> dict[str, object]:
     return {
         "accessKey": key.access_key_id,
         "parentUser": user_name,
@@ -195,18 +200,18 @@ def _described(key: ServiceKey, user_name: str) -> dict[str, object]:
 
 async def _info(call: AdminCall) -> object:
     key = _key(call, "GetServiceKey")
-    described = _described(key, _minio_name(call, key.record.user_id))
+    key_info = _describe(key, _minio_name(call, key.record.user_id))
     if not key.expires_ms:
-        del described["expiration"]
-    policy = (await shown(call, key.policy)).decode()
-    return described | {"policy": policy, "userType": "Service Account", "userProvider": "builtin"}
+        del key_info["expiration"]
+    policy = (await to_minio_policy(call, key.policy)).decode()
+    return key_info | {"policy": policy, "userType": "Service Account", "userProvider": "builtin"}
 
 
 async def _keys_of(call: AdminCall, owner: Requester) -> list[object]:
     user_id = user_id_of(owner)
     name = _minio_name(call, user_id)
-    keys = await service_keys.all_service_keys(call.gateway, user_id)
-    return [_described(key, name) for key in keys]
+    keys = await service_keys.all_service_keys(call.context, user_id)
+    return [_describe(key, name) for key in keys]
 
 
 async def _list(call: AdminCall) -> object:
@@ -217,7 +222,7 @@ async def _list(call: AdminCall) -> object:
 async def _list_by_user(call: AdminCall) -> object:
     query, names = call.request.query, call.parameters("users")
     if query.get("listType") == "sts-only":
-        raise refusal("temporary-account-info")
+        raise unsupported_error("temporary-account-info")
     if query.get("all") == "true":
         try:
             _authorize(call, "ListServiceKeys", None)
@@ -226,7 +231,7 @@ async def _list_by_user(call: AdminCall) -> object:
             # After exactly this message, mc requests the caller's own keys instead.
             raise AccessDenied("Access Denied.") from error
         names.append(_minio_name(call, call.requester.canonical_id))
-    listed = {}
+    keys_by_user = {}
     for name in names or [""]:
         try:
             owner = _owner(call, name, "ListServiceKeys")
@@ -234,9 +239,9 @@ async def _list_by_user(call: AdminCall) -> object:
             continue  # MinIO also omits a user who does not exist.
         keys = [] if query.get("listType") == "users-only" else await _keys_of(call, owner)
         user_name = _minio_name(call, user_id_of(owner))
-        listed[user_name] = {"serviceAccounts": keys or None, "stsKeys": None}
-        await call.gateway.tasks.sleep(0)
-    return listed
+        keys_by_user[user_name] = {"serviceAccounts": keys or None, "stsKeys": None}
+        await call.context.tasks.sleep(0)
+    return keys_by_user
 
 
 async def _revoke_sessions(call: AdminCall) -> None:
@@ -244,10 +249,10 @@ async def _revoke_sessions(call: AdminCall) -> None:
     if call.request.query.get("fullRevoke") != "true":
         raise InvalidArgument("Rucket cannot revoke sessions by token type. Use --all.")
     name = call.request.query.get("user") or _minio_name(call, user_id_of(call.requester))
-    call.audited["UserName"] = name
+    call.audit_parameters["UserName"] = name
     if not name or _find_owner(call, name) is None:
         raise not_found("user", name)
-    await revocation.revoke_user(call.gateway, _stored_name(call, name))
+    await revocation.revoke_user(call.context, _stored_name(call, name))
 
 
 ROUTES: Final = {

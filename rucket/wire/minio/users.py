@@ -19,7 +19,7 @@ from rucket.wire.iam.groups import groups_of
 from rucket.wire.iam.permissions import attached_policies_of, inline_policies_of
 from rucket.wire.iam.records import date_of
 from rucket.wire.iam.subjects import POLICY_KEY, subject_of_user
-from rucket.wire.minio.call import Route, is_enabling
+from rucket.wire.minio.call import Route, parse_enabled_status
 
 if TYPE_CHECKING:
     from rucket.wire.iam.subjects import Subject
@@ -35,45 +35,47 @@ class _NewUser(msgspec.Struct, rename="camel"):
 
 def policy_names_of(call: AdminCall, subject: Subject) -> list[str]:
     """Returns the names of the managed policies of a user or group, without authorization."""
-    with call.gateway.index.snapshot() as snapshot:
+    with call.context.index.snapshot() as snapshot:
         return sorted({policy.name for policy in attached_policies_of(snapshot, subject)})
 
 
 def group_names_of(call: AdminCall, user: Subject) -> list[str]:
     """Returns the names of a user's groups, without authorization."""
-    with call.gateway.index.snapshot() as snapshot:
+    with call.context.index.snapshot() as snapshot:
         return sorted(group.name for group in groups_of(snapshot, user.id) if not group.is_deleted)
 
 
 def _name(call: AdminCall) -> str:
-    call.audited["UserName"] = call.parameter("accessKey")
-    return call.audited["UserName"]
+    call.audit_parameters["UserName"] = call.parameter("accessKey")
+    return call.audit_parameters["UserName"]
 
 
 def _has_inactive_key(user: Subject) -> bool:
     return user.user.iam is not None and user.name in user.user.iam.inactive_access_key_ids
 
 
-def _described(call: AdminCall, user: Subject) -> dict[str, object]:
-    described: dict[str, object] = {
+def _describe(call: AdminCall, user: Subject) -> dict[str, object]:
+    user_info: dict[str, object] = {
         "status": "disabled" if user.user.is_disabled or _has_inactive_key(user) else "enabled",
         "updatedAt": date_of(user.user.created_hlc),
     }
-    if (policies := policy_names_of(call, user)) and call.may("ListAttachedUserPolicies", user):
-        described["policyName"] = ",".join(policies)
-    if (groups := group_names_of(call, user)) and call.may("ListGroupsForUser", user):
-        described["memberOf"] = groups
-    return described
+    if (policies := policy_names_of(call, user)) and call.is_allowed(
+        "ListAttachedUserPolicies", user
+    ):
+        user_info["policyName"] = ",".join(policies)
+    if (groups := group_names_of(call, user)) and call.is_allowed("ListGroupsForUser", user):
+        user_info["memberOf"] = groups
+    return user_info
 
 
 async def _add(call: AdminCall) -> None:
     """Creates a user, or replaces the secret key of an existing user."""
-    name, wanted = _name(call), call.document(_NewUser)
-    is_enabled = is_enabling(wanted.status or "enabled")
+    name, payload = _name(call), call.document(_NewUser)
+    is_enabled = parse_enabled_status(payload.status or "enabled")
     call.authorize_admin(CHOOSE_ACCESS_KEY)
     if not is_enabled:
         call.authorize_admin(SET_USER_STATUS)
-    users.check_user(name, wanted.secret_key)
+    users.check_user(name, payload.secret_key)
     user = call.find(USER, name)
     if user is None:
         for action in (
@@ -82,45 +84,45 @@ async def _add(call: AdminCall) -> None:
             *([] if is_enabled else ["UpdateAccessKey"]),
         ):
             call.as_iam(action).authorize(f"user/{name}")
-        user = subject_of_user(await users.ensure_user(call.gateway, call.requester, name))
+        user = subject_of_user(await users.ensure_user(call.context, call.requester, name))
     # These checks also apply to a new user, because a concurrent request may have created it.
     call.authorize("CreateAccessKey", user)
     authorize_new_key(call.as_iam("CreateAccessKey"), user.user)
-    users.refuse_other_case(USER, name, user.name)
-    if any(key.access_key_id == name for key in iam.access_keys_of(call.gateway, user.user)):
+    users.reject_case_conflict(USER, name, user.name)
+    if any(key.access_key_id == name for key in iam.access_keys_of(call.context, user.user)):
         call.authorize("DeleteAccessKey", user)
     changes_status = is_enabled == (user.user.is_disabled or _has_inactive_key(user))
     if changes_status:
         call.authorize("UpdateAccessKey", user)
         call.authorize_admin(SET_USER_STATUS)
     if changes_status and not is_enabled:
-        await users.set_user_disabled(call.gateway, user.user, is_disabled=True)
-    await users.put_access_key(call.gateway, user.user, NewAccessKey(name, wanted.secret_key))
+        await users.set_user_disabled(call.context, user.user, is_disabled=True)
+    await users.put_access_key(call.context, user.user, NewAccessKey(name, payload.secret_key))
     if changes_status and is_enabled:
         await _enable(call, user)
 
 
 async def _enable(call: AdminCall, user: Subject) -> None:
     if _has_inactive_key(user):
-        await iam.switch_access_key(call.gateway, user.user, user.name, is_active=True)
-    await users.set_user_disabled(call.gateway, user.user, is_disabled=False)
+        await iam.set_access_key_active(call.context, user.user, user.name, is_active=True)
+    await users.set_user_disabled(call.context, user.user, is_disabled=False)
 
 
 async def _set_status(call: AdminCall) -> None:
-    call.audited["Status"] = status = call.parameter("status")
+    call.audit_parameters["Status"] = status = call.parameter("status")
     user = call.subject(USER, _name(call), "UpdateAccessKey")
     call.authorize_admin(SET_USER_STATUS)
-    if is_enabling(status):
+    if parse_enabled_status(status):
         # Enabling a user also restores the user's service keys.
         authorize_grants_of(call.as_iam("UpdateAccessKey"), user)
         await _enable(call, user)
     else:
-        await users.set_user_disabled(call.gateway, user.user, is_disabled=True)
+        await users.set_user_disabled(call.context, user.user, is_disabled=True)
 
 
 async def _remove(call: AdminCall) -> None:
     """Deletes a user with all keys and policies. Nothing changes unless every step is allowed."""
-    gateway, user = call.gateway, call.subject(USER, _name(call), "DeleteUser")
+    gateway, user = call.context, call.subject(USER, _name(call), "DeleteUser")
     keys = iam.access_keys_of(gateway, user.user)
     with gateway.index.snapshot() as snapshot:
         attached, inline = attached_policies_of(snapshot, user), inline_policies_of(snapshot, user)
@@ -128,8 +130,8 @@ async def _remove(call: AdminCall) -> None:
         call.authorize("DeleteAccessKey", user)
     for policy in attached:
         call.authorize("DetachUserPolicy", user, {POLICY_KEY: (policy.arn,)})
-        detaching = call.as_iam("DetachUserPolicy")
-        authorize_removal(detaching, user, documents_of(detaching, policy))
+        detach_call = call.as_iam("DetachUserPolicy")
+        authorize_removal(detach_call, user, documents_of(detach_call, policy))
     if inline:
         call.authorize("DeleteUserPolicy", user)
         authorize_removal(call.as_iam("DeleteUserPolicy"), user, inline.values())
@@ -148,22 +150,22 @@ async def _remove(call: AdminCall) -> None:
 
 async def _delete_service_keys(call: AdminCall, user: Subject) -> None:
     """Frees the IDs of the user's service keys, which are unusable once the user is deleted."""
-    for key in await service_keys.all_service_keys(call.gateway, user.id):
-        await service_keys.delete_service_key(call.gateway, key)
+    for key in await service_keys.all_service_keys(call.context, user.id):
+        await service_keys.delete_service_key(call.context, key)
 
 
 async def _info(call: AdminCall) -> object:
-    return _described(call, call.subject(USER, _name(call), "GetUser"))
+    return _describe(call, call.subject(USER, _name(call), "GetUser"))
 
 
 async def _list(call: AdminCall) -> object:
-    described = {}
-    for count, listed in enumerate(await call.iam_list("ListUsers", "Users"), start=1):
-        if (user := call.find(USER, listed["UserName"])) is not None:
-            described[user.name] = _described(call, user)
+    users_by_name = {}
+    for count, entry in enumerate(await call.iam_list("ListUsers", "Users"), start=1):
+        if (user := call.find(USER, entry["UserName"])) is not None:
+            users_by_name[user.name] = _describe(call, user)
         if count % _USERS_PER_SLICE == 0:
-            await call.gateway.tasks.sleep(0)
-    return described
+            await call.context.tasks.sleep(0)
+    return users_by_name
 
 
 ROUTES: Final = {

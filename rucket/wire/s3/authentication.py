@@ -14,9 +14,9 @@ import msgspec
 from rucket.model.errors import AccessDenied
 from rucket.service.authorization.requester import ANONYMOUS, Requester
 from rucket.service.gateway import signing_regions
-from rucket.service.identity.key_use import note_authenticated
+from rucket.service.identity.key_use import record_authenticated
 from rucket.service.sessions.credentials import resolve_credentials
-from rucket.wire.http.url_headers import carried_headers
+from rucket.wire.http.url_headers import headers_from_query
 from rucket.wire.sigv2 import authentication as version_2
 from rucket.wire.sigv4 import authentication as version_4
 from rucket.wire.sigv4 import header_auth
@@ -30,7 +30,7 @@ if TYPE_CHECKING:
     from rucket.wire.sigv4.canonical_request import SignedRequest
 
 
-ACCOUNT_SERVICES: Final = frozenset({"iam", "sts"})
+IAM_SERVICES: Final = frozenset({"iam", "sts"})
 """The service names that IAM and STS requests are signed for."""
 
 
@@ -49,7 +49,7 @@ class Authenticated(msgspec.Struct, frozen=True):
 
 
 def authenticate(
-    gateway: ServiceContext, request: SignedRequest, now_ms: int, host_bucket: str = ""
+    context: ServiceContext, request: SignedRequest, now_ms: int, host_bucket: str = ""
 ) -> Authenticated:
     """Authenticates an incoming request.
 
@@ -61,19 +61,19 @@ def authenticate(
         InvalidToken, ExpiredToken: the session token is invalid, or its session has ended.
         S3Error: the signature is malformed, expired or wrong.
     """
-    if version_2.is_claimed(request):
-        return _authenticate_by_version_2(gateway, request, now_ms, host_bucket)
-    parsed = version_4.parse(request, signing_regions(gateway.settings))
+    if version_2.is_used_by(request):
+        return _authenticate_by_version_2(context, request, now_ms, host_bucket)
+    parsed = version_4.parse(request, signing_regions(context.settings))
     if parsed is None:
         return Authenticated(ANONYMOUS, _context_without_signature(request.headers), "")
-    credentials = resolve_credentials(gateway, parsed.access_key_id, parsed.security_token, now_ms)
-    context = version_4.verify(request, parsed, credentials.secret_access_key, now_ms)
-    note_authenticated(gateway, credentials.requester, parsed.access_key_id)
-    return Authenticated(credentials.requester, context, parsed.access_key_id)
+    credentials = resolve_credentials(context, parsed.access_key_id, parsed.security_token, now_ms)
+    signing_context = version_4.verify(request, parsed, credentials.secret_access_key, now_ms)
+    record_authenticated(context, credentials.requester, parsed.access_key_id)
+    return Authenticated(credentials.requester, signing_context, parsed.access_key_id)
 
 
-def authenticate_account(
-    gateway: ServiceContext, request: SignedRequest, body_sha256: str, now_ms: int
+def authenticate_iam_request(
+    context: ServiceContext, request: SignedRequest, body_sha256: str, now_ms: int
 ) -> Authenticated:
     """Authenticates an IAM or STS request (`rucket.wire.iam.api`), whose body hash is known.
 
@@ -82,25 +82,25 @@ def authenticate_account(
     """
     if "authorization" not in request.headers:
         return Authenticated(ANONYMOUS, None, "")
-    regions = signing_regions(gateway.settings)
-    parsed = header_auth.parse(request, regions, ACCOUNT_SERVICES, body_sha256)
-    credentials = resolve_credentials(gateway, parsed.access_key_id, parsed.security_token, now_ms)
-    context = header_auth.verify(request, parsed, credentials.secret_access_key, now_ms)
-    note_authenticated(gateway, credentials.requester, parsed.access_key_id, parsed.scope.service)
-    return Authenticated(credentials.requester, context, parsed.access_key_id)
+    regions = signing_regions(context.settings)
+    parsed = header_auth.parse(request, regions, IAM_SERVICES, body_sha256)
+    credentials = resolve_credentials(context, parsed.access_key_id, parsed.security_token, now_ms)
+    signing_context = header_auth.verify(request, parsed, credentials.secret_access_key, now_ms)
+    record_authenticated(context, credentials.requester, parsed.access_key_id, parsed.scope.service)
+    return Authenticated(credentials.requester, signing_context, parsed.access_key_id)
 
 
 def _authenticate_by_version_2(
-    gateway: ServiceContext, request: SignedRequest, now_ms: int, host_bucket: str
+    context: ServiceContext, request: SignedRequest, now_ms: int, host_bucket: str
 ) -> Authenticated:
     parsed = version_2.parse(request)
-    if not parsed.is_url and (unsigned := carried_headers(request.raw_query)):
+    if not parsed.is_url and (unsigned := headers_from_query(request.raw_query)):
         raise headers_not_signed(unsigned)
-    credentials = resolve_credentials(gateway, parsed.access_key_id, parsed.security_token, now_ms)
+    credentials = resolve_credentials(context, parsed.access_key_id, parsed.security_token, now_ms)
     version_2.verify(request, parsed, credentials.secret_access_key, host_bucket, now_ms)
-    context = _context_without_signature(request.headers)
-    note_authenticated(gateway, credentials.requester, parsed.access_key_id)
-    return Authenticated(credentials.requester, context, parsed.access_key_id)
+    signing_context = _context_without_signature(request.headers)
+    record_authenticated(context, credentials.requester, parsed.access_key_id)
+    return Authenticated(credentials.requester, signing_context, parsed.access_key_id)
 
 
 def _context_without_signature(headers: Mapping[str, str]) -> SigningContext | None:

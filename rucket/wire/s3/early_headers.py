@@ -13,7 +13,7 @@ from rucket.model.configurations import LIFECYCLE
 from rucket.model.errors import OperatingError, S3Error
 from rucket.service.s3.buckets import existing_bucket
 from rucket.service.s3.multipart import pending_upload
-from rucket.wire.s3.objects.object_request import bucket_of_parts, requested_upload
+from rucket.wire.s3.objects.object_request import bucket_for_upload_write, requested_upload
 from rucket.wire.s3.protocol.copy_source import parse_copy_source
 from rucket.wire.s3.protocol.server_side_encryption import encryption_headers, encryption_of_write
 
@@ -26,21 +26,21 @@ _COPY_SOURCE: Final = "x-amz-copy-source"
 
 
 async def early_headers(
-    request: S3Request, gateway: ServiceContext, operation: str
+    request: S3Request, context: ServiceContext, operation: str
 ) -> list[tuple[str, str]] | None:
     """Returns the headers of a successful response, or None if they are not known yet."""
     try:
-        return await _predict(request, gateway, operation)
+        return await _predict(request, context, operation)
     except (S3Error, OperatingError, TimeoutError):
         return None  # The operation reports its own errors.
 
 
 async def _predict(
-    request: S3Request, gateway: ServiceContext, operation: str
+    request: S3Request, context: ServiceContext, operation: str
 ) -> list[tuple[str, str]] | None:
     record = None
-    with gateway.index.snapshot() as snapshot:
-        bucket = bucket_of_parts(snapshot, request, operation)
+    with context.index.snapshot() as snapshot:
+        bucket = bucket_for_upload_write(snapshot, request, operation)
         creates_object = operation != "UploadPartCopy"
         if creates_object and (bucket.versioning or LIFECYCLE in bucket.configurations):
             return None
@@ -51,7 +51,7 @@ async def _predict(
         if operation != "CopyObject":
             record = pending_upload(snapshot, requested_upload(request, bucket)).template.encryption
     if operation == "CopyObject":
-        choosing = encryption_of_write(request, gateway, bucket)
-        encryption = await gateway.tasks.within(_KMS_TIMEOUT_S, choosing)
-        record, _ = encryption.new_object(gateway.random)
-    return encryption_headers(record, request, gateway.settings)
+        pending_encryption = encryption_of_write(request, context, bucket)
+        encryption = await context.tasks.within(_KMS_TIMEOUT_S, pending_encryption)
+        record, _ = encryption.new_object(context.random)
+    return encryption_headers(record, request, context.settings)

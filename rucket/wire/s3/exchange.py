@@ -10,7 +10,7 @@ from types import MappingProxyType
 from typing import TYPE_CHECKING, Final
 
 from rucket.model.denials import EXPLAIN_HEADER
-from rucket.ports.asgi import CIPHER_SUITE, IS_ONE_TOO_MANY, TLS_VERSION
+from rucket.ports.asgi import CIPHER_SUITE, IS_OVER_CONNECTION_LIMIT, TLS_VERSION
 from rucket.service.authorization.decision import DecisionTrail
 from rucket.wire.s3.denial_header import denial_header
 from rucket.wire.s3.protocol.body import IncomingBytes
@@ -28,10 +28,10 @@ if TYPE_CHECKING:
 DISCARDED_BYTES_MAX = 16 * 1024 * 1024
 """How much of a body is drained before an early response, so that the client reads the response."""
 
-DISCARDING_S_MAX = 5.0
+DISCARD_TIMEOUT_S = 5.0
 
 _FORBIDDEN = 403
-_PIECES_PER_YIELD = 8
+_CHUNKS_PER_YIELD = 8
 _BUFFERS: Final = (bytes, bytearray, memoryview)
 _WITHOUT_CONTENT_LENGTH = frozenset({204, 304})
 _SERVER = (b"server", b"Rucket")
@@ -84,26 +84,26 @@ class Exchange:
     form: Mapping[str, str] = MappingProxyType({})
     trail: DecisionTrail | None = None
 
-    def __init__(self, gateway: ServiceContext, scope: Scope, receive: Receive, send: Send) -> None:
-        self.started_s = gateway.clock.monotonic_s()
-        self._tasks: Tasks = gateway.tasks
+    def __init__(self, context: ServiceContext, scope: Scope, receive: Receive, send: Send) -> None:
+        self.started_s = context.clock.monotonic_s()
+        self._tasks: Tasks = context.tasks
         self._send = send
         self.scope = scope
         self.method: str = scope["method"]
         self.scheme: str = scope["scheme"]
         self.raw_path: bytes = scope["raw_path"]
         self.raw_query: bytes = scope["query_string"]
-        self.headers = _headers(scope["headers"])
+        self.headers = _decode_headers(scope["headers"])
         self.incoming = IncomingBytes(
-            receive, self.headers, gateway.tasks, gateway.clock, gateway.settings
+            receive, self.headers, context.tasks, context.clock, context.settings
         )
-        self.request_id = gateway.random.token_bytes(8).hex().upper()
-        self.received_ms = gateway.clock.wall_ms()
+        self.request_id = context.random.token_bytes(8).hex().upper()
+        self.received_ms = context.clock.wall_ms()
         client = scope.get("client")
         self.remote = f"{client[0]}:{client[1]}" if client else ""
         self.cipher_suite: str = scope.get(CIPHER_SUITE, "")
         self.tls_version: str = scope.get(TLS_VERSION, "")
-        self.closes_connection: bool = scope.get(IS_ONE_TOO_MANY, False)
+        self.closes_connection: bool = scope.get(IS_OVER_CONNECTION_LIMIT, False)
         if EXPLAIN_HEADER in self.headers:
             self.trail = DecisionTrail()
 
@@ -126,7 +126,7 @@ class Exchange:
         self.deleted = response.deleted
         if response.key:
             self.form_key, self.requester_id = response.key, response.requester_id
-        headers = _encoded(response.headers)
+        headers = _encode_headers(response.headers)
         headers += (
             (b"x-amz-request-id", self.request_id.encode()),
             (b"x-amz-id-2", host_id.encode()),
@@ -145,7 +145,7 @@ class Exchange:
         if self.method == "HEAD":
             body = b""
         incoming = self.incoming
-        if not incoming.has_ended and incoming.is_left_unread:
+        if not incoming.has_ended and incoming.has_unread_bytes:
             await self._discard_rest()
         if self.closes_connection or not incoming.has_ended:
             headers.append(_CLOSE)
@@ -162,7 +162,7 @@ class Exchange:
         """
         try:
             await self._tasks.within(
-                DISCARDING_S_MAX, self.incoming.discard(self.discarded_bytes_max)
+                DISCARD_TIMEOUT_S, self.incoming.discard(self.discarded_bytes_max)
             )
         except TimeoutError:
             return
@@ -171,32 +171,32 @@ class Exchange:
         self,
         status: int,
         headers: list[tuple[bytes, bytes]],
-        pieces: AsyncIterator[Buffer],
+        chunks: AsyncIterator[Buffer],
     ) -> None:
         count = 0
         # Send the headers with the first chunk, to avoid waking the client for the headers alone.
         message: Message = {"type": "http.response.start", "status": status, "headers": headers}
         try:
-            async for piece in pieces:
-                await self._send({**message, "body": piece, "more_body": True})
+            async for chunk in chunks:
+                await self._send({**message, "body": chunk, "more_body": True})
                 message = {"type": "http.response.body"}
-                self.response_bytes += len(piece)
+                self.response_bytes += len(chunk)
                 count += 1
-                if count % _PIECES_PER_YIELD == 0:
+                if count % _CHUNKS_PER_YIELD == 0:
                     await self._tasks.sleep(0)  # keeps a fast client from starving other tasks
             await self._send({**message, "body": b"", "more_body": False})
         finally:
-            await close_pieces(pieces)
+            await close_chunks(chunks)
 
 
-async def close_pieces(pieces: AsyncIterator[Buffer]) -> None:
+async def close_chunks(chunks: AsyncIterator[Buffer]) -> None:
     """Closes an iterator, so that it frees its resources."""
-    close = getattr(pieces, "aclose", None)
+    close = getattr(chunks, "aclose", None)
     if close is not None:
         await close()
 
 
-def _headers(pairs: HeaderPairs) -> dict[str, str]:
+def _decode_headers(pairs: HeaderPairs) -> dict[str, str]:
     """Decodes the headers, which have lowercase names, and joins the values of repeated headers."""
     headers = {name.decode("latin-1"): value.decode("latin-1") for name, value in pairs}
     if len(headers) < len(pairs):
@@ -207,7 +207,7 @@ def _headers(pairs: HeaderPairs) -> dict[str, str]:
     return headers
 
 
-def _encoded(headers: Sequence[tuple[str, str]]) -> list[tuple[bytes, bytes]]:
+def _encode_headers(headers: Sequence[tuple[str, str]]) -> list[tuple[bytes, bytes]]:
     """Encodes headers as latin-1, like incoming headers. Other values fall back to UTF-8."""
     try:
         return [(name.encode(), value.encode("latin-1")) for name, value in headers]

@@ -18,12 +18,12 @@ _CODES = {
     HTTPStatus.NOT_IMPLEMENTED: "NotImplemented",
     HTTPStatus.HTTP_VERSION_NOT_SUPPORTED: "HttpVersionNotSupported",
 }
-_CODE = "BadRequest"
+_DEFAULT_CODE = "BadRequest"
 
 
-def render_refused_head(status: HTTPStatus, reason: str) -> tuple[HeaderPairs, bytes]:
+def render_malformed_request(status: HTTPStatus, reason: str) -> tuple[HeaderPairs, bytes]:
     """Returns the response headers and body. An unparsed request has no request ID."""
-    code = _CODES.get(status, _CODE)
+    code = _CODES.get(status, _DEFAULT_CODE)
     document = (
         '<?xml version="1.0" encoding="UTF-8"?>\n'
         f"<Error><Code>{code}</Code><Message>{escape(reason)}</Message></Error>"

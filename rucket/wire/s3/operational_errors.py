@@ -11,7 +11,7 @@ from typing import Final
 
 from rucket.model import errors
 
-_PASSING: Final[dict[type[errors.OperatingError], str]] = {
+_TRANSIENT_MESSAGES: Final[dict[type[errors.OperatingError], str]] = {
     errors.StorageFullError: "There is not enough free space to store this data. Reads still work.",
     errors.DeviceUnavailableError: "A storage device is unavailable. Please try again later.",
     errors.KeyServiceUnavailableError: ("The KMS is unavailable. Please try again later."),
@@ -35,6 +35,8 @@ def transient_error_response(error: errors.OperatingError) -> errors.S3Error | N
         return errors.SlowDown()
     if isinstance(error, errors.WriteQuorumError):
         return errors.ServiceUnavailable(f"{error}. Please try again later.")
-    messages = (_PASSING[kind] for kind in type(error).__mro__ if kind in _PASSING)
+    messages = (
+        _TRANSIENT_MESSAGES[kind] for kind in type(error).__mro__ if kind in _TRANSIENT_MESSAGES
+    )
     message = next(messages, None)
     return None if message is None else errors.ServiceUnavailable(message)

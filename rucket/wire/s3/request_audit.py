@@ -47,8 +47,8 @@ class RequestAudit:
         scope: the value of ``audit.requests``.
     """
 
-    def __init__(self, gateway: ServiceContext, queues: Sequence[RequestQueue], scope: str) -> None:
-        self._gateway = gateway
+    def __init__(self, context: ServiceContext, queues: Sequence[RequestQueue], scope: str) -> None:
+        self._context = context
         self._queues = queues
         self._scope = scope
         self._encoder = msgspec.json.Encoder()
@@ -58,7 +58,7 @@ class RequestAudit:
         task's changes to the request.
         """
         exchange.trail = DecisionTrail()
-        AUDITED_REQUEST.set(_Request(self._gateway, exchange))
+        AUDITED_REQUEST.set(_Request(self._context, exchange))
 
     def finish(self, exchange: Exchange) -> None:
         """Queues the record of the request that the current task has served."""
@@ -66,7 +66,7 @@ class RequestAudit:
         AUDITED_REQUEST.set(None)
         if request is None or not self._is_recorded(exchange):
             return
-        duration_s = self._gateway.clock.monotonic_s() - exchange.started_s
+        duration_s = self._context.clock.monotonic_s() - exchange.started_s
         record = {
             "time": audit_time(exchange.received_ms),
             "id": exchange.request_id,
@@ -88,10 +88,10 @@ class RequestAudit:
 class _Request:
     """Implements `AuditedRequest`."""
 
-    __slots__ = ("_access_key_id", "_exchange", "_gateway", "_issued", "_requester")
+    __slots__ = ("_access_key_id", "_context", "_exchange", "_issued", "_requester")
 
-    def __init__(self, gateway: ServiceContext, exchange: Exchange) -> None:
-        self._gateway = gateway
+    def __init__(self, context: ServiceContext, exchange: Exchange) -> None:
+        self._context = context
         self._exchange = exchange
         self._requester: Requester | None = None
         self._access_key_id = ""
@@ -104,10 +104,14 @@ class _Request:
         self._issued = _actor(requester, access_key_id)
 
     def describe(self) -> dict[str, object]:
-        exchange, settings, requester = self._exchange, self._gateway.settings, self._requester
+        exchange, settings, requester = self._exchange, self._context.settings, self._requester
         decision = None if exchange.trail is None else exchange.trail.summary()
-        actor = _stranger(exchange) if requester is None else _actor(requester, self._access_key_id)
-        described: dict[str, object] = {
+        actor = (
+            _unauthenticated_actor(exchange)
+            if requester is None
+            else _actor(requester, self._access_key_id)
+        )
+        fields: dict[str, object] = {
             "request_id": exchange.request_id,
             "region": settings.region,
             "node": settings.node_id,
@@ -122,8 +126,8 @@ class _Request:
             "decision": None if decision is None else decision._asdict(),
         }
         if self._issued is not None:
-            described["issued"] = self._issued
-        return described
+            fields["issued"] = self._issued
+        return fields
 
 
 def _actor(requester: Requester, access_key_id: str) -> dict[str, object]:
@@ -141,7 +145,7 @@ def _actor(requester: Requester, access_key_id: str) -> dict[str, object]:
     return actor
 
 
-def _stranger(exchange: Exchange) -> dict[str, object]:
+def _unauthenticated_actor(exchange: Exchange) -> dict[str, object]:
     """Describes an unauthenticated requester. The access key ID is included only if that key
     exists, because users sometimes send their secret in place of the ID.
     """
@@ -154,47 +158,47 @@ def _stranger(exchange: Exchange) -> dict[str, object]:
 
 
 def _session(session: Session) -> dict[str, object]:
-    described: dict[str, object] = {
+    fields: dict[str, object] = {
         "kind": session.kind.value,
         "name": session.name,
         "issued": audit_time(session.issued_ms),
     }
     if session.source_identity:
-        described["source_identity"] = session.source_identity
+        fields["source_identity"] = session.source_identity
     if (web := session.web_identity) is not None:
-        described["provider"] = web.provider
-        described["subject"] = "".join(dict(web.claims).get("sub", ()))
-    return described
+        fields["provider"] = web.provider
+        fields["subject"] = "".join(dict(web.claims).get("sub", ()))
+    return fields
 
 
 def _request(exchange: Exchange) -> dict[str, object]:
-    path = _decoded(exchange.raw_path.decode("latin-1"))
-    described: dict[str, object] = {
+    path = _decode_path(exchange.raw_path.decode("latin-1"))
+    fields: dict[str, object] = {
         "operation": exchange.operation,
         "method": exchange.method,
         "path": path,
     }
     if exchange.bucket:
-        in_bucket = path[1:] if exchange.host_bucket else path[1:].partition("/")[2]
-        described["bucket"] = exchange.bucket[:_TEXT_LENGTH_MAX]
-        if key := exchange.form_key or ("" if exchange.is_for_control else in_bucket):
-            described["key"] = key
+        path_key = path[1:] if exchange.host_bucket else path[1:].partition("/")[2]
+        fields["bucket"] = exchange.bucket[:_TEXT_LENGTH_MAX]
+        if key := exchange.form_key or ("" if exchange.is_for_control else path_key):
+            fields["key"] = key
     if source := exchange.headers.get("x-amz-copy-source"):
-        described["copy_source"] = _decoded(source.partition("?")[0])
-    parameters = _listed(exchange.form.items(), _FORM_PARAMETERS)
+        fields["copy_source"] = _decode_path(source.partition("?")[0])
+    parameters = _select_parameters(exchange.form.items(), _FORM_PARAMETERS)
     if exchange.raw_query:
         query = parse_qsl(exchange.raw_query.decode("latin-1"), errors="replace")
-        parameters |= _listed(query, _QUERY_PARAMETERS)
+        parameters |= _select_parameters(query, _QUERY_PARAMETERS)
     if parameters:
-        described["parameters"] = parameters
-    return described
+        fields["parameters"] = parameters
+    return fields
 
 
-def _decoded(path: str) -> str:
+def _decode_path(path: str) -> str:
     return unquote(path, errors="replace")[:_PATH_LENGTH_MAX]
 
 
-def _listed(pairs: Iterable[tuple[str, str]], names: frozenset[str]) -> dict[str, str]:
+def _select_parameters(pairs: Iterable[tuple[str, str]], names: frozenset[str]) -> dict[str, str]:
     return {name: value[:_PATH_LENGTH_MAX] for name, value in pairs if name in names}
 
 

@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 
 
 def confirm_requester(
-    gateway: ServiceContext,
+    context: ServiceContext,
     epoch: int,
     requester: Requester,
     authenticate: Callable[[], Authenticated],
@@ -36,7 +36,7 @@ def confirm_requester(
         ServiceUnavailable: The signer's permissions have changed. Clients retry after this error.
         S3Error: The credentials are no longer valid.
     """
-    if gateway.index.read(authorization_epoch) != epoch and authenticate().requester != requester:
+    if context.index.read(authorization_epoch) != epoch and authenticate().requester != requester:
         raise ServiceUnavailable(
             "Your permissions changed while the request was being received. Send it again."
         )

@@ -85,7 +85,7 @@ PREFLIGHT = "OPTIONS"
 """The method of a CORS preflight, which is never signed."""
 
 _PLAIN = ""  # no subresource
-_READING = frozenset({"GET", "HEAD"})
+_READ_METHODS = frozenset({"GET", "HEAD"})
 _OPERATION_NAME = re.compile("[A-Za-z-]+")  # no S3 subresource contains a digit
 _OBJECT_LAMBDA = "x-amz-request-route"
 
@@ -152,7 +152,7 @@ _TABLE: dict[tuple[Level, str], dict[str, Route]] = {
             "CompleteMultipartUpload",
             complete_multipart_upload,
             checksum_covers_body=False,
-            may_take_long=True,
+            is_long_running=True,
         ),
     },
     (Level.OBJECT, "DELETE"): {
@@ -164,9 +164,9 @@ _TABLE: dict[tuple[Level, str], dict[str, Route]] = {
     (Level.CONTROL, "POST"): {_PLAIN: Route("TagResource", tag_resource)},
     (Level.CONTROL, "DELETE"): {_PLAIN: Route("UntagResource", untag_resource)},
 }
-_COPIES = {
-    "PutObject": Route("CopyObject", copy_object, may_take_long=True),
-    "UploadPart": Route("UploadPartCopy", upload_part_copy, may_take_long=True),
+_COPY_ROUTES = {
+    "PutObject": Route("CopyObject", copy_object, is_long_running=True),
+    "UploadPart": Route("UploadPartCopy", upload_part_copy, is_long_running=True),
 }
 _EXTENSIONS = {Level.BUCKET: BUCKET_EXTENSIONS, Level.OBJECT: OBJECT_EXTENSIONS}
 _PREFLIGHT = Route("PreflightRequest", cors_preflight)
@@ -200,7 +200,7 @@ _SUBRESOURCES = {
 }
 """Maps each parameter to the subresource that it selects or belongs to."""
 
-_WRITTEN_SUBRESOURCES = {
+_WRITE_SUBRESOURCES = {
     Level.SERVICE: _SUBRESOURCES[Level.SERVICE],
     Level.BUCKET: {"partNumber": "uploadId", "versionId": "versionId"}
     | _SUBRESOURCES[Level.OBJECT]
@@ -261,7 +261,7 @@ def find_route(
         if query:
             _check_object_parameters(method, subresource, query)
         if method == "PUT" and "x-amz-copy-source" in headers:
-            return _COPIES.get(route.name, route)
+            return _COPY_ROUTES.get(route.name, route)
     return route
 
 
@@ -274,12 +274,12 @@ def _level(target: RequestTarget) -> Level:
 
 
 def _subresource(level: Level, method: str, query: QueryParameters) -> str:
-    known = (_SUBRESOURCES if method in _READING else _WRITTEN_SUBRESOURCES)[level]
+    known = (_SUBRESOURCES if method in _READ_METHODS else _WRITE_SUBRESOURCES)[level]
     found = set()
     for name, value in query.pairs:
         if name in known:
             found.add(known[name])
-        elif not value and name and _names_an_operation(method, name):
+        elif not value and name and _may_be_subresource(method, name):
             raise _not_implemented(name)
     if len(found) > 1:
         conflicting = ", ".join(sorted(found))
@@ -291,18 +291,18 @@ def _subresource(level: Level, method: str, query: QueryParameters) -> str:
     return found.pop() if found else _PLAIN
 
 
-def _names_an_operation(method: str, name: str) -> bool:
+def _may_be_subresource(method: str, name: str) -> bool:
     """Whether an unknown parameter without a value could be a subresource. In a write request,
     every such parameter is treated as a possible subresource.
     """
     if name in _PARAMETERS or name[:6].lower() == "x-amz-":
         return False
-    return method not in _READING or _OPERATION_NAME.fullmatch(name) is not None
+    return method not in _READ_METHODS or _OPERATION_NAME.fullmatch(name) is not None
 
 
-def _not_implemented(what: str) -> OperationNotImplemented:
+def _not_implemented(name: str) -> OperationNotImplemented:
     return OperationNotImplemented(
-        f"Rucket does not support the operation {what[:100]!r}.", ResourceType=what
+        f"Rucket does not support the operation {name[:100]!r}.", ResourceType=name
     )
 
 

@@ -43,8 +43,8 @@ _TEXT_LENGTH_MAX: Final = 8 * 1024
 _TO_ENCODE: Final = re.compile(r"[^!#-~ ]")
 _USER_IN_URL: Final = re.compile(r"//[^/?#@]*@")
 _TOTAL_IN_RANGE: Final = re.compile(r"bytes \d+-\d+/(\d+)")
-_MS: Final = 1000
-_ERRORS: Final = 400
+_MS_PER_S: Final = 1000
+_ERROR_STATUS_MIN: Final = 400
 _METHODS_WITH_BODY: Final = frozenset({"POST", "PUT"})
 _COPIES: Final = {"CopyObject": "OBJECT", "UploadPartCopy": "PART"}
 _RESOURCES: Final = {
@@ -86,11 +86,11 @@ _BUCKET_NAME: Final = re.compile(r"(?:Get|Put|Delete)(?:Bucket)?(\w+?)(?:Configu
 class ServerAccessLog:
     """Formats the log lines for requests to buckets that have logging enabled."""
 
-    def __init__(self, gateway: ServiceContext) -> None:
-        self._gateway = gateway
-        self._region = gateway.settings.region
+    def __init__(self, context: ServiceContext) -> None:
+        self._context = context
+        self._region = context.settings.region
         self._second, self._second_text = -1, ""
-        self._host_id = base64.b64encode(gateway.settings.node_id.encode()).decode()
+        self._host_id = base64.b64encode(context.settings.node_id.encode()).decode()
 
     def lines(self, reports: Sequence[RequestReport]) -> list[bytes]:
         """Returns the log lines for a batch of requests, using a single index read for the batch.
@@ -114,13 +114,13 @@ class ServerAccessLog:
                 if bucket is not None and LOGGING in bucket.configurations
             }
 
-        logged = self._gateway.index.read(find)
+        logging_buckets = self._context.index.read(find)
         lines: list[str] = []
-        for report, source in zip(reports, sources, strict=True) if logged else ():
-            if report.bucket in logged:
-                lines += self._lines(report, logged[report.bucket])
-            if source is not None and source.bucket in logged:
-                lines.append(self._copied_line(report, logged[source.bucket], source))
+        for report, source in zip(reports, sources, strict=True) if logging_buckets else ():
+            if report.bucket in logging_buckets:
+                lines += self._lines(report, logging_buckets[report.bucket])
+            if source is not None and source.bucket in logging_buckets:
+                lines.append(self._copy_source_line(report, logging_buckets[source.bucket], source))
         return [f"{line}\n".encode() for line in lines]
 
     def _lines(self, report: RequestReport, bucket: BucketInfo) -> list[str]:
@@ -129,7 +129,7 @@ class ServerAccessLog:
         key: str | None = None
         try:
             query = parse_query(raw_query.encode("latin-1"))
-            host, names = report.headers.get("host", ""), self._gateway.settings.host_names
+            host, names = report.headers.get("host", ""), self._context.settings.host_names
             key = resolve_target(host, path.encode("latin-1"), names).key
         except S3Error:
             pass  # the request target is invalid, so only its raw form is logged
@@ -139,7 +139,7 @@ class ServerAccessLog:
         operation = f"{endpoint}.{report.method}.{resource}"
         if report.operation in _COPIES:
             operation = f"REST.COPY.{_COPIES[report.operation]}"
-        target = _encoded(redact_target(report.target))
+        target = _escape_field(redact_target(report.target))
         return [
             self._line(
                 report,
@@ -156,7 +156,9 @@ class ServerAccessLog:
             *(self._deleted_line(report, bucket, deleted) for deleted in report.deleted),
         ]
 
-    def _copied_line(self, report: RequestReport, bucket: BucketInfo, source: CopySource) -> str:
+    def _copy_source_line(
+        self, report: RequestReport, bucket: BucketInfo, source: CopySource
+    ) -> str:
         """Formats the log line for the source of a copy. If the copy failed, the line reports the
         error, because it is unknown whether the source or the destination caused it.
         """
@@ -171,19 +173,19 @@ class ServerAccessLog:
         )
 
     def _deleted_line(self, report: RequestReport, bucket: BucketInfo, deleted: DeletedKey) -> str:
-        key, refusal = _key(deleted.key), deleted.error_code
+        key, error_code = _key(deleted.key), deleted.error_code
         operation = "BATCH.DELETE.OBJECT"
         return self._line(
-            report, bucket, operation, key, deleted.status, refusal, deleted.version_id
+            report, bucket, operation, key, deleted.status, error_code, deleted.version_id
         )
 
     def _time(self, second: int) -> str:
         """Formats a request's start time. The result is cached for the current second."""
         if second != self._second:
-            moment = datetime.fromtimestamp(second, UTC)
-            day = f"{moment.day:02}/{MONTHS[moment.month - 1]}/{moment.year}"
+            timestamp = datetime.fromtimestamp(second, UTC)
+            day = f"{timestamp.day:02}/{MONTHS[timestamp.month - 1]}/{timestamp.year}"
             self._second = second
-            self._second_text = f"[{day}:{moment:%H:%M:%S} +0000]"
+            self._second_text = f"[{day}:{timestamp:%H:%M:%S} +0000]"
         return self._second_text
 
     def _line(
@@ -201,15 +203,15 @@ class ServerAccessLog:
         object_size_bytes: str = _NONE,
     ) -> str:
         headers = report.headers
-        duration_ms = round(report.duration_s * _MS)
+        duration_ms = round(report.duration_s * _MS_PER_S)
         # The time spent receiving an upload's body is unknown.
         has_body = report.method in _METHODS_WITH_BODY
-        turnaround = _NONE if has_body else str(round(report.turnaround_s * _MS))
+        turnaround = _NONE if has_body else str(round(report.turnaround_s * _MS_PER_S))
         signature, authentication = _authentication(report)
         fields = (
             bucket.owner_id,
             bucket.name,
-            self._time(int(report.finished_ms / _MS - report.duration_s)),
+            self._time(int(report.finished_ms / _MS_PER_S - report.duration_s)),
             report.remote.rpartition(":")[0].strip("[]") or _NONE,
             report.requester_id or _NONE,
             report.request_id,
@@ -223,13 +225,13 @@ class ServerAccessLog:
             str(duration_ms),
             turnaround,
             f'"{_referer(headers.get("referer", ""))}"',
-            f'"{_encoded(headers.get("user-agent", "")) or _NONE}"',
+            f'"{_escape_field(headers.get("user-agent", "")) or _NONE}"',
             uri_encode((version_id or _NONE).encode()),
             self._host_id,
             signature,
             report.cipher_suite or _NONE,
             authentication,
-            _encoded(headers.get("host", "")).replace(" ", "%20") or _NONE,
+            _escape_field(headers.get("host", "")).replace(" ", "%20") or _NONE,
             report.tls_version or _NONE,
             _NONE,  # access points are not supported
             _NONE,  # whether an ACL was required is not recorded
@@ -260,19 +262,19 @@ def _key(key: str) -> str:
     return uri_encode(key.encode(), keep_slash=True) or _NONE
 
 
-def _encoded(text: str) -> str:
+def _escape_field(text: str) -> str:
     """Escapes a latin-1 string for use in a quoted field."""
     return _TO_ENCODE.sub(lambda found: f"%{ord(found[0]) & 0xFF:02X}", text[:_TEXT_LENGTH_MAX])
 
 
 def _referer(url: str) -> str:
     """Formats a Referer and redacts its credentials, because it may be a presigned URL."""
-    return _encoded(redact_target(_USER_IN_URL.sub("//", url))) or _NONE
+    return _escape_field(redact_target(_USER_IN_URL.sub("//", url))) or _NONE
 
 
 def _object_size(report: RequestReport) -> str:
     """Returns the size of the object that was read, or of the data that was uploaded."""
-    if report.status >= _ERRORS:
+    if report.status >= _ERROR_STATUS_MIN:
         return _NONE
     if report.operation in ("PutObject", "UploadPart"):
         headers = report.headers
@@ -281,15 +283,19 @@ def _object_size(report: RequestReport) -> str:
     if report.operation not in ("GetObject", "HeadObject", WEBSITE_OPERATION):
         return _NONE
     response = dict(report.response_headers)
-    whole = _TOTAL_IN_RANGE.fullmatch(response.get("content-range", ""))
-    return whole[1] if whole else response.get("content-length", str(report.response_bytes))
+    range_match = _TOTAL_IN_RANGE.fullmatch(response.get("content-range", ""))
+    return (
+        range_match[1]
+        if range_match
+        else response.get("content-length", str(report.response_bytes))
+    )
 
 
 def _authentication(report: RequestReport) -> tuple[str, str]:
     """Returns the signature version and whether the signature was in a header or the query."""
     if not report.requester_id or report.form_key:  # S3 defines no value for forms
         return _NONE, _NONE
-    claim = report.headers.get("authorization")
-    if claim is not None:
-        return ("SigV4" if claim.startswith("AWS4") else "SigV2"), "AuthHeader"
+    authorization = report.headers.get("authorization")
+    if authorization is not None:
+        return ("SigV4" if authorization.startswith("AWS4") else "SigV2"), "AuthHeader"
     return ("SigV4" if "X-Amz-Algorithm" in report.target else "SigV2"), "QueryString"

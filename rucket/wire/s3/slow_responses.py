@@ -25,7 +25,7 @@ if TYPE_CHECKING:
 
     from rucket.ports.tasks import Promise, Tasks
 
-SILENCE_S_MAX: Final = 10.0
+KEEPALIVE_INTERVAL_S: Final = 10.0
 SIZE_BYTES: Final = 64 * 1024
 """The fixed size of a slow response, which must be announced before the document is known."""
 
@@ -36,7 +36,7 @@ _DECLARATION: Final = DECLARATION.encode()
 async def respond_with_keepalive(
     tasks: Tasks,
     work: Coroutine[Any, Any, S3Response],
-    silence_s_max: float,
+    keepalive_interval_s: float,
     predict_headers: Callable[[], Awaitable[list[tuple[str, str]] | None]],
     keep_head_open: Callable[[], bool] | None,
 ) -> S3Response:
@@ -45,29 +45,31 @@ async def respond_with_keepalive(
     Args:
         work: produces the response, including for errors. It is cancelled if the client
             disconnects.
-        silence_s_max: the maximum time for which the client receives nothing.
+        keepalive_interval_s: the maximum time for which the client receives nothing.
         predict_headers: returns the headers that `work` will produce, or None if they are unknown.
         keep_head_open: see `rucket.ports.asgi.KEEP_HEAD_OPEN`.
     """
     response = _PendingResponse(tasks, work)
     try:
-        if await response.comes_within(silence_s_max):
+        if await response.wait_until_ready(keepalive_interval_s):
             return response.response
         predicted = await predict_headers()
         if predicted is None:
-            return await _with_open_head(response, silence_s_max, keep_head_open or (lambda: True))
+            return await _wait_with_header_keepalive(
+                response, keepalive_interval_s, keep_head_open or (lambda: True)
+            )
     except BaseException:
         response.cancel()
         raise
     headers = [("content-type", "application/xml"), ("content-length", str(SIZE_BYTES)), *predicted]
-    return S3Response(headers=headers, body=_pieces(response, silence_s_max))
+    return S3Response(headers=headers, body=_padded_body(response, keepalive_interval_s))
 
 
-async def _with_open_head(
-    response: _PendingResponse, silence_s_max: float, keep_head_open: Callable[[], bool]
+async def _wait_with_header_keepalive(
+    response: _PendingResponse, keepalive_interval_s: float, keep_head_open: Callable[[], bool]
 ) -> S3Response:
     while keep_head_open():
-        if await response.comes_within(silence_s_max):
+        if await response.wait_until_ready(keepalive_interval_s):
             return S3Response(headers=response.response.headers, body=response.response.body)
     response.cancel()
     return S3Response()  # Sending it reports that the client has disconnected.
@@ -87,7 +89,7 @@ class _PendingResponse:
         """The response, once it is ready."""
         return self._responses[0]
 
-    async def comes_within(self, seconds: float) -> bool:
+    async def wait_until_ready(self, seconds: float) -> bool:
         """Waits up to `seconds` and returns whether the response is ready."""
         if not self._task.done():
             self._ended = self._tasks.promise()  # the previous promise may have been cancelled
@@ -110,19 +112,21 @@ class _PendingResponse:
             self._ended.set_result(None)
 
 
-async def _pieces(response: _PendingResponse, silence_s_max: float) -> AsyncIterator[bytes]:
+async def _padded_body(
+    response: _PendingResponse, keepalive_interval_s: float
+) -> AsyncIterator[bytes]:
     try:
         yield _DECLARATION
-        left = SIZE_BYTES - len(_DECLARATION)
-        while not await response.comes_within(silence_s_max):
-            if left > _DOCUMENT_SIZE_BYTES_MAX:
+        remaining_bytes = SIZE_BYTES - len(_DECLARATION)
+        while not await response.wait_until_ready(keepalive_interval_s):
+            if remaining_bytes > _DOCUMENT_SIZE_BYTES_MAX:
                 yield b" "
-                left -= 1
+                remaining_bytes -= 1
         document = response.response.body
         assert isinstance(document, bytes), "slow operations respond with a complete document"
         assert len(document) <= _DOCUMENT_SIZE_BYTES_MAX, (
             "the response of a slow operation exceeds the size limit"
         )
-        yield document.removeprefix(_DECLARATION).ljust(left)
+        yield document.removeprefix(_DECLARATION).ljust(remaining_bytes)
     finally:
         response.cancel()

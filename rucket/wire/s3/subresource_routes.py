@@ -46,7 +46,7 @@ from rucket.wire.s3.validation.website_checks import check_website
 if TYPE_CHECKING:
     from rucket.wire.xml.reader import Element
 
-_REPORTS = {
+_UNSUPPORTED_BY_ID = {
     "analytics": ("BucketAnalytics", "ListBucketAnalyticsConfigurationResult"),
     "intelligent-tiering": (
         "BucketIntelligentTiering",
@@ -58,7 +58,7 @@ _REPORTS = {
 """The unsupported configuration types that S3 stores by ID. Each entry gives the operation name and
 the root element of the list response.
 """
-_LIST_ENDS = "<IsTruncated>false</IsTruncated>"
+_NOT_TRUNCATED = "<IsTruncated>false</IsTruncated>"
 
 
 def _is_paid_by_owner(document: Element) -> bool:
@@ -79,7 +79,7 @@ _DOCUMENTS: dict[str, BucketDocument[Any] | FixedDocument] = {
     "accelerate": FixedDocument(
         operation="BucketAccelerateConfiguration",
         root="AccelerateConfiguration",
-        is_the_case=_is_not_accelerated,
+        matches=_is_not_accelerated,
     ),
     "cors": BucketDocument(
         operation="BucketCors",
@@ -87,7 +87,7 @@ _DOCUMENTS: dict[str, BucketDocument[Any] | FixedDocument] = {
         kind=kinds.CorsConfiguration,
         root="CORSConfiguration",
         check=checks.check_cors,
-        absence=errors.NoSuchCORSConfiguration,
+        not_found_error=errors.NoSuchCORSConfiguration,
     ),
     "logging": BucketDocument(
         operation="BucketLogging",
@@ -102,7 +102,7 @@ _DOCUMENTS: dict[str, BucketDocument[Any] | FixedDocument] = {
         kind=kinds.RequestedObjectLock,
         root="ObjectLockConfiguration",
         check=checks.check_object_lock,
-        absence=errors.ObjectLockConfigurationNotFoundError,
+        not_found_error=errors.ObjectLockConfigurationNotFoundError,
         stored_kind=kinds.ObjectLockConfiguration,
     ),
     "ownershipControls": BucketDocument(
@@ -111,7 +111,7 @@ _DOCUMENTS: dict[str, BucketDocument[Any] | FixedDocument] = {
         kind=kinds.OwnershipControls,
         root="OwnershipControls",
         check=checks.check_ownership,
-        absence=errors.OwnershipControlsNotFoundError,
+        not_found_error=errors.OwnershipControlsNotFoundError,
     ),
     "publicAccessBlock": BucketDocument(
         operation="PublicAccessBlock",
@@ -119,12 +119,12 @@ _DOCUMENTS: dict[str, BucketDocument[Any] | FixedDocument] = {
         kind=kinds.PublicAccessBlock,
         root="PublicAccessBlockConfiguration",
         check=lambda block, *_: block,
-        absence=errors.NoSuchPublicAccessBlockConfiguration,
+        not_found_error=errors.NoSuchPublicAccessBlockConfiguration,
     ),
     "requestPayment": FixedDocument(
         operation="BucketRequestPayment",
         root="RequestPaymentConfiguration",
-        is_the_case=_is_paid_by_owner,
+        matches=_is_paid_by_owner,
         content="<Payer>BucketOwner</Payer>",
     ),
     "tagging": BucketDocument(
@@ -133,7 +133,7 @@ _DOCUMENTS: dict[str, BucketDocument[Any] | FixedDocument] = {
         kind=kinds.Tagging,
         root="Tagging",
         check=checks.check_tagging,
-        absence=errors.NoSuchTagSet,
+        not_found_error=errors.NoSuchTagSet,
         put_status=204,
     ),
     "website": BucketDocument(
@@ -142,7 +142,7 @@ _DOCUMENTS: dict[str, BucketDocument[Any] | FixedDocument] = {
         kind=kinds.WebsiteConfiguration,
         root="WebsiteConfiguration",
         check=check_website,
-        absence=errors.NoSuchWebsiteConfiguration,
+        not_found_error=errors.NoSuchWebsiteConfiguration,
     ),
 }
 
@@ -159,16 +159,18 @@ READ_ROUTES = {
     **{
         subresource: Route(
             f"List{name}Configurations",
-            FixedDocument(name, root, content=_LIST_ENDS, reading=f"List{name}Configurations").get,
+            FixedDocument(
+                name, root, content=_NOT_TRUNCATED, get_operation=f"List{name}Configurations"
+            ).get,
         )
-        for subresource, (name, root) in _REPORTS.items()
+        for subresource, (name, root) in _UNSUPPORTED_BY_ID.items()
     },
     **{
         f"{subresource}&id": Route(
             f"Get{name}Configuration",
             absent_configuration(f"Get{name}Configuration", errors.NoSuchConfiguration),
         )
-        for subresource, (name, _) in _REPORTS.items()
+        for subresource, (name, _) in _UNSUPPORTED_BY_ID.items()
     },
 }
 """The GET route of each subresource."""
@@ -190,7 +192,7 @@ DELETE_ROUTES = (
             f"Delete{name}Configuration",
             absent_configuration(f"Delete{name}Configuration", errors.NoSuchConfiguration),
         )
-        for subresource, (name, _) in _REPORTS.items()
+        for subresource, (name, _) in _UNSUPPORTED_BY_ID.items()
     }
     | {
         "encryption": Route("DeleteBucketEncryption", delete_bucket_encryption),

@@ -36,9 +36,9 @@ class S3Location(NamedTuple):
 class BackupBucket:
     """Sends requests for the keys under one prefix. All calls block."""
 
-    def __init__(self, peer: S3Peer, place: S3Location, sleep: Callable[[float], None]) -> None:
+    def __init__(self, peer: S3Peer, location: S3Location, sleep: Callable[[float], None]) -> None:
         self._peer = peer
-        self._place = place
+        self._location = location
         self._sleep = sleep
 
     def request(
@@ -61,7 +61,7 @@ class BackupBucket:
             FileNotFoundError: the key does not exist.
             BackupTargetError: the store refused the request or is unreachable.
         """
-        key = self._place.prefix + name if name else ""
+        key = self._location.prefix + name if name else ""
         if method == "PUT":
             # Buckets with a default Object Lock retention refuse uploads without a checksum.
             digest = hashlib.md5(body, usedforsecurity=False).digest()
@@ -69,8 +69,8 @@ class BackupBucket:
         for attempt in range(1, _ATTEMPTS_MAX + 1):
             before_attempt()
             try:
-                return self._peer.request_here(
-                    method, self._place.bucket, key, query, headers, body
+                return self._peer.request_blocking(
+                    method, self._location.bucket, key, query, headers, body
                 )
             except WrongRegionError as error:
                 raise self.error(self._region_advice(error)) from error
@@ -86,8 +86,8 @@ class BackupBucket:
 
     def error(self, reason: str) -> BackupTargetError:
         """Creates an error that names the bucket and its server."""
-        place = f"s3://{self._place.bucket}/{self._place.prefix}".rstrip("/")
-        return BackupTargetError(f"{place} on {self._peer.peer.host}: {reason}")
+        location = f"s3://{self._location.bucket}/{self._location.prefix}".rstrip("/")
+        return BackupTargetError(f"{location} on {self._peer.peer.host}: {reason}")
 
     def _region_advice(self, error: WrongRegionError) -> str:
         value = f'"{error.region}"' if error.region else "the bucket's region"

@@ -83,7 +83,7 @@ class S3BackupLock:
         self._mutex = threads.lock()
         self._is_conditional = True
         self._is_held = False
-        self._loss = ""
+        self._loss_reason = ""
         self._tokens: set[bytes] = set()
         self._confirmed_claim = b""
         self._checked_s = 0.0
@@ -97,13 +97,13 @@ class S3BackupLock:
             BackupTargetError: another process holds the lock.
         """
         self._acquire()
-        is_over: list[bool] = []
+        stop_requested: list[bool] = []
         ended = self._threads.signal()
-        self._threads.start(lambda: self._watch(is_over, ended.set), "backup-lock")
+        self._threads.start(lambda: self._watch(stop_requested, ended.set), "backup-lock")
         try:
             yield
         finally:
-            is_over.append(True)
+            stop_requested.append(True)
             ended.wait()
             with suppress(BackupTargetError):  # the next backup takes the lock over
                 self._release()
@@ -111,10 +111,10 @@ class S3BackupLock:
 
     def raise_if_lost(self) -> None:
         """Raises BackupTargetError if an earlier check found that the lock is lost."""
-        if self._loss:
+        if self._loss_reason:
             raise self._bucket.error(
-                f"this process has lost the backup lock: {self._loss}. Run the backup again when "
-                "no other backup is running."
+                f"this process has lost the backup lock: {self._loss_reason}. Run the backup "
+                "again when no other backup is running."
             )
 
     def check(self) -> None:
@@ -126,7 +126,7 @@ class S3BackupLock:
         with self._mutex:
             if not self._is_held:
                 raise self._bucket.error("this process does not hold the backup lock")
-            self._loss = self._loss or self._renew()
+            self._loss_reason = self._loss_reason or self._renew()
             self.raise_if_lost()
 
     def check_unless_recent(self) -> None:
@@ -156,7 +156,7 @@ class S3BackupLock:
                 started_s = self._clock.monotonic_s()
                 self._require_claim(claim)
                 self._confirmed_claim, self._checked_s = claim, started_s
-                self._is_held, self._loss = True, ""
+                self._is_held, self._loss_reason = True, ""
                 return
             # The other writer may have given up because of this claim, so claim again.
         raise self._bucket.error(_BUSY)
@@ -194,12 +194,12 @@ class S3BackupLock:
         started_s = self._clock.monotonic_s()
         claim = self._read(_CLAIM).content
         found = self._read(_LOCK)
-        is_own = found.content in self._tokens
+        is_own_token = found.content in self._tokens
         # During the lease, another contender's token is the late write of a process that lost
         # the acquisition. That process has given up.
-        if not is_own and not (found.content.startswith(_CLAIMED) and self._has_lease()):
+        if not is_own_token and not (found.content.startswith(_CLAIMED) and self._has_lease()):
             return "another process has replaced or removed it"
-        if not is_own or claim != self._confirmed_claim:
+        if not is_own_token or claim != self._confirmed_claim:
             if not (self._has_lease() and self._replace(found, _RENEWED) and self._has_lease()):
                 return "another backup claimed it, and this process did not respond in time"
             self._confirmed_claim = claim
@@ -242,16 +242,16 @@ class S3BackupLock:
         if not self._has_lease() or self._read(_LOCK).content not in self._tokens:
             raise self._bucket.error("the backup lock is no longer held")
 
-    def _watch(self, is_over: list[bool], end: Callable[[], None]) -> None:
+    def _watch(self, stop_requested: list[bool], on_exit: Callable[[], None]) -> None:
         try:
-            while not is_over and not self._loss:
+            while not stop_requested and not self._loss_reason:
                 self._sleep(_POLL_S)
                 if self._age_s() >= self._period_s:
                     # A failed check does not extend the lease, and the next poll retries it.
                     with suppress(BackupTargetError):
                         self.check()
         finally:
-            end()
+            on_exit()
 
     def _age_s(self) -> float:
         return self._clock.monotonic_s() - self._checked_s

@@ -41,14 +41,14 @@ class S3BackupTarget:
     def __init__(
         self,
         peer: S3Peer,
-        place: S3Location,
+        location: S3Location,
         threads: Threads,
         random: Random,
         sleep: Callable[[float], None],
         period_s: float = PERIOD_S,
     ) -> None:
-        self._prefix = place.prefix
-        self._bucket = BackupBucket(peer, place, sleep)
+        self._prefix = location.prefix
+        self._bucket = BackupBucket(peer, location, sleep)
         self._lock = S3BackupLock(self._bucket, threads, random, peer.clock, sleep, period_s)
 
     def lock(self) -> AbstractContextManager[None]:
@@ -65,24 +65,24 @@ class S3BackupTarget:
 
     def read(self, name: str, size_bytes_max: int | None = None) -> bytes:
         """See `BackupTarget.read`."""
-        found = b""
+        data = b""
         while True:
-            left = RESPONSE_SIZE_BYTES_MAX
+            range_bytes = RESPONSE_SIZE_BYTES_MAX
             if size_bytes_max is not None:
-                left = min(left, size_bytes_max - len(found))
-            headers = {"range": f"bytes={len(found)}-{len(found) + left - 1}"}
+                range_bytes = min(range_bytes, size_bytes_max - len(data))
+            headers = {"range": f"bytes={len(data)}-{len(data) + range_bytes - 1}"}
             try:
                 response = self._bucket.request("GET", name, headers=headers)
             except BackupTargetError as error:
                 cause = error.__cause__
                 if isinstance(cause, ReplicaRefusedError) and cause.code == "InvalidRange":
-                    return found  # an empty object satisfies no range
+                    return data  # an empty object satisfies no range
                 raise
-            found += response.body
-            whole = response.headers.get("content-range", "").rpartition("/")[2]
-            wanted = int(whole) if whole.isdecimal() else len(found)
-            if len(found) >= min(wanted, size_bytes_max or wanted) or not response.body:
-                return found
+            data += response.body
+            total_text = response.headers.get("content-range", "").rpartition("/")[2]
+            total_bytes = int(total_text) if total_text.isdecimal() else len(data)
+            if len(data) >= min(total_bytes, size_bytes_max or total_bytes) or not response.body:
+                return data
 
     def list_names(self, folder: str) -> list[str]:
         """See `BackupTarget.list_names`."""
@@ -109,7 +109,7 @@ class S3BackupTarget:
         prefix = f"{self._prefix}{folder}/"
         progress = ListingProgress()
         marker: dict[str, str] = {}
-        greatest = ""
+        greatest_key = ""
         try:
             while True:
                 query = {"list-type": "2", "prefix": prefix, **marker}
@@ -127,8 +127,8 @@ class S3BackupTarget:
                 else:
                     marker = {"start-after": entries[-1][0]} if entries else {}
                 last = max((key for key, _ in entries), default="")
-                progress.advance(marker, has_new_entries=last > greatest)
-                greatest = max(greatest, last)
+                progress.advance(marker, has_new_entries=last > greatest_key)
+                greatest_key = max(greatest_key, last)
         except S3Error as error:
             raise self._bucket.error(
                 f"the listing of {prefix} is not a valid ListObjectsV2 response. Check that "

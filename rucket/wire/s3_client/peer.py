@@ -34,7 +34,7 @@ if TYPE_CHECKING:
 T = TypeVar("T")
 
 RESPONSE_SIZE_BYTES_MAX: Final = 8 * 1024 * 1024
-_PASSING_STATUSES: Final = frozenset({408, 429, 502, 503, 504})
+_TRANSIENT_STATUSES: Final = frozenset({408, 429, 502, 503, 504})
 _READ_STATUSES: Final = frozenset({200, 206})
 _SETTINGS_CODES: Final = frozenset(
     """
@@ -101,10 +101,10 @@ class S3Peer:
             ReplicaRefusedError: the server rejected the request.
         """
         return await self.tasks.run_blocking(
-            self.request_here, method, bucket, key, query, headers, body
+            self.request_blocking, method, bucket, key, query, headers, body
         )
 
-    def request_here(
+    def request_blocking(
         self,
         method: str,
         bucket: str,
@@ -119,7 +119,7 @@ class S3Peer:
         response = _with_target_errors(self._send_request, request, body)
         if method == "GET" and response.status in _READ_STATUSES:
             return response  # object data may look like an error document
-        return _checked(response)
+        return _check_response(response)
 
     async def send(
         self,
@@ -140,22 +140,22 @@ class S3Peer:
         async with aclosing(body):
             first = await anext(body, b"")
             if len(first) == size_bytes:
-                return _checked(await self._run(self._send_request, request, first))
+                return _check_response(await self._run(self._send_request, request, first))
             call = await self._run(self.peer.begin, request)
             try:
-                is_taken = await self.tasks.run_blocking(_is_taken, call, first)
-                while is_taken and (piece := await anext(body, b"")):
-                    is_taken = await self.tasks.run_blocking(_is_taken, call, piece)
+                was_sent = await self.tasks.run_blocking(_try_send, call, first)
+                while was_sent and (chunk := await anext(body, b"")):
+                    was_sent = await self.tasks.run_blocking(_try_send, call, chunk)
                 response = await self._run(call.finish)  # an early response may explain the failure
             except BaseException:
                 call.close()
                 raise
-        return _checked(response)
+        return _check_response(response)
 
     def _send_request(self, request: PeerRequest, body: Buffer) -> PeerResponse:
         call = self.peer.begin(request)
         if body:
-            _is_taken(call, body)
+            _try_send(call, body)
         return call.finish()
 
     def _request(
@@ -173,11 +173,13 @@ class S3Peer:
             f"{uri_encode(name.encode())}={uri_encode(value.encode())}"
             for name, value in (query or {}).items()
         )
-        sent = {"host": self.peer.host, "user-agent": "rucket", **(headers or {})}
-        signed = SignedRequest(method, path.encode(), parameters.encode(), sent)
-        sent |= sign_headers(signed, self.credentials, self.clock.wall_ms(), payload_hash)
+        request_headers = {"host": self.peer.host, "user-agent": "rucket", **(headers or {})}
+        signed = SignedRequest(method, path.encode(), parameters.encode(), request_headers)
+        request_headers |= sign_headers(
+            signed, self.credentials, self.clock.wall_ms(), payload_hash
+        )
         target = f"{path}?{parameters}" if parameters else path
-        return PeerRequest(method, target, sent, size_bytes)
+        return PeerRequest(method, target, request_headers, size_bytes)
 
     async def _run(self, work: Callable[..., T], *arguments: Any) -> T:
         return await self.tasks.run_blocking(_with_target_errors, work, *arguments)
@@ -193,15 +195,15 @@ def _with_target_errors(work: Callable[..., T], *arguments: Any) -> T:
         raise ReplicaRefusedError(str(error)) from error
 
 
-def _is_taken(call: PeerCall, piece: Buffer) -> bool:
+def _try_send(call: PeerCall, chunk: Buffer) -> bool:
     try:
-        call.send(piece)
+        call.send(chunk)
     except PeerLostError:
         return False
     return True
 
 
-def _checked(response: PeerResponse) -> PeerResponse:
+def _check_response(response: PeerResponse) -> PeerResponse:
     """Returns a successful response, or raises the exception that corresponds to its error."""
     is_error = response.status // 100 != 2  # noqa: PLR2004 - 2xx
     if not is_error and b"<Error>" not in response.body[:1024]:
@@ -211,7 +213,7 @@ def _checked(response: PeerResponse) -> PeerResponse:
         f"{code or response.status}: {message}" if message else code or f"status {response.status}"
     )
     needs_correction = code in _SETTINGS_CODES
-    if response.status in _PASSING_STATUSES or needs_correction or code == "SlowDown":
+    if response.status in _TRANSIENT_STATUSES or needs_correction or code == "SlowDown":
         raise TargetUnavailableError(text, needs_correction=needs_correction)
     if response.status == 500 or not is_error or code in _TRANSIT_CODES:  # noqa: PLR2004
         raise TargetFailedError(text)
@@ -221,9 +223,9 @@ def _checked(response: PeerResponse) -> PeerResponse:
 
 
 def _expected_region(response: PeerResponse) -> str:
-    named = _REGION_IN_BODY.search(response.body)
+    match = _REGION_IN_BODY.search(response.body)
     region = response.headers.get("x-amz-bucket-region") or (
-        named[1].decode("latin-1") if named else ""
+        match[1].decode("latin-1") if match else ""
     )
     return region if _REGION.fullmatch(region) else ""
 

@@ -37,11 +37,11 @@ from rucket.service.bucket_replication.targets import (
 )
 from rucket.service.reading import ByteSpan, ContentStream
 from rucket.service.s3.objects import open_object
-from rucket.state.causality import IN_PLACE
+from rucket.state.causality import REPLICATED_MUTABLE_ATTRIBUTES
 from rucket.state.object_lock import is_stricter
 from rucket.state.object_versions import find_version, name_of
 from rucket.wire.http.timestamps import format_exact_iso8601
-from rucket.wire.s3.objects.object_request import ORIGINAL, REPLICATION_STATUS
+from rucket.wire.s3.objects.object_request import ORIGINAL_VERSION_HEADER, REPLICATION_STATUS
 from rucket.wire.s3.protocol.header_text import encode_text
 from rucket.wire.s3.protocol.user_metadata import PREFIX
 from rucket.wire.s3_client.listing_progress import (
@@ -57,7 +57,7 @@ if TYPE_CHECKING:
     from collections.abc import AsyncGenerator, Callable, Mapping, Sequence
 
     from rucket.model.records import Checksum, Content, ObjectMetadata
-    from rucket.model.replication import Place, ReplicationRule
+    from rucket.model.replication import DestinationBucket, ReplicationRule
     from rucket.ports.disk import Buffer
     from rucket.ports.index import Snapshot
     from rucket.service.bucket_replication.targets import SourceVersion
@@ -72,13 +72,13 @@ _PARTS_MAX: Final = 10_000
 _PART_ATTEMPTS_MAX: Final = 5
 _PART_RETRY_S: Final = 1.0
 _MD5_LENGTH: Final = 32
-_KNOWN_EVERYWHERE: Final = frozenset({"CRC32", "CRC32C", "CRC64NVME", "SHA1", "SHA256"})
-_REPLICA: Final = {REPLICATION_STATUS: "REPLICA"}
-_BYPASSING: Final = {**_REPLICA, "x-amz-bypass-governance-retention": "true"}
-_NO_LOCKS: Final = InvalidRequest.code
+_PORTABLE_ALGORITHMS: Final = frozenset({"CRC32", "CRC32C", "CRC64NVME", "SHA1", "SHA256"})
+_REPLICA_HEADERS: Final = {REPLICATION_STATUS: "REPLICA"}
+_BYPASS_HEADERS: Final = {**_REPLICA_HEADERS, "x-amz-bypass-governance-retention": "true"}
+_NO_OBJECT_LOCK_CODE: Final = InvalidRequest.code
 """The error code that a bucket without Object Lock returns."""
 
-CHANGED_THERE: Final = frozenset({"tags", "retention", "legal_hold"})
+REPLICATED_CHANGES: Final = frozenset({"tags", "retention", "legal_hold"})
 """The in-place changes that are replicated. ACLs are excluded because they refer to local users."""
 
 
@@ -91,12 +91,14 @@ class RemoteTarget:
         wait_s: returns the throttling delay before a given number of bytes may be sent.
     """
 
-    gateway: ServiceContext
+    context: ServiceContext
     name: str
     peer: S3Peer
     wait_s: Callable[[int], float]
 
-    async def put_version(self, source: SourceVersion, place: Place, rule: ReplicationRule) -> None:
+    async def put_version(
+        self, source: SourceVersion, destination: DestinationBucket, rule: ReplicationRule
+    ) -> None:
         """See `ReplicaTarget.put_version`."""
         self._check_owner(source)
         metadata = source.metadata
@@ -106,98 +108,108 @@ class RemoteTarget:
                 "the object is encrypted with SSE-C or SSE-KMS, so it is not replicated to "
                 "other servers"
             )
-        headers = _headers_of(metadata, rule, self.gateway.clock.wall_ms())
+        headers = _headers_of(metadata, rule, self.context.clock.wall_ms())
         parts = _parts_of(metadata)
         try:
             if parts:
-                await self._put_parts(source, place, headers, parts)
+                await self._put_parts(source, destination, headers, parts)
             else:
-                await self._put_at_once(source, place, headers)
+                await self._put_single_request(source, destination, headers)
         except _VersionGoneError:
             return  # the version was permanently deleted during the transfer
         except S3Error as error:
             raise ReplicaRefusedError(f"{error.code}: {error}") from error
         except (CorruptionError, EncryptionKeyError) as error:
-            if self._is_there(source):
+            if self._source_exists(source):
                 raise ReplicaRefusedError(str(error)) from error
 
-    def _is_there(self, source: SourceVersion) -> bool:
+    def _source_exists(self, source: SourceVersion) -> bool:
         """Whether the source version still exists. If it has been deleted, an error while reading
         it is expected.
         """
-        with self.gateway.index.snapshot() as snapshot:
+        with self.context.index.snapshot() as snapshot:
             name = name_of(source.metadata)
             return find_version(snapshot, source.bucket.bucket_id, source.key, name) is not None
 
-    async def put_delete_marker(self, source: SourceVersion, place: Place) -> None:
+    async def put_delete_marker(
+        self, source: SourceVersion, destination: DestinationBucket
+    ) -> None:
         """See `ReplicaTarget.put_delete_marker`."""
         self._check_owner(source)
-        await self.peer.request("DELETE", place.bucket, source.key, headers=_REPLICA)
+        await self.peer.request("DELETE", destination.bucket, source.key, headers=_REPLICA_HEADERS)
 
-    async def change_version(self, source: SourceVersion, place: Place) -> None:
+    async def change_version(self, source: SourceVersion, destination: DestinationBucket) -> None:
         """See `ReplicaTarget.change_version`."""
         self._check_owner(source)
-        changed = source.changed or IN_PLACE
-        if not CHANGED_THERE.intersection(changed):
+        changed = source.changed or REPLICATED_MUTABLE_ATTRIBUTES
+        if not REPLICATED_CHANGES.intersection(changed):
             return
-        there = await self.list_versions(place, source.key)
-        same = [replica for replica in there if replica.etag == source.metadata.etag]
-        if source.rank >= len(same):
+        remote_versions = await self.list_versions(destination, source.key)
+        matching = [replica for replica in remote_versions if replica.etag == source.metadata.etag]
+        if source.rank >= len(matching):
             return
-        replica = _Replica(self.peer, place.bucket, source.key, same[source.rank].version_id)
+        replica = _Replica(
+            self.peer, destination.bucket, source.key, matching[source.rank].version_id
+        )
         if "tags" in changed:
             tags = tuple(Tag(key=key, value=value) for key, value in source.metadata.tags.items())
             document = write_configuration(Tagging(tag_set=TagSet(tag=tags)), "Tagging")
             await replica.put("tagging", document)
         is_held = source.metadata.legal_hold
         if "legal_hold" in changed and (is_held or source.changed):
-            await _bring_legal_hold(replica, is_on=is_held)
+            await _replicate_legal_hold(replica, is_on=is_held)
         if "retention" in changed:
-            await self._bring_retention(replica, source)
+            await self._replicate_retention(replica, source)
 
-    async def _bring_retention(self, replica: _Replica, source: SourceVersion) -> None:
-        wanted = source.metadata.retention
-        if wanted is not None and wanted.retain_until_ms <= self.gateway.clock.wall_ms():
-            wanted = None  # the retention has expired, and servers reject past dates
+    async def _replicate_retention(self, replica: _Replica, source: SourceVersion) -> None:
+        retention = source.metadata.retention
+        if retention is not None and retention.retain_until_ms <= self.context.clock.wall_ms():
+            retention = None  # the retention has expired, and servers reject past dates
         if not source.changed and (
-            wanted is None or not is_stricter(wanted, await _retention_of(replica))
+            retention is None or not is_stricter(retention, await _retention_of(replica))
         ):
             return
-        document = _retention_document(wanted)
+        document = _retention_document(retention)
         try:
             await replica.put("retention", document)
         except ReplicaRefusedError as error:
-            if wanted is None and error.code == _NO_LOCKS:
+            if retention is None and error.code == _NO_OBJECT_LOCK_CODE:
                 return
             if error.code != AccessDenied.code:
                 raise
             # Weakening a retention needs the bypass permission, so request it only when necessary.
-            await replica.put("retention", document, _BYPASSING)
+            await replica.put("retention", document, _BYPASS_HEADERS)
 
     async def newest_of(
-        self, sources: Sequence[SourceVersion], place: Place
+        self, sources: Sequence[SourceVersion], destination: DestinationBucket
     ) -> SourceVersion | None:
         """See `ReplicaTarget.newest_of`. Only another Rucket server reports the original
         version.
         """
-        response = await self.peer.request("HEAD", place.bucket, sources[0].key, headers=_REPLICA)
-        newest = response.headers.get(ORIGINAL)
+        response = await self.peer.request(
+            "HEAD", destination.bucket, sources[0].key, headers=_REPLICA_HEADERS
+        )
+        newest = response.headers.get(ORIGINAL_VERSION_HEADER)
         return next((each for each in sources if each.metadata.version_id.hex() == newest), None)
 
-    async def list_versions(self, place: Place, key: str) -> Sequence[TargetVersion]:
+    async def list_versions(
+        self, destination: DestinationBucket, key: str
+    ) -> Sequence[TargetVersion]:
         """See `ReplicaTarget.list_versions`."""
         found: dict[TargetVersion, None] = {}  # ordered, and without entries that pages repeat
         query = {"versions": "", "prefix": key, "encoding-type": "url"}
         marker: dict[str, str] = {}
         progress = ListingProgress()
         while True:
-            response = await self.peer.request("GET", place.bucket, query=query | marker)
+            response = await self.peer.request("GET", destination.bucket, query=query | marker)
             try:
                 page = parse_document(response.body, "ListVersionsResult", RESPONSE_SIZE_BYTES_MAX)
                 versions = [
                     each for each in page.children if each.name in {"Version", "DeleteMarker"}
                 ]
-                own = [each for each in versions if unquote_plus(each.required_text("Key")) == key]
+                key_versions = [
+                    each for each in versions if unquote_plus(each.required_text("Key")) == key
+                ]
                 count_before = len(found)
                 found |= dict.fromkeys(
                     TargetVersion(
@@ -205,19 +217,19 @@ class RemoteTarget:
                         each.required_text("VersionId"),
                         each.name == "DeleteMarker",
                     )
-                    for each in own
+                    for each in key_versions
                 )
                 # The key sorts before all longer keys that it is a prefix of.
-                if not is_truncated(page, "NextKeyMarker") or len(own) < len(versions):
+                if not is_truncated(page, "NextKeyMarker") or len(key_versions) < len(versions):
                     return list(found)
                 marker = {}
                 if next_key := page.optional_text("NextKeyMarker"):
                     marker["key-marker"] = unquote_plus(next_key)
                     if next_version := page.optional_text("NextVersionIdMarker"):
                         marker["version-id-marker"] = next_version
-                    elif marker["key-marker"] == key and own:
+                    elif marker["key-marker"] == key and key_versions:
                         # A key marker alone would skip the key's remaining versions.
-                        marker["version-id-marker"] = own[-1].required_text("VersionId")
+                        marker["version-id-marker"] = key_versions[-1].required_text("VersionId")
                 progress.advance(marker, has_new_entries=len(found) > count_before)
             except S3Error as error:
                 raise ReplicaRefusedError(
@@ -225,33 +237,33 @@ class RemoteTarget:
                 ) from error
             except IncompleteListingError as error:
                 raise ReplicaRefusedError(
-                    f"the listing of versions in bucket {place.bucket} is incomplete: {error}"
+                    f"the listing of versions in bucket {destination.bucket} is incomplete: {error}"
                 ) from error
 
     def _check_owner(self, source: SourceVersion) -> None:
-        settings, owner_id = self.gateway.settings, source.bucket.owner_id
-        with self.gateway.index.snapshot() as snapshot:
+        settings, owner_id = self.context.settings, source.bucket.owner_id
+        with self.context.index.snapshot() as snapshot:
             is_allowed = may_use_target(settings, snapshot, self.name, owner_id)
         if not is_allowed:
             raise ReplicaRefusedError(
                 "this bucket's owner is not allowed to use the replication target"
             )
 
-    async def _put_at_once(
-        self, source: SourceVersion, place: Place, headers: dict[str, str]
+    async def _put_single_request(
+        self, source: SourceVersion, location: DestinationBucket, headers: dict[str, str]
     ) -> None:
         metadata = source.metadata
         headers = {**headers, **_checksum_header(metadata.checksum)}
         if len(metadata.etag) == _MD5_LENGTH:
             digest = binascii.b2a_base64(bytes.fromhex(metadata.etag), newline=False)
             headers["content-md5"] = digest.decode()
-        body = self._bytes_of(source, ByteSpan(0, metadata.size_bytes))
-        await self.peer.send(place.bucket, source.key, None, headers, metadata.size_bytes, body)
+        body = self._read_span(source, ByteSpan(0, metadata.size_bytes))
+        await self.peer.send(location.bucket, source.key, None, headers, metadata.size_bytes, body)
 
     async def _put_parts(
         self,
         source: SourceVersion,
-        place: Place,
+        location: DestinationBucket,
         headers: dict[str, str],
         parts: Sequence[PartSummary],
     ) -> None:
@@ -263,7 +275,7 @@ class RemoteTarget:
                 "x-amz-checksum-type": checksum.type,
             }
         created = await self.peer.request(
-            "POST", place.bucket, source.key, {"uploads": ""}, headers
+            "POST", location.bucket, source.key, {"uploads": ""}, headers
         )
         try:
             document = parse_document(
@@ -275,22 +287,25 @@ class RemoteTarget:
                 "the target sent an invalid CreateMultipartUpload response"
             ) from error
         try:
-            listed, offset = [], 0
+            part_elements, offset = [], 0
             for part in parts:
                 span = ByteSpan(offset, part.size_bytes)
-                etag = await self._put_part(source, place, upload, part, span)
-                listed.append(_listed_part(part, etag))
+                etag = await self._put_part(source, location, upload, part, span)
+                part_elements.append(_part_element(part, etag))
                 offset += part.size_bytes
-            body = f"<CompleteMultipartUpload>{''.join(listed)}</CompleteMultipartUpload>".encode()
-            await self.peer.request("POST", place.bucket, source.key, upload, _REPLICA, body)
+            parts_xml = "".join(part_elements)
+            body = f"<CompleteMultipartUpload>{parts_xml}</CompleteMultipartUpload>".encode()
+            await self.peer.request(
+                "POST", location.bucket, source.key, upload, _REPLICA_HEADERS, body
+            )
         except BaseException:
-            self.gateway.tasks.spawn(self._abort(source, place, upload), "abort upload")
+            self.context.tasks.spawn(self._abort(source, location, upload), "abort upload")
             raise
 
     async def _put_part(
         self,
         source: SourceVersion,
-        place: Place,
+        location: DestinationBucket,
         upload: dict[str, str],
         part: PartSummary,
         span: ByteSpan,
@@ -304,10 +319,10 @@ class RemoteTarget:
             headers = {"content-md5": await self._md5_of(source, span)}
         for attempt in range(1, _PART_ATTEMPTS_MAX + 1):
             md5 = None if headers else hashlib.md5(usedforsecurity=False)
-            body = self._bytes_of(source, span, md5)
+            body = self._read_span(source, span, md5)
             try:
                 response = await self.peer.send(
-                    place.bucket, source.key, query, headers, span.size_bytes, body
+                    location.bucket, source.key, query, headers, span.size_bytes, body
                 )
                 etag = response.headers.get("etag", "").strip('"')
                 if md5 is not None and _is_md5(response.headers) and etag != md5.hexdigest():
@@ -318,24 +333,26 @@ class RemoteTarget:
             except TargetUnavailableError:
                 if attempt == _PART_ATTEMPTS_MAX:
                     raise
-                await self.gateway.tasks.sleep(_PART_RETRY_S * attempt)
+                await self.context.tasks.sleep(_PART_RETRY_S * attempt)
             else:
                 return etag
         raise AssertionError("the retry loop ended without a result or an error")
 
     async def _md5_of(self, source: SourceVersion, span: ByteSpan) -> str:
         md5 = hashlib.md5(usedforsecurity=False)
-        async for _ in self._bytes_of(source, span, md5):
+        async for _ in self._read_span(source, span, md5):
             pass
         return _base64(md5)
 
-    async def _abort(self, source: SourceVersion, place: Place, upload: dict[str, str]) -> None:
+    async def _abort(
+        self, source: SourceVersion, location: DestinationBucket, upload: dict[str, str]
+    ) -> None:
         try:
-            await self.peer.request("DELETE", place.bucket, source.key, upload)
+            await self.peer.request("DELETE", location.bucket, source.key, upload)
         except (TargetUnavailableError, ReplicaRefusedError):
             return  # a lifecycle rule on the target can abort it
 
-    async def _bytes_of(
+    async def _read_span(
         self, source: SourceVersion, span: ByteSpan, md5: hashlib._Hash | None = None
     ) -> AsyncGenerator[Buffer]:
         """Yields the verified bytes in `span`, and also feeds them to `md5`."""
@@ -349,19 +366,19 @@ class RemoteTarget:
                 raise _VersionGoneError
             return found
 
-        opened = await open_object(self.gateway, find, lambda _: span)
+        opened = await open_object(self.context, find, lambda _: span)
         if not isinstance(opened.body, ContentStream):
-            await self.gateway.tasks.sleep(self.wait_s(len(opened.body)))
+            await self.context.tasks.sleep(self.wait_s(len(opened.body)))
             if md5 is not None:
                 md5.update(opened.body)
             yield opened.body
             return
         try:
-            async for piece in opened.body:
-                await self.gateway.tasks.sleep(self.wait_s(len(piece)))
+            async for chunk in opened.body:
+                await self.context.tasks.sleep(self.wait_s(len(chunk)))
                 if md5 is not None:
-                    md5.update(piece)
-                yield piece
+                    md5.update(chunk)
+                yield chunk
         finally:
             await opened.body.aclose()
 
@@ -375,7 +392,7 @@ class _Replica(NamedTuple):
     version_id: str
 
     async def put(
-        self, subresource: str, document: bytes, headers: Mapping[str, str] = _REPLICA
+        self, subresource: str, document: bytes, headers: Mapping[str, str] = _REPLICA_HEADERS
     ) -> None:
         """Updates a subresource of the version."""
         digest = _base64(hashlib.md5(document, usedforsecurity=False))
@@ -384,14 +401,14 @@ class _Replica(NamedTuple):
         await self.peer.request("PUT", self.bucket, self.key, query, headers, document)
 
 
-async def _bring_legal_hold(replica: _Replica, *, is_on: bool) -> None:
+async def _replicate_legal_hold(replica: _Replica, *, is_on: bool) -> None:
     status = "ON" if is_on else "OFF"
     try:
         await replica.put(
             "legal-hold", f"<LegalHold><Status>{status}</Status></LegalHold>".encode()
         )
     except ReplicaRefusedError as error:
-        if is_on or error.code != _NO_LOCKS:
+        if is_on or error.code != _NO_OBJECT_LOCK_CODE:
             raise
 
 
@@ -421,7 +438,11 @@ class _VersionGoneError(Exception):
 
 def _headers_of(metadata: ObjectMetadata, rule: ReplicationRule, now_ms: int) -> dict[str, str]:
     """Returns the headers for uploading a replica."""
-    headers = {**metadata.content_headers, **_REPLICA, ORIGINAL: metadata.version_id.hex()}
+    headers = {
+        **metadata.content_headers,
+        **_REPLICA_HEADERS,
+        ORIGINAL_VERSION_HEADER: metadata.version_id.hex(),
+    }
     headers |= {
         f"{PREFIX}{name}": encode_text(value) for name, value in metadata.user_metadata.items()
     }
@@ -452,7 +473,7 @@ def _parts_of(metadata: ObjectMetadata) -> Sequence[PartSummary]:
 
 def _checksum_header(checksum: Checksum | None) -> dict[str, str]:
     """Returns the checksum header, if other servers support the algorithm."""
-    if checksum is None or checksum.algorithm not in _KNOWN_EVERYWHERE or "-" in checksum.value:
+    if checksum is None or checksum.algorithm not in _PORTABLE_ALGORITHMS or "-" in checksum.value:
         return {}
     return {f"x-amz-checksum-{checksum.algorithm.lower()}": checksum.value}
 
@@ -462,7 +483,7 @@ def _is_md5(headers: Mapping[str, str]) -> bool:
     return "aws:kms" not in headers.get("x-amz-server-side-encryption", "")
 
 
-def _listed_part(part: PartSummary, etag: str) -> str:
+def _part_element(part: PartSummary, etag: str) -> str:
     checksum = ""
     if part.checksum is not None and _checksum_header(part.checksum):
         name = f"Checksum{part.checksum.algorithm}"

@@ -21,10 +21,10 @@ from rucket.model.errors import AccessDenied, InvalidArgument, RequestTimeTooSke
 from rucket.wire.http.headers import parse_number
 from rucket.wire.http.percent_encoding import decoded_parameters
 from rucket.wire.http.timestamps import format_iso8601, parse_basic, parse_http_date
-from rucket.wire.http.url_headers import carried_headers
+from rucket.wire.http.url_headers import headers_from_query
 from rucket.wire.sigv2.signature import ParsedSignature, verify_signature
 from rucket.wire.sigv2.string_to_sign import WHITESPACE
-from rucket.wire.sigv4.authentication import is_presigned, several_mechanisms
+from rucket.wire.sigv4.authentication import is_presigned, multiple_mechanisms_error
 from rucket.wire.sigv4.signature import SKEW_MS_MAX
 
 if TYPE_CHECKING:
@@ -33,15 +33,15 @@ if TYPE_CHECKING:
     from rucket.wire.sigv4.canonical_request import SignedRequest
 
 _SCHEME = "AWS"
-_CLAIMS = (f"{_SCHEME} ", _SCHEME)
-_LONGEST_CLAIM = len(_CLAIMS[0])
+_SCHEME_PREFIXES = (f"{_SCHEME} ", _SCHEME)
+_SCHEME_PREFIX_LENGTH = len(_SCHEME_PREFIXES[0])
 _ACCESS_KEY_ID = b"AWSAccessKeyId="
 _REQUIRED = ("AWSAccessKeyId", "Signature", "Expires")
 _SECURITY_TOKEN = "x-amz-security-token"  # noqa: S105 -- a header name, not a secret
 _EXPIRES_DIGITS_MAX = 12
 
 
-def is_claimed(request: SignedRequest) -> bool:
+def is_used_by(request: SignedRequest) -> bool:
     """Whether the request uses Signature Version 2, even if the signature is malformed.
 
     An ``Authorization`` header takes precedence over the query. This runs on every request.
@@ -49,7 +49,7 @@ def is_claimed(request: SignedRequest) -> bool:
     authorization = request.headers.get("authorization")
     if authorization is None:
         return bool(request.raw_query) and _is_signed_url(request.raw_query)
-    return authorization[:_LONGEST_CLAIM] in _CLAIMS
+    return authorization[:_SCHEME_PREFIX_LENGTH] in _SCHEME_PREFIXES
 
 
 def parse(request: SignedRequest) -> ParsedSignature:
@@ -62,7 +62,7 @@ def parse(request: SignedRequest) -> ParsedSignature:
     authorization = request.headers.get("authorization")
     is_url = _is_signed_url(request.raw_query)
     if is_presigned(request.raw_query) or (is_url and authorization is not None):
-        raise several_mechanisms(authorization or "")
+        raise multiple_mechanisms_error(authorization or "")
     return _parse_url(request) if is_url else _parse_header(request.headers)
 
 
@@ -84,15 +84,15 @@ def verify(
         AccessDenied: the presigned URL has expired.
     """
     if parsed.is_url:
-        if now_ms > parsed.moment_ms:
+        if now_ms > parsed.timestamp_ms:
             raise AccessDenied(
                 "Request has expired",
-                Expires=format_iso8601(parsed.moment_ms),
+                Expires=format_iso8601(parsed.timestamp_ms),
                 ServerTime=format_iso8601(now_ms),
             )
-        carried = carried_headers(request.raw_query)
-        request = msgspec.structs.replace(request, headers={**carried, **request.headers})
-    elif abs(now_ms - parsed.moment_ms) > SKEW_MS_MAX:
+        query_headers = headers_from_query(request.raw_query)
+        request = msgspec.structs.replace(request, headers={**query_headers, **request.headers})
+    elif abs(now_ms - parsed.timestamp_ms) > SKEW_MS_MAX:
         raise RequestTimeTooSkewed(
             RequestTime=request.headers.get("x-amz-date", parsed.date),
             ServerTime=format_iso8601(now_ms),
@@ -114,12 +114,12 @@ def _parse_header(headers: Mapping[str, str]) -> ParsedSignature:
             ArgumentName="Authorization",
             ArgumentValue=value,
         )
-    date, moment_ms = _date(headers)
+    date, timestamp_ms = _date(headers)
     return ParsedSignature(
         access_key_id=access_key_id,
         signature=signature,
         date=date,
-        moment_ms=moment_ms,
+        timestamp_ms=timestamp_ms,
         is_url=False,
         security_token=headers.get(_SECURITY_TOKEN),
     )
@@ -136,12 +136,12 @@ def _date(headers: Mapping[str, str]) -> tuple[str, int]:
     if text is None:
         line = text = headers.get("date", "").strip(WHITESPACE)
     text = text.strip(WHITESPACE)
-    moment_ms = parse_http_date(text)
-    if moment_ms is None:
-        moment_ms = parse_basic(text)
-    if moment_ms is None or moment_ms < 0:
+    timestamp_ms = parse_http_date(text)
+    if timestamp_ms is None:
+        timestamp_ms = parse_basic(text)
+    if timestamp_ms is None or timestamp_ms < 0:
         raise AccessDenied("AWS authentication requires a valid Date or x-amz-date header")
-    return line, moment_ms
+    return line, timestamp_ms
 
 
 def _parse_url(request: SignedRequest) -> ParsedSignature:
@@ -167,7 +167,7 @@ def _parse_url(request: SignedRequest) -> ParsedSignature:
         access_key_id=values["AWSAccessKeyId"],
         signature=values["Signature"].replace(" ", "+"),  # clients may leave + unescaped
         date=expires,
-        moment_ms=expires_s * 1000,
+        timestamp_ms=expires_s * 1000,
         is_url=True,
         security_token=security_token,
     )

@@ -33,13 +33,13 @@ class ParsedSignature:
     Args:
         signature: the base64 signature from the request.
         date: the date line as signed. Empty if the date is signed as a header.
-        moment_ms: the signing time, or the expiry time of a presigned URL.
+        timestamp_ms: the signing time, or the expiry time of a presigned URL.
     """
 
     access_key_id: str
     signature: str
     date: str
-    moment_ms: int
+    timestamp_ms: int
     is_url: bool
     security_token: str | None
 

@@ -124,5 +124,5 @@ def _subresources(raw_query: bytes, signed_parameters: frozenset[str]) -> list[s
     as_sent = "&".join([name if value is None else f"{name}={value}" for name, value in signed])
     if all(value != "" for _, value in signed):
         return [f"?{as_sent}"]
-    without = "&".join([f"{name}={value}" if value else name for name, value in signed])
-    return [f"?{as_sent}", f"?{without}"]
+    without_equals = "&".join([f"{name}={value}" if value else name for name, value in signed])
+    return [f"?{as_sent}", f"?{without_equals}"]

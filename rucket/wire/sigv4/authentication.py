@@ -33,7 +33,7 @@ def parse(request: SignedRequest, region: str) -> ParsedSignature | None:
     query = request.raw_query
     if "authorization" in request.headers:
         if is_presigned(query):
-            raise several_mechanisms(request.headers["authorization"])
+            raise multiple_mechanisms_error(request.headers["authorization"])
         return header_auth.parse(request, region)
     if is_presigned(query):
         return presigned_url.parse(request, region)
@@ -50,7 +50,7 @@ def is_presigned(raw_query: bytes) -> bool:
     )
 
 
-def several_mechanisms(authorization: str) -> InvalidArgument:
+def multiple_mechanisms_error(authorization: str) -> InvalidArgument:
     """Builds the error for a request that is signed in two ways and so has an ambiguous
     requester.
     """

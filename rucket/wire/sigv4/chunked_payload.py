@@ -111,13 +111,13 @@ class ChunkedPayloadDecoder:
             if self._state is _State.DATA:
                 piece = view[position : position + self._chunk_remaining]
                 position += len(piece)
-                self._take_data(piece)
+                self._consume_data(piece)
                 pieces.append(piece)
             elif self._state is _State.DONE:
-                self._take_tail(data[position : position + _TAIL_BYTES_MAX + 1])
+                self._consume_tail(data[position : position + _TAIL_BYTES_MAX + 1])
                 break
             else:
-                position = self._take_line(data, position)
+                position = self._consume_line(data, position)
         return pieces
 
     def feed_in_place(self, data: bytearray) -> bytearray:
@@ -151,7 +151,7 @@ class ChunkedPayloadDecoder:
             raise _wrong_length()
         return self._trailers
 
-    def _take_data(self, piece: memoryview) -> None:
+    def _consume_data(self, piece: memoryview) -> None:
         if self._kind.has_chunk_signatures:
             self._chunk_hash.update(piece)
         self._chunk_remaining -= len(piece)
@@ -159,7 +159,7 @@ class ChunkedPayloadDecoder:
         if not self._chunk_remaining:
             self._state = _State.DATA_END
 
-    def _take_line(self, data: bytes | bytearray, position: int) -> int:
+    def _consume_line(self, data: bytes | bytearray, position: int) -> int:
         """Buffers a line and processes it once it is complete. Returns the next position in
         `data`.
         """
@@ -172,17 +172,17 @@ class ChunkedPayloadDecoder:
             self._line += data[position:stop]
         else:
             line, self._line = self._line + data[position:stop], b""
-            self._act_on_line(line)
+            self._process_line(line)
         return stop
 
-    def _act_on_line(self, line: bytes) -> None:
+    def _process_line(self, line: bytes) -> None:
         if self._state is _State.TRAILER:
-            self._take_trailer_line(line)
+            self._process_trailer_line(line)
             return
         if not line.endswith(b"\r\n"):
             raise _malformed(self._state)
         if self._state is _State.SIZE_LINE:
-            self._take_size_line(line[:-2])
+            self._process_size_line(line[:-2])
         elif line != b"\r\n":
             raise _malformed(self._state)
         elif self._state is _State.DATA_END:
@@ -191,7 +191,7 @@ class ChunkedPayloadDecoder:
         else:
             self._state = _State.DONE
 
-    def _take_size_line(self, line: bytes) -> None:
+    def _process_size_line(self, line: bytes) -> None:
         digits, _, extension = line.partition(b";")
         if not digits or len(digits) > _SIZE_DIGITS_MAX or digits.strip(_HEX_DIGITS):
             raise _malformed(_State.SIZE_LINE)
@@ -217,19 +217,19 @@ class ChunkedPayloadDecoder:
     def _verify_chunk(self) -> None:
         if not self._kind.has_chunk_signatures:
             return
-        self._previous_signature = self._verified(
+        self._previous_signature = self._verify_signature(
             self._chunk_signature,
             f"AWS4-HMAC-SHA256-PAYLOAD\n{self._context.timestamp}\n{self._context.scope}\n"
             f"{self._previous_signature}\n{_EMPTY_SHA256}\n{self._chunk_hash.hexdigest()}",
         )
 
-    def _verified(self, signature: str, text: str) -> str:
+    def _verify_signature(self, signature: str, text: str) -> str:
         expected = sign(self._context.signing_key, text)
         if not hmac.compare_digest(expected.encode(), signature.encode()):
             raise SignatureDoesNotMatch(StringToSign=text, SignatureProvided=signature)
         return expected
 
-    def _take_trailer_line(self, line: bytes) -> None:
+    def _process_trailer_line(self, line: bytes) -> None:
         self._trailer_bytes += len(line)
         if self._trailer_bytes > TRAILER_BYTES_MAX:
             raise _malformed_trailer()
@@ -259,13 +259,13 @@ class ChunkedPayloadDecoder:
             raise _malformed_trailer()
         lines = "".join(f"{name}:{self._trailers[name]}\n" for name in sorted(self._trailers))
         digest = hashlib.sha256(lines.encode("latin-1")).hexdigest()
-        self._verified(
+        self._verify_signature(
             signature,
             f"AWS4-HMAC-SHA256-TRAILER\n{self._context.timestamp}\n{self._context.scope}\n"
             f"{self._previous_signature}\n{digest}",
         )
 
-    def _take_tail(self, data: bytes | bytearray) -> None:
+    def _consume_tail(self, data: bytes | bytearray) -> None:
         """Tolerates the extra blank line that some clients send. Any other trailing data is an
         error.
         """

@@ -28,11 +28,11 @@ from rucket.wire.http.timestamps import format_basic, format_iso8601, parse_basi
 from rucket.wire.sigv4.payload_hash import parse_payload_hash
 from rucket.wire.sigv4.signature import (
     ALGORITHM,
-    S3_ALONE,
+    S3_ONLY,
     SKEW_MS_MAX,
     UNSUPPORTED_MECHANISM,
     CredentialScope,
-    MalformedClaimError,
+    MalformedAuthFieldError,
     ParsedSignature,
     SigningContext,
     check_headers_are_signed,
@@ -47,11 +47,11 @@ if TYPE_CHECKING:
     from rucket.wire.sigv4.canonical_request import SignedRequest
 
 
-_CACHED_CLAIMS_MAX = 1024
-_CACHED_CLAIM_LENGTH_MAX = 512
+_CACHE_ENTRIES_MAX = 1024
+_CACHE_KEY_LENGTH_MAX = 512
 
 
-class _Claim(msgspec.Struct, frozen=True):
+class _AuthFields(msgspec.Struct, frozen=True):
     """The header's fields except the signature. They rarely change within a day, so they are
     cached.
     """
@@ -64,7 +64,7 @@ class _Claim(msgspec.Struct, frozen=True):
 def parse(
     request: SignedRequest,
     region: str,
-    services: frozenset[str] = S3_ALONE,
+    services: frozenset[str] = S3_ONLY,
     body_sha256: str | None = None,
 ) -> ParsedSignature:
     """Parses the ``Authorization`` header.
@@ -85,12 +85,12 @@ def parse(
     headers = request.headers
     text, signature = _split_signature(headers["authorization"])
     # Clients control the cache keys, so long values are not cached.
-    is_long = len(text) > _CACHED_CLAIM_LENGTH_MAX
-    read = _read_claim if is_long else _cached_claim
-    claim = read(text, region, services)
+    is_long = len(text) > _CACHE_KEY_LENGTH_MAX
+    read = _parse_fields if is_long else _cached_fields
+    fields = read(text, region, services)
     if not signature:
         raise _incomplete()
-    scope = claim.scope
+    scope = fields.scope
     timestamp, timestamp_ms = _timestamp(headers)
     if not timestamp.startswith(scope.day):
         raise _malformed(
@@ -100,11 +100,11 @@ def parse(
     declared = body_sha256 or headers.get("x-amz-content-sha256")
     if declared is None:
         raise InvalidRequest("Missing required header for this request: x-amz-content-sha256")
-    check_headers_are_signed(headers, claim.signed)
+    check_headers_are_signed(headers, fields.signed)
     return ParsedSignature(
         access_key_id=scope.access_key_id,
         scope=scope,
-        signed_headers=claim.signed_headers,
+        signed_headers=fields.signed_headers,
         signature=signature,
         timestamp=timestamp,
         timestamp_ms=timestamp_ms,
@@ -139,14 +139,14 @@ def _split_signature(value: str) -> tuple[str, str]:
         return text, signature
     scheme, _, rest = value.partition(" ")
     components = rest.split(",")
-    for place, component in enumerate(components):
+    for index, component in enumerate(components):
         name, _, text = component.strip().partition("=")
         if name == "Signature":
-            return f"{scheme} {','.join(components[:place] + components[place + 1 :])}", text
+            return f"{scheme} {','.join(components[:index] + components[index + 1 :])}", text
     return value, ""
 
 
-def _read_claim(text: str, region: str, services: frozenset[str]) -> _Claim:
+def _parse_fields(text: str, region: str, services: frozenset[str]) -> _AuthFields:
     """Parses the header without its signature. Raises the same errors as `parse`."""
     scheme, _, rest = text.partition(" ")
     if scheme != ALGORITHM:
@@ -158,12 +158,12 @@ def _read_claim(text: str, region: str, services: frozenset[str]) -> _Claim:
     try:
         scope = parse_credential(credential, region, services)
         names, signed = split_signed_headers(signed_headers)
-    except MalformedClaimError as malformed:
+    except MalformedAuthFieldError as malformed:
         raise _malformed(malformed.reason, malformed.region) from malformed
-    return _Claim(scope=scope, signed_headers=names, signed=signed)
+    return _AuthFields(scope=scope, signed_headers=names, signed=signed)
 
 
-_cached_claim = lru_cache(maxsize=_CACHED_CLAIMS_MAX)(_read_claim)
+_cached_fields = lru_cache(maxsize=_CACHE_ENTRIES_MAX)(_parse_fields)
 
 
 def _unsupported(scheme: str, value: str) -> S3Error:

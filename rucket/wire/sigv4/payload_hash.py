@@ -74,12 +74,12 @@ class DeclaredPayload(msgspec.Struct, frozen=True):
 
 
 UNSIGNED_PAYLOAD = DeclaredPayload(PayloadKind.UNSIGNED, PayloadKind.UNSIGNED.value)
-_SHA256_OF_NOTHING = hashlib.sha256().hexdigest()  # sent with most requests that have no body
+_EMPTY_SHA256 = hashlib.sha256().hexdigest()  # sent with most requests that have no body
 _KNOWN = {
     kind.value: DeclaredPayload(kind, kind.value)
     for kind in PayloadKind
     if kind is not PayloadKind.SHA256
-} | {_SHA256_OF_NOTHING: DeclaredPayload(PayloadKind.SHA256, _SHA256_OF_NOTHING)}
+} | {_EMPTY_SHA256: DeclaredPayload(PayloadKind.SHA256, _EMPTY_SHA256)}
 
 
 def parse_payload_hash(value: str) -> DeclaredPayload:

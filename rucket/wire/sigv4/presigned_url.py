@@ -16,14 +16,14 @@ import msgspec
 
 from rucket.model.errors import AccessDenied, AuthorizationQueryParametersError
 from rucket.wire.http.timestamps import format_iso8601, parse_basic
-from rucket.wire.http.url_headers import carried_headers
+from rucket.wire.http.url_headers import headers_from_query
 from rucket.wire.sigv4.canonical_request import canonical_query
 from rucket.wire.sigv4.payload_hash import UNSIGNED_PAYLOAD, parse_payload_hash
 from rucket.wire.sigv4.signature import (
     ALGORITHM,
     SKEW_MS_MAX,
     CredentialScope,
-    MalformedClaimError,
+    MalformedAuthFieldError,
     ParsedSignature,
     SigningContext,
     check_headers_are_signed,
@@ -46,12 +46,12 @@ _REQUIRED = (
     "X-Amz-Expires",
 )
 _PAYLOAD_HASH = "x-amz-content-sha256"
-_NEEDNT_BE_SIGNED = frozenset({_PAYLOAD_HASH})
-_CACHED_CLAIMS_MAX = 1024
-_CACHED_CLAIM_LENGTH_MAX = 512
+_OPTIONALLY_SIGNED = frozenset({_PAYLOAD_HASH})
+_CACHE_ENTRIES_MAX = 1024
+_CACHE_KEY_LENGTH_MAX = 512
 
 
-class _Claim(msgspec.Struct, frozen=True):
+class _AuthFields(msgspec.Struct, frozen=True):
     """The query's fields except the signature. They are cached, because they are the same for every
     use of a URL and for URLs created in the same second.
     """
@@ -79,31 +79,31 @@ def parse(request: SignedRequest, region: str) -> ParsedSignature:
         AccessDenied: a required header is not signed.
         InvalidArgument: the declared payload hash is invalid.
     """
-    raw_claim, signature = _split_signature(request.raw_query)
+    raw_fields, signature = _split_signature(request.raw_query)
     if not signature:
         raise _incomplete()
     # Clients control the cache keys, so long queries are not cached.
-    is_long = len(raw_claim) > _CACHED_CLAIM_LENGTH_MAX
-    claim = _read_claim(raw_claim, region) if is_long else _cached_claim(raw_claim, region)
+    is_long = len(raw_fields) > _CACHE_KEY_LENGTH_MAX
+    fields = _parse_fields(raw_fields, region) if is_long else _cached_fields(raw_fields, region)
     headers = request.headers
-    check_headers_are_signed(headers, claim.signed | _NEEDNT_BE_SIGNED)
-    token = claim.security_token
+    check_headers_are_signed(headers, fields.signed | _OPTIONALLY_SIGNED)
+    token = fields.security_token
     # The payload is unsigned unless the URL declares a hash. Some clients add their own
     # x-amz-content-sha256 header, which is ignored unless the URL signs it.
-    declared = claim.declared_payload
-    if _PAYLOAD_HASH in claim.signed:
+    declared = fields.declared_payload
+    if _PAYLOAD_HASH in fields.signed:
         declared = headers.get(_PAYLOAD_HASH, declared)
     return ParsedSignature(
-        access_key_id=claim.scope.access_key_id,
-        scope=claim.scope,
-        signed_headers=claim.signed_headers,
+        access_key_id=fields.scope.access_key_id,
+        scope=fields.scope,
+        signed_headers=fields.signed_headers,
         signature=signature,
-        timestamp=claim.timestamp,
-        timestamp_ms=claim.timestamp_ms,
+        timestamp=fields.timestamp,
+        timestamp_ms=fields.timestamp_ms,
         payload=UNSIGNED_PAYLOAD if declared is None else parse_payload_hash(declared),
-        expires_s=claim.expires_s,
+        expires_s=fields.expires_s,
         security_token=headers.get("x-amz-security-token") if token is None else token,
-        canonical_query=claim.canonical_query,
+        canonical_query=fields.canonical_query,
     )
 
 
@@ -131,29 +131,29 @@ def verify(
         raise AccessDenied("Request is not valid yet", ServerTime=format_iso8601(now_ms))
     if not request.headers.keys() >= set(parsed.signed_headers):
         # Some clients sign a header and put its value in the URL for the recipient.
-        carried = carried_headers(request.raw_query)
-        request = msgspec.structs.replace(request, headers={**carried, **request.headers})
+        query_headers = headers_from_query(request.raw_query)
+        request = msgspec.structs.replace(request, headers={**query_headers, **request.headers})
     return verify_signature(request, parsed, secret_access_key)
 
 
 def _split_signature(raw_query: bytes) -> tuple[bytes, str]:
     """Splits the query into the other parameters and the signature, which is empty if missing."""
-    raw_claim, _, signature = raw_query.rpartition(b"&X-Amz-Signature=")
-    if signature.isalnum() and raw_claim:  # SDKs put the signature last
-        return raw_claim, signature.decode()
+    raw_fields, _, signature = raw_query.rpartition(b"&X-Amz-Signature=")
+    if signature.isalnum() and raw_fields:  # SDKs put the signature last
+        return raw_fields, signature.decode()
     parameters = raw_query.split(b"&")
-    for place, parameter in enumerate(parameters):
+    for index, parameter in enumerate(parameters):
         name, value = _parameter(parameter)
         if name == _SIGNATURE:
-            return b"&".join(parameters[:place] + parameters[place + 1 :]), value
+            return b"&".join(parameters[:index] + parameters[index + 1 :]), value
     return raw_query, ""
 
 
-def _read_claim(raw_claim: bytes, region: str) -> _Claim:
+def _parse_fields(raw_fields: bytes, region: str) -> _AuthFields:
     """Parses the query without its signature. Raises AuthorizationQueryParametersError if
     invalid.
     """
-    parameters = _parameters(raw_claim)
+    parameters = _parameters(raw_fields)
     if not all(parameters.get(name) for name in _REQUIRED):
         raise _incomplete()
     if parameters["X-Amz-Algorithm"] != ALGORITHM:
@@ -168,14 +168,14 @@ def _read_claim(raw_claim: bytes, region: str) -> _Claim:
     try:
         scope = parse_credential(parameters["X-Amz-Credential"], region)
         names, signed = split_signed_headers(parameters["X-Amz-SignedHeaders"])
-    except MalformedClaimError as malformed:
-        raise _malformed_claim(malformed) from malformed
+    except MalformedAuthFieldError as malformed:
+        raise _malformed_query_error(malformed) from malformed
     if not timestamp.startswith(scope.day):
         raise AuthorizationQueryParametersError(
             f'Invalid credential date "{scope.day}". This date is not the same as X-Amz-Date: '
             f'"{timestamp[:8]}".'
         )
-    return _Claim(
+    return _AuthFields(
         scope=scope,
         signed_headers=names,
         signed=signed,
@@ -184,17 +184,17 @@ def _read_claim(raw_claim: bytes, region: str) -> _Claim:
         expires_s=expires_s,
         security_token=parameters.get("X-Amz-Security-Token"),
         declared_payload=parameters.get("X-Amz-Content-Sha256"),
-        canonical_query=canonical_query(raw_claim),
+        canonical_query=canonical_query(raw_fields),
     )
 
 
-_cached_claim = lru_cache(maxsize=_CACHED_CLAIMS_MAX)(_read_claim)
+_cached_fields = lru_cache(maxsize=_CACHE_ENTRIES_MAX)(_parse_fields)
 
 
-def _parameters(raw_claim: bytes) -> dict[str, str]:
+def _parameters(raw_fields: bytes) -> dict[str, str]:
     """Returns the ``X-Amz-`` parameters and rejects duplicates."""
     parameters: dict[str, str] = {}
-    for parameter in raw_claim.split(b"&"):
+    for parameter in raw_fields.split(b"&"):
         name, value = _parameter(parameter)
         if not name.startswith("X-Amz-"):
             continue
@@ -228,7 +228,7 @@ def _expires(text: str) -> int:
     return int(digits)
 
 
-def _malformed_claim(malformed: MalformedClaimError) -> AuthorizationQueryParametersError:
+def _malformed_query_error(malformed: MalformedAuthFieldError) -> AuthorizationQueryParametersError:
     message = f"The authorization query parameters are malformed; {malformed.reason}"
     if malformed.region:
         return AuthorizationQueryParametersError(message, Region=malformed.region)

@@ -31,7 +31,7 @@ if TYPE_CHECKING:
 
 ALGORITHM = "AWS4-HMAC-SHA256"
 SERVICE = "s3"
-S3_ALONE = frozenset({SERVICE})
+S3_ONLY = frozenset({SERVICE})
 SKEW_MS_MAX = 15 * 60 * 1000
 _DEFAULT_REGION = "us-east-1"
 _CREDENTIAL_LENGTH_MAX = 256
@@ -48,7 +48,7 @@ UNSUPPORTED_MECHANISM = (
 )
 
 
-class MalformedClaimError(ValueError):
+class MalformedAuthFieldError(ValueError):
     """A credential or a list of signed headers is malformed. The caller converts this to the S3
     error for the header or query that contained the value.
 
@@ -117,7 +117,7 @@ class SigningContext(msgspec.Struct, frozen=True):
 
 
 def parse_credential(
-    credential: str, region: str, services: frozenset[str] = S3_ALONE
+    credential: str, region: str, services: frozenset[str] = S3_ONLY
 ) -> CredentialScope:
     """Parses ``access key/day/region/service/aws4_request``.
 
@@ -130,34 +130,34 @@ def parse_credential(
         services: the service names that the request may be signed for.
 
     Raises:
-        MalformedClaimError: the credential is invalid.
+        MalformedAuthFieldError: the credential is invalid.
     """
     if len(credential) > _CREDENTIAL_LENGTH_MAX:
-        raise MalformedClaimError("the Credential is too long.")
+        raise MalformedAuthFieldError("the Credential is too long.")
     parts = credential.rsplit("/", _SCOPE_SEPARATORS)
     if len(parts) <= _SCOPE_SEPARATORS or not parts[0]:
-        raise MalformedClaimError(
+        raise MalformedAuthFieldError(
             'the Credential is mal-formed; expecting "<YOUR-AKID>/YYYYMMDD/REGION/SERVICE/'
             'aws4_request".'
         )
     access_key_id, day, scope_region, service, terminator = parts
     if len(day) != _DAY_LENGTH or not (day.isascii() and day.isdigit()):
-        raise MalformedClaimError(f'incorrect date format "{day}". Use the form "yyyyMMdd".')
+        raise MalformedAuthFieldError(f'incorrect date format "{day}". Use the form "yyyyMMdd".')
     if (
         scope_region not in (region, "", _DEFAULT_REGION)
         and scope_region not in region.split(" ")
         and not region.endswith(" *")
     ):
         region = region.partition(" ")[0]
-        raise MalformedClaimError(
+        raise MalformedAuthFieldError(
             f"the region '{scope_region}' is wrong; expecting '{region}'", region
         )
     if service not in services:
-        raise MalformedClaimError(
+        raise MalformedAuthFieldError(
             f'incorrect service "{service}". This endpoint belongs to "{min(services)}".'
         )
     if terminator != "aws4_request":
-        raise MalformedClaimError(
+        raise MalformedAuthFieldError(
             f'incorrect terminal "{terminator}". This endpoint uses "aws4_request".'
         )
     return CredentialScope(access_key_id, day, scope_region, service)
@@ -167,13 +167,13 @@ def split_signed_headers(text: str) -> tuple[tuple[str, ...], frozenset[str]]:
     """Splits ``a;b;c`` and returns the names both in order and as a set.
 
     Raises:
-        MalformedClaimError: a name is repeated. Each repetition would add the header's value to the
-            canonical request again, so a few KiB of input could expand to GiB.
+        MalformedAuthFieldError: a name is repeated. Each repetition would add the header's value to
+            the canonical request again, so a few KiB of input could expand to GiB.
     """
     names = tuple(text.split(";"))
     distinct = frozenset(names)
     if len(distinct) != len(names):
-        raise MalformedClaimError("SignedHeaders lists the same header twice.")
+        raise MalformedAuthFieldError("SignedHeaders lists the same header twice.")
     return names, distinct
 
 

@@ -28,7 +28,7 @@ class _Field(NamedTuple):
     element: str
     repeats: bool
     kind: type[Configuration] | None  # the type of nested elements, or None for text
-    is_any_text: bool  # whether whitespace is significant
+    preserves_whitespace: bool  # whether whitespace is significant
 
 
 def read_configuration(body: bytes, root: str, kind: type[T]) -> T:
@@ -79,19 +79,19 @@ def _read_value(element: Element, field: _Field) -> Any:
         return _read(element, field.kind)
     if element.children:
         raise MalformedXML
-    return element.text if field.is_any_text else element.text.strip()
+    return element.text if field.preserves_whitespace else element.text.strip()
 
 
 def _write(configuration: Configuration) -> str:
-    written = []
+    elements = []
     for field in _fields(type(configuration)):
         value = getattr(configuration, field.name)
         for item in value if field.repeats else (value,):
             if item is not None:
                 text = _write(item) if field.kind is not None else _text(item)
                 attributes = item.xml_attributes if field.kind is not None else ""
-                written.append(f"<{field.element}{attributes}>{text}</{field.element}>")
-    return "".join(written)
+                elements.append(f"<{field.element}{attributes}>{text}</{field.element}>")
+    return "".join(elements)
 
 
 def _text(value: object) -> str:

@@ -11,7 +11,7 @@ from urllib.parse import quote
 
 _UNSAFE = re.compile('[&<>"\r\x00-\x08\x0b\x0c\x0e-\x1f\ud800-\udfff\ufffe\uffff]')
 _ENTITIES = {"&": "&amp;", "<": "&lt;", ">": "&gt;", '"': "&quot;", "\r": "&#13;"}
-_LACKING = re.compile("[\x00-\x08\x0b\x0c\x0e-\x1f\ud800-\udfff\ufffe\uffff]")
+_FORBIDDEN_IN_XML = re.compile("[\x00-\x08\x0b\x0c\x0e-\x1f\ud800-\udfff\ufffe\uffff]")
 _CHANGED_BY_DECODING = re.compile("[%+\x00-\x08\x0b\x0c\x0e-\x1f\ufffe\uffff]")
 
 
@@ -20,13 +20,13 @@ def escape(text: str) -> str:
     return _UNSAFE.sub(_reference, text) if _UNSAFE.search(text) else text
 
 
-def escape_legibly(text: str) -> str:
+def escape_lossy(text: str) -> str:
     """Like `escape`, but replaces characters that XML forbids with U+FFFD.
 
     Use this where a client cannot request URL encoding, because a single such key would make the
     whole response unparsable.
     """
-    return escape(_LACKING.sub("\ufffd", text))
+    return escape(_FORBIDDEN_IN_XML.sub("\ufffd", text))
 
 
 def _reference(match: re.Match[str]) -> str:

@@ -45,9 +45,9 @@ _CONTROL_CHARACTER = re.compile(
     rb"[\x01-\x08\x0b\x0c\x0e-\x1f]"
     rb"|&#(?:x0*([1-8bcefBCEF]|1[0-9a-fA-F])|0*([1-8]|1[124-9]|2[0-9]|3[01]));"
 )
-_FIRST_STAND_IN = 0xFDD0  # the first of 32 noncharacters
-_CHARACTERS = {_FIRST_STAND_IN + code: code for code in range(32)}
-_STAND_INS = frozenset(map(chr, _CHARACTERS))
+_FIRST_PLACEHOLDER = 0xFDD0  # the first of 32 noncharacters
+_CHARACTERS = {_FIRST_PLACEHOLDER + code: code for code in range(32)}
+_PLACEHOLDERS = frozenset(map(chr, _CHARACTERS))
 _CHECKSUM = "Checksum"
 _CHECKSUM_ELEMENTS = {f"{_CHECKSUM}{algorithm.value}": algorithm for algorithm in ChecksumAlgorithm}
 
@@ -265,8 +265,8 @@ class _TreeBuilder:
         self._open.append((element, []))
 
     def end(self, _name: str) -> None:
-        element, pieces = self._open.pop()
-        element.text = "".join(pieces)
+        element, chunks = self._open.pop()
+        element.text = "".join(chunks)
 
     def text(self, data: str) -> None:
         self._open[-1][1].append(data)
@@ -335,22 +335,22 @@ def _parse_with_control_characters(body: bytes) -> Element:
     Raises:
         MalformedXML: the document has no such characters, or has other errors.
     """
-    body, count = _CONTROL_CHARACTER.subn(_stand_in, body)
+    body, count = _CONTROL_CHARACTER.subn(_placeholder, body)
     if not count or b"<!" in body:  # a reference may be literal in CDATA or a comment
         raise MalformedXML
     root = parse_document(body, "Delete", DELETE_SIZE_BYTES_MAX)
     for element in root.children:
         for child in element.children:
-            count -= sum(character in _STAND_INS for character in child.text)
+            count -= sum(character in _PLACEHOLDERS for character in child.text)
             child.text = child.text.translate(_CHARACTERS)
     if count:  # the client sent noncharacters, or some were outside keys
         raise MalformedXML
     return root
 
 
-def _stand_in(match: re.Match[bytes]) -> bytes:
+def _placeholder(match: re.Match[bytes]) -> bytes:
     code = int(match[1], 16) if match[1] else int(match[2] or match[0][0])
-    return chr(_FIRST_STAND_IN + code).encode()
+    return chr(_FIRST_PLACEHOLDER + code).encode()
 
 
 def _object_to_delete(element: Element) -> ObjectToDelete:

@@ -17,7 +17,7 @@ from rucket.model.names import BUCKET_ARN_PREFIX
 from rucket.model.version_ids import version_id_of
 from rucket.wire.http.percent_encoding import is_unreserved, uri_encode, uri_encode_keys
 from rucket.wire.http.timestamps import format_iso8601, format_iso8601_second
-from rucket.wire.xml.escaping import escape, escape_legibly, prefix_element
+from rucket.wire.xml.escaping import escape, escape_lossy, prefix_element
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Mapping, Sequence
@@ -58,7 +58,7 @@ def write_list_all_my_buckets(
     entries = "".join(
         f"<Bucket><Name>{escape(bucket.name)}</Name>"
         f"<CreationDate>{format_iso8601(physical_ms_of(bucket.created_hlc))}</CreationDate>"
-        f"{_if_any('BucketRegion', region)}"
+        f"{_element_if_nonempty('BucketRegion', region)}"
         f"<BucketArn>{BUCKET_ARN_PREFIX}{escape(bucket.name)}</BucketArn></Bucket>"
         for bucket in buckets
     )
@@ -117,11 +117,14 @@ def write_list_bucket(
     encode = _key_encoder(url_encoded)
     return document(
         "ListBucketResult",
-        f"<Name>{escape(bucket)}</Name>{prefix_element(query.prefix, url_encoded=url_encoded)}"
+        f"<Name>{escape(bucket)}</Name>"
+        f"{prefix_element(query.prefix, url_encoded=url_encoded)}"
         f"<Marker>{encode(query.after)}</Marker>"
         f"{_optional('NextMarker', page.next_after if query.delimiter else None, encode)}"
-        f"<MaxKeys>{query.limit}</MaxKeys>{_if_any('Delimiter', query.delimiter, encode)}"
-        f"{_encoding_type(url_encoded)}{boolean_element('IsTruncated', page.is_truncated)}",
+        f"<MaxKeys>{query.limit}</MaxKeys>"
+        f"{_element_if_nonempty('Delimiter', query.delimiter, encode)}"
+        f"{_encoding_type(url_encoded)}"
+        f"{boolean_element('IsTruncated', page.is_truncated)}",
         *_contents(page.objects, owners, restores, encode),
         *_common_prefixes(page.common_prefixes, encode),
     )
@@ -148,7 +151,7 @@ def write_list_bucket_v2(
         f"{_optional('ContinuationToken', token)}{_optional('NextContinuationToken', next_token)}"
         f"{_optional('StartAfter', start_after, encode)}"
         f"<KeyCount>{key_count}</KeyCount><MaxKeys>{query.limit}</MaxKeys>"
-        f"{_if_any('Delimiter', query.delimiter, encode)}"
+        f"{_element_if_nonempty('Delimiter', query.delimiter, encode)}"
         f"{_encoding_type(url_encoded)}{boolean_element('IsTruncated', page.is_truncated)}",
         *_contents(page.objects, owners, restores, encode),
         *_common_prefixes(page.common_prefixes, encode),
@@ -174,12 +177,15 @@ def write_list_versions(
     ]
     return document(
         "ListVersionsResult",
-        f"<Name>{escape(bucket)}</Name>{prefix_element(query.prefix, url_encoded=url_encoded)}"
+        f"<Name>{escape(bucket)}</Name>"
+        f"{prefix_element(query.prefix, url_encoded=url_encoded)}"
         f"<KeyMarker>{encode(query.key_marker)}</KeyMarker>"
         f"<VersionIdMarker>{escape(version_id_marker)}</VersionIdMarker>"
         f"{_next_markers(page.entries[-1], encode) if page.is_truncated else ''}"
-        f"<MaxKeys>{query.limit}</MaxKeys>{_if_any('Delimiter', query.delimiter, encode)}"
-        f"{_encoding_type(url_encoded)}{boolean_element('IsTruncated', page.is_truncated)}",
+        f"<MaxKeys>{query.limit}</MaxKeys>"
+        f"{_element_if_nonempty('Delimiter', query.delimiter, encode)}"
+        f"{_encoding_type(url_encoded)}"
+        f"{boolean_element('IsTruncated', page.is_truncated)}",
         *versions,
         *_common_prefixes([entry for entry in page.entries if isinstance(entry, str)], encode),
     )
@@ -198,7 +204,7 @@ def write_delete(
         if not is_quiet and not isinstance(outcome, S3Error)
     ]
     failures = [
-        f"<Error><Key>{escape_legibly(item.key)}</Key>{_optional('VersionId', item.version_id)}"
+        f"<Error><Key>{escape_lossy(item.key)}</Key>{_optional('VersionId', item.version_id)}"
         f"<Code>{escape(error.code)}</Code><Message>{escape(message_of(error))}</Message></Error>"
         for item, error in results
         if isinstance(error, S3Error)
@@ -253,13 +259,13 @@ def write_list_parts(
         f"<Size>{part.size_bytes}</Size></Part>"
         for number, part in page.parts
     )
-    following = page.parts[-1][0] if page.parts else after
+    next_marker = page.parts[-1][0] if page.parts else after
     return document(
         "ListPartsResult",
         f"<Bucket>{escape(bucket)}</Bucket><Key>{escape(key)}</Key>"
         f"<UploadId>{upload.upload_id.hex()}</UploadId>{_users_of(upload, owners)}"
         f"<PartNumberMarker>{after}</PartNumberMarker>"
-        f"<NextPartNumberMarker>{following}</NextPartNumberMarker>"
+        f"<NextPartNumberMarker>{next_marker}</NextPartNumberMarker>"
         f"<MaxParts>{limit}</MaxParts>{boolean_element('IsTruncated', page.is_truncated)}"
         f"{_checksum_kind(upload)}{parts}",
     )
@@ -283,10 +289,10 @@ def write_list_multipart_uploads(
         f"<NextKeyMarker>{encode(page.next_key_marker)}</NextKeyMarker>"
         f"<NextUploadIdMarker>{page.next_upload_id_marker.hex()}</NextUploadIdMarker>"
         f"{prefix_element(query.prefix, url_encoded=url_encoded)}"
-        f"{_if_any('Delimiter', query.delimiter, encode)}{_encoding_type(url_encoded)}"
+        f"{_element_if_nonempty('Delimiter', query.delimiter, encode)}{_encoding_type(url_encoded)}"
         f"<MaxUploads>{query.limit}</MaxUploads>"
         f"{boolean_element('IsTruncated', page.is_truncated)}",
-        *(_upload(listed, owners, encode) for listed in page.uploads),
+        *(_upload(entry, owners, encode) for entry in page.uploads),
         *_common_prefixes(page.common_prefixes, encode),
     )
 
@@ -314,7 +320,7 @@ def _optional(name: str, value: str | None, encode: Encode = escape) -> str:
     return "" if value is None else f"<{name}>{encode(value)}</{name}>"
 
 
-def _if_any(name: str, value: str, encode: Encode = escape) -> str:
+def _element_if_nonempty(name: str, value: str, encode: Encode = escape) -> str:
     return f"<{name}>{encode(value)}</{name}>" if value else ""
 
 
@@ -345,9 +351,9 @@ def _contents(
             _encoded_keys([key for key, _ in entries], encode), entries, strict=True
         )
     ]
-    for place, (key, _) in enumerate(entries) if restores else ():
+    for index, (key, _) in enumerate(entries) if restores else ():
         end = f"{restores.get(key, '')}</Contents>"
-        contents[place] = contents[place].removesuffix("</Contents>") + end
+        contents[index] = contents[index].removesuffix("</Contents>") + end
     return contents
 
 
@@ -375,9 +381,9 @@ def _algorithm_and_type(algorithm: str, kind: str) -> str:
 def _common_prefixes(prefixes: Sequence[str], encode: Encode) -> list[str]:
     if not prefixes:
         return []
-    between = "</Prefix></CommonPrefixes><CommonPrefixes><Prefix>"
-    shown = between.join(_encoded_keys(prefixes, encode))
-    return [f"<CommonPrefixes><Prefix>{shown}</Prefix></CommonPrefixes>"]
+    separator = "</Prefix></CommonPrefixes><CommonPrefixes><Prefix>"
+    joined = separator.join(_encoded_keys(prefixes, encode))
+    return [f"<CommonPrefixes><Prefix>{joined}</Prefix></CommonPrefixes>"]
 
 
 def _next_markers(last: ListedVersion | str, encode: Encode) -> str:
@@ -419,7 +425,7 @@ def _deleted(item: ObjectToDelete, outcome: DeletedObject) -> str:
         marker = "<DeleteMarker>true</DeleteMarker>"
         marker += _optional("DeleteMarkerVersionId", outcome.version_id)
     version = _optional("VersionId", item.version_id)
-    return f"<Deleted><Key>{escape_legibly(item.key)}</Key>{version}{marker}</Deleted>"
+    return f"<Deleted><Key>{escape_lossy(item.key)}</Key>{version}{marker}</Deleted>"
 
 
 def _checksum(checksum: Checksum | None, *, with_type: bool) -> str:
@@ -440,14 +446,14 @@ def _users_of(upload: MultipartUpload, owners: Owners) -> str:
 
 
 def _checksum_kind(upload: MultipartUpload) -> str:
-    algorithm = _if_any("ChecksumAlgorithm", upload.checksum_algorithm)
-    return algorithm + _if_any("ChecksumType", upload.checksum_type)
+    algorithm = _element_if_nonempty("ChecksumAlgorithm", upload.checksum_algorithm)
+    return algorithm + _element_if_nonempty("ChecksumType", upload.checksum_type)
 
 
-def _upload(listed: ListedUpload, owners: Owners, encode: Encode) -> str:
-    upload = listed.upload
+def _upload(entry: ListedUpload, owners: Owners, encode: Encode) -> str:
+    upload = entry.upload
     return (
-        f"<Upload><Key>{encode(listed.key)}</Key><UploadId>{upload.upload_id.hex()}</UploadId>"
+        f"<Upload><Key>{encode(entry.key)}</Key><UploadId>{upload.upload_id.hex()}</UploadId>"
         f"{_users_of(upload, owners)}"
         f"<Initiated>{format_iso8601(physical_ms_of(upload.initiated_hlc))}</Initiated>"
         f"{_checksum_kind(upload)}</Upload>"

@@ -6,8 +6,8 @@ from contextlib import nullcontext
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any
 
-from rucket.cluster.blobs.group_census import GroupCheck
-from rucket.cluster.blobs.missing_replicas import MissingReplicas
+from rucket.cluster.blobs.group_census import GroupDigestVerifier
+from rucket.cluster.blobs.missing_replicas import MissingReplicaCounter
 from rucket.cluster.blobs.repair_backlog import ClusterRepairBacklog
 from rucket.cluster.blobs.replica_repair import RepairPorts, ReplicaRepairer
 from rucket.cluster.blobs.surplus_removal import SETTLED_S
@@ -19,11 +19,16 @@ from rucket.devices.node_devices import open_node_devices, prepare_node_devices
 from rucket.disk.os_disk import OsDisk
 from rucket.jobs.missed_deletions import MissedDeletions
 from rucket.jobs.reencoding import ReencodeJob
-from rucket.model.group_messages import RUN_SIZE_BYTES_MAX, confirmation_of, decode_run, encode_run
+from rucket.model.group_messages import (
+    BULK_READ_SIZE_BYTES_MAX,
+    confirmation_of,
+    decode_bulk_read,
+    encode_bulk_read,
+)
 from rucket.model.records import ClusterNode
 from rucket.ports.cluster import NodeReport
 from rucket.service.admin.redundancy_survey import find_lost_objects
-from rucket.state.cluster_version import NEWEST
+from rucket.state.cluster_version import NEWEST_CLUSTER_VERSION
 from rucket.state.commands import ChangeClusterNode, ForgetGarbage
 from rucket.store.blobs.blob_ids import RECORD_ALIGNMENT_BYTES, PackedOrigin, packed_blob_id
 from rucket.store.log_cursors import LogCursors
@@ -33,7 +38,7 @@ from tests.unit.fakes import FakeClock
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
 
-    from rucket.model.group_messages import GroupDigest, Run
+    from rucket.model.group_messages import BulkRead, GroupDigest
     from rucket.model.names import BlobId
     from tests.benchmarks.growth.server import Server
 
@@ -46,19 +51,21 @@ class _Peer:
 
     is_unreachable = is_unwell = False
 
-    def __init__(self, name: str, store: Any, groups: GroupCheck) -> None:
+    def __init__(self, name: str, store: Any, groups: GroupDigestVerifier) -> None:
         self.name, self._store, self._groups = name, store, groups
 
     def sizes(self, blob_ids: Sequence[BlobId]) -> list[int | None]:
         return [head and head.size_bytes for head in (self._store.head_of(x, 0) for x in blob_ids)]
 
-    def read_run(self, blob_ids: Sequence[BlobId]) -> Run:
-        bodies = self._store.read_run(blob_ids, RUN_SIZE_BYTES_MAX)
-        return decode_run(encode_run(blob_ids, bodies), blob_ids)
+    def read_run(self, blob_ids: Sequence[BlobId]) -> BulkRead:
+        bodies = self._store.read_bulk(blob_ids, BULK_READ_SIZE_BYTES_MAX)
+        return decode_bulk_read(encode_bulk_read(blob_ids, bodies), blob_ids)
 
     def confirm_groups(self, digests: Sequence[GroupDigest]) -> list[int | None]:
         groups = self._groups
-        return [confirmation_of(groups.numbers_of(each)) for each in groups.blobs_of(digests)]
+        return [
+            confirmation_of(groups.fragment_numbers_of(each)) for each in groups.blobs_of(digests)
+        ]
 
 
 class _Cluster:
@@ -71,17 +78,20 @@ class _Cluster:
         self.store = self._open_blobs(peers)
         server.own = self._open_blobs(server.settings.storage)
         index = server.resources.open_index()
-        groups = GroupCheck(self.store, lambda: nullcontext(index))
+        groups = GroupDigestVerifier(self.store, lambda: nullcontext(index))
         self.members = Members(_OWN, lambda node: _Peer(node.name, self.store, groups))
-        self.members.cluster_version = NEWEST
+        self.members.cluster_version = NEWEST_CLUSTER_VERSION
         self.set_nodes(names)
 
     def _open_blobs(self, storage: Any) -> Any:
         devices = open_node_devices(
-            storage.directory, storage, has_others=True, cluster_version=lambda: NEWEST
+            storage.directory,
+            storage,
+            has_peers=True,
+            cluster_version=lambda: NEWEST_CLUSTER_VERSION,
         )
         for device in devices.by_number.values():
-            self.server.resources.keep(device)
+            self.server.resources.register(device)
         return devices.blobs
 
     def set_nodes(self, names: str) -> None:
@@ -94,11 +104,11 @@ class _Cluster:
         server, blob_ids = self.server, []
         while len(blob_ids) < server.count:
             segment_id = server.random.randbytes(6)
-            if self.members.keeps_token(segment_id) == is_holder:
+            if self.members.should_hold_token(segment_id) == is_holder:
                 offsets = (RECORD_ALIGNMENT_BYTES * (n + 1) for n in range(_BLOBS_PER_SEGMENT))
                 some = [packed_blob_id(PackedOrigin(0, segment_id, each)) for each in offsets]
                 for store in (self.store, server.own) if is_stored else (self.store,):
-                    store.take_copies([(each, BODY) for each in some])
+                    store.store_replicas([(each, BODY) for each in some])
                 blob_ids += some
         await server.put_objects(blob_ids)
 
@@ -172,10 +182,12 @@ async def absent_replicas(server: Server) -> None:
     """Counts the replicas of a node that is down."""
     cluster, absent = _Cluster(server, "abc"), _Absent()
     await server.put_objects()
-    cluster.members.others[0].is_unreachable = True
+    cluster.members.peers[0].is_unreachable = True
     index = server.resources.open_index()
     with server.measured():
-        _finish(MissingReplicas(cluster.members, index, lambda _: False, absent, cluster.clock))
+        _finish(
+            MissingReplicaCounter(cluster.members, index, lambda _: False, absent, cluster.clock)
+        )
     assert absent.by_node == {"b": server.count}
 
 

@@ -27,7 +27,7 @@ def _blocks(data: bytes) -> int:
 
 
 _COUNTED: tuple[tuple[type, str, Callable[[Any], int]], ...] = (
-    *((SqliteRows, name, len) for name in ("scan", "scan_groups", "scan_whole")),
+    *((SqliteRows, name, len) for name in ("scan", "scan_groups", "scan_with_attachments")),
     *((SqliteRows, name, _nothing) for name in ("get", "get_with_attachment", "put", "delete")),
     (OsDisk, "list_directory", len),
     *((OsDisk, name, _nothing) for name in ("open", "modified_ms", "remove", "create_unnamed")),

@@ -26,7 +26,7 @@ from rucket.runtime.system import SystemRandom
 from rucket.service.encryption.key_ring import new_data_key
 from rucket.service.s3.buckets import put_configuration
 from rucket.store.blobs.blob_ids import new_file_blob_id
-from rucket.store.checkpoints.retention import CheckpointKeeper
+from rucket.store.checkpoints.retention import CheckpointManager
 from rucket.store.index.sqlite_index import SqliteIndex
 from tests.benchmarks.growth.server import Ignored
 from tests.unit.service.encryption.keys import ring
@@ -94,7 +94,7 @@ async def compaction(server: Server) -> None:
     await collect(server)
     await server.start()  # A segment is compacted only after its writer has closed it.
     await _run_pass(server, JobName.COMPACTION)
-    assert server.parts.devices.by_number[0].packed.directory.moved_map_ids()
+    assert server.parts.devices.by_number[0].packed.directory.relocation_map_ids()
 
 
 async def drain(server: Server) -> None:
@@ -112,9 +112,9 @@ async def drain(server: Server) -> None:
     assert not source.list_ids(None, 1)
 
 
-def _keeper(server: Server) -> CheckpointKeeper:
+def _keeper(server: Server) -> CheckpointManager:
     directory = server.settings.storage.directory
-    return CheckpointKeeper(OsDisk(), directory.checkpoints, server.resources.open_index())
+    return CheckpointManager(OsDisk(), directory.checkpoints, server.resources.open_index())
 
 
 async def checkpoints(server: Server) -> None:
@@ -135,7 +135,7 @@ async def snapshot_loading(server: Server) -> None:
     for path in paths:
         path.mkdir()
     shutil.copy(checkpoint.path, paths[0] / "checkpoint")
-    index = server.resources.keep(SqliteIndex(str(server.root / "index.db"), OsDisk()))
+    index = server.resources.register(SqliteIndex(str(server.root / "index.db"), OsDisk()))
     with server.measured():
         position = install_snapshot(
             OsDisk(), SnapshotPaths(*map(str, paths)), index, SystemRandom()

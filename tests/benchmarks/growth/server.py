@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Any
 import msgspec
 
 from rucket.config.settings import Settings
-from rucket.daemon.membership.version_upgrade import raise_alone
+from rucket.daemon.membership.version_upgrade import raise_standalone_version
 from rucket.daemon.wiring.build import build_maintenance, build_node
 from rucket.daemon.wiring.job_resources import JobResources
 from rucket.devices.node_devices import prepare_node_devices
@@ -88,12 +88,12 @@ class Server:
             self.stack.callback(resource.close)
         await node.tasks.run_blocking(node.open)
         self.stack.push_async_callback(_cancel, asyncio.ensure_future(node.store.run()))
-        await raise_alone(node.store, node.index, SystemRandom())
+        await raise_standalone_version(node.store, node.index, SystemRandom())
         parts = self.parts = build_maintenance(self.settings, None)
         self.resources = self.stack.enter_context(JobResources(self.settings.storage.directory))
         for resource in (*parts.devices.by_number.values(), parts.index, parts.tasks):
-            self.resources.keep(resource)
-        self.gateway = replace(parts.gateway, commits=node.store)
+            self.resources.register(resource)
+        self.gateway = replace(parts.context, commits=node.store)
         self.later = replace(self.gateway, clock=_LaterClock())
         self.own = parts.devices.blobs
 

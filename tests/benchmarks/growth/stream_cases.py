@@ -14,7 +14,7 @@ from rucket.jobs.bucket_replication.following import Follower, end_unknown_strea
 from rucket.jobs.bucket_replication.local_target import LocalTarget
 from rucket.jobs.bucket_replication.sending import Lanes, Sender
 from rucket.jobs.event_delivery import STREAM, EventDelivery
-from rucket.jobs.history import forget_old_history
+from rucket.jobs.history import expire_history
 from rucket.jobs.log_follower import FollowerPorts, LogFollower
 from rucket.jobs.notification_delivery import Destination, NotificationDelivery
 from rucket.jobs.region_replication import RegionStream, StreamPorts
@@ -104,7 +104,7 @@ async def notifications(server: Server) -> None:
     await server.put_objects()
     readers = resources.open_index(), resources.open_log()
     ports = FollowerPorts(*readers, gateway.commits, gateway.tasks, gateway.clock, gateway.random)
-    encode = partial(encode_message, region="", node_id="", is_for_minio=False)
+    encode = partial(encode_message, region="", node_id="", is_minio_format=False)
     destination = Destination(target, sink, encode, 100, gateway.tasks)
     delivery = NotificationDelivery(destination, ports, gateway.settings, Ignored())
     with server.measured():
@@ -220,7 +220,7 @@ async def region_replication(server: Server) -> None:
     with server.measured():
         while len(region.keys) < server.count:
             await stream.step()
-    stream.forget()
+    stream.reset()
 
 
 async def history(server: Server) -> None:
@@ -229,4 +229,4 @@ async def history(server: Server) -> None:
         for number in range(server.count):
             put_tombstone(transaction, "bucket", key_of(number), NULL_VERSION, Tombstone(0, "a"))
     with server.measured():
-        assert await forget_old_history(server.later, 0) == server.count
+        assert await expire_history(server.later, 0) == server.count

@@ -10,13 +10,13 @@ from types import SimpleNamespace
 from typing import TYPE_CHECKING
 
 from rucket.cluster.blobs.replicated_blobs import Redundancy
-from rucket.cluster.consensus.engine import prepare
-from rucket.cluster.placement import COPY_COUNT
+from rucket.cluster.consensus.engine import patch_engine
+from rucket.cluster.placement import DEFAULT_REPLICA_COUNT
 from rucket.jobs.event_delivery import STREAM
 from rucket.model.errors import InvalidRequest, NoSuchNode, OperatingError, RegionNeedsNode
 from rucket.model.records import PlacementChoice
 from rucket.ports.transport import ConnectionLostError
-from rucket.state.cluster_version import NEWEST
+from rucket.state.cluster_version import NEWEST_CLUSTER_VERSION
 from rucket.state.rules.stream_rules import stream_position
 from rucket.store.blobs.blob_ids import coding_of
 from rucket.wire.app import make_app
@@ -147,13 +147,13 @@ class Cluster:
         self.scheduler.turn_count_max = _TURNS_PER_NODE_MAX * (plan.node_count + plan.join_count)
         self.scheduler.now_s = _UPTIME_S
         self.random = self.scheduler.random_stream("cluster")
-        prepare(lambda: self.scheduler.now_s, self.scheduler.random_stream("engine").random)
+        patch_engine(lambda: self.scheduler.now_s, self.scheduler.random_stream("engine").random)
         self.network = SimulatedNetwork(self.scheduler)
         self.blocked: set[tuple[str, str]] = set()
         self.blocked_blob_ports: set[tuple[str, str]] = set()
         self.connections: list[tuple[str, str, SimulatedConnection]] = []
         self.versions: dict[str, int] = {}
-        self.placement = PlacementChoice(plan.rule, COPY_COUNT)
+        self.placement = PlacementChoice(plan.rule, DEFAULT_REPLICA_COUNT)
         self.avoided: set[str] = set()
         self.has_faults = self.is_flaky = self.reads_may_break_off = False
         self._observer = Process(self.scheduler, "observer")
@@ -214,7 +214,7 @@ class Cluster:
     @property
     def leader(self) -> Node | None:
         """A node that considers itself the leader."""
-        return next((it for it in self.nodes.values() if it.log and it.log.leads), None)
+        return next((it for it in self.nodes.values() if it.log and it.log.is_leader), None)
 
     def has_all_voters(self) -> bool:
         """Whether all voters are healthy, so that consensus tolerates the loss of any node."""
@@ -250,7 +250,7 @@ class Cluster:
 
     async def upgrade(self) -> None:
         """Lets the cluster raise its version, and waits until the nodes agree on the placement."""
-        self.versions.update(dict.fromkeys(NAMES, NEWEST))
+        self.versions.update(dict.fromkeys(NAMES, NEWEST_CLUSTER_VERSION))
         await self.until(lambda: self.checker.placement is not None, "an agreed placement")
 
     async def _events_have_begun(self) -> bool:

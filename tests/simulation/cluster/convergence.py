@@ -52,7 +52,7 @@ def wrongly_out(checker: SafetyChecker, running: Collection[str]) -> str:
 def missing_redundancy(checker: SafetyChecker, running: Collection[str]) -> str:
     """Every live blob must have full redundancy on the running nodes, where placement wants it."""
     placement = checker.cluster_map
-    copy_count = placement.policy.copy_count
+    copy_count = placement.policy.replica_count
     members = [name for name, node in checker.nodes.items() if node.state is NodeState.MEMBER]
     usable = [name for name in members if name in running]
     for blob_id in sorted(checker.live):

@@ -162,7 +162,7 @@ def _read_blob_file(file: _RawFile, path: str, blob_id: BlobId) -> dict[BlobId, 
         data = reader.read(0, reader.size_bytes)
         number = 0
         if coding is not None:
-            number = coder_for(Profile(*coding)).look_at(data[:HEADER_SIZE_BYTES]).number
+            number = coder_for(Profile(*coding)).parse_header(data[:HEADER_SIZE_BYTES]).number
     except (CorruptionError, UnknownFormatError):
         return {}
     return {blob_id: Copy(number)}

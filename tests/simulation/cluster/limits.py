@@ -37,12 +37,12 @@ def small_limits(*, has_short_journals: bool) -> Iterator[None]:
         (replica_repair, "COMPARISON_INTERVAL_S", 15.0),
         (replica_repair, "RETRY_S", 2.0),
         (group_census, "DIGEST_BLOBS_MIN", 1),
-        (group_references, "FIRST_ROWS", 4),
+        (group_references, "INITIAL_ROW_COUNT", 4),
         (group_references, "LOOKAHEAD_SLICES", 2),
         (reencoding, "SCAN_INTERVAL_S_MIN", 2.0),
         (reencoding, "SCAN_INTERVAL_S_MAX", 10.0),
         (reencoding, "RETRY_S", 1.0),
-        (reencoding, "SPREAD_S_MAX", 6.0),
+        (reencoding, "REDUNDANCY_WAIT_S_MAX", 6.0),
         (garbage, "ORPHAN_INTERVAL_S", ORPHAN_INTERVAL_S),
         (compaction, "CLOSE_REMOVED_INTERVAL_S", 2.0),
         (garbage, "ORPHAN_RETRY_S", 1.0),
@@ -58,9 +58,9 @@ def small_limits(*, has_short_journals: bool) -> Iterator[None]:
     ]
     if has_short_journals:
         limits += [
-            (raft_log_storage, "JOURNAL_SIZE_BYTES_MAX", 4000),
-            (journal, "MARK_INTERVAL_BYTES", 500),
-            (catch_up, "PIECE_SIZE_BYTES", 4000),
+            (raft_log_storage, "RAFT_LOG_SIZE_BYTES_MAX", 4000),
+            (journal, "SUMMARY_INTERVAL_BYTES", 500),
+            (catch_up, "CHUNK_SIZE_BYTES", 4000),
         ]
     with ExitStack() as stack, removing_at_most(2):
         for module, name, limit in limits:

@@ -8,7 +8,7 @@ from functools import partial
 from types import SimpleNamespace
 from typing import TYPE_CHECKING, Any
 
-from rucket.cluster.blobs.group_census import GroupCheck
+from rucket.cluster.blobs.group_census import GroupDigestVerifier
 from rucket.cluster.blobs.replica_repair import RepairPorts, ReplicaRepairer
 from rucket.cluster.blobs.replicated_blobs import ReplicatedBlobs
 from rucket.cluster.blobs.surplus_replicas import SurplusReplicaPorts, SurplusReplicaRemover
@@ -21,10 +21,10 @@ from rucket.cluster.log.replicated_log import ReplicatedLog, ReplicatedLogPorts
 from rucket.cluster.log.snapshot_install import SnapshotPaths, install_snapshot
 from rucket.cluster.members import Members
 from rucket.daemon.membership.cluster_nodes import follow_nodes, publish_node_settings, read_cluster
-from rucket.daemon.membership.failure_detection import OwnState, mark_nodes_out
+from rucket.daemon.membership.failure_detection import LocalState, mark_nodes_out
 from rucket.daemon.membership.index_freshness import IndexFreshness
-from rucket.daemon.membership.version_upgrade import KnownVersions, raise_in_cluster
-from rucket.jobs.checkpoints import Checkpointing
+from rucket.daemon.membership.version_upgrade import KnownVersions, raise_version_in_cluster
+from rucket.jobs.checkpoints import CheckpointJob
 from rucket.jobs.compaction import PacedCompaction, close_removed_segments
 from rucket.jobs.garbage import orphans_job
 from rucket.jobs.missed_deletions import MissedDeletions
@@ -35,7 +35,7 @@ from rucket.ports.cluster import NodeReport
 from rucket.ports.jobs import JobName
 from rucket.ports.replicas import DiskUsage
 from rucket.state.rows import applied_position
-from rucket.store.checkpoints.retention import CheckpointKeeper, CheckpointLogRetention
+from rucket.store.checkpoints.retention import CheckpointLogRetention, CheckpointManager
 from rucket.store.index.change_tracking import ChangeTrackingIndex
 from rucket.store.lease_files import WatermarkFiles
 from rucket.store.log_cursors import CursorLogRetention, StreamLogRetention
@@ -291,7 +291,7 @@ class NodeWorld(World):
         follow = follow_nodes(tasks, index, self.described, update, lambda: log.members)
         tasks.spawn_essential(follow, "nodes")
         node = KnownVersions(self.name, log, cluster.versions)
-        raising = raise_in_cluster(tasks, store, index, random, node)
+        raising = raise_version_in_cluster(tasks, store, index, random, node)
         tasks.spawn_essential(raising, "version")
         await CommitServer(store, self.network.attach(process), log.view).listen(NODE_ENDPOINT)
         self._node_is_ready()
@@ -318,7 +318,7 @@ class NodeWorld(World):
         return self._members[process]
 
     def _keeps_token(self, process: Process) -> Callable[[bytes], bool]:
-        return self.members_of(process).keeps_token
+        return self.members_of(process).should_hold_token
 
     def _blobs(self, process: Process, random: SimulatedRandom, by_number: Any) -> Blobs:
         tasks = SimulatedTasks(process)
@@ -353,12 +353,12 @@ class NodeWorld(World):
         open_index = partial(self.machine.index_file.open, process)
         return read_for_peers(self._disk(process), LOG_DIRECTORY, open_index, after)
 
-    def groups(self) -> GroupCheck:
+    def groups(self) -> GroupDigestVerifier:
         """Checks placement groups for another node, in a process that is running."""
         served = self.serving_blobs()
         assert served is not None, "it has just answered"
         process, own = served
-        return GroupCheck(own, lambda: nullcontext(self.machine.index_file.open(process)))
+        return GroupDigestVerifier(own, lambda: nullcontext(self.machine.index_file.open(process)))
 
     def _log_of_events(self, process: Process) -> ClusterLogReader:
         return ClusterLogReader(super()._log_of_events(process), self.members_of(process))
@@ -369,7 +369,7 @@ class NodeWorld(World):
             members = self.members_of(process)
 
             def update(known: KnownCluster) -> None:
-                members.is_moving = known.is_moving
+                members.is_rebalancing_enabled = known.is_rebalancing_enabled
                 members.cluster_version = known.version
                 members.update(known.nodes, known.policy)
 
@@ -404,13 +404,15 @@ class NodeWorld(World):
             *keeping,
             refitting.job(),
             orphans_job(gateway),
-            MissedDeletions(gateway, log, lambda: members.others, current_index).job(),
+            MissedDeletions(gateway, log, lambda: members.peers, current_index).job(),
         ]
         run_jobs(gateway, jobs)
         spawn = gateway.tasks.spawn_essential
         spawn(current_index.watch(), "current index")
         absences = DownNodeTracker(OUT_AFTER_S, 1.0)
-        own = OwnState(lambda: DiskUsage(0, 1), self._serving[process].accepts_copies, self.repair)
+        own = LocalState(
+            lambda: DiskUsage(0, 1), self._serving[process].accepts_replicas, self.repair
+        )
         deciding = mark_nodes_out(gateway, gateway.index, members, absences, own)
         spawn(deciding, "nodes out")
         spawn(
@@ -429,9 +431,9 @@ class NodeWorld(World):
     def _checkpoints(self, gateway: ServiceContext, process: Process) -> Job:
         """A checkpoint is due whenever there is news."""
         index, disk = self.machine.index_file.open(process), self._disk(process)
-        checkpointing = Checkpointing(
+        checkpointing = CheckpointJob(
             0,
-            CheckpointKeeper(disk, CHECKPOINTS, index),
+            CheckpointManager(disk, CHECKPOINTS, index),
             index,
             partial(log_bytes_after, disk, LOG_DIRECTORY),
             lambda: 0,
@@ -450,7 +452,7 @@ class NodeWorld(World):
         members = self.members_of(process)
         keeper = ReplicaRepairer(
             RepairPorts(
-                own=own,
+                local=own,
                 members=members,
                 index=index,
                 log=LogTail(self._disk(process), LOG_DIRECTORY),
@@ -462,11 +464,11 @@ class NodeWorld(World):
         )
         surplus = SurplusReplicaRemover(
             SurplusReplicaPorts(
-                own=own,
+                local=own,
                 members=members,
                 index=index,
                 fragment_counts=keeper.fragment_counts,
-                inspect=keeper.replace,
+                inspect=keeper.queue_repair,
                 observer=self.repair,
                 clock=clock,
                 is_current=is_current,

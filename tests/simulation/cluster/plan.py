@@ -7,9 +7,9 @@ import string
 from dataclasses import dataclass
 from typing import Final
 
-from rucket.cluster.blobs.replicated_blobs import FRAGMENTS
+from rucket.cluster.blobs.replicated_blobs import DEFAULT_PROFILE
 from rucket.cluster.erasure import Profile
-from rucket.cluster.placement import COPY_COUNT, Rule
+from rucket.cluster.placement import DEFAULT_REPLICA_COUNT, Rule
 
 NAMES: Final = tuple(string.ascii_lowercase[:13])
 FAULTS: Final = (
@@ -54,7 +54,7 @@ class Plan:
     request_count: int = 0
     inline_size_bytes_max: int = 0
     packed_size_bytes_max: int = 0
-    fragments: Profile = FRAGMENTS
+    fragments: Profile = DEFAULT_PROFILE
     fragments_from_bytes: int = 1
     has_short_journals: bool = False
     faults_s: float = 0.0
@@ -78,9 +78,9 @@ class Plan:
         new_placement = None
         if zone_count and source.random() < (0.9 if rule is Rule.REPLICATED else 0.15):
             other = Rule.ZONE_AWARE if rule is Rule.REPLICATED else Rule.REPLICATED
-            new_placement = other, COPY_COUNT
+            new_placement = other, DEFAULT_REPLICA_COUNT
         elif source.random() < 0.1:
-            new_placement = rule, COPY_COUNT - 1
+            new_placement = rule, DEFAULT_REPLICA_COUNT - 1
         return cls(
             node_count=node_count,
             zone_count=zone_count,
@@ -99,5 +99,7 @@ class Plan:
             new_placement=new_placement,
             pauses_rebalancing=source.random() < 0.3,
             lasting_fault=source.choice(("", "dead", "dead", "stuck", "full") + ("",) * is_large),
-            fragments=source.choice((FRAGMENTS, FRAGMENTS, Profile(4, 2), Profile(2, 2))),
+            fragments=source.choice(
+                (DEFAULT_PROFILE, DEFAULT_PROFILE, Profile(4, 2), Profile(2, 2))
+            ),
         )

@@ -50,7 +50,7 @@ if TYPE_CHECKING:
 
 _update = Members.update
 _ask_floor = gc_watermark._ReportedWatermark.request
-_message_again = remote_commits._PendingRequest.message_again
+_message_again = remote_commits._PendingRequest.retry_message
 
 
 class PlantedBug(NamedTuple):
@@ -77,11 +77,11 @@ class PlantedBug(NamedTuple):
 
 def _build_by_position(holders: Sequence[str], found: census.Census) -> dict[str, int]:
     """Gives every holder the fragment of its position, whichever fragment it has now."""
-    return {name: at for at, name in enumerate(holders) if found.numbers.get(name) != at}
+    return {name: at for at, name in enumerate(holders) if found.fragment_numbers.get(name) != at}
 
 
 def _count_files(self: census.Census, without: Sequence[str] = ()) -> int:
-    return len(self.numbers.keys() - set(without))
+    return len(self.fragment_numbers.keys() - set(without))
 
 
 def _repeat_as_first_attempt(self: Any, position: int) -> bytes:
@@ -102,11 +102,11 @@ def _stored_unless_not_found(own: Any, blob_id: Any) -> int | None:
         return None
     except DeviceError:
         return census.REPLICA
-    return census.stored_number(own, blob_id)
+    return census.stored_fragment_number(own, blob_id)
 
 
 def _only_own_or_first_device(self: NodeBlobs, blob_id: Any) -> Iterator[int]:
-    return iter(dict.fromkeys((self._device_in(blob_id), 0)))
+    return iter(dict.fromkeys((self._origin_device(blob_id), 0)))
 
 
 async def _delete_everywhere(gateway: Any, blob_ids: Sequence[Any]) -> int:
@@ -149,7 +149,7 @@ PLANTED_BUGS: dict[str, PlantedBug] = {
     "a refused repeat of a commit counts as failed": PlantedBug(
         "refused-repeat",
         TooFewCopiesError,
-        [(remote_commits._PendingRequest, "message_again", _repeat_as_first_attempt)],
+        [(remote_commits._PendingRequest, "retry_message", _repeat_as_first_attempt)],
     ),
     "orphans are removed on all nodes by one clock": PlantedBug(
         "clock-step-before-commit", TooFewCopiesError, [(garbage, "_abandon", _delete_everywhere)]
@@ -168,7 +168,7 @@ PLANTED_BUGS: dict[str, PlantedBug] = {
     "copies on a dead device count as present": PlantedBug(
         "dead-device",
         NotReportedError,
-        [(replica_repair, "stored_number", _stored_unless_not_found)],
+        [(replica_repair, "stored_fragment_number", _stored_unless_not_found)],
     ),
     "copies on a dead device are not rebuilt": PlantedBug(
         "dead-first-device",
@@ -181,7 +181,9 @@ PLANTED_BUGS: dict[str, PlantedBug] = {
         [(ClusterMap, "domain_spare_count", lambda *_: None)],
     ),
     "a returning zone gets no grace period": PlantedBug(
-        "returning-zone", WronglyOutError, [(DownNodeTracker, "defer_awaited", lambda *_: None)]
+        "returning-zone",
+        WronglyOutError,
+        [(DownNodeTracker, "extend_grace_periods", lambda *_: None)],
     ),
     "blobs are never widened again": PlantedBug(
         "returning-node", NotWidenedError, [(WideningPolicy, "is_too_narrow", lambda *_: False)]
@@ -196,7 +198,7 @@ PLANTED_BUGS: dict[str, PlantedBug] = {
         TooFewCopiesError,
         [
             (ReplicatedBlobs, "_needed_count", lambda *_: 0),
-            (ReplicatedBlobs, "keepers_of", lambda *_: []),
+            (ReplicatedBlobs, "write_targets", lambda *_: []),
         ],
     ),
     "missing fragments are not rebuilt": PlantedBug(
@@ -208,7 +210,7 @@ PLANTED_BUGS: dict[str, PlantedBug] = {
     "a node that is back stays out": PlantedBug(
         "returning-node",
         NotRepairedError,
-        [(DownNodeTracker, "_reason_for_marking", lambda *_: "")],
+        [(DownNodeTracker, "_reason_to_mark_in", lambda *_: "")],
     ),
     "new nodes are not noticed": PlantedBug(
         "paused-growth",

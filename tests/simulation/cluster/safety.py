@@ -17,8 +17,8 @@ from collections import defaultdict
 from functools import partial
 from typing import TYPE_CHECKING
 
-from rucket.cluster.members import counted_nodes, holders_of
-from rucket.cluster.placement import COPY_COUNT, ClusterMap, Policy, agreed_policy
+from rucket.cluster.members import holders_of, placement_nodes
+from rucket.cluster.placement import DEFAULT_REPLICA_COUNT, ClusterMap, Policy, agreed_policy
 from rucket.model.names import BlobId
 from rucket.model.records import NodeState
 from rucket.ports.index import Table
@@ -89,7 +89,7 @@ class SafetyChecker:
         self._destroyed_s: defaultdict[BlobId, list[float]] = defaultdict(list)
         self._spare_counts_at_birth: dict[BlobId, dict[BlobId, int]] = {}
         self._replaced: dict[BlobId, BlobId] = {}
-        self._copy_count_min = COPY_COUNT
+        self._copy_count_min = DEFAULT_REPLICA_COUNT
 
     def watch(self, node: str, machine: SimulatedMachine) -> None:
         """Starts to observe a node's machine. The copies on its previous machine are destroyed."""
@@ -228,7 +228,7 @@ class SafetyChecker:
         if self.placement is not None:
             self._copy_count_min = min(self._copy_count_min, self.placement.copy_count)
         policy = agreed_policy(self.placement) or Policy()
-        cluster_map = ClusterMap(counted_nodes(self.nodes.values()), policy)
+        cluster_map = ClusterMap(placement_nodes(self.nodes.values()), policy)
         if cluster_map != self.cluster_map:
             self.cluster_map = cluster_map
         self.live = {BlobId(key) for key in index.tables[Table.BLOB_REFERENCES].keys}

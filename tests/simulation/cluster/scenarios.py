@@ -11,7 +11,7 @@ from contextlib import suppress
 from typing import TYPE_CHECKING, NamedTuple
 
 from rucket.cluster.erasure import Profile
-from rucket.cluster.placement import COPY_COUNT, Rule
+from rucket.cluster.placement import DEFAULT_REPLICA_COUNT, Rule
 from rucket.model.records import PlacementChoice
 from rucket.ports.transport import ConnectionLostError
 from rucket.store.blobs.blob_ids import coding_of
@@ -129,7 +129,9 @@ async def _store_uncommitted_blob(cluster: Cluster, node: Node, paused: list[Pro
 @_scenario(Plan(6, zone_count=3))
 async def _placement_change(cluster: Cluster) -> None:
     """Six healthy nodes switch to zone-aware placement."""
-    await operations.change_placement(cluster, PlacementChoice(Rule.ZONE_AWARE, COPY_COUNT))
+    await operations.change_placement(
+        cluster, PlacementChoice(Rule.ZONE_AWARE, DEFAULT_REPLICA_COUNT)
+    )
 
 
 @_scenario(Plan(4, join_count=2))

@@ -21,16 +21,16 @@ from rucket.model.errors import (
     LogPositionLostError,
     OperatingError,
 )
-from rucket.model.group_messages import confirmation_of, decode_run, encode_run
+from rucket.model.group_messages import confirmation_of, decode_bulk_read, encode_bulk_read
 from rucket.model.replica_messages import HEAD_SIZE_BYTES, decode_batch
 from rucket.ports.cluster import NodeReport, NodeWork
-from rucket.ports.replicas import BlobHead, DiskUsage, never
+from rucket.ports.replicas import BlobHead, DiskUsage, never_skip
 from tests.simulator.errors import ProcessKilled, SimulationError
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
 
-    from rucket.model.group_messages import GroupDigest, Run
+    from rucket.model.group_messages import BulkRead, GroupDigest
     from rucket.model.names import BlobId
     from rucket.ports.log import LogEntry
     from tests.simulation.cluster.node_world import NodeWorld
@@ -144,8 +144,8 @@ class Way:
         )
 
     @property
-    def is_unwell(self) -> bool:
-        """See `BlobPeer.is_unwell`."""
+    def is_unhealthy(self) -> bool:
+        """See `BlobPeer.is_unhealthy`."""
         return self.is_unreachable
 
     def _send_request(self, question: Callable[[NodeWorld, Any], T]) -> T:
@@ -187,15 +187,15 @@ class Way:
         self,
         blob_id: BlobId,
         size_bytes: int | None,
-        ended: Callable[[bool], None],
-        may_skip: Callable[[], bool] = never,
+        on_done: Callable[[bool], None],
+        may_skip: Callable[[], bool] = never_skip,
     ) -> _Upload:
         """See `BlobPeer.send`. The queues are never full here, so no node is skipped."""
         del may_skip
 
         def take(pieces: Sequence[bytes]) -> bool:
             def write(_: NodeWorld, own: Any) -> None:
-                writer = own.take_copy(blob_id, size_bytes)
+                writer = own.create_replica(blob_id, size_bytes)
                 try:
                     for piece in pieces:
                         self._break_now_and_then()
@@ -208,20 +208,23 @@ class Way:
 
             return self._has_done(write)
 
-        return _Upload(self._ways, take, ended)
+        return _Upload(self._ways, take, on_done)
 
     def send_batch(
-        self, batch: bytes, ended: Callable[[bool], None], may_skip: Callable[[], bool] = never
+        self,
+        batch: bytes,
+        on_done: Callable[[bool], None],
+        may_skip: Callable[[], bool] = never_skip,
     ) -> None:
         """See `BlobPeer.send_batch`."""
         del may_skip
         copies = decode_batch(batch)
         self._ways.send(
-            Delivery(lambda: self._has_done(lambda _, own: own.take_copies(copies)), ended)
+            Delivery(lambda: self._has_done(lambda _, own: own.store_replicas(copies)), on_done)
         )
 
-    def delete_soon(self, blob_ids: Sequence[BlobId]) -> None:
-        """See `BlobPeer.delete_soon`."""
+    def queue_delete(self, blob_ids: Sequence[BlobId]) -> None:
+        """See `BlobPeer.queue_delete`."""
         doomed = list(blob_ids)
 
         def delete(_: NodeWorld, own: Any) -> None:
@@ -262,8 +265,8 @@ class Way:
         except (DeviceError, FileNotFoundError):
             return BlobHead(found, b"")
 
-    def read_soon(self, blob_id: BlobId, offset: int, size_bytes: int) -> _Reading:
-        """See `BlobPeer.read_soon`."""
+    def start_read(self, blob_id: BlobId, offset: int, size_bytes: int) -> _Reading:
+        """See `BlobPeer.start_read`."""
         is_slow = self._ways.random.random() < _SLOW_RATE
         return _Reading(lambda: self.read(blob_id, offset, size_bytes), is_slow=is_slow)
 
@@ -282,17 +285,20 @@ class Way:
             lambda _, own: [own.head_of(each, HEAD_SIZE_BYTES) for each in blob_ids]
         )
 
-    def read_run(self, blob_ids: Sequence[BlobId]) -> Run:
-        """See `BlobPeer.read_run`. The size limit is low, so that runs are split."""
-        bodies = self._send_request(lambda _, own: own.read_run(blob_ids, _RUN_SIZE_BYTES_MAX))
-        return decode_run(encode_run(blob_ids, bodies), blob_ids)
+    def read_bulk(self, blob_ids: Sequence[BlobId]) -> BulkRead:
+        """See `BlobPeer.read_bulk`. The size limit is low, so that runs are split."""
+        bodies = self._send_request(lambda _, own: own.read_bulk(blob_ids, _RUN_SIZE_BYTES_MAX))
+        return decode_bulk_read(encode_bulk_read(blob_ids, bodies), blob_ids)
 
     def confirm_groups(self, digests: Sequence[GroupDigest]) -> list[int | None]:
         """See `BlobPeer.confirm_groups`."""
 
         def confirm(far: NodeWorld, _: Any) -> list[int | None]:
             groups = far.groups()
-            return [confirmation_of(groups.numbers_of(each)) for each in groups.blobs_of(digests)]
+            return [
+                confirmation_of(groups.fragment_numbers_of(each))
+                for each in groups.blobs_of(digests)
+            ]
 
         return self._send_request(confirm)
 
@@ -300,16 +306,16 @@ class Way:
         """See `BlobPeer.report`."""
         return self._send_request(lambda far, _own: far.repair.report)
 
-    def work(self) -> NodeWork:
-        """See `BlobPeer.work`."""
+    def repair_backlog(self) -> NodeWork:
+        """See `BlobPeer.repair_backlog`."""
         return self._send_request(lambda _far, _own: NodeWork())
 
-    def room(self) -> DiskUsage:
-        """See `BlobPeer.room`."""
+    def disk_usage(self) -> DiskUsage:
+        """See `BlobPeer.disk_usage`."""
         return self._send_request(lambda _far, _own: DiskUsage(0, 1))
 
-    def log(self, after: int) -> Sequence[LogEntry]:
-        """See `BlobPeer.log`."""
+    def read_log(self, after: int) -> Sequence[LogEntry]:
+        """See `BlobPeer.read_log`."""
         try:
             return self._send_request(lambda far, _: far.read_log(after))
         except LogPositionLostError as error:
@@ -344,9 +350,9 @@ class _Upload:
         self._pieces: list[bytes] = []
         self._is_over = False
 
-    def write(self, piece: bytes) -> None:
+    def write(self, chunk: bytes) -> None:
         """See `ReplicaUpload.write`."""
-        self._pieces.append(bytes(piece))
+        self._pieces.append(bytes(chunk))
 
     def finish(self) -> None:
         """See `ReplicaUpload.finish`."""

@@ -30,7 +30,7 @@ from types import SimpleNamespace
 from typing import TYPE_CHECKING, Any
 
 from rucket.cluster.consensus import journal
-from rucket.cluster.consensus.engine import Timing, prepare
+from rucket.cluster.consensus.engine import Timing, patch_engine
 from rucket.cluster.log import catch_up, lease_holder, raft_log_storage, replicated_log
 from rucket.cluster.log.consensus_state import RestartRequiredError
 from rucket.cluster.log.replicated_log import ReplicatedLog, ReplicatedLogPorts
@@ -45,11 +45,11 @@ from rucket.ports.transport import ConnectionLostError
 from rucket.state.commands import CreateBucket, PutObject, WriteCondition
 from rucket.state.outcomes import Committed
 from rucket.state.rows import applied_position, find_object
-from rucket.store.checkpoints.retention import CheckpointKeeper, CheckpointLogRetention
+from rucket.store.checkpoints.retention import CheckpointLogRetention, CheckpointManager
 from rucket.store.store import Store
 from rucket.store.sync_strategy import SyncMode, SyncStrategy
 from rucket.store.wal.wal import Wal
-from rucket_platform.histories.history import Answer, Kind, Operation
+from rucket_platform.histories.history import Kind, Operation, OperationOutcome
 from rucket_platform.histories.linearizability import ConsistencyError, check_key
 from tests.simulation.consensus.operator import Operator, address_of
 from tests.simulation.log_agreement import DivergedError, LogAgreement
@@ -112,7 +112,7 @@ BUCKET_ID = 1
 _OPERATION_S_MAX = 3.0
 _RESTART_S_MAX = 0.6
 _POLL_INTERVAL_S = 0.2
-_QUIET_S = lease_holder.QUIET_S
+_QUIET_S = lease_holder.IDLE_S_MIN
 _SEGMENT_SIZE_BYTES = 1 << 16
 
 
@@ -162,9 +162,9 @@ def replaced(where: Any, name: str, replacement: Any) -> Iterator[None]:
 def short_journals() -> Iterator[None]:
     """Has members forget entries early, and send each other small pieces."""
     with (
-        replaced(raft_log_storage, "JOURNAL_SIZE_BYTES_MAX", 1500),
-        replaced(journal, "MARK_INTERVAL_BYTES", 200),
-        replaced(catch_up, "PIECE_SIZE_BYTES", 1000),
+        replaced(raft_log_storage, "RAFT_LOG_SIZE_BYTES_MAX", 1500),
+        replaced(journal, "SUMMARY_INTERVAL_BYTES", 200),
+        replaced(catch_up, "CHUNK_SIZE_BYTES", 1000),
         replaced(replicated_log, "_PIPELINED_COUNT_MIN", 1),
     ):
         yield
@@ -385,7 +385,7 @@ class Node:
                 await store.flush()
 
     async def _take_checkpoints(self, process: Process, disk: Any, tasks: SimulatedTasks) -> None:
-        keeper = CheckpointKeeper(disk, CHECKPOINTS, self.machine.index_file.open(process))
+        keeper = CheckpointManager(disk, CHECKPOINTS, self.machine.index_file.open(process))
         while True:
             await tasks.sleep(2.0)
             with suppress(StorageFullError):
@@ -424,7 +424,7 @@ class Node:
             except (OperatingError, TimeoutError):
                 cluster.counts["unanswered"] += 1
                 continue
-            operation.ended_s, operation.answer = cluster.scheduler.now_s, Answer.DONE
+            operation.ended_s, operation.outcome = cluster.scheduler.now_s, OperationOutcome.DONE
             cluster.counts["answered"] += 1
             cluster.last_answers[self.name] = cluster.scheduler.now_s
 
@@ -485,7 +485,7 @@ class Cluster:
         for node in self.nodes.values():
             if node.log is not None:
                 self._agreement.look_at(node.name, node.log)
-                if trouble := node.log._divergence.trouble:
+                if trouble := node.log._divergence.problem:
                     raise DivergedError(f"{node.name} sees a conflict: {trouble}")
         self.counts["terms"] = self._agreement.term_count
 
@@ -592,7 +592,7 @@ class Cluster:
         # A cluster has two voters for a moment while it replaces the third.
         if any(len(log._voters) < 3 for log in logs):
             return False
-        return any(log.leads and log._voters <= names for log in logs)
+        return any(log.is_leader and log._voters <= names for log in logs)
 
     def part(self, node: Node) -> None:
         """Has a node reach no other one, nor be reached."""
@@ -687,14 +687,14 @@ def run_scenario(
     """
     cluster = Cluster(seed, trace or Trace(None), node_count)
     engine_random = cluster.scheduler.random_stream("engine")
-    prepare(lambda: cluster.scheduler.now_s, engine_random.random)
+    patch_engine(lambda: cluster.scheduler.now_s, engine_random.random)
     sabotage = sabotage or Sabotage()
     sabotage.prepare(cluster)
     observer = Process(cluster.scheduler, "observer")
     try:
         with (
             replaced(cluster_nodes, "POLL_INTERVAL_S", _POLL_INTERVAL_S),
-            replaced(lease_holder, "QUIET_S", 0.0 if cluster.is_eager else _QUIET_S),
+            replaced(lease_holder, "IDLE_S_MIN", 0.0 if cluster.is_eager else _QUIET_S),
             # The few clients of a run would otherwise never put two entries in flight.
             replaced(replicated_log, "_PIPELINED_COUNT_MIN", 1) if seed % 2 else nullcontext(),
             sabotage.patch(),

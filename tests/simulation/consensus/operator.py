@@ -19,7 +19,7 @@ from typing import TYPE_CHECKING, Any, Final
 from rucket.cluster.log.links import node_of
 from rucket.model.errors import OperatingError
 from rucket.model.records import NodeState
-from rucket.state.cluster_version import NEWEST
+from rucket.state.cluster_version import NEWEST_CLUSTER_VERSION
 from rucket.state.commands import ChangeClusterNode, RaiseClusterVersion, encode_command
 from rucket.state.outcomes import Committed
 from rucket.state.rows import applied_position, cluster_nodes
@@ -57,7 +57,7 @@ class Operator:
     async def change_nodes(self, names: tuple[str, ...], until_s: float) -> None:
         """Has some of all that there may be come and go, for a while."""
         cluster = self._cluster
-        await self._commit(RaiseClusterVersion(self._commit_id(), NEWEST))
+        await self._commit(RaiseClusterVersion(self._commit_id(), NEWEST_CLUSTER_VERSION))
         while True:
             await self._tasks.sleep(self._random.random() * PAUSE_S_MAX)
             if cluster.scheduler.now_s > until_s:
@@ -112,8 +112,8 @@ class Operator:
         then a majority of those who voted before may know nothing of what was answered since.
         """
         others = [each for name, each in self._cluster.nodes.items() if name != leaving]
-        followers = [node for node in others if node.log is not None and not node.log.leads]
-        leaders = [node for node in others if node.log is not None and node.log.leads]
+        followers = [node for node in others if node.log is not None and not node.log.is_leader]
+        leaders = [node for node in others if node.log is not None and node.log.is_leader]
         if not followers or not leaders:
             return
         follower, leader = self._random.choice(followers), leaders[0]
@@ -131,7 +131,7 @@ class Operator:
     def _see_that_nobody_needs(self, name: str) -> None:
         """A node that is gone can be stopped for good, so it has no vote any more."""
         for node in self._cluster.nodes.values():
-            if node.log is None or not node.log.leads or name not in node.log.members:
+            if node.log is None or not node.log.is_leader or name not in node.log.members:
                 continue
             if _is_gone_in(node.machine.index_file.open(node.process), name, 0):
                 self._cluster.failure = SimulationError(f"{name} is gone, and votes")
@@ -192,7 +192,7 @@ def _is_removed(log: ReplicatedLog, name: str) -> bool:
 
 def _is_being_removed(log: ReplicatedLog, name: str) -> bool:
     """Whether the leader has written it down; nobody else may have."""
-    members = log._journal.members_at(log._journal.last_index)
+    members = log._raft_log.members_at(log._raft_log.last_index)
     return name not in map(node_of, members)
 
 

@@ -7,11 +7,11 @@ from contextlib import ExitStack, contextmanager
 from typing import TYPE_CHECKING, Any
 
 from rucket.cluster.consensus.guard import Guard
-from rucket.cluster.consensus.journal import Journal, SnapshotMetadata
+from rucket.cluster.consensus.journal import RaftLog, SnapshotMetadata
 from rucket.cluster.consensus.leases import Leases
 from rucket.cluster.consensus.member import RaftNode
 from rucket.cluster.log import voter_changes, voters
-from rucket.cluster.log.divergence import Divergence
+from rucket.cluster.log.divergence import DivergenceDetector
 from rucket.cluster.log.replicated_log import ReplicatedLog
 from rucket.cluster.log.voters import VoterView, next_change
 from rucket.daemon.membership import cluster_nodes
@@ -63,17 +63,15 @@ def _forget_votes() -> Iterator[None]:
     ) -> None:
         anchor = leads.anchor
         is_removed = self._name not in anchor.members and anchor.index > member.applied
-        if is_removed and self._journal.is_bootstrapped:
-            self._journal.restart_behind(
-                SnapshotMetadata(0, 0, self._commands.last, anchor.members)
-            )
+        if is_removed and self._raft_log.is_bootstrapped:
+            self._raft_log.reset_to(SnapshotMetadata(0, 0, self._commands.last, anchor.members))
             self._join(0)
         assert self._member is not None
         hear(self, self._member, name, term, leads)
 
     with ExitStack() as stack:
         stack.enter_context(replaced(ReplicatedLog, "_receive_as_learner", forget))
-        stack.enter_context(replaced(Journal, "vote_floor", Journal.last_position))
+        stack.enter_context(replaced(RaftLog, "min_candidate_position", RaftLog.last_position))
         yield
 
 
@@ -82,19 +80,21 @@ async def _is_free(*_: Any) -> bool:
 
 
 def _change_whoever_is_away(seen: VoterView) -> tuple[str, str] | None:
-    return next_change(dataclasses.replace(seen, in_reach=seen.voters))
+    return next_change(dataclasses.replace(seen, reachable=seen.voters))
 
 
 def _unlimited(_: Leases) -> float:
     return float("inf")
 
 
-WAITS_FOR_NO_LEASE = Sabotage(patch=lambda: replaced(Leases, "_index_max", _unlimited))
+WAITS_FOR_NO_LEASE = Sabotage(patch=lambda: replaced(Leases, "_commit_index_max", _unlimited))
 
 PLANTED_BUGS = {
     "journals are never synced": Sabotage(prepare=_lose_syncs),
     "reads don't ask who leads": Sabotage(prepare=_read_at_once),
-    "the guard corrects nothing": Sabotage(patch=lambda: replaced(Guard, "_merged", _unmerged)),
+    "the guard corrects nothing": Sabotage(
+        patch=lambda: replaced(Guard, "_merge_with_local_log", _unmerged)
+    ),
     "a node that votes is gone": Sabotage(
         _change, lambda: replaced(cluster_nodes, "_is_needed", _is_free)
     ),
@@ -110,6 +110,8 @@ IGNORES_REACH = Sabotage(
     patch=lambda: replaced(voter_changes, "next_change", _change_whoever_is_away)
 )
 ADDS_FIRST = Sabotage(patch=lambda: replaced(voters, "_lost_voters", lambda *_: []))
-COMPARES_NO_HISTORIES = Sabotage(patch=lambda: replaced(Divergence, "observe", lambda *_: None))
+COMPARES_NO_HISTORIES = Sabotage(
+    patch=lambda: replaced(DivergenceDetector, "observe", lambda *_: None)
+)
 LEADS_ON = Sabotage(patch=lambda: replaced(RaftNode, "step_down_if_removed", lambda _: None))
 """Found by few seeds, and by the scenario that is made for each."""

@@ -70,14 +70,14 @@ FORKS = {
 
 
 def _leader(nodes: list[Node]) -> Node | None:
-    return next((node for node in nodes if node.log is not None and node.log.leads), None)
+    return next((node for node in nodes if node.log is not None and node.log.is_leader), None)
 
 
 async def _elect_again(tasks: SimulatedTasks, nodes: list[Node]) -> None:
     leader = _leader(nodes)
-    term = leader.log._journal.term
+    term = leader.log._raft_log.term
     leader.process.kill()
-    await _until(tasks, lambda: (new := _leader(nodes)) and new.log._journal.term > term)
+    await _until(tasks, lambda: (new := _leader(nodes)) and new.log._raft_log.term > term)
     await _until(tasks, lambda: all(node.log and node.log.is_ready for node in nodes))
 
 
@@ -129,7 +129,7 @@ async def _expect_no_service(tasks: SimulatedTasks, node: Node) -> None:
         if node.log is None:
             await tasks.sleep(0.01)
             continue
-        if node.log.leads:
+        if node.log.is_leader:
             raise DivergedError(f"{node.name} leads with a different history")
         try:
             await tasks.within(0.05, node.store.read_barrier())
@@ -145,7 +145,7 @@ def _run(fork: Fork, seed: int, planted: Sabotage | None = None) -> None:
         if fork.is_learner_alone:
             diverged = [node for node in diverged if node.name not in majority[0].log.members]
         processes = [node.process for node in majority]
-        term = majority[0].log._journal.term
+        term = majority[0].log._raft_log.term
         for node in diverged:
             node.may_diverge = True
             node.start_unless_running()
@@ -161,7 +161,7 @@ def _run(fork: Fork, seed: int, planted: Sabotage | None = None) -> None:
         await _write_all(tasks, majority[0], range(301, 303))
         assert cluster.failure is None
         assert [node.process for node in majority] == processes
-        assert majority[0].log._journal.term == term
+        assert majority[0].log._raft_log.term == term
         for node in diverged:
             assert "rucket cluster recover" in str(node.refusal)
             process = node.machine.start("inspection")

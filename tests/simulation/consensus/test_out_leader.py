@@ -22,11 +22,11 @@ def test_a_leader_that_is_out_transfers_leadership_to_a_voter_that_is_not() -> N
         for node in cluster.nodes.values():
             node.log.set_nodes(nodes)
 
-        await _until(tasks, lambda: healthy.log.leads)
+        await _until(tasks, lambda: healthy.log.is_leader)
 
         term = healthy.log.view().term
         await tasks.sleep(5.0)
-        assert healthy.log.leads
+        assert healthy.log.is_leader
         assert healthy.log.view().term == term
 
     run_scenario(0, scenario)

@@ -6,9 +6,9 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from rucket.cluster.consensus.engine import Timing, prepare
+from rucket.cluster.consensus.engine import Timing, patch_engine
 from rucket.cluster.consensus.entries import encode_change
-from rucket.cluster.consensus.journal import Journal, SnapshotMetadata
+from rucket.cluster.consensus.journal import RaftLog, SnapshotMetadata
 from rucket.cluster.consensus.leases import LEASE_S, PROMISE_S, Leases
 from rucket.cluster.consensus.member import RaftNode
 from rucket.cluster.consensus.messages import (
@@ -21,7 +21,7 @@ from rucket.cluster.consensus.messages import (
     TimeoutNow,
     Vote,
 )
-from rucket.cluster.log.lease_holder import QUIET_S
+from rucket.cluster.log.lease_holder import IDLE_S_MIN
 from tests.simulation.consensus.cluster import Sabotage, replaced, run_scenario
 from tests.simulation.consensus.sabotage import WAITS_FOR_NO_LEASE
 from tests.simulation.consensus.test_scenarios import _begin, _until, _value, _write
@@ -38,8 +38,8 @@ _begin_term = Leases.begin_term
 async def _lease(cluster: Cluster, tasks: SimulatedTasks) -> tuple[Node, Node]:
     """A leader, and a follower that has just got a lease."""
     follower = await _begin(cluster, tasks)
-    leader = next(node for node in cluster.nodes.values() if node.log.leads)
-    await tasks.sleep(QUIET_S * CLOCKS_APART)
+    leader = next(node for node in cluster.nodes.values() if node.log.is_leader)
+    await tasks.sleep(IDLE_S_MIN * CLOCKS_APART)
     await follower.store.read_barrier()
     assert follower.log._lease.is_valid
     return leader, follower
@@ -101,9 +101,9 @@ async def _write_after_a_transfer(cluster: Cluster, tasks: SimulatedTasks) -> No
     next_leader = next(node for node in cluster.nodes.values() if node not in (leader, follower))
     cluster.block(next_leader.name, follower.name)
     cluster.block(follower.name, next_leader.name)
-    leader.log._happens(lambda: leader.log._member.transfer({next_leader.log._name}))
+    leader.log._enqueue(lambda: leader.log._member.transfer_leadership({next_leader.log._name}))
     answered: list[Any] = []
-    await _until(tasks, lambda: next_leader.log.leads, 0.001)
+    await _until(tasks, lambda: next_leader.log.is_leader, 0.001)
     _write(next_leader, 1, "x", answered)
     while not answered:
         await tasks.sleep(0.0005)
@@ -134,7 +134,7 @@ def test_a_voter_that_vouched_for_a_lease_elects_nobody_while_it_lasts() -> None
     now_s = PROMISE_S
     assert leases.may_elect
 
-    leases.promise()
+    leases.promise_no_vote()
     now_s += LEASE_S
     assert not leases.may_elect
     now_s += PROMISE_S
@@ -148,10 +148,10 @@ class _Voter(RaftNode):
 
     def __init__(self) -> None:
         self.now_s = 100.0
-        prepare(lambda: self.now_s, lambda: 0.0)
-        journal = Journal()
-        journal.begin("a")
-        journal.restart_behind(SnapshotMetadata(1, 0, 0, ("a", "b", "c")))
+        patch_engine(lambda: self.now_s, lambda: 0.0)
+        journal = RaftLog()
+        journal.initialize("a")
+        journal.reset_to(SnapshotMetadata(1, 0, 0, ("a", "b", "c")))
         super().__init__("a", journal, 1, lambda: self.now_s, lambda: 0.0, Timing())
         self.connected("b")
         self.connected("c")
@@ -197,7 +197,7 @@ def test_a_leader_that_was_handed_the_lead_doesnt_wait_for_who_voted_for_it() ->
 
     voter.receive("c", 2, Appended(3, matches=True, is_reset=False, attempt=0))
     voter.step()
-    assert voter.journal.commit_index == 2
+    assert voter.raft_log.commit_index == 2
 
 
 def test_a_leader_that_was_handed_the_lead_waits_for_a_voter_that_was_added_just_now() -> None:
@@ -210,8 +210,8 @@ def test_a_leader_that_was_handed_the_lead_waits_for_a_voter_that_was_added_just
     for name in ("b", "c"):
         voter.receive(name, 2, Appended(4, matches=True, is_reset=False, attempt=0))
     voter.step()
-    assert voter.journal.commit_index == 1
+    assert voter.raft_log.commit_index == 1
 
     voter.now_s += PROMISE_S
     voter.step()
-    assert voter.journal.commit_index == 3
+    assert voter.raft_log.commit_index == 3

@@ -80,7 +80,7 @@ async def _restore_a_voter(
     away. The third one was there when more was confirmed than the first one knows now.
     """
     behind = await _begin(cluster, tasks)
-    leader = next(node for node in cluster.nodes.values() if node.log.leads)
+    leader = next(node for node in cluster.nodes.values() if node.log.is_leader)
     restored = next(each for each in cluster.nodes.values() if each not in (behind, leader))
     await _write_all(tasks, leader, range(1, 11))
     snapshot = _snapshot(restored)
@@ -171,7 +171,7 @@ def test_a_node_without_log_and_index_is_filled_again(journals: Any) -> None:
 
     async def scenario(cluster: Cluster, tasks: SimulatedTasks) -> None:
         lost = await _begin(cluster, tasks)
-        leader = next(node for node in cluster.nodes.values() if node.log.leads)
+        leader = next(node for node in cluster.nodes.values() if node.log.is_leader)
         await _write_all(tasks, leader, range(1, 201))
         await _until(tasks, lambda: _value(lost, "x") == "200")
         name = lost.log._name
@@ -246,7 +246,7 @@ def test_an_idle_cluster_has_nothing_to_remember() -> None:
         await _begin(cluster, tasks)
         await tasks.sleep(20.0)
         for _ in range(100):
-            assert not any(node.log._memory.is_unsaved for node in cluster.nodes.values())
+            assert not any(node.log._consensus_state.is_unsaved for node in cluster.nodes.values())
             await tasks.sleep(0.1)
 
     run_scenario(0, scenario, node_count=4)
@@ -265,7 +265,7 @@ def test_without_the_numbers_of_journals_a_write_is_lost(scenario: Any) -> None:
     """So the simulation sees what they are for."""
 
     def is_found(seed: int) -> bool:
-        deaf = Sabotage(patch=lambda: replaced(ConsensusState, "of", lambda *_: ()))
+        deaf = Sabotage(patch=lambda: replaced(ConsensusState, "record_numbers", lambda *_: ()))
         try:
             run_scenario(seed, scenario, deaf)
         except (ConsensusFailedError, AssertionError):

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any
 import pytest
 
 from rucket.cluster.consensus import guard
-from rucket.cluster.consensus.journal import Journal, SnapshotMetadata
+from rucket.cluster.consensus.journal import RaftLog, SnapshotMetadata
 from rucket.cluster.consensus.messages import AppendEntries, LearnerHeartbeat, LearnerProgress
 from rucket.cluster.log import lease_holder, replicated_log
 from rucket.cluster.log.links import Links
@@ -38,7 +38,7 @@ if TYPE_CHECKING:
     from tests.simulation.consensus.cluster import Node
     from tests.simulator.process import SimulatedTasks
 
-WITHOUT_LEASES = Sabotage(patch=lambda: replaced(lease_holder, "QUIET_S", 1e9))
+WITHOUT_LEASES = Sabotage(patch=lambda: replaced(lease_holder, "IDLE_S_MIN", 1e9))
 WAIT_S_MAX = 20.0
 TOLD = 200
 
@@ -58,7 +58,7 @@ async def _begin(cluster: Cluster, tasks: SimulatedTasks) -> Node:
         node.start()
     await cluster.make_bucket(tasks)
     await _until(tasks, lambda: all(node.log.is_ready for node in cluster.nodes.values()))
-    return next(node for node in cluster.nodes.values() if not node.log.leads)
+    return next(node for node in cluster.nodes.values() if not node.log.is_leader)
 
 
 def _write(node: Node, number: int, key: str, outcomes: list[Any]) -> None:
@@ -110,7 +110,7 @@ def test_a_follower_that_missed_an_entry_gets_it_though_nobody_writes() -> None:
 
     async def scenario(cluster: Cluster, tasks: SimulatedTasks) -> None:
         follower = await _begin(cluster, tasks)
-        leader = next(node for node in cluster.nodes.values() if node.log.leads)
+        leader = next(node for node in cluster.nodes.values() if node.log.is_leader)
         send = Links.send
 
         def break_off(links: Links, name: str, term: int, message: Any) -> None:
@@ -142,7 +142,7 @@ def test_a_follower_whose_answers_were_lost_is_sent_entries_again() -> None:
 
     async def scenario(cluster: Cluster, tasks: SimulatedTasks) -> None:
         follower = await _begin(cluster, tasks)
-        leader = next(node for node in cluster.nodes.values() if node.log.leads)
+        leader = next(node for node in cluster.nodes.values() if node.log.is_leader)
         cluster.block(follower.name, leader.name)
         answered: list[Any] = []
         for number in range(1, 51):
@@ -153,7 +153,7 @@ def test_a_follower_whose_answers_were_lost_is_sent_entries_again() -> None:
         cluster.blocked.clear()
 
         await _until(tasks, lambda: _value(follower, "x") == "50")
-        assert leader.log.leads
+        assert leader.log.is_leader
 
     with replaced(guard, "UNACKNOWLEDGED_BYTES_MAX", 1000):
         run_scenario(0, scenario)
@@ -164,8 +164,8 @@ def test_a_follower_reads_while_its_leader_waits_for_the_disk() -> None:
 
     async def scenario(cluster: Cluster, tasks: SimulatedTasks) -> None:
         follower = await _begin(cluster, tasks)
-        leader = next(node for node in cluster.nodes.values() if node.log.leads)
-        storage, synced, begun = leader.log._stored.storage, tasks.promise(), []
+        leader = next(node for node in cluster.nodes.values() if node.log.is_leader)
+        storage, synced, begun = leader.log._storage.storage, tasks.promise(), []
         append = storage.append
 
         async def append_late(records: Any) -> Any:
@@ -220,7 +220,7 @@ def test_who_led_and_is_killed_while_it_catches_up_agrees_with_the_others() -> N
 
     async def scenario(cluster: Cluster, tasks: SimulatedTasks) -> None:
         await _begin(cluster, tasks)
-        old = next(node for node in cluster.nodes.values() if node.log.leads)
+        old = next(node for node in cluster.nodes.values() if node.log.is_leader)
         other = next(node for node in cluster.nodes.values() if node is not old)
         unanswered: list[Any] = []
         answered: list[Any] = []
@@ -230,7 +230,8 @@ def test_who_led_and_is_killed_while_it_catches_up_agrees_with_the_others() -> N
             if number % 5 == 0:
                 await tasks.sleep(0.005)
         await _until(
-            tasks, lambda: any(node.log.leads for node in cluster.nodes.values() if node is not old)
+            tasks,
+            lambda: any(node.log.is_leader for node in cluster.nodes.values() if node is not old),
         )
         for start in range(1000, 1200, 20):
             for number in range(start, start + 20):
@@ -240,7 +241,7 @@ def test_who_led_and_is_killed_while_it_catches_up_agrees_with_the_others() -> N
         await _until(
             tasks,
             lambda: all(
-                node is old or node.log._journal._sequence_numbers[0] > wanted - 70
+                node is old or node.log._raft_log._sequence_numbers[0] > wanted - 70
                 for node in cluster.nodes.values()
             ),
         )
@@ -250,7 +251,7 @@ def test_who_led_and_is_killed_while_it_catches_up_agrees_with_the_others() -> N
             lambda: old.log is not None and old.log.last_sequence_number() > wanted - 70,
             0.0002,
         )
-        assert old.log._journal.last_index > other.log._journal.last_index
+        assert old.log._raft_log.last_index > other.log._raft_log.last_index
         old.process.kill()
         await _until(tasks, lambda: _value(old, "x") == "1199")
         for number in range(2000, 2100):
@@ -287,7 +288,7 @@ def test_who_has_no_room_for_long_doesnt_gather_what_it_is_told() -> None:
         full = await _begin(cluster, tasks)
         other = next(node for node in cluster.nodes.values() if node is not full)
         answered: list[Any] = []
-        storage = full.log._stored.storage
+        storage = full.log._storage.storage
         append = storage.append
 
         async def refuse(_: Any) -> None:
@@ -336,7 +337,7 @@ def test_who_has_taken_the_place_of_a_lost_node_is_not_behind_for_ever() -> None
 
     async def scenario(cluster: Cluster, tasks: SimulatedTasks) -> None:
         replaced_node = await _begin(cluster, tasks)
-        leader = next(node for node in cluster.nodes.values() if node.log.leads)
+        leader = next(node for node in cluster.nodes.values() if node.log.is_leader)
         replaced_node.replace_disk()
         answered: list[Any] = []
         for number in range(1, 101):
@@ -438,8 +439,8 @@ def test_a_node_says_that_its_journal_is_another_clusters(
 
     async def scenario(cluster: Cluster, tasks: SimulatedTasks) -> None:
         follower = await _begin(cluster, tasks)
-        journal = follower.log._journal
-        leader = next(node for node in cluster.nodes.values() if node.log.leads).log._name
+        journal = follower.log._raft_log
+        leader = next(node for node in cluster.nodes.values() if node.log.is_leader).log._name
         term = journal.term + 1
         elsewhere = SnapshotMetadata(journal.commit_index, term, 1, (leader,))
 
@@ -459,7 +460,7 @@ async def _lose_a_vote(cluster: Cluster, tasks: SimulatedTasks) -> None:
     away.
     """
     behind = await _begin(cluster, tasks)
-    leader = next(node for node in cluster.nodes.values() if node.log.leads)
+    leader = next(node for node in cluster.nodes.values() if node.log.is_leader)
     emptied = next(each for each in cluster.nodes.values() if each not in (behind, leader))
     answered: list[Any] = []
     cluster.part(behind)
@@ -482,8 +483,8 @@ def test_who_has_lost_its_vote_does_not_vote_again() -> None:
 
 def test_a_vote_under_the_old_name_would_lose_a_write() -> None:
     """So the names of journals are needed."""
-    begin = Journal.begin
-    keep = replaced(Journal, "begin", lambda self, _: begin(self, "1"))
+    begin = RaftLog.initialize
+    keep = replaced(RaftLog, "initialize", lambda self, _: begin(self, "1"))
 
     with pytest.raises((ConsensusFailedError, AssertionError)):
         run_scenario(0, _lose_a_vote, Sabotage(patch=lambda: keep))
@@ -512,7 +513,7 @@ async def _remove_a_voter_that_has_a_write_another_one_lacks(
     it was cut off.
     """
     await _begin(cluster, tasks)
-    leader = next(node for node in cluster.nodes.values() if node.log.leads)
+    leader = next(node for node in cluster.nodes.values() if node.log.is_leader)
     removed, behind = _voters(cluster, leader)
     voting = (leader, removed, behind)
     learner = next(node for node in cluster.nodes.values() if node not in voting)
@@ -521,7 +522,7 @@ async def _remove_a_voter_that_has_a_write_another_one_lacks(
     _write(leader, 1, "x", answered)
     await _until(tasks, lambda: answered)
     _remove(cluster, removed)
-    await _until(tasks, lambda: not removed.log._journal.is_bootstrapped)
+    await _until(tasks, lambda: not removed.log._raft_log.is_bootstrapped)
     removed.process.kill()
     await _until(tasks, lambda: removed.log is not None)
 
@@ -529,7 +530,7 @@ async def _remove_a_voter_that_has_a_write_another_one_lacks(
     cluster.part(leader)
     cluster.part(learner)
     await tasks.sleep(10.0)
-    assert not behind.log.leads
+    assert not behind.log.is_leader
     cluster.blocked.clear()
 
     await _until(tasks, lambda: all(_value(each, "x") == "1" for each in cluster.nodes.values()))
@@ -546,15 +547,15 @@ def test_a_removed_voter_keeps_its_journal_until_it_has_the_commands_elsewhere()
 
     async def scenario(cluster: Cluster, tasks: SimulatedTasks) -> None:
         await _begin(cluster, tasks)
-        leader = next(node for node in cluster.nodes.values() if node.log.leads)
+        leader = next(node for node in cluster.nodes.values() if node.log.is_leader)
         removed, _ = _voters(cluster, leader)
         answered: list[Any] = []
         _remove(cluster, removed)
         number = 0
-        while removed.log._journal.is_bootstrapped:
+        while removed.log._raft_log.is_bootstrapped:
             number += 1
             _write(leader, number, "x", answered)
-            confirmed = removed.log._journal.sequence_number_at(removed.log._journal.last_index)
+            confirmed = removed.log._raft_log.sequence_number_at(removed.log._raft_log.last_index)
             await tasks.sleep(0.0005)
 
         assert removed.log.last_sequence_number() >= confirmed
@@ -566,7 +567,7 @@ def test_a_removed_voter_keeps_its_journal_until_it_has_the_commands_elsewhere()
 async def _remove_while_two_are_away(cluster: Cluster, tasks: SimulatedTasks) -> None:
     """Three of five are there before, of which two go on as a majority."""
     await _begin(cluster, tasks)
-    leader = next(node for node in cluster.nodes.values() if node.log.leads)
+    leader = next(node for node in cluster.nodes.values() if node.log.is_leader)
     leaving, *away = _voters(cluster, leader)[:3]
     for node in away:
         cluster.part(node)
@@ -589,23 +590,23 @@ def test_a_node_leaves_while_two_of_five_are_away() -> None:
 async def _elect_one_that_is_being_removed(cluster: Cluster, tasks: SimulatedTasks) -> None:
     """The leader dies while it removes a voter; that may be elected, and commits it itself."""
     await _begin(cluster, tasks)
-    leader = next(node for node in cluster.nodes.values() if node.log.leads)
+    leader = next(node for node in cluster.nodes.values() if node.log.is_leader)
     removed, _ = _voters(cluster, leader)
     _remove(cluster, removed)
     await _until(
-        tasks, lambda: removed.log._journal.entries[-1].command.startswith(b"\x02rem"), 0.0003
+        tasks, lambda: removed.log._raft_log.entries[-1].command.startswith(b"\x02rem"), 0.0003
     )
     leader.machine.cut_power()
     cluster.part(leader)
     for _ in range(4000):
-        cluster.counts["led"] += removed.log.leads
+        cluster.counts["led"] += removed.log.is_leader
         await tasks.sleep(0.001)
     cluster.blocked.clear()
     await _until(tasks, lambda: leader.log is not None)
     _remove(cluster, removed)
     answered: list[Any] = []
 
-    await _until(tasks, lambda: removed.log.is_ready and not removed.log.leads)
+    await _until(tasks, lambda: removed.log.is_ready and not removed.log.is_leader)
     _write(removed, 1, "x", answered)
     await _until(tasks, lambda: answered)
 
@@ -651,14 +652,14 @@ def test_the_last_words_of_a_lost_node_dont_make_it_a_voter() -> None:
 
     async def scenario(cluster: Cluster, tasks: SimulatedTasks) -> None:
         await _begin(cluster, tasks)
-        leader = next(node for node in cluster.nodes.values() if node.log.leads)
+        leader = next(node for node in cluster.nodes.values() if node.log.is_leader)
         learner = next(
             node for node in cluster.nodes.values() if node.name not in leader.log.members
         )
         lost, last = learner.log._name, leader.log.last_sequence_number()
         learner.retire()
         await tasks.sleep(1.0)
-        leader.log.received(lost, leader.log._journal.term, LearnerProgress(last))
+        leader.log.received(lost, leader.log._raft_log.term, LearnerProgress(last))
         voter = next(
             node
             for node in cluster.nodes.values()
@@ -677,7 +678,7 @@ def test_a_leader_whose_clock_is_wrong_dates_nothing_and_hands_over() -> None:
 
     async def scenario(cluster: Cluster, tasks: SimulatedTasks) -> None:
         follower = await _begin(cluster, tasks)
-        leader = next(node for node in cluster.nodes.values() if node.log.leads)
+        leader = next(node for node in cluster.nodes.values() if node.log.is_leader)
         answered: list[Any] = []
         await tasks.sleep(5.0)
         leader.machine.clock.leap(3_600_000)
@@ -688,7 +689,7 @@ def test_a_leader_whose_clock_is_wrong_dates_nothing_and_hands_over() -> None:
 
         now_ms = follower.machine.clock.wall_ms()
         assert all(outcome.hlc >> LOGICAL_BITS < now_ms + 1000 for outcome in answered)
-        assert not leader.log.leads
+        assert not leader.log.is_leader
         seen = {member.name: member.clock_ms for member in leader.log.view().members}
         assert 3_590_000 < seen[leader.name] < 3_610_000
 
@@ -705,9 +706,9 @@ def test_a_node_is_filled_though_its_configuration_doesnt_name_the_one_that_lead
         await operator.add("d")
         await operator.remove(leaving.name)
         new = cluster.nodes["d"]
-        while not new.log.leads:
+        while not new.log.is_leader:
             for node in cluster.nodes.values():
-                node.log.hand_over()
+                node.log.transfer_leadership()
             await tasks.sleep(0.5)
 
         emptied.replace_disk()
@@ -721,8 +722,8 @@ def test_a_node_is_filled_though_its_configuration_doesnt_name_the_one_that_lead
 def test_a_few_commands_wait_for_the_entry_in_flight(write_count: int, entry_count: int) -> None:
     async def scenario(cluster: Cluster, tasks: SimulatedTasks) -> None:
         await _begin(cluster, tasks)
-        leader = next(node for node in cluster.nodes.values() if node.log.leads)
-        journal, outcomes = leader.log._journal, []
+        leader = next(node for node in cluster.nodes.values() if node.log.is_leader)
+        journal, outcomes = leader.log._raft_log, []
         await _until(tasks, lambda: journal.commit_index == journal.last_index)
         followers = [node.process for node in cluster.nodes.values() if node is not leader]
         for process in followers:

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 
 import pytest
 
-from rucket.cluster.consensus.engine import Timing, is_change
+from rucket.cluster.consensus.engine import Timing, is_membership_change
 from rucket.cluster.consensus.messages import AppendEntries
 from rucket.cluster.log.links import Links
 from rucket.model.errors import MajorityLostError
@@ -112,12 +112,14 @@ async def _start_change(
     """Return the leader and the promoted node once the leader has logged the first change."""
     cluster.timing = Timing(replacement_s=2.0 if change.begin is _lose_voter else 300.0)
     await _begin(cluster, tasks)
-    leader = next(node for node in cluster.nodes.values() if node.log.leads)
+    leader = next(node for node in cluster.nodes.values() if node.log.is_leader)
     await _expect_write(cluster, tasks, 1, "x")
     await tasks.sleep(0.5)
     promoted = change.begin(cluster, leader)
-    entries = leader.log._journal.entries
-    await _until(tasks, lambda: any(is_change(each.command) for each in entries), _POLL_S)
+    entries = leader.log._raft_log.entries
+    await _until(
+        tasks, lambda: any(is_membership_change(each.command) for each in entries), _POLL_S
+    )
     return leader, promoted
 
 
@@ -128,7 +130,7 @@ async def _expect_write(cluster: Cluster, tasks: SimulatedTasks, number: int, ke
         if any(isinstance(outcome, Committed) for outcome in outcomes):
             return
         for node in _running(cluster):
-            if node.log.leads:
+            if node.log.is_leader:
                 _write(node, number, key, outcomes)
         await tasks.sleep(0.1)
         cluster.look_at_leaders()
@@ -149,7 +151,7 @@ def _lose_leader(change: Change, delay_s: float, planted: Sabotage | None = None
 
         await _expect_write(cluster, tasks, 2, "y")
 
-        assert "1" in [_value(node, "x") for node in _running(cluster) if node.log.leads]
+        assert "1" in [_value(node, "x") for node in _running(cluster) if node.log.is_leader]
 
     run_scenario(round(delay_s * 1000), scenario, planted, node_count=change.node_count)
 
@@ -239,11 +241,11 @@ def test_a_voter_learns_from_the_new_voter_that_the_change_is_committed() -> Non
     async def scenario(cluster: Cluster, tasks: SimulatedTasks) -> None:
         leader, promoted = await _start_change(cluster, tasks, Change(3, _replace_disk))
         other = next(node for node in _running(cluster) if node not in (leader, promoted))
-        journal = leader.log._journal
+        journal = leader.log._raft_log
         await _until(tasks, lambda: journal.entries[-1].command.startswith(b"\x02add"), _POLL_S)
         commit_indexes.append(journal.last_index - 1)
         withheld.append(other.log._name)
-        await _until(tasks, lambda: promoted.log._journal.is_bootstrapped, _POLL_S)
+        await _until(tasks, lambda: promoted.log._raft_log.is_bootstrapped, _POLL_S)
         cluster.part(promoted)
         _write(leader, 3, "z", [])
         await tasks.sleep(0.1)
@@ -262,7 +264,7 @@ def test_the_refusal_names_the_voter_to_start() -> None:
 
     async def scenario(cluster: Cluster, tasks: SimulatedTasks) -> None:
         follower = await _begin(cluster, tasks)
-        leader = next(node for node in cluster.nodes.values() if node.log.leads)
+        leader = next(node for node in cluster.nodes.values() if node.log.is_leader)
         emptied = next(node for node in cluster.nodes.values() if node not in (leader, follower))
         leader.retire()
         emptied.replace_disk()

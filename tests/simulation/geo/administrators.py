@@ -116,7 +116,7 @@ class Administrator:
             await iam.remove_access_key(gateway, user, key_id)
             return "key deleted"
         is_active = chance < 0.55
-        await iam.switch_access_key(gateway, user, key_id, is_active=is_active)
+        await iam.set_access_key_active(gateway, user, key_id, is_active=is_active)
         return "key activated" if is_active else "key deactivated"
 
     async def _change_policy(self, gateway: ServiceContext, user: User) -> str:

@@ -12,10 +12,10 @@ import re
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any
 
-from rucket.model.errors import RegionRefusesError
+from rucket.model.errors import RegionRejectedError
 from rucket.model.key_messages import KeyReply, WriteDecision
 from rucket.model.region_messages import FORWARDED_HEADER, PATH, decode_message, encode_message
-from rucket.ports.asgi import IS_ONE_TOO_MANY
+from rucket.ports.asgi import IS_OVER_CONNECTION_LIMIT
 from rucket.service.gateway import HostNames
 from rucket.service.geo.coordination import RegionCoordinator
 from rucket.service.geo.global_writes import GlobalWrites
@@ -98,7 +98,7 @@ class _GatewayLink(Way):
         request = HttpRequest("POST", (PATH + path).encode(), b"", headers, body)
         response = await self._ways.request(self._source, self.name, request)
         if response.status not in (200, 404):
-            raise RegionRefusesError(f"region {self.name} refuses: {response.body!r}")
+            raise RegionRejectedError(f"region {self.name} refuses: {response.body!r}")
         return response.body if response.status == 200 else None
 
     def open_stream(self, request: ForwardedRequest) -> _Forwarded:
@@ -137,7 +137,7 @@ class _Region(RegionWorld):
         )
         spread = GlobalWrites(gateway.index, outgoing, peers, gateway.tasks, settings)
         commits = RegionCommits(gateway.commits, self.name, spread)
-        gateway = replace(gateway, commits=commits, distant=links)
+        gateway = replace(gateway, commits=commits, peer_regions=links)
         return replace(gateway, commits=RegionCoordinator(gateway, outgoing, peers))
 
 
@@ -185,7 +185,7 @@ class CoordinatedRegions:
             is_forwarded = FORWARDED_HEADER.encode() in dict(scope["headers"])
             if is_forwarded or scope["raw_path"].startswith(PATH.encode()):
                 app = previous if gateway.settings.region in self.outdated else current
-            await app({**scope, IS_ONE_TOO_MANY: False}, receive, send)
+            await app({**scope, IS_OVER_CONNECTION_LIMIT: False}, receive, send)
 
         return serve
 

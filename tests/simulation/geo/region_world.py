@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any
 from rucket.jobs.history import history_job
 from rucket.jobs.region_replication import RegionStream, StreamPorts
 from rucket.model.commit_ids import rank_of
-from rucket.ports.asgi import IS_ONE_TOO_MANY
+from rucket.ports.asgi import IS_OVER_CONNECTION_LIMIT
 from rucket.service.gateway import ConfiguredUser
 from rucket.service.geo.outgoing import OutgoingChanges
 from rucket.service.geo.own_region import RegionCommits
@@ -69,7 +69,7 @@ def serve_both(gateway: ServiceContext, observer: RequestObserver) -> Applicatio
 
     async def serve(scope: Scope, receive: Receive, send: Send) -> None:
         app = regions if scope["raw_path"].startswith(b"/regions") else s3
-        await app({**scope, IS_ONE_TOO_MANY: False}, receive, send)
+        await app({**scope, IS_OVER_CONNECTION_LIMIT: False}, receive, send)
 
     return serve
 

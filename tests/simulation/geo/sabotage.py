@@ -52,7 +52,7 @@ class _Yielding(region_server.IncomingChanges):
     """Says that it has taken what is ahead of its clock."""
 
     async def observe(self, batch: Batch) -> BatchResponse:
-        """See `IncomingChanges.observe`."""
+        """See `IncomingChanges.apply`."""
         answer = await super().observe(batch)
         results = (Result.TAKEN if each is Result.AHEAD else each for each in answer.results)
         return BatchResponse(tuple(results))
@@ -73,17 +73,17 @@ def _whole_users() -> Iterator[None]:
     """Stores and merges users by the rules of cluster version 3: the last whole record wins."""
     with ExitStack() as stack:
         for module in (user_administration, user_commands):
-            stack.enter_context(replaced(module, "has_entities", lambda _: False))
+            stack.enter_context(replaced(module, "supports_entities", lambda _: False))
         yield
 
 
 PLANTED_BUGS: dict[str, tuple[Sabotage, type[SimulationError]]] = {
     "large versions on their way count as arrived": (
-        Sabotage(partial(replaced, Uploads, "settled", _forget_uploads)),
+        Sabotage(partial(replaced, Uploads, "resume_position", _forget_uploads)),
         PositionAheadError,
     ),
     "what the log has let go of is left out": (
-        Sabotage(partial(replaced, RegionStream, "_fill", _go_on_from_here)),
+        Sabotage(partial(replaced, RegionStream, "_start_full_sync", _go_on_from_here)),
         PositionAheadError,
     ),
     "a region that was away for long is compared with nothing": (

@@ -13,7 +13,10 @@ from tests.unit.service.encryption.keys import ring
 
 HOLD = "<LegalHold><Status>ON</Status></LegalHold>"
 LARGE = "".join(f"{number:08}" for number in range(20_000))
-ONLY_AP_ENCRYPTS = {"eu": ObjectEncryption(ring(1)), "ap": ObjectEncryption(ring(2), is_on=True)}
+ONLY_AP_ENCRYPTS = {
+    "eu": ObjectEncryption(ring(1)),
+    "ap": ObjectEncryption(ring(2), is_enabled=True),
+}
 
 
 @pytest.fixture

@@ -15,7 +15,7 @@ from contextlib import suppress
 from inspect import iscoroutinefunction
 from typing import TYPE_CHECKING, Any
 
-from rucket.model.errors import OperatingError, RegionRefusesError, RegionUnreachableError
+from rucket.model.errors import OperatingError, RegionRejectedError, RegionUnreachableError
 from rucket.model.region_messages import (
     PATH,
     Batch,
@@ -106,7 +106,7 @@ class Way:
         return decode_message(await self._send_request("GET", "", query=own_name), RegionHandshake)
 
     async def report(self, batch: Batch) -> BatchResponse:
-        """See `PeerRegion.report`."""
+        """See `PeerRegion.send_changes`."""
         return decode_message(
             await self._send_request("POST", "/changes", encode_message(batch)), BatchResponse
         )
@@ -129,7 +129,7 @@ class Way:
         request = HttpRequest(method, (PATH + path).encode(), query.encode(), headers, body)
         response = await self._ways.request(self._source, self.name, request)
         if response.status != 200:
-            raise RegionRefusesError(f"region {self.name} refuses: {response.body!r}")
+            raise RegionRejectedError(f"region {self.name} refuses: {response.body!r}")
         return response.body
 
 

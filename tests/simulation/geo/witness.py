@@ -9,7 +9,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from rucket.ports.index import Table
-from rucket.service.geo.stream_notes import FILLING_KEY, STREAM_PREFIX
+from rucket.service.geo.stream_notes import FULL_SYNC_KEY, STREAM_PREFIX
 from rucket.state.changes import (
     BucketChange,
     RemovalChange,
@@ -17,7 +17,7 @@ from rucket.state.changes import (
     changes_of,
     find_changed_versions,
     find_removal,
-    is_replicated_from_here,
+    should_replicate,
 )
 from rucket.state.commands import (
     CompleteMultipartUpload,
@@ -36,7 +36,7 @@ from rucket.state.commands import (
     decode_command,
 )
 from rucket.state.object_versions import find_version, name_of
-from rucket.state.outcomes import idle_between
+from rucket.state.outcomes import noops_between
 from rucket.state.rows import (
     OBJECT,
     find_bucket,
@@ -46,8 +46,8 @@ from rucket.state.rows import (
 )
 from rucket.state.rules.bucket_merging import bucket_state
 from rucket.state.rules.stream_rules import stream_note
-from rucket.state.rules.version_merging import Need, need_of
-from rucket.state.tombstones import find_tombstone, winner_over
+from rucket.state.rules.version_merging import MergeNeed, merge_need_of
+from rucket.state.tombstones import conflict_winner, find_tombstone
 from tests.simulation.event_witness import EventWitness
 from tests.simulation.geo.revocations import IdentityHistory, identities
 from tests.simulator.errors import SimulationError
@@ -113,15 +113,13 @@ class RegionWitness(EventWitness):
         self.replaced |= before.keys() - after.keys()
         self.made |= {name: after[name] for name in after.keys() - before.keys()}
         place = entry.sequence_number
-        if is_identity and not idle_between(self._rows, place, place):
+        if is_identity and not noops_between(self._rows, place, place):
             self.identity_history.add(command, entry.hlc, users_before, identities(self._rows))
         if isinstance(command, ForgetHistory):
             self.forgotten_count += len(command.tombstones)
         if isinstance(command, NoteStream):
             self._check_position(command)
-        elif not idle_between(self._rows, place, place) and is_replicated_from_here(
-            self._rows, command
-        ):
+        elif not noops_between(self._rows, place, place) and should_replicate(self._rows, command):
             changes = [(place, entry.hlc, change) for change in changes_of(command, entry.hlc)]
             for name in self.peers:
                 self._untold.setdefault(name, []).extend(changes)
@@ -148,7 +146,7 @@ class RegionWitness(EventWitness):
         """Looks whether everything up to a position that was noted has arrived."""
         other = command.name.removeprefix(STREAM_PREFIX)
         position = command.position
-        is_filling = stream_note(self._rows, command.name, FILLING_KEY) is not None
+        is_filling = stream_note(self._rows, command.name, FULL_SYNC_KEY) is not None
         if position is None or is_filling or other not in self.peers:
             return
         untold = self._untold.get(other, [])
@@ -198,13 +196,13 @@ class RegionWitness(EventWitness):
         is_renamed = ours is None or ours.bucket_id != change.bucket_id  # and told anew
         if is_renamed or self._clashes(change.bucket_name, other):
             return True
-        if winner_over(here, change.bucket_name, change.key, name_of(metadata)) is not None:
+        if conflict_winner(here, change.bucket_name, change.key, name_of(metadata)) is not None:
             return True  # it is kept here, and others needn't know what has lost
         if bucket is None:
             return False
-        need = need_of(there, (bucket.bucket_id, bucket.name, change.key), metadata)
-        if need is not Need.CHANGES:
-            return need is Need.NOTHING
+        need = merge_need_of(there, (bucket.bucket_id, bucket.name, change.key), metadata)
+        if need is not MergeNeed.CHANGES:
+            return need is MergeNeed.NOTHING
         found = find_version(there, bucket.bucket_id, change.key, name_of(metadata))
         assert found is not None, "it lacks changes alone"
         # It may be another region that has to tell of the others.

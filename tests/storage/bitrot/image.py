@@ -136,7 +136,7 @@ def make_image(root: Path, seed: int = 1, apart_sizes_bytes: tuple[int, ...] = (
     disk, random = OsDisk(), FakeRandom(seed)
     directory = DataDirectory(str(root), disk)
     directory.prepare(SystemClock(), random)
-    key = directory.make_sealing_key(random)
+    key = directory.ensure_sealing_key(random)
     blobs = FileBlobs(disk, directory.devices.default_device, 0, random)
     blobs.prepare()
     ScrubCursorFile(disk, directory.scrub_cursor).save(

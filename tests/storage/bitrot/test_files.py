@@ -135,9 +135,9 @@ def test_an_inspection_names_the_blocks_that_are_damaged(image: Image, tmp_path:
     path.write_bytes(flipped(image.files[name], 300_001, 1))
     assert "block checks" in inspect_blob(OsDisk(), str(path)).damage
     path.write_bytes(image.files[name][:-1])
-    assert not inspect_blob(OsDisk(), str(path)).is_whole
+    assert not inspect_blob(OsDisk(), str(path)).is_intact
     path.write_bytes(image.files[name])
-    assert inspect_blob(OsDisk(), str(path)).is_whole
+    assert inspect_blob(OsDisk(), str(path)).is_intact
 
 
 def test_a_changed_byte_of_the_identity_is_found_or_harmless(image: Image, tmp_path: Path) -> None:
@@ -159,7 +159,7 @@ def test_a_changed_byte_of_the_identity_is_found_or_harmless(image: Image, tmp_p
 def test_a_changed_byte_of_the_sealing_key_is_found_on_use(image: Image, tmp_path: Path) -> None:
     """Every byte: no secret opens, none opens as another one."""
     image.write(tmp_path)
-    reader = SqliteIndexReader(str(tmp_path / "index/index.db"), is_inspection=True)
+    reader = SqliteIndexReader(str(tmp_path / "index/index.db"), is_read_only=True)
     with reader.snapshot() as snapshot:
         access_key = find_access_key(snapshot, "ALICEKEY")
     reader.close()

@@ -137,7 +137,7 @@ def test_a_changed_byte_of_the_index_is_never_served(
     for offset, mask in flips(_offsets(data), 6):
         path.write_bytes(flipped(data, offset, mask))
         try:
-            reader = SqliteIndexReader(str(path), is_inspection=True)
+            reader = SqliteIndexReader(str(path), is_read_only=True)
         except OperatingError:
             seen_as["refused when opened"] += 1
             continue

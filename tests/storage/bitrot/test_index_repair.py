@@ -19,7 +19,7 @@ from rucket.ports.index import Table
 from rucket.runtime.asyncio_tasks import AsyncioTasks
 from rucket.runtime.system import SystemClock, SystemRandom
 from rucket.store.blobs.file_blobs import FileBlobs
-from rucket.store.checkpoints.retention import CheckpointKeeper
+from rucket.store.checkpoints.retention import CheckpointManager
 from rucket.store.index.sqlite_index import SqliteIndexReader
 from rucket.store.scrub_cursor_file import ScrubCursorFile
 from tests.storage.bitrot.image import rows_of
@@ -114,7 +114,7 @@ class Server:
             scrubber = Scrubber(ports, ScrubPace(1e9, 1 << 30))
             await scrubber.step()
             if is_cycle_due:
-                scrubber.end_rest()
+                scrubber.start_next_cycle()
             while scrubber.progress < 1:
                 await scrubber.step()
             with suppress(_IdleError):
@@ -160,7 +160,7 @@ def test_damage_that_has_reached_a_checkpoint_is_repaired(server: Server, image:
     """The rebuild starts from the oldest source."""
     server.damage()
     with closing(SqliteIndexReader(server.directory.index)) as reader:
-        CheckpointKeeper(OsDisk(), server.directory.checkpoints, reader).take()
+        CheckpointManager(OsDisk(), server.directory.checkpoints, reader).take()
 
     assert server.run() == 1
     assert server.rows() == image.rows

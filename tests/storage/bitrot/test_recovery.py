@@ -10,7 +10,7 @@ from collections import Counter
 from typing import TYPE_CHECKING
 
 from rucket.model.errors import CorruptionError, LogFailedError
-from rucket.recovery.rebuild_index import RebuildChoice, rebuild_index
+from rucket.recovery.rebuild_index import RebuildOptions, rebuild_index
 from rucket.recovery.verify import no_progress, verify_data_directory
 from tests.storage.bitrot.image import Image, RowKey, Stored, opened, rows_of
 from tests.storage.bitrot.places import flips, some_of
@@ -86,7 +86,7 @@ def test_an_index_that_is_damaged_is_built_again_from_a_complete_log(
     image.write(tmp_path, "index/index.db", 2 * 4096 - 1, 0xFF)
     (tmp_path / "index/index.db-wal").unlink()
     before = verify_data_directory(tmp_path, None)
-    rebuild_index(tmp_path, RebuildChoice(), no_progress)
+    rebuild_index(tmp_path, RebuildOptions(), no_progress)
     rows = _recovered(tmp_path)
     after = verify_data_directory(tmp_path, None)
 

@@ -364,7 +364,7 @@ def test_a_machine_that_is_down_is_given_up_soon(
     command_line: CommandLine, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """It says nothing, and an answer may take a minute."""
-    monkeypatch.setattr(client, "CONNECT_S", 0.2)
+    monkeypatch.setattr(client, "CONNECT_TIMEOUT_S", 0.2)
     with socket.create_server(("127.0.0.1", 0), backlog=0) as silent, socket.socket() as first:
         first.connect(silent.getsockname())  # more are left waiting
 

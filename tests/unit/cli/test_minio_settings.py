@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from rucket.cli.main import without_minio_program
+from rucket.cli.main import translate_minio_arguments
 from rucket.config.minio import MinioCommand, Translation, has_only_minio_credentials, translate
 from rucket.config.sources import load_settings
 from rucket.daemon.start_checks import check_machine
@@ -184,8 +184,12 @@ def test_a_certificate_in_minios_directory_turns_on_tls() -> None:
 
 
 def test_the_name_of_minios_program_may_precede_the_command() -> None:
-    assert without_minio_program(["minio", "server", "/data"]) == ["server", "/data"]
-    assert without_minio_program(["minio", "--json", "server", "/d"]) == ["server", "--json", "/d"]
-    assert without_minio_program(["admin", "minio"]) == ["admin", "minio"]
+    assert translate_minio_arguments(["minio", "server", "/data"]) == ["server", "/data"]
+    assert translate_minio_arguments(["minio", "--json", "server", "/d"]) == [
+        "server",
+        "--json",
+        "/d",
+    ]
+    assert translate_minio_arguments(["admin", "minio"]) == ["admin", "minio"]
     with pytest.raises(ConfigurationError, match="only one of MinIO"):
-        without_minio_program(["minio", "gateway", "s3"])
+        translate_minio_arguments(["minio", "gateway", "s3"])

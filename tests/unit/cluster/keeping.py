@@ -56,7 +56,7 @@ class Keeping:
                 self,
                 self.clock,
                 lambda: self.repairer.fragment_counts(),  # noqa: PLW0108 - tests restart repair
-                lambda blob_id: self.repairer.replace(blob_id),  # noqa: PLW0108 - likewise
+                lambda blob_id: self.repairer.queue_repair(blob_id),  # noqa: PLW0108 - likewise
                 lambda: self.is_current,
             )
         )
@@ -71,7 +71,7 @@ class Keeping:
         """As the maintenance process does."""
         return ReplicaRepairer(
             RepairPorts(
-                own=self.own,
+                local=self.own,
                 members=self.members,
                 index=self.log.index,
                 log=self,

@@ -8,8 +8,8 @@ import threading
 from contextlib import contextmanager, nullcontext
 from typing import TYPE_CHECKING, Any, TypeVar
 
-from rucket.cluster.blobs.group_census import GroupCheck
-from rucket.cluster.blobs.replicated_blobs import DEFAULT, Redundancy, ReplicatedBlobs
+from rucket.cluster.blobs.group_census import GroupDigestVerifier
+from rucket.cluster.blobs.replicated_blobs import DEFAULT_REDUNDANCY, Redundancy, ReplicatedBlobs
 from rucket.cluster.members import Members
 from rucket.disk.os_disk import OsDisk
 from rucket.model.errors import LogPositionLostError
@@ -22,7 +22,7 @@ from rucket.runtime.asyncio_tasks import AsyncioTasks
 from rucket.runtime.system import SystemClock, SystemRandom
 from rucket.runtime.system_threads import SystemThreads
 from rucket.service.upload_memory import UploadMemory
-from rucket.state.cluster_version import NEWEST
+from rucket.state.cluster_version import NEWEST_CLUSTER_VERSION
 from rucket.store.blobs.device_blobs import DeviceBlobs
 from rucket.store.blobs.device_flags import DeviceFlags
 from rucket.store.blobs.file_blobs import FileBlobs
@@ -31,7 +31,7 @@ from rucket.store.blobs.packed.packed_blobs import PackedBlobs
 from rucket.store.blobs.packed.segment_writer import WriterPorts
 from rucket.wire.internode.link_server import LinkService
 from rucket.wire.internode.replica_server import ReplicaApp
-from rucket.wire.s3.malformed_requests import render_refused_head
+from rucket.wire.s3.malformed_requests import render_malformed_request
 from tests.certificates import write_certificate
 from tests.unit.fakes import FakeIndex
 
@@ -142,14 +142,14 @@ class Node:
 
     async def _start(self) -> None:
         self._tasks = AsyncioTasks(4)
-        groups = GroupCheck(self.own, lambda: nullcontext(self.index))
+        groups = GroupDigestVerifier(self.own, lambda: nullcontext(self.index))
         application = ReplicaApp(
             self.own, self._tasks, lambda: self.watermark_hlc, log=self._read_log, groups=groups
         )
         links = LinkService(self.own, self._tasks)
         self._server = UpgradableServer(
-            links.in_front_of(application) if self.has_link else application,
-            lambda error: render_refused_head(error.status, error.reason),
+            links.wrap(application) if self.has_link else application,
+            lambda error: render_malformed_request(error.status, error.reason),
             LIMITS,
             SystemClock(),
             UploadMemory(),
@@ -197,7 +197,7 @@ class Cluster:
         members: for each node, the ways to the others.
     """
 
-    def __init__(self, nodes: list[Node], redundancy: Redundancy = DEFAULT) -> None:
+    def __init__(self, nodes: list[Node], redundancy: Redundancy = DEFAULT_REDUNDANCY) -> None:
         self.nodes = nodes
         by_name = {node.name: node for node in nodes}
         self.members = [Members(node.name, lambda it: by_name[it.name].client()) for node in nodes]
@@ -210,7 +210,7 @@ class Cluster:
     @property
     def clients(self) -> list[list[ReplicaClient]]:
         """For each node, those of the others."""
-        return [list(members.others) for members in self.members]
+        return [list(members.peers) for members in self.members]
 
     def set_nodes(
         self, names: Iterable[str], leaving: Collection[str] = (), policy: Policy | None = None
@@ -220,7 +220,7 @@ class Cluster:
             ClusterNode(name, name, state=NodeState(name in leaving)) for name in sorted(names)
         ]
         for members in self.members:
-            members.cluster_version = NEWEST
+            members.cluster_version = NEWEST_CLUSTER_VERSION
             for unused in members.update(nodes, policy):
                 unused.close()
 
@@ -235,7 +235,11 @@ def members_of(own: str, clients: Sequence[BlobPeer]) -> Members:
 
 @contextmanager
 def running_cluster(
-    root: Path, count: int = 3, redundancy: Redundancy = DEFAULT, *, has_link: bool = True
+    root: Path,
+    count: int = 3,
+    redundancy: Redundancy = DEFAULT_REDUNDANCY,
+    *,
+    has_link: bool = True,
 ) -> Iterator[Cluster]:
     """A cluster whose nodes are up."""
     loop = ServiceLoop()

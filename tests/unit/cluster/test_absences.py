@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 import msgspec
 
 from rucket.cluster.down_nodes import DownNodeTracker
-from rucket.cluster.placement import COPY_COUNT
+from rucket.cluster.placement import DEFAULT_REPLICA_COUNT
 from rucket.model.records import ClusterNode, NodeState
 
 if TYPE_CHECKING:
@@ -28,13 +28,13 @@ class Watch:
 
     def decide(self, *away: str, later_s: float = 0.0, fill: float | None = 0.5) -> list[str]:
         """Has time pass with some nodes away, and does what is decided: names, ``-`` for out."""
-        self.absences.see(away, self.now_s)
+        self.absences.update(away, self.now_s)
         self.now_s += later_s
-        self.absences.see(away, self.now_s)
-        self.absences.defer_awaited(self.nodes, self.now_s, round(self.now_s * 1000))
+        self.absences.update(away, self.now_s)
+        self.absences.extend_grace_periods(self.nodes, self.now_s, round(self.now_s * 1000))
         done = []
         while change := self.absences.next_change(
-            self.nodes, COPY_COUNT, fill, self.now_s, round(self.now_s * 1000)
+            self.nodes, DEFAULT_REPLICA_COUNT, fill, self.now_s, round(self.now_s * 1000)
         ):
             done.append(f"{'-' if change.is_out else '+'}{change.name}")
             self.change(change.name, is_out=change.is_out)
@@ -117,5 +117,5 @@ def test_who_was_cut_off_has_waited_for_nobody() -> None:
     """All others seemed to be away."""
     watch = Watch()
     watch.decide("b", later_s=OUT_AFTER_S - 1)
-    watch.absences.forget()
+    watch.absences.reset()
     assert watch.decide("b", later_s=2) == []

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 
 import msgspec
 
-from rucket.cluster.blobs.missing_replicas import RECOUNT_S, MissingReplicas
+from rucket.cluster.blobs.missing_replicas import RECOUNT_S, MissingReplicaCounter
 from rucket.cluster.blobs.repair_backlog import ClusterRepairBacklog
 from rucket.cluster.fitting import FitOfBlobs
 from rucket.cluster.members import Members
@@ -42,7 +42,7 @@ class Cluster:
             fit = FitOfBlobs(None, members)  # type: ignore[arg-type]
             self.counts[name] = (
                 members,
-                MissingReplicas(
+                MissingReplicaCounter(
                     members, self.index, fit.is_too_wide, Observer(self, name), self.clock
                 ),
             )
@@ -158,7 +158,7 @@ def test_the_fragments_of_a_running_node_that_is_out_stay_missing() -> None:
     members, _ = cluster.counts["a"]
 
     def backlog(absent: Mapping[str, int]) -> Backlog | None:
-        return ClusterRepairBacklog(members, NodeReport, lambda: absent, None).work().get("b")  # type: ignore[arg-type]
+        return ClusterRepairBacklog(members, NodeReport, lambda: absent, None).backlogs().get("b")  # type: ignore[arg-type]
 
     assert cluster.count() == ({"b": 10}, 10)
     assert backlog({"b": 10}) == Backlog(NodeWork(missing_blobs=10))

@@ -14,7 +14,9 @@ HOUR_MS = 3_600_000
 def _compared(offsets_ms: dict[str, int], round_trip_s: float = 0.0) -> ClockComparison:
     clocks = ClockComparison()
     for node, offset_ms in offsets_ms.items():
-        clocks.answered(node, 10_000 + offset_ms, 10.0 - round_trip_s / 2, 10.0 + round_trip_s / 2)
+        clocks.record_sample(
+            node, 10_000 + offset_ms, 10.0 - round_trip_s / 2, 10.0 + round_trip_s / 2
+        )
     return clocks
 
 
@@ -77,8 +79,8 @@ def test_a_clock_that_is_set_wrong_dates_nothing_from_that_moment_on() -> None:
     clock = _Clock()
     time = ClusterClock("a", clock)
     for node in ("b", "c"):
-        time.answered(node, 10_000, 10.0)
-    time.judge(VOTERS)
+        time.record_sample(node, 10_000, 10.0)
+    time.evaluate(VOTERS)
     clock.offset_ms = HOUR_MS
     assert time.wall_ms() == 10_000
     assert time.is_wrong

@@ -27,14 +27,14 @@ def test_the_highest_number_of_each_voter_outlives_the_process(tmp_path: Path) -
     memory = ConsensusState(OsDisk(), str(tmp_path / "consensus"))
     for name, number in (("a/1", 7), ("b/1", 3), ("a/1", 5), ("c/1", 9)):
         memory.observe(name, number)
-    assert memory.of([]) == (("a/1", 7), ("b/1", 3), ("c/1", 9))
-    assert memory.of(["a/1", "b/1"]) == (("a/1", 7), ("b/1", 3))
+    assert memory.record_numbers([]) == (("a/1", 7), ("b/1", 3), ("c/1", 9))
+    assert memory.record_numbers(["a/1", "b/1"]) == (("a/1", 7), ("b/1", 3))
 
     memory.save()
     later = ConsensusState(OsDisk(), str(tmp_path / "consensus"))
     later.load()
 
-    assert later.of(["a/1", "b/1"]) == (("a/1", 7), ("b/1", 3))
+    assert later.record_numbers(["a/1", "b/1"]) == (("a/1", 7), ("b/1", 3))
 
 
 def test_a_damaged_memory_still_says_that_there_was_data(tmp_path: Path) -> None:
@@ -45,7 +45,7 @@ def test_a_damaged_memory_still_says_that_there_was_data(tmp_path: Path) -> None
     memory.load()
 
     assert memory.had_data
-    assert memory.of(["a/1"]) == ()
+    assert memory.record_numbers(["a/1"]) == ()
 
 
 def test_members_of_both_releases_understand_each_others_greetings() -> None:

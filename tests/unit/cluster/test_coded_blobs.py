@@ -8,8 +8,8 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from rucket.cluster.blobs.census import stored_number
-from rucket.cluster.blobs.replicated_blobs import Level, Redundancy
+from rucket.cluster.blobs.census import stored_fragment_number
+from rucket.cluster.blobs.replicated_blobs import DurabilityLevel, Redundancy
 from rucket.model.errors import CorruptionError, DeviceUnavailableError, WriteQuorumError
 from rucket.runtime.system import SystemClock
 from rucket.store.blobs.blob_ids import coding_of
@@ -43,7 +43,7 @@ def _eventually(is_so: Callable[[], bool]) -> None:
 
 
 def _numbers(made: Cluster, blob_id: BlobId) -> list[int | None]:
-    return [stored_number(node.own, blob_id) for node in made.nodes]
+    return [stored_fragment_number(node.own, blob_id) for node in made.nodes]
 
 
 def _spread(made: Cluster, data: bytes) -> BlobId:
@@ -105,7 +105,7 @@ def test_while_too_few_nodes_are_there_blobs_are_copied(five: Cluster) -> None:
     """Three of five."""
     for node, client in zip(five.nodes[3:], five.clients[0][2:], strict=True):
         node.stop()
-        client._poll()
+        client._probe()
     data = _data(2 * MIB)
 
     blob_id = write(five.blobs[0], data)
@@ -144,18 +144,18 @@ def test_what_is_given_up_or_deleted_leaves_nothing(five: Cluster) -> None:
 
 def test_levels_say_how_many_are_waited_for(tmp_path: Path) -> None:
     """All of them, for what has to be durable."""
-    levels = {"STANDARD": Level.DURABLE, "ONEZONE_IA": Level.LOCAL}
+    levels = {"STANDARD": DurabilityLevel.DURABLE, "ONEZONE_IA": DurabilityLevel.LOCAL}
     with running_cluster(tmp_path, 5, Redundancy(levels=levels)) as made:
         blob_id = write(made.blobs[0], _data(MIB))
         assert None not in _numbers(made, blob_id)
 
         made.nodes[4].stop()
-        made.clients[0][3]._poll()
+        made.clients[0][3]._probe()
         assert coding_of(write(made.blobs[0], _data(MIB))) is None
 
         for node, client in zip(made.nodes[1:4], made.clients[0], strict=False):
             node.stop()
-            client._poll()
+            client._probe()
         with pytest.raises(WriteQuorumError, match="Fewer than"):
             made.blobs[0].store_all("STANDARD", [b"x"])
         assert made.blobs[0].store_all("ONEZONE_IA", [b"x"])

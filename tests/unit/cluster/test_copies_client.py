@@ -29,11 +29,11 @@ def test_a_connection_that_has_just_failed_doesnt_end_the_watch(tmp_path: Path) 
     with running_cluster(tmp_path) as made:
         client = made.clients[0][0]
         connection = client.connect(1.0)
-        client.begin(connection)
+        client.track_request(connection)
         connection.close()
 
-        client.is_gone(OSError("gone"))
-        client.end(connection)
+        client.mark_down(OSError("gone"))
+        client.untrack_request(connection)
 
         clock = SystemClock()
         deadline_s = clock.monotonic_s() + WAIT_S_MAX

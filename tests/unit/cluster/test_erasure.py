@@ -60,14 +60,14 @@ def test_a_lost_piece_is_made_again() -> None:
     pieces = coder.encode(b"some bytes")
     for number, piece in enumerate(pieces):
         assert coder.rebuild([each for each in pieces if each is not piece][:3], number) == piece
-        assert coder.look_at(piece) == (number, 10)
+        assert coder.parse_header(piece) == (number, 10)
 
 
 @pytest.mark.parametrize("header", [b"", b"x" * 80])
 def test_what_is_no_piece_is_refused(header: bytes) -> None:
     """Clearly."""
     with pytest.raises(CorruptionError, match="a fragment"):
-        Coder(LARGE).look_at(header)
+        Coder(LARGE).parse_header(header)
 
 
 @pytest.mark.parametrize(

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING
 import msgspec
 import pytest
 
-from rucket.cluster.blobs.replicated_blobs import Level, Redundancy
+from rucket.cluster.blobs.replicated_blobs import DurabilityLevel, Redundancy
 from rucket.cluster.blobs.widening import WideningPolicy
 from rucket.cluster.erasure import Profile
 from rucket.cluster.fitting import FitOfBlobs
@@ -58,7 +58,7 @@ def test_after_nodes_have_gone_any_two_others_may_be_lost(
 ) -> None:
     """In fewer fragments, or in copies where there are too few nodes for those."""
     data = random.Random(1).randbytes(5 * MIB + 3)
-    with running_cluster(tmp_path, 5, Redundancy(level=Level.DURABLE)) as made:
+    with running_cluster(tmp_path, 5, Redundancy(level=DurabilityLevel.DURABLE)) as made:
         log = AppliedLog()
         log.make_bucket()
         before = _put(made, log, data)
@@ -81,7 +81,7 @@ def test_after_nodes_have_gone_any_two_others_may_be_lost(
                 made.nodes[number].start()
             for clients in made.clients[:left_count]:
                 for client in clients:
-                    client._poll()
+                    client._probe()
 
 
 @pytest.mark.parametrize("node_count", range(6, 16))
@@ -109,7 +109,7 @@ def test_the_loss_of_a_zone_is_tolerated_again_after_a_node_is_out(node_count: i
 def test_blobs_are_widened_when_the_nodes_are_back(tmp_path: Path, narrow_count: int) -> None:
     """Widening waits for its delay, for all nodes, for free space and for a paused rebalance."""
     data = random.Random(2).randbytes(MIB + 3)
-    redundancy = Redundancy(level=Level.DURABLE)
+    redundancy = Redundancy(level=DurabilityLevel.DURABLE)
     with running_cluster(tmp_path, 5, redundancy) as made:
         names, members = [node.name for node in made.nodes], made.members[0]
         log, clock, rooms = AppliedLog(), FakeClock(), [DiskUsage(0, 100)]
@@ -126,14 +126,14 @@ def test_blobs_are_widened_when_the_nodes_are_back(tmp_path: Path, narrow_count:
 
         assert not is_widened(599)
         made.nodes[4].stop()
-        made.clients[0][3]._poll()
+        made.clients[0][3]._probe()
         assert not is_widened(600)
         made.nodes[4].start()
-        made.clients[0][3]._poll()
+        made.clients[0][3]._probe()
         assert not is_widened(599)
-        members.is_moving = False
+        members.is_rebalancing_enabled = False
         assert not is_widened(1)
-        members.is_moving, rooms[0] = True, DiskUsage(90, 100)
+        members.is_rebalancing_enabled, rooms[0] = True, DiskUsage(90, 100)
         assert not is_widened(0)
         rooms[0] = DiskUsage(0, 100)
 
@@ -169,5 +169,5 @@ def test_a_blob_is_as_safe_as_another_when_as_many_nodes_may_be_lost(tmp_path: P
         own.delete(other)
         assert fit.is_as_safe(coded, other)
         made.nodes[4].stop()
-        made.clients[0][3]._poll()
+        made.clients[0][3]._probe()
         assert not fit.is_as_safe(coded, other)

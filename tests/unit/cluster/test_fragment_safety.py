@@ -8,9 +8,9 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from rucket.cluster.blobs.census import Census, stored_number, take_census
+from rucket.cluster.blobs.census import Census, stored_fragment_number, take_census
 from rucket.cluster.blobs.fragment_plan import fragments_to_build
-from rucket.cluster.blobs.replicated_blobs import Level, Redundancy
+from rucket.cluster.blobs.replicated_blobs import DurabilityLevel, Redundancy
 from rucket.cluster.blobs.surplus_removal import CENSUS_AGE_S_MAX, SETTLED_S, SurplusRemoval
 from rucket.cluster.placement import Policy, Rule
 from rucket.model.records import ClusterNode
@@ -29,7 +29,7 @@ if TYPE_CHECKING:
     from tests.unit.cluster.loopback_cluster import Cluster
 
 DATA = b"0123456789" * 1000
-REDUNDANCY = Redundancy(level=Level.DURABLE, fragments_from_bytes=1)
+REDUNDANCY = Redundancy(level=DurabilityLevel.DURABLE, fragments_from_bytes=1)
 
 
 class Nodes:
@@ -52,14 +52,14 @@ class Nodes:
                 unused.close()
 
     def numbers(self, blob_id: BlobId) -> list[int]:
-        found = (stored_number(node.own, blob_id) for node in self.cluster.nodes)
+        found = (stored_fragment_number(node.own, blob_id) for node in self.cluster.nodes)
         return sorted(number for number in found if number is not None)
 
     def duplicate(self, blob_id: BlobId, source: int, target: int) -> None:
         """Does what repair did in earlier releases."""
         nodes = self.cluster.nodes
         nodes[target].own.delete(blob_id)
-        nodes[target].own.take_copies([(blob_id, read(nodes[source].own, blob_id))])
+        nodes[target].own.store_replicas([(blob_id, read(nodes[source].own, blob_id))])
 
     def settle(self, running: range = range(8)) -> None:
         """Runs repair, and checks after each node's turn that no fragment number has vanished."""
@@ -94,7 +94,7 @@ def test_added_nodes_take_over_fragments_only_once_they_run(nodes: Nodes) -> Non
     members = nodes.cluster.members[0]
     for census in take_census(nodes.cluster.nodes[0].own, members, nodes.blob_ids):
         assert nodes.numbers(census.blob_id) == list(range(6))
-        assert set(census.numbers) == set(members.map.fragment_holders(census.blob_id, 6))
+        assert set(census.fragment_numbers) == set(members.map.fragment_holders(census.blob_id, 6))
 
 
 def test_duplicate_fragments_are_found_and_repaired(nodes: Nodes) -> None:
@@ -129,7 +129,7 @@ def test_a_surplus_fragment_stays_while_the_holders_have_a_duplicate(nodes: Node
     pauses_s = [0.0]
     removal = SurplusRemoval(own, nodes.cluster.members[7], clock, lambda: True)
     clock.now_ms += round(SETTLED_S * 1000)
-    member = nodes.cluster.members[7].others[-1]
+    member = nodes.cluster.members[7].peers[-1]
     heads = member.heads
 
     def heads_then_pause(blob_ids: list[BlobId]) -> object:
@@ -177,6 +177,6 @@ def test_holders_that_build_in_any_order_choose_different_numbers(seed: int) -> 
         plan = fragments_to_build(holders, census)
         for name in draw.sample(sorted(plan), len(plan)):
             assert fragments_to_build(holders, census)[name] == plan[name]
-            census.numbers[name] = plan[name]
+            census.fragment_numbers[name] = plan[name]
 
         assert census.is_complete_on([name for name in holders if name])

@@ -6,7 +6,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from rucket.cluster.fullness import is_full_alone
+from rucket.cluster.fullness import is_in_full_minority
 from rucket.model.errors import DeviceUnavailableError
 from rucket.ports.devices import DeviceView
 from rucket.ports.replicas import DiskUsage
@@ -44,4 +44,4 @@ def test_a_node_is_full_alone_while_a_majority_has_room(devices, fills, expected
     """Else no node of a cluster that is full as a whole would be ready."""
     members = SimpleNamespace(others=tuple(map(member, fills)))
 
-    assert is_full_alone(lambda: devices, members) is expected
+    assert is_in_full_minority(lambda: devices, members) is expected

@@ -19,12 +19,12 @@ from rucket.cluster.erasure import Profile, coder_for
 from rucket.model.group_messages import (
     GROUPS_VERSION,
     GroupDigest,
+    decode_bulk_read,
     decode_confirmations,
     decode_digests,
-    decode_run,
+    encode_bulk_read,
     encode_confirmations,
     encode_digests,
-    encode_run,
 )
 from rucket.model.replica_messages import MalformedMessageError
 from rucket.net.replica_client import ReplicaClient
@@ -93,11 +93,11 @@ def _replicas(
     keeping: Keeping, *, is_holder: bool, size_bytes: int = 10
 ) -> tuple[list[BlobId], list[Node]]:
     """Creates the blobs of one group on all other holders."""
-    group = next(each for each in range(99) if keeping.members.keeps_group(each) == is_holder)
+    group = next(each for each in range(99) if keeping.members.should_hold_group(each) == is_holder)
     tokens, holders = _Tokens(group), _nodes(keeping, keeping.members.map.holders_in(group))
     blob_ids = [new_file_blob_id(0, tokens) for _ in range(_COUNT)]
     for node in holders if is_holder else [*holders, keeping.node]:
-        node.own.take_copies([(each, each[:1] * size_bytes) for each in blob_ids])
+        node.own.store_replicas([(each, each[:1] * size_bytes) for each in blob_ids])
     for blob_id in blob_ids:
         keeping.put(blob_id.hex(), blob_id, 1)
     keeping.first = len(keeping.log.entries) + 1  # The comparison finds all blobs at once.
@@ -153,20 +153,22 @@ def test_a_peer_with_as_many_other_references_confirms_nothing(keeping: Keeping)
 @pytest.mark.parametrize("duplicated_count", [0, 1, _COUNT])
 def test_a_digest_hides_no_duplicate_fragment(keeping: Keeping, duplicated_count: int) -> None:
     members, coder = keeping.members, coder_for(Profile(2, 1))
-    group = next(x for x in range(99) if members.own not in members.map.fragment_holders_in(x, 3))
+    group = next(
+        x for x in range(99) if members.local_name not in members.map.fragment_holders_in(x, 3)
+    )
     tokens, fragments = _Tokens(group), coder.encode(bytes(100))
     blob_ids = [new_coded_blob_id(0, 2, 1, tokens) for _ in range(_COUNT)]
     for position, blob_id in enumerate(reversed(blob_ids)):
         numbers = (0, 1, 1) if position < duplicated_count else (0, 1, 2)
         holders = _nodes(keeping, members.map.fragment_holders_in(group, 3))
         for node, number in zip(holders, numbers, strict=True):
-            node.own.take_copies([(blob_id, fragments[number])])
+            node.own.store_replicas([(blob_id, fragments[number])])
         keeping.put(blob_id.hex(), blob_id, 100)
 
     found = census_of_holders(keeping.own, members, members.map, blob_ids)
 
     exact = take_census(keeping.own, members, blob_ids)
-    assert [each.numbers for each in found] == [each.numbers for each in exact]
+    assert [each.fragment_numbers for each in found] == [each.fragment_numbers for each in exact]
     assert sum(each.count() == 2 for each in found) == duplicated_count
 
 
@@ -174,8 +176,8 @@ def test_a_refill_takes_one_request_and_one_store_call(
     keeping: Keeping, requests: Counter[tuple[str, str]], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     blob_ids, _ = _replicas(keeping, is_holder=True)
-    taken, take = [], NodeBlobs.take_copies
-    monkeypatch.setattr(NodeBlobs, "take_copies", lambda *it: (taken.append(it), take(*it)))
+    taken, take = [], NodeBlobs.store_replicas
+    monkeypatch.setattr(NodeBlobs, "store_replicas", lambda *it: (taken.append(it), take(*it)))
 
     keeping.run()
 
@@ -199,7 +201,7 @@ def test_a_refill_splits_runs_and_skips_damaged_sources(keeping: Keeping) -> Non
 def test_a_refill_finds_a_replica_that_only_an_unlikely_node_has(keeping: Keeping) -> None:
     blob_ids, holders = _replicas(keeping, is_holder=True)
     (last,) = _nodes(keeping, keeping.members.map.ranked(blob_ids[0])[-1:])
-    last.own.take_copies([(blob_ids[0], b"data")])
+    last.own.store_replicas([(blob_ids[0], b"data")])
     for node in holders:
         node.own.delete(blob_ids[0])
 
@@ -277,17 +279,17 @@ def test_a_survey_asks_other_nodes_only_if_the_holders_are_not_enough(
 def test_malformed_messages_are_rejected() -> None:
     first, second = bytes(16), bytes([1] * 16)
     digest = GroupDigest(1, 3, first, second, 2, bytes(32))
-    run = encode_run([first, second], [b"a", b"b"])
+    run = encode_bulk_read([first, second], [b"a", b"b"])
     for decode in (
         lambda: decode_digests(encode_digests([digest])[:-1]),
         lambda: decode_digests(encode_digests([digest._replace(blob_count=1001)])),
         lambda: decode_confirmations(encode_confirmations([3]), [digest]),
         lambda: decode_confirmations(encode_confirmations([-1]), [digest]),
         lambda: decode_confirmations(b"", [digest]),
-        lambda: decode_run(run[:-1], [first, second]),
-        lambda: decode_run(run, [first]),
-        lambda: decode_run(run, [first, bytes([2] * 16)]),
-        lambda: decode_run(encode_run([], []), [first]),
+        lambda: decode_bulk_read(run[:-1], [first, second]),
+        lambda: decode_bulk_read(run, [first]),
+        lambda: decode_bulk_read(run, [first, bytes([2] * 16)]),
+        lambda: decode_bulk_read(encode_bulk_read([], []), [first]),
     ):
         with pytest.raises(MalformedMessageError):
             decode()

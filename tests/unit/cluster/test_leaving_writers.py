@@ -5,7 +5,7 @@ from types import SimpleNamespace
 import pytest
 
 from rucket.cluster.blobs.census import take_census
-from rucket.cluster.blobs.replicated_blobs import Level, Redundancy
+from rucket.cluster.blobs.replicated_blobs import DurabilityLevel, Redundancy
 from rucket.cluster.members import LEAVING_GRACE_S, Members
 from rucket.model.errors import WriteQuorumError
 from rucket.model.records import ClusterNode, NodeState
@@ -15,7 +15,9 @@ from tests.unit.cluster.loopback_cluster import running_cluster, write
 MIB = 1024 * 1024
 
 
-@pytest.mark.parametrize(("level", "up_count"), [(Level.LOCAL, 0), (Level.REPLICATED, 1)])
+@pytest.mark.parametrize(
+    ("level", "up_count"), [(DurabilityLevel.LOCAL, 0), (DurabilityLevel.REPLICATED, 1)]
+)
 def test_a_leaving_node_does_not_count_its_own_replica(tmp_path, level, up_count):
     with running_cluster(tmp_path, 4, Redundancy(level)) as cluster:
         names = [node.name for node in cluster.nodes]
@@ -61,7 +63,7 @@ def test_a_cached_segment_of_a_lost_device_provides_no_redundancy(tmp_path):
         node = cluster.nodes[0]
         (blob_id,) = node.own.store_all("STANDARD", [b"packed"])
         node.own.open(blob_id).close()
-        node.marks.put_up(0, DeviceFlag.LOST, str(node.directory), "unmounted")
+        node.marks.set_flag(0, DeviceFlag.LOST, str(node.directory), "unmounted")
 
         for asking, members in zip(cluster.nodes, cluster.members, strict=True):
-            assert take_census(asking.own, members, [blob_id])[0].numbers == {}
+            assert take_census(asking.own, members, [blob_id])[0].fragment_numbers == {}

@@ -57,24 +57,24 @@ class _Peer:
 
 
 class _User:
-    """The `LinkUser` port."""
+    """The `LinkHandler` port."""
 
     def __init__(self) -> None:
         self.seen: list[str] = []
 
-    def greeting(self) -> tuple[int, Handshake]:
-        """See `LinkUser.greeting`."""
+    def build_handshake(self) -> tuple[int, Handshake]:
+        """See `LinkHandler.build_handshake`."""
         return 1, Handshake("a/1", (), 0)
 
     def handshake_received(self, greeting: Handshake, requested_s: float | None = None) -> None:
-        """See `LinkUser.handshake_received`."""
+        """See `LinkHandler.handshake_received`."""
 
     def link_up(self, name: str) -> None:
-        """See `LinkUser.link_up`."""
+        """See `LinkHandler.link_up`."""
         self.seen.append(f"{name} is there")
 
     def link_down(self, name: str) -> None:
-        """See `LinkUser.link_down`."""
+        """See `LinkHandler.link_down`."""
         self.seen.append(f"{name} is gone")
 
 
@@ -140,7 +140,7 @@ def test_a_node_that_is_known_before_the_start_is_connected_to_once() -> None:
 
     async def live() -> None:
         links = Links(peer, [], tasks, SimulatedClock(scheduler, "a"), _User())  # type: ignore[arg-type]
-        links.keep_to(["b"])
+        links.set_peers(["b"])
         await links.start()
         await tasks.sleep(1)
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from rucket.cluster.blobs.repair_backlog import locate_blobs
-from rucket.cluster.blobs.replicated_blobs import Level, Redundancy
+from rucket.cluster.blobs.replicated_blobs import DurabilityLevel, Redundancy
 from rucket.ports.cluster import HolderState
 from tests.unit.cluster.loopback_cluster import running_cluster, write
 
@@ -23,14 +23,14 @@ def _states(made: Cluster, blob_id: BlobId) -> dict[str, str]:
 
 def test_copies_are_there_missing_away_or_too_many(tmp_path: Path) -> None:
     """Each node is asked for what it has."""
-    with running_cluster(tmp_path, 4, Redundancy(level=Level.DURABLE)) as made:
+    with running_cluster(tmp_path, 4, Redundancy(level=DurabilityLevel.DURABLE)) as made:
         blob_id = write(made.blobs[0], b"data")
         holders = list(made.members[0].map.holders(blob_id))
         other = next(node for node in made.nodes if node.name not in holders)
         by_name = {node.name: node for node in made.nodes}
         for name in holders:
-            by_name[name].own.take_copies([(blob_id, b"data")])
-        other.own.take_copies([(blob_id, b"data")])
+            by_name[name].own.store_replicas([(blob_id, b"data")])
+        other.own.store_replicas([(blob_id, b"data")])
         assert _states(made, blob_id) == {
             **dict.fromkeys(holders, "present"),
             other.name: "surplus",
@@ -50,7 +50,7 @@ def test_copies_are_there_missing_away_or_too_many(tmp_path: Path) -> None:
 
 def test_fragments_have_numbers_and_one_may_have_no_place(tmp_path: Path) -> None:
     """As where nodes have left."""
-    with running_cluster(tmp_path, 4, Redundancy(level=Level.DURABLE)) as made:
+    with running_cluster(tmp_path, 4, Redundancy(level=DurabilityLevel.DURABLE)) as made:
         blob_id = write(made.blobs[0], bytes(2_000_000))
         (found,) = locate_blobs(made.members[0], made.nodes[0].own, [blob_id])
         assert found.kept_as == "2+2"

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from rucket.cluster.blobs.census import stored_number
+from rucket.cluster.blobs.census import stored_fragment_number
 from rucket.cluster.blobs.group_references import referenced_among
 from rucket.cluster.blobs.surplus_removal import SETTLED_S
 from rucket.cluster.placement import Policy
@@ -65,13 +65,15 @@ class _Moving:
             blob_id = self.blob_of(key)
             coding = coding_of(blob_id)
             for keeping in self.keepings:
-                if not keeping.members.is_kept_here(blob_id):
+                if not keeping.members.should_hold_blob(blob_id):
                     with pytest.raises(FileNotFoundError):
                         keeping.own.open(blob_id)
                 elif coding is None:
                     assert read(keeping.own, blob_id) == data
             if coding is not None:
-                numbers = {stored_number(keeping.own, blob_id) for keeping in self.keepings}
+                numbers = {
+                    stored_fragment_number(keeping.own, blob_id) for keeping in self.keepings
+                }
                 assert numbers - {None} == set(range(sum(coding)))
             assert read(self.cluster.blobs[0], blob_id) == data
 
@@ -103,14 +105,14 @@ def test_there_are_as_many_copies_as_the_nodes_have_agreed_on(moving: _Moving) -
     moving.put_some()
     names = [node.name for node in moving.cluster.nodes[:5]]
     for copy_count in (4, 2):
-        moving.cluster.set_nodes(names, policy=Policy(copy_count=copy_count, is_nested=True))
+        moving.cluster.set_nodes(names, policy=Policy(replica_count=copy_count, is_nested=True))
         moving.settle()
 
         moving.check()
         for key in list(moving.data)[::3]:
             blob_id = moving.blob_of(key)
             assert coding_of(blob_id) is None
-            holders = [each for each in moving.keepings if each.members.is_kept_here(blob_id)]
+            holders = [each for each in moving.keepings if each.members.should_hold_blob(blob_id)]
             assert len(holders) == copy_count
 
 
@@ -121,7 +123,7 @@ def test_a_node_that_leaves_has_nothing_left_in_the_end(moving: _Moving) -> None
     moving.put_some()
     moving.settle()
     leaving = moving.keepings[2]
-    assert not leaving.excess.has_nothing_left
+    assert not leaving.excess.is_drained
 
     moving.cluster.set_nodes(names, leaving=[names[2]])
     for _ in range(3):
@@ -130,11 +132,11 @@ def test_a_node_that_leaves_has_nothing_left_in_the_end(moving: _Moving) -> None
     in_fragments = {moving.blob_of(key) for key in moving.data if int(key) % 3}
     left = {blob_id for blob_id, _ in leaving.own.list_ids(None, 99)}
     assert left == in_fragments, "five nodes have six fragments only once they are written anew"
-    assert not leaving.excess.has_nothing_left
+    assert not leaving.excess.is_drained
     moving.settle()
 
     moving.check()
-    assert leaving.excess.has_nothing_left
+    assert leaving.excess.is_drained
     left = [blob_id for blob_id, _ in leaving.own.list_ids(None, 99)]
     assert not referenced_among(moving.log.index, left), "only garbage may remain"
 
@@ -143,13 +145,13 @@ def test_who_had_nothing_yet_has_not_left(moving: _Moving) -> None:
     """What comes after a look is found only by the next one, when it is asked to leave."""
     keeping = moving.keepings[0]
     keeping.run(later_s=3700)
-    assert not keeping.excess.has_nothing_left
+    assert not keeping.excess.is_drained
     moving.put_some()
 
     names = [node.name for node in moving.cluster.nodes[:5]]
     moving.cluster.set_nodes(names, leaving=names[:1])
 
-    assert not keeping.excess.has_nothing_left
+    assert not keeping.excess.is_drained
 
 
 def test_lost_fragments_are_made_again(moving: _Moving) -> None:
@@ -189,7 +191,7 @@ def test_fewer_nodes_than_fragments_have_different_ones(tmp_path: Path) -> None:
             assert [keeping.missing for keeping in left] == [(0, 0)] * 3
             for blob_id in map(moving.blob_of, moving.data):
                 if coding_of(blob_id) is not None:
-                    numbers = {stored_number(keeping.own, blob_id) for keeping in left}
+                    numbers = {stored_fragment_number(keeping.own, blob_id) for keeping in left}
                     assert len(numbers - {None}) == 3
 
 
@@ -202,7 +204,7 @@ def test_what_is_to_be_written_anew_stays_where_it_is(moving: _Moving) -> None:
 
     def numbers() -> list[int | None]:
         nodes = moving.cluster.nodes[:5]
-        return [stored_number(node.own, blob_id) for blob_id in blob_ids for node in nodes]
+        return [stored_fragment_number(node.own, blob_id) for blob_id in blob_ids for node in nodes]
 
     before = numbers()
     moving.cluster.set_nodes(names, leaving=names[4:])
@@ -222,7 +224,7 @@ def test_a_node_that_knows_of_an_earlier_placement_removes_nothing(tmp_path: Pat
             if "node-3" not in made.members[0].map.holders(each := _new_id())
         )
         for node in made.nodes:
-            node.own.take_copies([(blob_id, b"data")])
+            node.own.store_replicas([(blob_id, b"data")])
         keeping.put("a", blob_id, 4)
 
         keeping.is_current = False

@@ -9,7 +9,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from rucket.cluster.blobs.replicated_blobs import FRAGMENTS
+from rucket.cluster.blobs.replicated_blobs import DEFAULT_PROFILE
 from rucket.cluster.erasure import Profile, profile_for
 from rucket.cluster.placement import GROUP_COUNT, LEVELS, ClusterMap, Policy, Rule, parse_location
 from rucket.model.names import BlobId
@@ -94,10 +94,10 @@ def test_the_loss_of_a_zone_leaves_enough_fragments(
 ) -> None:
     """Wherever there are several zones, and for less room than copies take."""
     cluster_map = ClusterMap(nodes, ZONE_AWARE)
-    profile = cluster_map.profile_for(FRAGMENTS)
+    profile = cluster_map.profile_for(DEFAULT_PROFILE)
     if profile is None:
         return
-    assert cluster_map.matches(profile)
+    assert cluster_map.can_place(profile)
     assert profile.fragment_count < 3 * profile.data_count
     zones = {name: path[0] for name, path in _domains(nodes).items()}
     holders = cluster_map.fragment_holders(blob_id, profile.fragment_count)
@@ -122,7 +122,7 @@ def test_the_loss_of_a_zone_leaves_enough_fragments(
 )
 def test_fragments_need_no_zone_for_each(node_counts: tuple[int, ...], profile: str | None) -> None:
     """As many lie in one as may be lost. In a single zone, racks are what may be."""
-    found = ClusterMap(_racks(*node_counts, rack_count=3), ZONE_AWARE).profile_for(FRAGMENTS)
+    found = ClusterMap(_racks(*node_counts, rack_count=3), ZONE_AWARE).profile_for(DEFAULT_PROFILE)
     assert (None if found is None else str(found)) == profile
 
 
@@ -142,7 +142,7 @@ def test_who_wants_more_copies_gets_more_parity() -> None:
     nodes = [ClusterNode(f"node-{number}", "") for number in range(6)]
     profiles = {
         copy_count: ClusterMap(nodes, Policy(Rule.REPLICATED, copy_count, True)).profile_for(  # noqa: FBT003
-            FRAGMENTS
+            DEFAULT_PROFILE
         )
         for copy_count in (2, 3, 4, 5)
     }

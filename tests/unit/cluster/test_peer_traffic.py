@@ -76,12 +76,12 @@ def test_a_remote_read_takes_one_request(
 def test_a_deletion_reaches_the_holders_and_spares_other_nodes(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(ReplicaClient, "is_unwell", False)
+    monkeypatch.setattr(ReplicaClient, "is_unhealthy", False)
     with running_cluster(tmp_path, 6, Redundancy(fragments=None)) as made:
         blob_id = write(made.blobs[0], b"data")
         _eventually(lambda: sum(bool(node.own.head_of(blob_id, 0)) for node in made.nodes) == 3)
         asked: list[ReplicaClient] = []
-        _record(monkeypatch, ReplicaClient, "delete_soon", asked)
+        _record(monkeypatch, ReplicaClient, "queue_delete", asked)
 
         made.blobs[0].delete(blob_id)
 
@@ -97,7 +97,7 @@ def test_writes_continue_past_a_peer_whose_disk_hangs(
     recovered = threading.Event()
     with running_cluster(tmp_path) as made:
         hanging = made.nodes[2].own
-        monkeypatch.setattr(hanging, "take_copies", lambda _: recovered.wait())
+        monkeypatch.setattr(hanging, "store_replicas", lambda _: recovered.wait())
         try:
             blob_ids = [made.blobs[0].store_all("STANDARD", [DATA[:MIB]])[0] for _ in range(4)]
 

@@ -12,9 +12,9 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from rucket.cluster.blobs.replicated_blobs import FRAGMENTS
+from rucket.cluster.blobs.replicated_blobs import DEFAULT_PROFILE
 from rucket.cluster.placement import (
-    COPY_COUNT,
+    DEFAULT_REPLICA_COUNT,
     GROUP_COUNT,
     ClusterMap,
     Policy,
@@ -93,7 +93,7 @@ def test_who_comes_takes_its_share_and_no_more(count: int) -> None:
         moved_here = set(after.holders(blob_id)) - set(before.holders(blob_id))
         assert moved_here <= {"new"}
         moved += len(moved_here)
-    ideal = len(IDS) * COPY_COUNT / (count + 1)
+    ideal = len(IDS) * DEFAULT_REPLICA_COUNT / (count + 1)
     assert moved == pytest.approx(ideal, rel=0.1)
 
 
@@ -127,8 +127,8 @@ def test_copies_are_in_different_zones_where_there_are_enough() -> None:
     cluster_map = ClusterMap(_nodes(9), Policy(Rule.ZONE_AWARE))
     for blob_id in IDS:
         assert len({zones[name] for name in cluster_map.holders(blob_id)}) == 3
-    assert cluster_map.profile_for(FRAGMENTS) is None, "three zones may be lost one by one"
-    assert ClusterMap(_nodes(9), Policy(Rule.RACK_AWARE)).profile_for(FRAGMENTS) == (4, 2)
+    assert cluster_map.profile_for(DEFAULT_PROFILE) is None, "three zones may be lost one by one"
+    assert ClusterMap(_nodes(9), Policy(Rule.RACK_AWARE)).profile_for(DEFAULT_PROFILE) == (4, 2)
 
 
 def test_who_leaves_gets_nothing() -> None:

@@ -10,11 +10,11 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from rucket.cluster.blobs import group_references
-from rucket.cluster.blobs.comparison import Comparison
+from rucket.cluster.blobs.comparison import BlobComparison
 from rucket.cluster.blobs.group_references import GroupScan, references_in_group
 from rucket.cluster.blobs.surplus_removal import SETTLED_S
 from rucket.cluster.blobs.surplus_replicas import SurplusReplicaPorts, SurplusReplicaRemover
-from rucket.cluster.members import FOLLOWED_MAPS_MAX, Members, holders_of
+from rucket.cluster.members import QUEUED_MAPS_MAX, Members, holders_of
 from rucket.cluster.placement import GROUP_COUNT, group_of
 from rucket.model.records import ClusterNode
 from rucket.state.rows import put_reference_count
@@ -62,7 +62,7 @@ class _Node:
         self.index = _index_of(self.blob_ids)
         self.members = Members(OWN, _Peer)
         self.set_nodes(range(first, first + node_count))
-        self.comparison = Comparison(self, self.members, self.index)
+        self.comparison = BlobComparison(self, self.members, self.index)
         self.comparison.compare_all(is_routine=False)
 
     def list_ids(self, *_: object) -> list[Any]:
@@ -72,7 +72,7 @@ class _Node:
         self.members.update([ClusterNode(f"n{each}", "") for each in numbers])
 
     def kept(self) -> set[BlobId]:
-        return set(filter(self.members.is_kept_here, self.blob_ids))
+        return set(filter(self.members.should_hold_blob, self.blob_ids))
 
     def compare(self, count_max: float = float("inf")) -> list[BlobId]:
         found: list[BlobId] = []
@@ -117,7 +117,7 @@ def test_progress_survives_further_changes() -> None:
     assert set(first).isdisjoint(second + rest)
 
 
-@pytest.mark.parametrize("change_count", [1, FOLLOWED_MAPS_MAX])
+@pytest.mark.parametrize("change_count", [1, QUEUED_MAPS_MAX])
 def test_groups_that_were_lost_and_regained_unobserved_are_compared(change_count: int) -> None:
     node = _Node(3, 60)
     node.compare()
@@ -139,7 +139,7 @@ def test_a_fragment_is_inspected_again_only_if_it_could_have_become_a_duplicate(
     changed = {each for each in after if after[each] != before[each]}
     in_place = {x for x in changed if OWN in before[x] and after[x][before[x].index(OWN)] == OWN}
     irregular = in_place.pop()
-    node.comparison.note_irregular(irregular)
+    node.comparison.record_irregular(irregular)
 
     assert in_place
     assert set(node.compare()) == changed - in_place
@@ -171,11 +171,11 @@ def test_surplus_removal_lists_only_the_groups_that_the_node_has_lost() -> None:
                 pass
 
     run()
-    before = set(filter(node.members.keeps_group, range(GROUP_COUNT)))
+    before = set(filter(node.members.should_hold_group, range(GROUP_COUNT)))
     node.set_nodes(range(5))
     run()
 
-    lost = sorted(each for each in before if not node.members.keeps_group(each))
+    lost = sorted(each for each in before if not node.members.should_hold_group(each))
     assert listed == [list(range(GROUP_COUNT)), lost]
 
 
@@ -191,7 +191,7 @@ def test_skipping_finds_the_same_references_as_filtering(
     index, groups = _index_of(keys), {group_of(bytes([0, 0, *each])) for each in tokens}
     found: list[bytes] = []
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(group_references, "FIRST_ROWS", 1)
+        patch.setattr(group_references, "INITIAL_ROW_COUNT", 1)
         patch.setattr(group_references, "LOOKAHEAD_SLICES", lookahead)
         patch.setattr(group_references, "_ROWS_PER_PAGE", 2)
         scan = GroupScan(index, lambda group, _: group in groups, lambda: (0,))

@@ -17,19 +17,19 @@ def test_an_answer_that_is_late_counts() -> None:
         barriers = ReadBarriers(AsyncioTasks(1), bytes(4))
         first = asyncio.ensure_future(barriers.wait())
         await asyncio.sleep(0)
-        assert barriers.has_request(10.0)
+        assert barriers.start_request_if_due(10.0)
         number = barriers.number
         second = asyncio.ensure_future(barriers.wait())
         await asyncio.sleep(0)
-        assert not barriers.has_request(10.0 + RESPONSE_S_MAX)
-        assert barriers.has_request(10.1 + RESPONSE_S_MAX)
+        assert not barriers.start_request_if_due(10.0 + RESPONSE_S_MAX)
+        assert barriers.start_request_if_due(10.1 + RESPONSE_S_MAX)
 
-        barriers.answered(number, INDEX)
-        barriers.applied(INDEX)
+        barriers.on_response(number, INDEX)
+        barriers.on_applied(INDEX)
         await asyncio.sleep(0)
         done = [first.done(), second.done()]
-        barriers.answered(barriers.number, INDEX)
-        barriers.applied(INDEX)
+        barriers.on_response(barriers.number, INDEX)
+        barriers.on_applied(INDEX)
         await asyncio.gather(first, second)
         return done
 
@@ -43,15 +43,15 @@ def test_an_answer_to_the_process_before_counts_for_nobody() -> None:
         before = ReadBarriers(AsyncioTasks(1), b"then")
         waiting = asyncio.ensure_future(before.wait())
         await asyncio.sleep(0)
-        assert all(before.has_request(now_s) for now_s in (10.0, 20.0, 30.0))
+        assert all(before.start_request_if_due(now_s) for now_s in (10.0, 20.0, 30.0))
         waiting.cancel()
         barriers = ReadBarriers(AsyncioTasks(1), b"now!")
         waiting = asyncio.ensure_future(barriers.wait())
         await asyncio.sleep(0)
-        assert barriers.has_request(10.0)
+        assert barriers.start_request_if_due(10.0)
 
-        barriers.answered(before.number, INDEX)
-        barriers.applied(INDEX)
+        barriers.on_response(before.number, INDEX)
+        barriers.on_applied(INDEX)
         await asyncio.sleep(0)
         return waiting.done()
 

@@ -87,7 +87,7 @@ def test_it_waits_for_who_is_away_and_goes_on_after_a_restart(keeping: Keeping) 
 
     for node in keeping.cluster.nodes[:2]:
         node.start()
-        keeping.cluster.clients[-1][keeping.cluster.nodes.index(node)]._poll()
+        keeping.cluster.clients[-1][keeping.cluster.nodes.index(node)]._probe()
     keeping.repairer = keeping.start()
     keeping.run()
 
@@ -120,7 +120,7 @@ def test_what_was_damaged_here_is_fetched_at_once(keeping: Keeping) -> None:
     keeping.run()
     keeping.own.delete(blob_id)
 
-    keeping.repairer.replace(blob_id)
+    keeping.repairer.queue_repair(blob_id)
     keeping.run(later_s=0)
 
     assert read(keeping.own, blob_id) == b"data"
@@ -135,7 +135,9 @@ def test_a_replica_that_the_scrubber_does_not_find_is_fetched(keeping: Keeping) 
     keeping.own.delete(blob_id)
 
     with pytest.raises(DeviceUnavailableError):
-        LocalBlobs(keeping.own, is_whole=True, absent=keeping.repairer.suspect).open(blob_id)
+        LocalBlobs(
+            keeping.own, needs_complete_blobs=True, on_missing=keeping.repairer.queue_check
+        ).open(blob_id)
     keeping.run(later_s=1)
     assert not keeping.own.list_ids(None, 9), "the replica may still be in flight"
     keeping.run()
@@ -153,7 +155,7 @@ def test_small_blobs_are_fetched_several_at_once(
     for blob_id in blob_ids:
         keeping.put(blob_id.hex(), blob_id, 1)
     steps: list[str] = []
-    ask, take = ReplicaClient.read_soon, NodeBlobs.take_copies
+    ask, take = ReplicaClient.start_read, NodeBlobs.store_replicas
 
     def noted_ask(self: ReplicaClient, *wanted: Any) -> Any:
         steps.append("asked")
@@ -163,8 +165,8 @@ def test_small_blobs_are_fetched_several_at_once(
         steps.append(f"took {len(copies)}")
         take(self, copies)
 
-    monkeypatch.setattr(ReplicaClient, "read_soon", noted_ask)
-    monkeypatch.setattr(NodeBlobs, "take_copies", noted_take)
+    monkeypatch.setattr(ReplicaClient, "start_read", noted_ask)
+    monkeypatch.setattr(NodeBlobs, "store_replicas", noted_take)
     keeping.run()
 
     assert steps == ["asked"] * 4 + ["took 4"]
@@ -185,7 +187,7 @@ def test_what_most_nodes_are_missing_of_is_fetched_first(
             blob_id = new_file_blob_id(0, SystemRandom())
             holders = keeping.members.map.holders(blob_id)
             for name in holders:
-                nodes[name].own.take_copies([(blob_id, bytes(size_bytes))])
+                nodes[name].own.store_replicas([(blob_id, bytes(size_bytes))])
             keeping.put(blob_id.hex(), blob_id, size_bytes)
             lost_count[size_bytes] = len(away.intersection(holders))
         keeping.run()
@@ -194,7 +196,7 @@ def test_what_most_nodes_are_missing_of_is_fetched_first(
         for name in away:
             nodes[name].stop()
         for client in made.clients[-1]:
-            client._poll()
+            client._probe()
         out = [ClusterNode(name, name, is_out=name in away) for name in nodes]
         assert not keeping.members.update(out)
         keeping.run()

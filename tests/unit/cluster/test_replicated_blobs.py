@@ -12,10 +12,10 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from rucket.cluster.blobs.replicated_blobs import Level, Redundancy, ReplicatedBlobs
+from rucket.cluster.blobs.replicated_blobs import DurabilityLevel, Redundancy, ReplicatedBlobs
 from rucket.cluster.placement import Policy
 from rucket.model.errors import DeviceUnavailableError, WriteQuorumError
-from rucket.net.replica_client import DURABLE_S
+from rucket.net.replica_client import SYNC_TIMEOUT_S
 from rucket.runtime.system import SystemClock, SystemRandom
 from rucket.runtime.system_threads import SystemThreads
 from rucket.store.blobs.blob_ids import new_file_blob_id
@@ -226,27 +226,27 @@ def test_a_member_that_hangs_costs_one_short_wait(three: Cluster, *, shakes_hand
             silent.shutdown(socket.SHUT_RDWR)
             if shakes_hands:
                 shaking.join(WAIT_S_MAX)
-    assert first_s < DURABLE_S, "nobody waits for its answer"
+    assert first_s < SYNC_TIMEOUT_S, "nobody waits for its answer"
 
 
 @pytest.mark.parametrize(
     ("copy_count", "level", "away_count", "is_taken"),
     [
-        (2, Level.DURABLE, 1, True),
-        (3, Level.DURABLE, 1, False),
-        (2, Level.REPLICATED, 2, False),
-        (5, Level.REPLICATED, 2, True),
-        (5, Level.REPLICATED, 3, False),
-        (5, Level.LOCAL, 4, True),
+        (2, DurabilityLevel.DURABLE, 1, True),
+        (3, DurabilityLevel.DURABLE, 1, False),
+        (2, DurabilityLevel.REPLICATED, 2, False),
+        (5, DurabilityLevel.REPLICATED, 2, True),
+        (5, DurabilityLevel.REPLICATED, 3, False),
+        (5, DurabilityLevel.LOCAL, 4, True),
     ],
 )
 def test_a_level_asks_for_its_part_of_the_copies_there_are_to_be(
-    tmp_path: Path, copy_count: int, level: Level, away_count: int, *, is_taken: bool
+    tmp_path: Path, copy_count: int, level: DurabilityLevel, away_count: int, *, is_taken: bool
 ) -> None:
     """More than half, or all; on three nodes or, for five copies, on five."""
     with running_cluster(tmp_path, max(3, copy_count), Redundancy(level, fragments=None)) as made:
         names = [node.name for node in made.nodes]
-        made.set_nodes(names, policy=Policy(copy_count=copy_count, is_nested=True))
+        made.set_nodes(names, policy=Policy(replica_count=copy_count, is_nested=True))
         for node in made.nodes[-away_count:]:
             node.stop()
         # A node is known to be away once something has failed.

@@ -8,7 +8,7 @@ from collections import Counter
 import pytest
 
 from rucket.cluster.log.links import node_of
-from rucket.cluster.log.voters import VoterView, majority_lost, next_change
+from rucket.cluster.log.voters import VoterView, majority_lost_error, next_change
 from rucket.model.records import ClusterNode, NodeState
 
 
@@ -16,9 +16,9 @@ def _settle(seen: VoterView) -> list[str]:
     """The nodes that vote when nothing is left to do."""
     voters = set(seen.voters)
     for _ in range(20):
-        there = {*seen.ready, *seen.in_reach}
+        there = {*seen.ready, *seen.reachable}
         change = next_change(
-            dataclasses.replace(seen, voters=voters, ready=there - voters, in_reach=there & voters)
+            dataclasses.replace(seen, voters=voters, ready=there - voters, reachable=there & voters)
         )
         if change is None:
             return sorted(voters)
@@ -115,7 +115,7 @@ def test_a_replacement_that_already_votes_is_not_blamed() -> None:
     """An earlier release adds the replacement first, and its leader may die at that point."""
     voters = {"a/1", "b/1", "c/1", "c/2"}
 
-    error = majority_lost("b/1", ["c/2"], voters, {"a", "b", "c"}, "", is_bootstrapped=True)
+    error = majority_lost_error("b/1", ["c/2"], voters, {"a", "b", "c"}, "", is_bootstrapped=True)
 
     assert "2 of 4 voters can be reached, 3 needed. Start a with its data" in str(error)
 

@@ -81,7 +81,7 @@ class SupervisedServer:
         """Returns as soon as `condition` holds; the log is in the error if it never does."""
         assert callable(condition)
         try:
-            wait_until(condition, timeout_s=TIMEOUT_S, what=what)
+            wait_until(condition, timeout_s=TIMEOUT_S, description=what)
         except Exception as error:
             error.add_note(self.log())
             raise

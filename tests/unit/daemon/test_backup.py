@@ -317,11 +317,11 @@ def test_garbage_waits_for_backups(tmp_path: Path) -> None:
     """For all of them; and only for those that live."""
     gate = GcLock(str(tmp_path / "state/garbage.lock"))
     seen = []
-    with gate.passed() as is_open:
+    with gate.try_lock_for_gc() as is_open:
         seen.append(is_open)
-    with gate.closed(), gate.closed(), gate.passed() as is_open:
+    with gate.suspend_gc(), gate.suspend_gc(), gate.try_lock_for_gc() as is_open:
         seen.append(is_open)
-    with gate.passed() as is_open:
+    with gate.try_lock_for_gc() as is_open:
         seen.append(is_open)
 
     assert seen == [True, False, True]

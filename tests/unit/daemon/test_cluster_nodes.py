@@ -13,7 +13,7 @@ from rucket.cluster.placement import Rule
 from rucket.config.cluster import ClusterSettings
 from rucket.daemon.membership import cluster_nodes as region_nodes_module
 from rucket.daemon.membership.cluster_nodes import (
-    present_nodes,
+    current_nodes,
     publish_node_settings,
     read_cluster,
 )
@@ -40,7 +40,7 @@ def test_a_node_at_an_address_that_is_none_keeps_nobody_from_their_work() -> Non
         for name, address in (("d", "d.example:9002"), ("e", "10.0.0.5:9002")):
             await node.commits.commit(ChangeClusterNode(name.encode() * 16, name, address))
 
-        assert [each.name for each in present_nodes(node.index, cluster)] == ["a", "b", "c", "e"]
+        assert [each.name for each in current_nodes(node.index, cluster)] == ["a", "b", "c", "e"]
 
     asyncio.run(scenario())
 
@@ -134,7 +134,7 @@ def test_a_node_that_leaves_is_gone_once_nobody_needs_its_blobs_or_its_vote(
             )
             await asyncio.sleep(0.05)
             describing.cancel()
-            return present_nodes(node.index, cluster, voters=["a"])[0].state
+            return current_nodes(node.index, cluster, voters=["a"])[0].state
 
         assert await state_after(has_nothing_left=True, is_voter=True) is NodeState.LEAVING
         assert await state_after(has_nothing_left=False, is_voter=False) is NodeState.LEAVING
@@ -170,7 +170,7 @@ def test_a_node_that_is_gone_is_talked_to_while_its_vote_is_needed() -> None:
         await node.commits.commit(ChangeClusterNode(bytes(16), "b", state=NodeState.GONE))
 
         def names(*voters: str) -> list[str]:
-            return [each.name for each in present_nodes(node.index, cluster, voters)]
+            return [each.name for each in current_nodes(node.index, cluster, voters)]
 
         assert names("a", "b", "c") == ["a", "b", "c", "d"]
         assert names("a", "c") == ["a", "c", "d"]

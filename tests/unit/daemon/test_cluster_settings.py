@@ -16,16 +16,16 @@ SECRET = "0123456789abcdef" * 2
 
 def test_a_server_is_on_its_own_unless_peers_are_named() -> None:
     """Nothing has to be said for that."""
-    assert not ClusterSettings().is_on
+    assert not ClusterSettings().is_enabled
 
 
 def test_a_member_listens_where_its_peers_reach_it() -> None:
     """At the port that is said, and at the one above it."""
     settings = ClusterSettings(node_id="c", peers=PEERS, secret=SECRET)
 
-    assert settings.is_on
+    assert settings.is_enabled
     assert str(settings.bind_address) == "[fd00::3]:9002"
-    assert str(settings.copies_bind_address) == "[fd00::3]:9003"
+    assert str(settings.blob_bind_address) == "[fd00::3]:9003"
 
 
 def test_a_member_behind_another_address_listens_at_its_own() -> None:
@@ -99,7 +99,7 @@ def test_members_that_find_each_other_are_a_region() -> None:
     """Before they have, too: what members can't keep is refused."""
     settings = ClusterSettings(discover=DNS, secret=SECRET)
 
-    assert settings.is_on
+    assert settings.is_enabled
     assert settings.expect_nodes == 3
 
 

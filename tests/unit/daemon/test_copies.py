@@ -8,9 +8,9 @@ from typing import TYPE_CHECKING
 
 from rucket.cluster.blobs.replicated_blobs import ReplicatedBlobs
 from rucket.config.settings import Settings
-from rucket.daemon.wiring.build import build_leases, build_node
+from rucket.daemon.wiring.build import build_node, build_watermark_reader
 from rucket.daemon.wiring.job_resources import JobResources
-from rucket.daemon.wiring.replicas import build_replica_repair, connect_cluster, serve_copies
+from rucket.daemon.wiring.replicas import build_replica_repair, connect_cluster, serve_replicas
 from rucket.daemon.wiring.replicated_log import identity_of
 from rucket.datadir.data_directory import DataDirectory
 from rucket.devices.node_devices import open_node_devices, prepare_node_devices
@@ -69,8 +69,8 @@ def test_members_keep_and_answer_each_other(tmp_path: Path) -> None:
         )
         identity = identity_of(there.cluster, SystemClock())
         gateway = gateway_of(FakeCluster())
-        service = await serve_copies(
-            there, others, build_leases(there), identity.server, None, gateway
+        service = await serve_replicas(
+            there, others, build_watermark_reader(there), identity.server, None, gateway
         )
         index = SqliteIndexReader(DataDirectory(str(here.storage.data_dir), OsDisk()).index)
         cluster = connect_cluster(here.cluster, index)
@@ -84,7 +84,7 @@ def test_members_keep_and_answer_each_other(tmp_path: Path) -> None:
 
         blob_id = await tasks.run_blocking(write, blobs, b"data")
         assert read(others, blob_id) == b"data"
-        assert await tasks.run_blocking(members.others[0].watermark_hlc) == 0
+        assert await tasks.run_blocking(members.peers[0].watermark_hlc) == 0
         assert [job.name for job in keeping.jobs] == ["repair", "surplus"]
         assert all([(await job.step()).pause_s > 0 for job in keeping.jobs])
 

@@ -8,12 +8,12 @@ import pytest
 
 from rucket.cluster.consensus.messages import Handshake
 from rucket.cluster.log.consensus_state import ConsensusState
-from rucket.daemon.metadata_recovery import whole_voters
+from rucket.daemon.metadata_recovery import intact_voters
 from rucket.datadir.damaged_metadata import (
     DamagedMetadataError,
-    finding_damage,
-    note_damage,
-    set_aside_before,
+    classify_metadata_damage,
+    list_set_aside,
+    record_damage,
     set_damage_aside,
 )
 from rucket.datadir.data_directory import DataDirectory
@@ -56,14 +56,14 @@ def test_a_start_that_is_killed_loses_nothing(
     and the node is known to have had data.
     """
     disk = OsDisk()
-    note_damage(directory, disk, has_log=True)
+    record_damage(directory, disk, includes_log=True)
     with pytest.raises(DeviceError):
         set_damage_aside(directory, StoppingDisk(rename_count))
 
     assert set_damage_aside(directory, disk)
     assert not set_damage_aside(directory, disk)
 
-    ((kept, names),) = set_aside_before(directory, disk).items()
+    ((kept, names),) = list_set_aside(directory, disk).items()
     assert names == ["checkpoints", "index", "wal"]
     found = {str(path.relative_to(kept)) for path in Path(kept).glob("*/*")}
     assert found == {"wal/0000000001.wal", "index/index.db", "checkpoints/1.ckpt"}
@@ -71,7 +71,7 @@ def test_a_start_that_is_killed_loses_nothing(
     assert extent is not None
     assert extent.last_sequence_number == 0
     assert (tmp_path / "blobs" / "kept").exists()
-    memory = ConsensusState(disk, directory.journal)
+    memory = ConsensusState(disk, directory.raft_log)
     memory.load()
     assert memory.had_data
 
@@ -81,13 +81,13 @@ def test_a_damaged_index_takes_nothing_else_with_it(
 ) -> None:
     """The log makes it again, and the node keeps its vote."""
     disk = OsDisk()
-    note_damage(directory, disk, has_log=False)
+    record_damage(directory, disk, includes_log=False)
 
     assert set_damage_aside(directory, disk)
 
-    assert list(set_aside_before(directory, disk).values()) == [["index"]]
+    assert list(list_set_aside(directory, disk).values()) == [["index"]]
     assert (tmp_path / "wal" / "0000000001.wal").read_bytes() == b"?"
-    memory = ConsensusState(disk, directory.journal)
+    memory = ConsensusState(disk, directory.raft_log)
     memory.load()
     assert not memory.had_data
 
@@ -95,12 +95,15 @@ def test_a_damaged_index_takes_nothing_else_with_it(
 def test_nothing_is_set_aside_that_nobody_has_found_damaged(directory: DataDirectory) -> None:
     """As at every other start."""
     assert not set_damage_aside(directory, OsDisk())
-    assert not set_aside_before(directory, OsDisk())
+    assert not list_set_aside(directory, OsDisk())
 
 
 def test_a_server_on_its_own_is_refused_as_ever() -> None:
     """Nobody could fill it, and the message says what repairs it."""
-    with pytest.raises(CorruptionError, match="repair") as refused, finding_damage(is_member=False):
+    with (
+        pytest.raises(CorruptionError, match="repair") as refused,
+        classify_metadata_damage(is_member=False),
+    ):
         raise CorruptionError("the log", "run rucket repair log to see which records can be kept")
     assert not isinstance(refused.value, DamagedMetadataError)
 
@@ -131,4 +134,4 @@ def test_voters_count_that_have_what_the_damaged_node_had(
     greetings: list[Handshake], whole: set[str]
 ) -> None:
     """A majority of them is awaited before anything is set aside."""
-    assert whole_voters(greetings, 7)[1] == whole
+    assert intact_voters(greetings, 7)[1] == whole

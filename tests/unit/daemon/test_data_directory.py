@@ -21,7 +21,7 @@ from rucket.model.errors import (
     UnknownFormatError,
 )
 from rucket.runtime.system import SystemClock, SystemRandom
-from rucket.state.cluster_version import NEWEST, OLDEST
+from rucket.state.cluster_version import NEWEST_CLUSTER_VERSION, OLDEST_CLUSTER_VERSION
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -69,13 +69,18 @@ def test_a_directory_keeps_its_format_until_the_upgrade_is_finished(
     tmp_path: Path, directory: DataDirectory
 ) -> None:
     """Its node announces no newer rules, so that no other node begins with them."""
-    _write_identity(tmp_path, OLDEST)
+    _write_identity(tmp_path, OLDEST_CLUSTER_VERSION)
 
-    held = directory.prepare(SystemClock(), SystemRandom(), finishes_upgrades=False)
+    held = directory.prepare(SystemClock(), SystemRandom(), finalizes_upgrades=False)
 
-    assert (held.format_version, held.announced_version) == (OLDEST, OLDEST)
-    assert directory.raise_format(NEWEST).announced_version == NEWEST
-    assert directory.raise_format(OLDEST).format_version == NEWEST
+    assert (held.format_version, held.announced_version) == (
+        OLDEST_CLUSTER_VERSION,
+        OLDEST_CLUSTER_VERSION,
+    )
+    assert (
+        directory.upgrade_format(NEWEST_CLUSTER_VERSION).announced_version == NEWEST_CLUSTER_VERSION
+    )
+    assert directory.upgrade_format(OLDEST_CLUSTER_VERSION).format_version == NEWEST_CLUSTER_VERSION
 
 
 def test_a_new_directory_holds_no_upgrade_back(
@@ -83,10 +88,13 @@ def test_a_new_directory_holds_no_upgrade_back(
 ) -> None:
     """But the release before can open it: its node may join a cluster that goes back."""
     for _ in range(2):
-        made = directory.prepare(SystemClock(), SystemRandom(), finishes_upgrades=False)
-        assert (made.format_version, made.announced_version) == (OLDEST, NEWEST)
+        made = directory.prepare(SystemClock(), SystemRandom(), finalizes_upgrades=False)
+        assert (made.format_version, made.announced_version) == (
+            OLDEST_CLUSTER_VERSION,
+            NEWEST_CLUSTER_VERSION,
+        )
 
-    assert directory.raise_format(NEWEST).made_for == 0
+    assert directory.upgrade_format(NEWEST_CLUSTER_VERSION).made_for == 0
     assert caplog.messages == []
 
 
@@ -126,7 +134,7 @@ def test_a_sealing_key_of_another_size_is_refused(tmp_path: Path, directory: Dat
     (tmp_path / "keys/sealing.key").write_bytes(b"short")
 
     with pytest.raises(CorruptionError):
-        directory.make_sealing_key(SystemRandom())
+        directory.ensure_sealing_key(SystemRandom())
 
 
 def test_a_log_whose_disk_is_gone_cannot_be_written(

@@ -30,7 +30,7 @@ def _losses(data_dir: Path, rows_per_look: int) -> list[LostObject]:
     devices = DeviceAdministration(directory, rows_per_look)
     found, after = [], ""
     while True:
-        losses = devices.losses(0, after)
+        losses = devices.lost_objects(0, after)
         found += losses.objects
         after = losses.next
         if not after:
@@ -67,4 +67,4 @@ def test_a_place_that_was_never_given_is_refused(image: Image, tmp_path: Path, a
     devices = DeviceAdministration(DataDirectory(str(tmp_path), OsDisk()))
 
     with pytest.raises(ValueError, match=r"."):
-        devices.losses(0, after)
+        devices.lost_objects(0, after)

@@ -32,10 +32,10 @@ def test_forgetting_a_device_accounts_for_the_replicas_that_it_held(tmp_path: Pa
     directory = storage.directory
     copies = [segment_of([9000], bytes([n]) * 6, device=1)[0] for n in range(40)]
     member = open_node_devices(
-        directory, storage, has_others=True, cluster_version=lambda: MIRRORS_VERSION
+        directory, storage, has_peers=True, cluster_version=lambda: MIRRORS_VERSION
     )
     with closing(member):
-        member.blobs.take_copies(copies)
+        member.blobs.store_replicas(copies)
         lost = [blob_id for blob_id, _ in member.by_number[2].walk_ids(None)]
     assert 0 < len(lost) < len(copies)
     rows = ScrubWorld()
@@ -47,11 +47,11 @@ def test_forgetting_a_device_accounts_for_the_replicas_that_it_held(tmp_path: Pa
         rows.world.index.snapshot() as snapshot,
     ):
         for table in Table:
-            transaction.put_all(table, snapshot.scan_whole(table, b"", 1000))
+            transaction.put_all(table, snapshot.scan_with_attachments(table, b"", 1000))
     shutil.rmtree(paths[1])
     administration = DeviceAdministration(directory)
 
-    announced = administration.losses(2, "").objects
+    announced = administration.lost_objects(2, "").objects
     assert [each.key for each in announced] == [blob_id.hex() for blob_id in lost]
 
     administration.forget(2)

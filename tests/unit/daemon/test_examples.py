@@ -34,7 +34,7 @@ def test_examples_set_what_there_is(
         monkeypatch.setenv(name, _SECRET if value.startswith("${") else value)
     settings = load_settings(None, {})
     assert settings.auth.access_key == _SECRET
-    assert settings.cluster.is_on == ("RUCKET__CLUSTER__SECRET" in environment)
+    assert settings.cluster.is_enabled == ("RUCKET__CLUSTER__SECRET" in environment)
 
 
 def test_the_minio_example_sets_no_ignored_variable(tmp_path: Path) -> None:

@@ -10,7 +10,7 @@ import pytest
 from rucket.datadir.data_directory import DataDirectory
 from rucket.disk.os_disk import OsDisk
 from rucket.model.errors import CorruptionError
-from rucket.recovery.full_recovery import check_fully
+from rucket.recovery.full_recovery import run_full_check
 from tests.storage.bitrot.image import Image, make_image, opened
 
 if TYPE_CHECKING:
@@ -25,7 +25,7 @@ def image(tmp_path_factory: pytest.TempPathFactory) -> Image:
 
 def _check(data_dir: Path) -> None:
     directory = DataDirectory(str(data_dir), OsDisk())
-    check_fully(OsDisk(), directory, directory.read_sealing_key())
+    run_full_check(OsDisk(), directory, directory.read_sealing_key())
 
 
 def test_what_is_whole_is_accepted(image: Image, tmp_path: Path) -> None:

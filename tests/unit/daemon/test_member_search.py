@@ -128,7 +128,7 @@ def test_a_later_start_needs_nobody_to_announce_anything(finder, tmp_path) -> No
     assert first.members == second.members
     assert list(second.members) == ["node-1", "node-2", "node-3"]
     assert str(second.bind_address) == "127.0.0.1:9010"
-    assert second.is_on
+    assert second.is_enabled
 
 
 def test_other_names_later_change_nothing_and_are_told(finder, tmp_path, capfd) -> None:

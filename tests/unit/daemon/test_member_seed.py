@@ -14,7 +14,7 @@ from rucket.devices.node_devices import prepare_node_devices
 from rucket.ports.index import Table
 from rucket.state.rows import applied_position
 from rucket.store.checkpoints.files import write_dump
-from rucket.store.checkpoints.retention import CheckpointKeeper
+from rucket.store.checkpoints.retention import CheckpointManager
 from rucket.store.index.caching_reader import CachingIndexReader
 from rucket.store.index.row_versions import SIZE_BYTES, RowVersions
 from rucket.store.index.sqlite_index import SqliteIndexReader
@@ -47,9 +47,9 @@ def _put_seed(node: NodeParts) -> int:
     """Has the rows of another log wait for the next start; returns up to where they show it."""
     log = AppliedLog()
     log.make_bucket()
-    node.disk.make_directory(node.directory.seed)
+    node.disk.make_directory(node.directory.incoming_snapshot)
     with log.index.snapshot() as snapshot:
-        write_dump(node.disk, f"{node.directory.seed}/checkpoint", snapshot)
+        write_dump(node.disk, f"{node.directory.incoming_snapshot}/checkpoint", snapshot)
         return applied_position(snapshot)[0]
 
 
@@ -112,7 +112,7 @@ def test_a_member_whose_index_was_set_aside_builds_it_from_a_checkpoint(tmp_path
             position = _put_seed(node)
             _open(node)
             index = SqliteIndexReader(node.directory.index)
-            CheckpointKeeper(node.disk, node.directory.checkpoints, index).take()
+            CheckpointManager(node.disk, node.directory.checkpoints, index).take()
             index.close()
             rows = _rows(node)
         shutil.rmtree(tmp_path / "index")

@@ -12,7 +12,7 @@ import pytest
 from rucket.cluster.down_nodes import DownNodeTracker
 from rucket.cluster.members import Members
 from rucket.daemon.membership import failure_detection
-from rucket.daemon.membership.failure_detection import OwnState, mark_nodes_out
+from rucket.daemon.membership.failure_detection import LocalState, mark_nodes_out
 from rucket.model.errors import DeviceUnavailableError, InvalidRequest
 from rucket.model.names import ID_SIZE_BYTES
 from rucket.observe.repair_metrics import RepairMetrics
@@ -75,7 +75,7 @@ async def _out(
         nodes = cluster_nodes(snapshot)
     members = Members("one", partial(_way, reports))
     members.update(nodes)
-    own = OwnState(lambda: DiskUsage(1, 2), lambda: True, RepairMetrics())
+    own = LocalState(lambda: DiskUsage(1, 2), lambda: True, RepairMetrics())
     deciding = asyncio.ensure_future(
         mark_nodes_out(gateway, index, members, DownNodeTracker(60.0, 0.85), own)
     )

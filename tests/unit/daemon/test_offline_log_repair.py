@@ -98,8 +98,8 @@ def test_damage_that_the_index_has_survived_costs_nothing(image: Image, data_dir
     repair = repairer.plan()
 
     assert repair.salvage is not None
-    assert (repair.salvage.given_up, repair.salvage.lost) == ((), ())
-    assert repair.given_up == []
+    assert (repair.salvage.discarded, repair.salvage.lost) == ((), ())
+    assert repair.discarded == []
     assert "acknowledged data has been lost" in repair.problems[0][1]
     assert _files(data_dir) == damaged, "a plan changes nothing"
 
@@ -133,7 +133,7 @@ def test_what_the_index_lacks_behind_the_damage_is_given_up_and_named(
     assert repair.applied is None
     assert "there is no index" in repair.index_problem
     assert repair.salvage.lost == ((lost.first_sequence_number, lost.last_sequence_number),)
-    numbers = [entry.sequence_number for entry in repair.given_up]
+    numbers = [entry.sequence_number for entry in repair.discarded]
     assert numbers == list(range(lost.last_sequence_number + 1, last + 1))
     rows = _recovered(data_dir)
     assert rows

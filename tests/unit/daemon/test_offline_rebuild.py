@@ -19,12 +19,12 @@ from rucket.model.errors import (
 from rucket.model.records import Content, ObjectMetadata
 from rucket.ports.index import Table
 from rucket.recovery.accept_index import accept_index
-from rucket.recovery.rebuild_index import RebuildChoice, rebuild_index
+from rucket.recovery.rebuild_index import RebuildOptions, rebuild_index
 from rucket.recovery.verify import no_progress, verify_data_directory
 from rucket.state.commands import PutObject
 from rucket.state.rows import applied_position
 from rucket.store.checkpoints.files import list_checkpoints
-from rucket.store.checkpoints.retention import CheckpointKeeper
+from rucket.store.checkpoints.retention import CheckpointManager
 from rucket.store.index.sqlite_index import SqliteIndexReader
 from tests.storage.bitrot.image import Image, RowKey, Stored, make_image, opened, rows_of
 
@@ -33,7 +33,7 @@ if TYPE_CHECKING:
 
     from rucket.model.records import Record
 
-AGAIN = RebuildChoice()
+AGAIN = RebuildOptions()
 
 
 @pytest.fixture(scope="module")
@@ -72,7 +72,7 @@ def _started(data_dir: Path, *commands: Record) -> dict[RowKey, Stored]:
 def _take_checkpoint(data_dir: Path) -> None:
     directory = DataDirectory(str(data_dir), OsDisk())
     reader = SqliteIndexReader(directory.index)
-    CheckpointKeeper(OsDisk(), directory.checkpoints, reader).take()
+    CheckpointManager(OsDisk(), directory.checkpoints, reader).take()
     reader.close()
 
 
@@ -128,7 +128,7 @@ def test_an_index_is_built_again_from_a_checkpoint_and_what_the_log_has_after_it
     assert (rebuilt.position, rebuilt.checkpoint_position) == (73, 71)
     assert _rows(data_dir) == rows
     with pytest.raises(CorruptionError, match="restore the data directory"):
-        rebuild_index(data_dir, RebuildChoice(from_log_alone=True), no_progress)
+        rebuild_index(data_dir, RebuildOptions(from_log_only=True), no_progress)
     assert _rows(data_dir) == rows
 
 
@@ -150,7 +150,7 @@ def test_a_damaged_checkpoint_is_passed_over(data_dir: Path) -> None:
     assert rebuilt.checkpoint_position == 71
     assert _rows(data_dir) == rows
     with pytest.raises(CorruptionError):
-        rebuild_index(data_dir, RebuildChoice(newest), no_progress)
+        rebuild_index(data_dir, RebuildOptions(newest), no_progress)
 
 
 def test_nothing_is_built_that_shows_less_than_was_acknowledged(data_dir: Path) -> None:
@@ -162,7 +162,7 @@ def test_nothing_is_built_that_shows_less_than_was_acknowledged(data_dir: Path) 
     with pytest.raises(CorruptionError, match="would lose acknowledged records"):
         rebuild_index(data_dir, AGAIN, no_progress)
     assert _rows(data_dir) == rows
-    rebuilt = rebuild_index(data_dir, RebuildChoice(accept_loss=True), no_progress)
+    rebuilt = rebuild_index(data_dir, RebuildOptions(accept_loss=True), no_progress)
 
     assert rebuilt.position < 71
     assert rebuilt.old_position == 71
@@ -191,7 +191,7 @@ def test_a_rebuild_needs_a_data_directory_and_a_checkpoint_that_is_there(data_di
     with pytest.raises(ConfigurationError, match="no data directory"):
         rebuild_index(data_dir / "nothing", AGAIN, no_progress)
     with pytest.raises(ConfigurationError, match="there is no checkpoint"):
-        rebuild_index(data_dir, RebuildChoice(data_dir / "no.ckpt"), no_progress)
+        rebuild_index(data_dir, RebuildOptions(data_dir / "no.ckpt"), no_progress)
 
 
 @pytest.mark.parametrize("lost", ["all of the log", "its newest segment", "what is in that"])
@@ -238,7 +238,7 @@ def test_records_that_are_given_up_are_said_and_their_numbers_not_used_again(
 
     done = accept_index(data_dir, None, no_progress, is_confirmed=True)
 
-    assert (done.position, done.given_up_last, done.next_sequence_number) == (71, 76, 77)
+    assert (done.position, done.last_discarded, done.next_sequence_number) == (71, 76, 77)
     assert "can't be read" in done.log_damage
     _started(data_dir, _put(9))
     assert _position(data_dir) == 77

@@ -7,8 +7,8 @@ from contextlib import closing
 from typing import TYPE_CHECKING
 
 from rucket.daemon.membership.cluster_nodes import read_cluster
-from rucket.daemon.wiring.build import build_gateway, build_leases, build_maintenance
-from rucket.daemon.wiring.replicas import serve_copies
+from rucket.daemon.wiring.build import build_gateway, build_maintenance, build_watermark_reader
+from rucket.daemon.wiring.replicas import serve_replicas
 from rucket.daemon.wiring.replicated_log import identity_of
 from rucket.datadir.run_files import peer_health_file
 from rucket.devices.node_devices import open_node_devices
@@ -51,16 +51,21 @@ def test_the_link_is_used_from_its_cluster_version_on(tmp_path: Path) -> None:
         here, there = (_prepared(tmp_path, name, peers) for name in "ab")
         tls = identity_of(there.cluster, SystemClock()).server
         with closing(open_node_devices(there.storage.directory, there.storage)) as devices:
-            service = await serve_copies(
-                there, devices.blobs, build_leases(there), tls, None, gateway_of(FakeCluster())
+            service = await serve_replicas(
+                there,
+                devices.blobs,
+                build_watermark_reader(there),
+                tls,
+                None,
+                gateway_of(FakeCluster()),
             )
             parts = build_gateway(here, RowVersions(bytearray(SIZE_BYTES)))
             known, run = read_cluster(parts.index, here.cluster), parts.tasks.run_blocking
             found = []
             for version in (LINK_VERSION - 1, LINK_VERSION):
                 parts.cluster.update(known._replace(version=version))
-                blob_id = await run(write, parts.gateway.blobs, b"data")
-                found.append(await run(parts.cluster.members.others[0].read_first, blob_id, 0, 9))
+                blob_id = await run(write, parts.context.blobs, b"data")
+                found.append(await run(parts.cluster.members.peers[0].read_first, blob_id, 0, 9))
             await asyncio.to_thread(_close, parts)
             await service.stop(WAIT_S_MAX)
 
@@ -74,7 +79,7 @@ def test_only_the_maintenance_process_sends_heartbeats(tmp_path: Path) -> None:
     async def scenario() -> None:
         settings, stamps = _prepared(tmp_path, "a", _peers()), RowVersions(bytearray(SIZE_BYTES))
         gateway = build_gateway(settings, stamps)
-        clients = gateway.cluster.members.others
+        clients = gateway.cluster.members.peers
         await _eventually(lambda: all(client._reported for client in clients))
         assert not any(client.is_unreachable for client in clients), (
             "nobody has contacted the peers"

@@ -5,7 +5,7 @@ import signal
 import pytest
 
 from rucket.daemon.handshake import ExitCode, exit_code_of
-from rucket.daemon.process_slot import RESTART_PAUSE_S_MAX, describe_exit, restart_pause_s
+from rucket.daemon.process_slot import RESTART_DELAY_S_MAX, describe_exit, restart_delay_s
 from rucket.model.errors import (
     ConfigurationError,
     CorruptionError,
@@ -20,11 +20,11 @@ from rucket.model.errors import (
 
 def test_pauses_grow_to_a_limit() -> None:
     """At once after a long life; then longer and longer, but never long."""
-    pauses = [restart_pause_s(early_ends) for early_ends in range(50)]
+    pauses = [restart_delay_s(early_ends) for early_ends in range(50)]
 
     assert pauses[:4] == [0, 0.1, 0.2, 0.4]
     assert pauses == sorted(pauses)
-    assert pauses[-1] == RESTART_PAUSE_S_MAX
+    assert pauses[-1] == RESTART_DELAY_S_MAX
 
 
 @pytest.mark.parametrize(

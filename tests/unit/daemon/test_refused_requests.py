@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from rucket.daemon.telemetry.rejected_requests import KNOWN_MAX, LINES_MAX, RefusedRequests
+from rucket.daemon.telemetry.rejected_requests import LINES_MAX, TRACKED_CLIENTS_MAX, AuthFailureLog
 from rucket.wire.s3.protocol.request_observer import RequestReport
 
 if TYPE_CHECKING:
@@ -38,9 +38,9 @@ def _report(
 
 def test_one_line_names_key_operation_and_address(caplog: pytest.LogCaptureFixture) -> None:
     """And the next one, a minute later, how many there were in between."""
-    refused = RefusedRequests()
+    refused = AuthFailureLog()
     for second in range(61):
-        refused.take(_report(at_s=second))
+        refused.record(_report(at_s=second))
     first, second_line = caplog.messages
     assert first.startswith(
         "GetObject with access key ALICEKEY from 10.0.0.7 is refused with SignatureDoesNotMatch: "
@@ -50,13 +50,13 @@ def test_one_line_names_key_operation_and_address(caplog: pytest.LogCaptureFixtu
 
 def test_keys_are_found_wherever_requests_have_them(caplog: pytest.LogCaptureFixture) -> None:
     """In older signatures and in URLs; the signature itself isn't shown."""
-    refused = RefusedRequests()
-    refused.take(_report(headers={"authorization": "AWS BOBKEY:c2lnbmF0dXJl"}))
-    refused.take(
+    refused = AuthFailureLog()
+    refused.record(_report(headers={"authorization": "AWS BOBKEY:c2lnbmF0dXJl"}))
+    refused.record(
         _report(headers={}, target="/b/k?X-Amz-Credential=EVEKEY%2F2026&X-Amz-Signature=ab")
     )
-    refused.take(_report(headers={}, target="/b/k?AWSAccessKeyId=DAVEKEY&Signature=ab"))
-    refused.take(_report(headers={"authorization": "AWS4 Credential=a\x1b[31m/…"}))
+    refused.record(_report(headers={}, target="/b/k?AWSAccessKeyId=DAVEKEY&Signature=ab"))
+    refused.record(_report(headers={"authorization": "AWS4 Credential=a\x1b[31m/…"}))
     keys = [message.split()[4] for message in caplog.messages]
     assert keys == ["BOBKEY", "EVEKEY", "DAVEKEY", "a\\x1b[31m"]
 
@@ -65,28 +65,28 @@ def test_what_is_allowed_and_what_a_policy_denies_isnt_told(
     caplog: pytest.LogCaptureFixture,
 ) -> None:
     """Denials are a policy at work; the access log has them."""
-    refused = RefusedRequests()
-    refused.take(_report(code="AccessDenied"))
-    refused.take(_report(code="NoSuchKey"))
+    refused = AuthFailureLog()
+    refused.record(_report(code="AccessDenied"))
+    refused.record(_report(code="NoSuchKey"))
     assert caplog.messages == []
 
 
 def test_who_tries_many_keys_fills_neither_log_nor_memory(caplog: pytest.LogCaptureFixture) -> None:
     """A minute later there is room for others."""
-    refused = RefusedRequests()
-    for number in range(3 * KNOWN_MAX):
-        refused.take(_report(headers={"authorization": f"AWS KEY{number}:x"}))
-    assert len(refused._told) <= KNOWN_MAX
+    refused = AuthFailureLog()
+    for number in range(3 * TRACKED_CLIENTS_MAX):
+        refused.record(_report(headers={"authorization": f"AWS KEY{number}:x"}))
+    assert len(refused._logged) <= TRACKED_CLIENTS_MAX
     assert len(caplog.messages) == LINES_MAX
-    refused.take(_report(at_s=61))
+    refused.record(_report(at_s=61))
     assert "ALICEKEY" in caplog.messages[-1]
 
 
 def test_an_unknown_key_is_shortened_because_it_may_be_a_secret(
     caplog: pytest.LogCaptureFixture,
 ) -> None:
-    refused = RefusedRequests()
+    refused = AuthFailureLog()
     for key in ("my-secret-in-the-wrong-field", "RKIAVRGATQUCA3T6HKTL"):
-        refused.take(_report("InvalidAccessKeyId", {"authorization": f"AWS {key}:x"}))
+        refused.record(_report("InvalidAccessKeyId", {"authorization": f"AWS {key}:x"}))
     keys = [message.split()[4] for message in caplog.messages]
     assert keys == ["my-s...", "RKIAVRGATQUCA3T6HKTL"]

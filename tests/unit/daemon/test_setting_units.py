@@ -9,7 +9,7 @@ from pydantic import BaseModel
 
 from rucket.config.settings import Settings
 from rucket.config.storage import ScrubSettings, SyncSettings, WalSettings
-from rucket.config.units import amount, unit_of
+from rucket.config.units import parse_quantity, unit_of
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -35,7 +35,7 @@ if TYPE_CHECKING:
 )
 def test_a_unit_is_reckoned_in(setting: str, text: str, meant: float) -> None:
     """In what the setting is a number of."""
-    found = amount(setting, text)
+    found = parse_quantity(setting, text)
 
     assert found == meant
     assert isinstance(found, type(meant))
@@ -44,7 +44,7 @@ def test_a_unit_is_reckoned_in(setting: str, text: str, meant: float) -> None:
 @pytest.mark.parametrize("value", [5, 0.5, "5", "1e3", "64MiB of", "MiB", "7d", "5 parsec", None])
 def test_anything_else_stays_as_it_is(value: object) -> None:
     """Its type says what is wrong with it."""
-    assert amount("size_bytes", value) is value
+    assert parse_quantity("size_bytes", value) is value
 
 
 def test_settings_take_units_wherever_they_are_sizes_or_durations() -> None:

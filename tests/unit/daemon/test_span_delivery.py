@@ -38,7 +38,7 @@ class _Sender:
     def add(self, count: int) -> None:
         tracer = Tracer(SystemClock(), SystemRandom(), self.queue, 1.0)
         for _ in range(count):
-            span = tracer.begin_request("request", "", may_be_first=True)
+            span = tracer.begin_request("request", "", may_start_trace=True)
             assert span is not None
             span.end()
 
@@ -96,7 +96,7 @@ def test_refused_spans_are_counted(status: int, answer: bytes, refused: int) -> 
 
     assert (sender.count("refused"), sender.count("sent")) == (refused, 3 - refused)
     assert collector.request_count == 1
-    assert sender.queue.first(1) == []
+    assert sender.queue.peek(1) == []
 
 
 def test_spans_wait_for_a_collector_that_is_away(caplog: pytest.LogCaptureFixture) -> None:
@@ -108,7 +108,7 @@ def test_spans_wait_for_a_collector_that_is_away(caplog: pytest.LogCaptureFixtur
             sender.add(5)
             assert not await sender.delivery.send_all()
             assert not await sender.delivery.send_all()
-            assert len(sender.queue.first(9)) == 3
+            assert len(sender.queue.peek(9)) == 3
             with TraceCollector(port) as collector:
                 collector.status = 503
                 assert not await sender.delivery.send_all()
@@ -137,7 +137,7 @@ def test_spans_wait_for_a_collector_that_is_away(caplog: pytest.LogCaptureFixtur
 def test_a_collector_has_the_usual_path(url: str, used: str) -> None:
     """Unless it is given one."""
     settings = TracingSettings(url=url, headers=("Authorization: Bearer a b:c",))
-    assert settings.is_on
+    assert settings.is_enabled
     assert settings.url == used
     assert settings.header_values() == {"authorization": "Bearer a b:c"}
     assert "Bearer" not in repr(settings)

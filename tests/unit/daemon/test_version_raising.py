@@ -7,10 +7,14 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from rucket.daemon.membership.version_upgrade import KnownVersions, raise_in_cluster
+from rucket.daemon.membership.version_upgrade import KnownVersions, raise_version_in_cluster
 from rucket.model.records import ClusterNode, NodeState
 from rucket.ports.index import Table
-from rucket.state.cluster_version import NEWEST, OLDEST, cluster_version
+from rucket.state.cluster_version import (
+    NEWEST_CLUSTER_VERSION,
+    OLDEST_CLUSTER_VERSION,
+    cluster_version,
+)
 from rucket.state.rows import REGION_NODE
 from tests.simulator.process import Process, SimulatedTasks
 from tests.simulator.scheduler import Scheduler
@@ -24,7 +28,7 @@ MEMBERS = ("a", "b", "c")
 
 
 def _version_after_a_minute(
-    versions: Mapping[str, int], announced: int = NEWEST, **states: NodeState
+    versions: Mapping[str, int], announced: int = NEWEST_CLUSTER_VERSION, **states: NodeState
 ) -> int:
     """That of a cluster whose leader is `a`, and has heard these versions of the others."""
     index = FakeIndex()
@@ -40,7 +44,7 @@ def _version_after_a_minute(
     node = KnownVersions("a", log, versions, announced)
 
     async def live() -> None:
-        tasks.spawn(raise_in_cluster(tasks, store, index, FakeRandom(), node), "version")
+        tasks.spawn(raise_version_in_cluster(tasks, store, index, FakeRandom(), node), "version")
         await tasks.sleep(60)
 
     scheduler.run(process, live())
@@ -50,12 +54,24 @@ def _version_after_a_minute(
 @pytest.mark.parametrize(
     ("versions", "states", "expected"),
     [
-        ({"b": NEWEST, "c": NEWEST}, {}, NEWEST),
-        ({"b": NEWEST}, {}, OLDEST),
-        ({"b": NEWEST, "c": 1}, {}, OLDEST),
-        ({"b": NEWEST, "c": NEWEST, "unlisted": 1}, {}, OLDEST),
-        ({"b": NEWEST, "c": NEWEST, "old": 1}, {"old": NodeState.LEAVING}, OLDEST),
-        ({"b": NEWEST, "c": NEWEST, "old": 1}, {"old": NodeState.GONE}, NEWEST),
+        ({"b": NEWEST_CLUSTER_VERSION, "c": NEWEST_CLUSTER_VERSION}, {}, NEWEST_CLUSTER_VERSION),
+        ({"b": NEWEST_CLUSTER_VERSION}, {}, OLDEST_CLUSTER_VERSION),
+        ({"b": NEWEST_CLUSTER_VERSION, "c": 1}, {}, OLDEST_CLUSTER_VERSION),
+        (
+            {"b": NEWEST_CLUSTER_VERSION, "c": NEWEST_CLUSTER_VERSION, "unlisted": 1},
+            {},
+            OLDEST_CLUSTER_VERSION,
+        ),
+        (
+            {"b": NEWEST_CLUSTER_VERSION, "c": NEWEST_CLUSTER_VERSION, "old": 1},
+            {"old": NodeState.LEAVING},
+            OLDEST_CLUSTER_VERSION,
+        ),
+        (
+            {"b": NEWEST_CLUSTER_VERSION, "c": NEWEST_CLUSTER_VERSION, "old": 1},
+            {"old": NodeState.GONE},
+            NEWEST_CLUSTER_VERSION,
+        ),
     ],
 )
 def test_new_rules_count_once_no_node_is_left_that_does_not_know_them(
@@ -67,4 +83,9 @@ def test_new_rules_count_once_no_node_is_left_that_does_not_know_them(
 
 def test_a_leader_whose_upgrade_is_not_finished_waits() -> None:
     """Though all others would go on."""
-    assert _version_after_a_minute({"b": NEWEST, "c": NEWEST}, OLDEST) == OLDEST
+    assert (
+        _version_after_a_minute(
+            {"b": NEWEST_CLUSTER_VERSION, "c": NEWEST_CLUSTER_VERSION}, OLDEST_CLUSTER_VERSION
+        )
+        == OLDEST_CLUSTER_VERSION
+    )

@@ -29,7 +29,7 @@ def test_concurrent_writers_lose_no_line_while_the_file_rotates(tmp_path):
 
 def test_only_the_newest_rotated_files_are_kept(tmp_path):
     (tmp_path / "audit.1").write_bytes(b"from logrotate")
-    file = AuditFile(tmp_path / "audit", size_bytes_max=1, kept_count=2)
+    file = AuditFile(tmp_path / "audit", size_bytes_max=1, retained_count=2)
     for number in range(5):
         file.write([b"%d\n" % number], are_changes=False)
 

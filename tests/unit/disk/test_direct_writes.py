@@ -11,7 +11,12 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from rucket.disk.direct_writes import DIRECT_SIZE_BYTES_MIN, PAGE_SIZE_BYTES, PageBuffers, Pieces
+from rucket.disk.direct_writes import (
+    DIRECT_SIZE_BYTES_MIN,
+    PAGE_SIZE_BYTES,
+    BufferQueue,
+    PageBuffers,
+)
 from rucket.disk.os_disk import OsDisk
 from rucket.disk.os_file import OsFile
 from rucket.disk.read_buffers import ReadBuffers
@@ -133,7 +138,7 @@ def test_with_all_buffers_lent_a_large_write_goes_through_the_cache(tmp_path: Pa
     file = OsFile(descriptor, "file", buffers, ReadBuffers())
     data = os.urandom(DIRECT_SIZE_BYTES_MIN)
     with ExitStack() as stack:
-        lent = [stack.enter_context(buffers.lent()) for _ in range(3)]
+        lent = [stack.enter_context(buffers.acquire()) for _ in range(3)]
         assert lent[0] is not None
         assert lent[1] is not None
         assert lent[2] is None
@@ -144,16 +149,16 @@ def test_with_all_buffers_lent_a_large_write_goes_through_the_cache(tmp_path: Pa
 def test_a_buffer_comes_back_after_a_write_that_failed() -> None:
     """Else all later ones would go through the cache."""
     buffers = PageBuffers(1)
-    with pytest.raises(OSError, match="broken"), buffers.lent():
+    with pytest.raises(OSError, match="broken"), buffers.acquire():
         raise OSError("broken")
-    with buffers.lent() as buffer:
+    with buffers.acquire() as buffer:
         assert buffer is not None
 
 
 @given(data=st.binary(max_size=50), cuts=cuts, takes=st.lists(st.integers(0, 20)))
 def test_pieces_come_in_order_and_whole(data: bytes, cuts: list[float], takes: list[int]) -> None:
     """However they were cut, and however much is taken at once or put back."""
-    pieces = Pieces(_cut(data, cuts))
+    pieces = BufferQueue(_cut(data, cuts))
     taken = b""
     for size_bytes in takes:
         got = b"".join(pieces.take(min(size_bytes, pieces.size_bytes)))

@@ -12,8 +12,8 @@ SIZE_BYTES = 64 * 1024
 def test_a_buffer_is_used_again_once_nobody_refers_to_it() -> None:
     """Filled once, it comes back as it was left."""
     buffers = ReadBuffers(SIZE_BYTES)
-    buffers.take(SIZE_BYTES)[:4] = b"left"
-    assert bytes(buffers.take(SIZE_BYTES)[:4]) == b"left"
+    buffers.acquire(SIZE_BYTES)[:4] = b"left"
+    assert bytes(buffers.acquire(SIZE_BYTES)[:4]) == b"left"
 
 
 def test_a_buffer_that_anything_refers_to_is_nobody_elses() -> None:
@@ -21,7 +21,7 @@ def test_a_buffer_that_anything_refers_to_is_nobody_elses() -> None:
     buffers = ReadBuffers(SIZE_BYTES, count_max=2)
     parts = []
     for number in range(5):  # more than are kept
-        taken = buffers.take(SIZE_BYTES)
+        taken = buffers.acquire(SIZE_BYTES)
         taken[:] = bytes([number]) * SIZE_BYTES
         parts.append(memoryview(taken)[100:200])
         del taken
@@ -32,7 +32,7 @@ def test_sizes_that_no_buffer_fits_are_served_all_the_same() -> None:
     """What is small, or larger than a buffer, gets memory of its own."""
     buffers = ReadBuffers(SIZE_BYTES)
     for size_bytes in (0, 1, SIZE_BYTES // 2 + 1, SIZE_BYTES, SIZE_BYTES + 1):
-        assert len(buffers.take(size_bytes)) == size_bytes
+        assert len(buffers.acquire(size_bytes)) == size_bytes
 
 
 def test_no_two_threads_get_the_same_buffer() -> None:
@@ -43,7 +43,7 @@ def test_no_two_threads_get_the_same_buffer() -> None:
     def take_often(number: int) -> None:
         mark = bytes([number]) * 8
         for _ in range(3000):
-            taken = buffers.take(SIZE_BYTES)
+            taken = buffers.acquire(SIZE_BYTES)
             taken[:8] = mark
             sum(range(50))  # time for another one
             if bytes(taken[:8]) != mark:

@@ -78,7 +78,7 @@ class ScrubWorld:
 
     Args:
         is_member: whether it is one of several.
-        first_share: see `ScrubPorts.first_share`.
+        first_share: see `ScrubPorts.start_fraction`.
     """
 
     def __init__(self, seed: int = 0, *, is_member: bool = False, first_share: float = 0.0) -> None:
@@ -98,15 +98,15 @@ class ScrubWorld:
         ports = ScrubPorts(
             index=index or self.world.index,
             index_problems=lambda: self.index_problems,
-            blobs=LocalBlobs(own, is_whole=False) if self._is_member else own,
-            whole_blobs=LocalBlobs(own, is_whole=True) if self._is_member else own,
+            blobs=LocalBlobs(own, needs_complete_blobs=False) if self._is_member else own,
+            whole_blobs=LocalBlobs(own, needs_complete_blobs=True) if self._is_member else own,
             tasks=self.world.tasks,
             clock=self.world.gateway.clock,
             cursors=self.cursors,
             quarantine=self.shelf,
             observer=self.watcher,
             replace=self.replaced.append if self._is_member else None,
-            first_share=self._first_share,
+            start_fraction=self._first_share,
             held=HeldBlobs(self.world.index, self._list_ids) if self._is_member else None,
         )
         return Scrubber(ports, ScrubPace(CYCLE_S, BYTES_PER_S_MAX))

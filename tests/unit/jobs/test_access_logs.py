@@ -40,10 +40,10 @@ class Spool:
     def __init__(self, *files: bytes) -> None:
         self.files = {str(number): file for number, file in enumerate(files)}
 
-    def finished(self) -> Sequence[str]:
+    def completed_files(self) -> Sequence[str]:
         return list(self.files)
 
-    def begun_ms(self, name: str) -> int:
+    def started_ms(self, name: str) -> int:
         assert name in self.files
         return NOW_MS - 60_000
 

@@ -28,7 +28,7 @@ class Backups:
             raise BackupTargetError("it is away")
         return max(self.times_ms, default=None)
 
-    async def make(self) -> None:
+    async def create(self) -> None:
         if self.is_full:
             raise BackupTargetError("it is full")
         self.times_ms.append(max(self._clock.wall_ms(), *self.times_ms, 0) + 1)

@@ -6,7 +6,7 @@ import asyncio
 
 import pytest
 
-from rucket.jobs.compaction import REST_S, PacedCompaction, named_blobs
+from rucket.jobs.compaction import IDLE_INTERVAL_S, PacedCompaction, referenced_blobs
 from rucket.model.errors import DeviceError
 from rucket.ports.index import Table
 from rucket.runtime.asyncio_tasks import AsyncioTasks
@@ -35,7 +35,7 @@ def test_steps_are_paid_for_and_a_pass_is_followed_by_a_rest() -> None:
     """The rest comes when all devices have had their turn."""
     pauses = asyncio.run(_pauses([_Device(50, 10, 0), _Device(200, 0)], 5))
 
-    assert pauses == [0.5, 0.1, 0.0, 2.0, REST_S]
+    assert pauses == [0.5, 0.1, 0.0, 2.0, IDLE_INTERVAL_S]
 
 
 def test_a_device_that_fails_keeps_no_other_from_its_turn() -> None:
@@ -75,5 +75,5 @@ def test_blobs_that_rows_name_are_found_by_the_beginning_of_their_ids() -> None:
         for key in [b"segment0" + bytes(8), *wanted, b"segment2" + bytes(8)]:
             transaction.put(Table.BLOB_REFERENCES, key, b"1")
 
-    assert list(named_blobs(index, b"segment1")) == wanted
-    assert list(named_blobs(index, b"segment3")) == []
+    assert list(referenced_blobs(index, b"segment1")) == wanted
+    assert list(referenced_blobs(index, b"segment3")) == []

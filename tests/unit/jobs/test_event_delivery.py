@@ -11,7 +11,7 @@ import pytest
 
 from rucket.jobs.event_delivery import STREAM, EventDelivery
 from rucket.jobs.log_follower import (
-    RECORDS_UNNOTED_MAX,
+    UNCOMMITTED_RECORDS_MAX,
     FollowerPorts,
     LogFollower,
     end_stream,
@@ -159,7 +159,7 @@ class _World:
         """The delivery of a node that starts."""
         ports = FollowerPorts(self, self, self, tasks, self.clock, self.random)
         follower = LogFollower(STREAM, ports)
-        await follower.take_along(self, keeps_file=self.may_go_back)
+        await follower.migrate_cursor(self, keeps_file=self.may_go_back)
         return EventDelivery(follower, self, self, tasks, events_per_delivery_max)
 
     def keys(self) -> list[str]:
@@ -261,7 +261,7 @@ def test_positions_are_noted_once_a_second(world: _World) -> None:
         assert 9 <= world.note_count - before <= 11
 
         before = world.note_count
-        world.put(*["key"] * RECORDS_UNNOTED_MAX * 3)
+        world.put(*["key"] * UNCOMMITTED_RECORDS_MAX * 3)
         await catch_up(delivery)
         assert 3 <= world.note_count - before <= 4
 

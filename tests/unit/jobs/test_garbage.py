@@ -17,7 +17,7 @@ from rucket.service.reading import ContentStream
 from rucket.service.s3.objects import Deletion, delete_object
 from rucket.state.commands import RaiseClusterVersion
 from rucket.state.rows import applied_position
-from rucket.state.rules.abandoned_blobs import ABANDONS_BLOBS
+from rucket.state.rules.abandoned_blobs import ABANDON_BLOBS_VERSION
 from tests.unit.service.actions import put
 from tests.unit.service.payloads import MIB, content
 from tests.unit.service.world import World
@@ -92,7 +92,7 @@ def test_nothing_is_looked_at_again_while_the_floor_stands(world: World) -> None
 
 def test_more_than_a_batch_goes_in_one_pass(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
     """Batch by batch, past what has to stay."""
-    monkeypatch.setattr(garbage, "_BATCH", 50)
+    monkeypatch.setattr(garbage, "_BATCH_SIZE", 50)
     floor = _Floor()
     floor.hlc = 0
     collector = GarbageCollector(world.gateway, floor.lowest)
@@ -176,7 +176,7 @@ class _CountedSnapshot:
         self._snapshot = snapshot
         self.get = snapshot.get
         self.get_with_attachment = snapshot.get_with_attachment
-        self.scan_whole = snapshot.scan_whole
+        self.scan_with_attachments = snapshot.scan_with_attachments
 
     def scan(self, table: Table, start: bytes, stop: bytes | None, limit: int) -> list[Row]:
         if table is Table.OBJECTS and not start:
@@ -187,7 +187,7 @@ class _CountedSnapshot:
 @pytest.mark.parametrize(("candidates_max", "searches"), [(100_000, 1), (4000, 2)])
 def test_orphans_are_searched_for_once(world: World, candidates_max: int, searches: int) -> None:
     """Not once for each few of them; only what doesn't fit into memory takes another search."""
-    world.commits.apply(RaiseClusterVersion(bytes(16), ABANDONS_BLOBS))
+    world.commits.apply(RaiseClusterVersion(bytes(16), ABANDON_BLOBS_VERSION))
     world.run(put(world, "key", content(5000)))
     (kept,) = world.blobs.finished
     for number in range(6000):

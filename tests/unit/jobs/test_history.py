@@ -8,7 +8,7 @@ from dataclasses import replace
 import msgspec
 import pytest
 
-from rucket.jobs.history import TOMBSTONE_MS_MIN, forget_old_history
+from rucket.jobs.history import TOMBSTONE_MS_MIN, expire_history
 from rucket.model.records import NULL_VERSION, StreamPosition, Tombstone
 from rucket.service.geo.stream_notes import SENT_KEY, STREAM_PREFIX
 from rucket.state.commands import NoteStream, StreamNote
@@ -53,7 +53,7 @@ def test_a_deletion_is_known_until_no_region_can_tell_of_what_was_there(told, is
                     an_id(number), STREAM_PREFIX + name, position, (StreamNote(SENT_KEY, note),)
                 )
             )
-        await forget_old_history(gateway, conflict_ms=0)
+        await expire_history(gateway, conflict_ms=0)
         node.tasks.close()
         return find_tombstone(node.index, "bucket", "key") is not None
 

@@ -45,13 +45,13 @@ class _Observer:
 @pytest.fixture
 def world() -> World:
     """Objects under key 1 and an upload; key 2 is the active one."""
-    world = World(encryption=ObjectEncryption(ring(1), is_on=True))
+    world = World(encryption=ObjectEncryption(ring(1), is_enabled=True))
     for number, key in enumerate(KEYS):
         world.run(put(world, key, content(500 + 10 * number)))
     _begin(world)
     world.use(ObjectEncryption(ring(1)))
     world.run(put(world, "plain", content(10)))
-    world.use(ObjectEncryption(ring(2, 1), is_on=True))
+    world.use(ObjectEncryption(ring(2, 1), is_enabled=True))
     return world
 
 
@@ -154,7 +154,7 @@ def test_an_object_that_changes_meanwhile_keeps_its_new_bytes(world: World) -> N
     def overwrite(command: Record) -> None:
         if isinstance(command, RewrapDataKey) and command.key == KEYS[3]:
             world.commits.before = lambda _: None
-            world.use(ObjectEncryption(ring(1), is_on=True))  # the worst there could be
+            world.use(ObjectEncryption(ring(1), is_enabled=True))  # the worst there could be
             world.commits.apply(_overwriting(world, KEYS[3]))
 
     world.commits.before = overwrite
@@ -196,7 +196,7 @@ def test_parts_of_an_upload_that_was_rewrapped_still_belong_to_it(world: World) 
 
 def test_a_row_under_an_unknown_key_is_counted_and_passed_over(world: World) -> None:
     """So that no key is given up while something may need it."""
-    world.use(ObjectEncryption(ring(9), is_on=True))
+    world.use(ObjectEncryption(ring(9), is_enabled=True))
     world.run(put(world, "lost", content(10)))
     rotation = _rotation(world)
 

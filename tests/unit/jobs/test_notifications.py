@@ -14,7 +14,7 @@ from msgspec.structs import replace as replace_struct
 from rucket.jobs.lifecycle import LifecyclePass
 from rucket.jobs.log_follower import FollowerPorts
 from rucket.jobs.notification_delivery import Destination, NotificationDelivery
-from rucket.jobs.notification_upkeep import NotificationUpkeep, UndefinedSink
+from rucket.jobs.notification_upkeep import NotificationCleanup, UndefinedSink
 from rucket.model.errors import DeliveryFailedError, LogPositionLostError
 from rucket.model.notifications import EVENT_NAMES, NOTIFICATION, NotificationTarget
 from rucket.model.records import Content
@@ -141,7 +141,7 @@ class World:
 
     def delivery(self, sink, target=HOOK, batch_size_max=1, *, is_for_minio=False, metrics=None):
         gateway = self.gateway
-        encode = partial(encode_message, region="eu", node_id="node", is_for_minio=is_for_minio)
+        encode = partial(encode_message, region="eu", node_id="node", is_minio_format=is_for_minio)
         ports = FollowerPorts(self.index, self, self, gateway.tasks, gateway.clock, gateway.random)
         destination = Destination(target, sink, encode, batch_size_max, gateway.tasks)
         return NotificationDelivery(destination, ports, gateway.settings, metrics or sink)
@@ -163,7 +163,7 @@ class World:
             return self.delivery(UndefinedSink(target_id), target, metrics=Sink())
 
         settings = replace(SETTINGS, notification_targets=targets)
-        return NotificationUpkeep(replace(self.gateway, settings=settings), follow)
+        return NotificationCleanup(replace(self.gateway, settings=settings), follow)
 
 
 @in_loop
@@ -190,7 +190,7 @@ async def test_the_minio_format_has_minios_envelope_and_names():
     await world.configure(rule())
     await world.put("a/b%20c")
 
-    ((message,),) = (await world.delivered(is_for_minio=True)).batches
+    ((message,),) = (await world.delivered(is_minio_format=True)).batches
 
     assert (message["EventName"], message["Key"]) == ("s3:ObjectCreated:Put", "photos/a/b c")
     assert message["Records"][0]["eventName"] == "s3:ObjectCreated:Put"

@@ -30,7 +30,7 @@ from rucket.state.object_versions import name_of
 from rucket.state.outcomes import Committed
 from rucket.state.recount import all_rows
 from rucket.state.rules import abandoned_blobs
-from rucket.state.rules.abandoned_blobs import ABANDONS_BLOBS, TOO_LATE
+from rucket.state.rules.abandoned_blobs import ABANDON_BLOBS_VERSION, UPLOAD_EXPIRED
 from tests.unit.service.world import World
 from tests.unit.state.applied_log import metadata
 
@@ -41,7 +41,7 @@ if TYPE_CHECKING:
 @pytest.fixture
 def world() -> World:
     world = World()
-    world.commits.apply(RaiseClusterVersion(bytes(16), ABANDONS_BLOBS))
+    world.commits.apply(RaiseClusterVersion(bytes(16), ABANDON_BLOBS_VERSION))
     return world
 
 
@@ -91,7 +91,9 @@ def test_every_command_that_introduces_blobs_is_rejected_when_late(world: World)
         MergeVersion(ids[3], 1, "bucket", "key", metadata(), content, **begun),
     ]
 
-    assert [world.commits.apply(command) for command in commands] == [TOO_LATE] * len(commands)
+    assert [world.commits.apply(command) for command in commands] == [UPLOAD_EXPIRED] * len(
+        commands
+    )
 
 
 def test_a_blob_that_is_committed_during_the_search_is_kept(world: World) -> None:

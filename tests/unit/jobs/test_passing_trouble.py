@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from rucket.jobs.runner import REMINDER_S, RateLimitedErrorReporter
+from rucket.jobs.runner import LOG_REPEAT_INTERVAL_S, RateLimitedErrorReporter
 from rucket.model.errors import OperatingError
 from tests.unit.fakes import FakeClock
 
@@ -20,7 +20,7 @@ def test_the_same_trouble_is_told_once_an_hour(caplog: pytest.LogCaptureFixture)
         trouble.report(OperatingError("no room"))
         clock.now_ms += 1000
     trouble.report(OperatingError("no device"))
-    clock.now_ms += round(REMINDER_S * 1000)
+    clock.now_ms += round(LOG_REPEAT_INTERVAL_S * 1000)
     trouble.report(OperatingError("no device"))
 
     assert [record.getMessage() for record in caplog.records] == [

@@ -78,7 +78,7 @@ class _Refitted:
     def bodies(self, table: Table) -> list[list[bytes]]:
         """The blobs that each row names."""
         with self.world.index.snapshot() as snapshot:
-            rows = snapshot.scan_whole(table, b"", 100)
+            rows = snapshot.scan_with_attachments(table, b"", 100)
         named = [CONTENT.decode(attachment).extents for _, _, attachment in rows]
         finished = self.world.blobs.finished
         return [[finished[each.blob_id] for each in extents] for extents in named]
@@ -108,7 +108,7 @@ def refitted() -> _Refitted:
 def _copy(world: World, source: str, key: str, versioning: str = "") -> None:
     """An object that shares the blobs of another one."""
     with world.index.snapshot() as snapshot:
-        rows = snapshot.scan_whole(Table.OBJECTS, b"", 100)
+        rows = snapshot.scan_with_attachments(Table.OBJECTS, b"", 100)
     shared = next(CONTENT.decode(each[2]) for each in rows if each[0].endswith(source.encode()))
     world.commits.apply(
         PutObject(
@@ -152,7 +152,7 @@ def test_versions_and_copies_stay_what_they_are(refitted: _Refitted) -> None:
 
 def test_encrypted_bytes_stay_encrypted() -> None:
     """Nobody needs their key."""
-    world = World(encryption=ObjectEncryption(ring(1), is_on=True))
+    world = World(encryption=ObjectEncryption(ring(1), is_enabled=True))
     world.run(put(world, "a", content(3 * MIB)))
     refitted = _Refitted(world)
     sealed = refitted.bodies(Table.OBJECTS)
@@ -170,7 +170,7 @@ def test_parts_of_an_upload_go_where_its_storage_class_belongs(refitted: _Refitt
     world, place = refitted.world, (refitted.world.bucket.bucket_id, "a")
     world.put_of_blobs("source", [content(MIB)])
     with world.index.snapshot() as snapshot:
-        ((_, _, attachment),) = snapshot.scan_whole(Table.OBJECTS, b"", 1)
+        ((_, _, attachment),) = snapshot.scan_with_attachments(Table.OBJECTS, b"", 1)
     template = ObjectMetadata(b"", 0, 0, "", OWNER_ID, storage_class="STANDARD_IA")
     upload_id = world.random.token_bytes(16)
     upload = MultipartUpload(b"", 0, OWNER_ID, template)
@@ -252,6 +252,6 @@ def test_who_has_nothing_to_do_hardly_looks(refitted: _Refitted) -> None:
     refitted.nodes += 1
     world.run(idle(SCAN_INTERVAL_S_MIN / 2))
     assert len(refitted.left) == seen_count + 1
-    refitted.job.forget()
+    refitted.job.reset()
     world.run(idle(SCAN_INTERVAL_S_MIN / 2))
     assert len(refitted.left) == seen_count + 3, "nothing is left to it, and then it looks"

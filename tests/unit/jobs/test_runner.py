@@ -9,16 +9,16 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from rucket.jobs.compaction import REST_S, PacedCompaction
+from rucket.jobs.compaction import IDLE_INTERVAL_S, PacedCompaction
 from rucket.jobs.runner import (
-    AFTER_DAMAGE_S,
+    CORRUPTION_RETRY_S,
     Job,
     Runner,
     RunnerPorts,
     StepResult,
     every,
     paced,
-    while_found,
+    until_idle,
 )
 from rucket.model.errors import CorruptionError, OperatingError, StorageFullError
 from rucket.ports.cluster import ClusterView
@@ -175,7 +175,7 @@ def test_work_goes_on_at_once_while_it_finds_something(world: World) -> None:
         times_s.append(round(world.scheduler.now_s, 1))
         return found.pop(0)
 
-    job = Job(name="any", step=while_found(10, work), retry_s=60)
+    job = Job(name="any", step=until_idle(10, work), retry_s=60)
     world.run(job, world.tasks.sleep(15))
     assert times_s == [0, 0, 0, 10]
 
@@ -201,8 +201,8 @@ def test_damage_is_an_error_and_the_job_goes_on_much_later(
 ) -> None:
     """What doesn't need the damaged data is served meanwhile."""
     job = Job(name="any", step=world.step(CorruptionError("a row", "its check"), 0.5), retry_s=2)
-    world.run(job, world.tasks.sleep(AFTER_DAMAGE_S + 0.2))
-    assert world.runs_s == [0, AFTER_DAMAGE_S]
+    world.run(job, world.tasks.sleep(CORRUPTION_RETRY_S + 0.2))
+    assert world.runs_s == [0, CORRUPTION_RETRY_S]
     assert [record.levelname for record in caplog.records] == ["ERROR"]
 
 
@@ -339,4 +339,4 @@ def test_compaction_resumes_soon_after_a_pass_found_the_disk_full(world: World) 
 
     job = PacedCompaction(world.tasks, [FullAtFirst()], 1).job(JobName.COMPACTION)
     world.run(job, world.tasks.sleep(120))
-    assert passes_s[1] - passes_s[0] < REST_S + 1
+    assert passes_s[1] - passes_s[0] < IDLE_INTERVAL_S + 1

@@ -18,7 +18,7 @@ from rucket.model.scrub_cursor import ScrubCursor, ScrubStage
 from rucket.ports.index import IndexReader, ReadSnapshot, Row, Table
 from rucket.state.commands import RaiseClusterVersion
 from rucket.state.rows import object_row_key, put_statistics
-from rucket.state.rules.abandoned_blobs import ABANDONS_BLOBS
+from rucket.state.rules.abandoned_blobs import ABANDON_BLOBS_VERSION
 from tests.unit.collecting import collect_garbage
 from tests.unit.jobs.scrub_world import BYTES_PER_S_MAX, CYCLE_S, ScrubWorld
 
@@ -46,7 +46,7 @@ class DamagedSnapshot:
     def __init__(self, snapshot: ReadSnapshot, damaged: set[tuple[Table, bytes]]) -> None:
         self._snapshot = snapshot
         self._damaged = damaged
-        self.scan_whole = snapshot.scan_whole
+        self.scan_with_attachments = snapshot.scan_with_attachments
         self.scan_groups = snapshot.scan_groups
 
     def _check(self, table: Table, key: bytes) -> None:
@@ -344,7 +344,7 @@ def test_progress_goes_from_0_to_1() -> None:
 def test_a_blob_whose_count_was_lost_is_no_orphan(caplog: pytest.LogCaptureFixture) -> None:
     """The index can be built again, the blob could not."""
     scrub = ScrubWorld()
-    scrub.world.commits.apply(RaiseClusterVersion(bytes(16), ABANDONS_BLOBS))
+    scrub.world.commits.apply(RaiseClusterVersion(bytes(16), ABANDON_BLOBS_VERSION))
     named = scrub.put("key", b"x")
     orphan = BlobId(bytes(16))
     scrub.world.blobs.finished[orphan] = b"nobody's"
@@ -362,7 +362,7 @@ def test_a_blob_whose_count_was_lost_is_no_orphan(caplog: pytest.LogCaptureFixtu
 def test_nothing_is_an_orphan_while_rows_cannot_be_read() -> None:
     """One of them may name it."""
     scrub = ScrubWorld()
-    scrub.world.commits.apply(RaiseClusterVersion(bytes(16), ABANDONS_BLOBS))
+    scrub.world.commits.apply(RaiseClusterVersion(bytes(16), ABANDON_BLOBS_VERSION))
     scrub.put("key", b"x")
     orphan = BlobId(bytes(16))
     scrub.world.blobs.finished[orphan] = b"nobody's"
@@ -414,7 +414,7 @@ def test_a_cluster_node_verifies_each_held_blob_once_in_every_cycle(first_share:
     assert len(scrub.listed_after) <= 6
 
     scrub.put("late", b"x")
-    scrubber.end_rest()
+    scrubber.start_next_cycle()
     scrub.cycle(scrubber)
     assert scrub.watcher.blobs == 150 + 151
 

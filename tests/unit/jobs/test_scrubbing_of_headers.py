@@ -23,7 +23,7 @@ def test_a_damaged_record_header_is_reported_once_and_repaired(tmp_path: Path) -
     scrub, copies = ScrubWorld(is_member=True), segment_of([9000] * 3)
     damaged = copies[1][0]
     with closing(ReplicaNode(tmp_path)) as node:
-        node.blobs.take_copies(copies)
+        node.blobs.store_replicas(copies)
         for blob_id, data in copies:
             scrub.put_naming(blob_id.hex(), blob_id, len(data))
         scrub.put_naming("shares the blob", damaged, 9000)
@@ -31,8 +31,8 @@ def test_a_damaged_record_header_is_reported_once_and_repaired(tmp_path: Path) -
         device = node.devices[0]
         ports = replace(
             scrub.scrubber()._ports,
-            blobs=LocalBlobs(node.blobs, is_whole=False),
-            whole_blobs=LocalBlobs(node.blobs, is_whole=True),
+            blobs=LocalBlobs(node.blobs, needs_complete_blobs=False),
+            whole_blobs=LocalBlobs(node.blobs, needs_complete_blobs=True),
             held=HeldBlobs(scrub.world.index, node.blobs.list_ids),
             may_be_unlisted=is_packed,
             quarantine=FileQuarantine(device.packed.disk, device, str(tmp_path / "quarantine")),

@@ -9,15 +9,15 @@ import threading
 
 import pytest
 
-from rucket.model.health import FAILED_PHI, Health, Heartbeats
+from rucket.model.health import FAILED_PHI, FailureDetector, Health
 
 
-def _regular(jitter_s: float = 0.0, latency_s: float = 0.001) -> tuple[Heartbeats, float]:
-    heartbeats, now_s = Heartbeats(0.0), 0.0
+def _regular(jitter_s: float = 0.0, latency_s: float = 0.001) -> tuple[FailureDetector, float]:
+    heartbeats, now_s = FailureDetector(0.0), 0.0
     noise = random.Random(1)
     for _ in range(50):
         now_s += 1.0 + noise.uniform(-jitter_s, jitter_s)
-        heartbeats.heard(now_s, latency_s)
+        heartbeats.record_heartbeat(now_s, latency_s)
         assert heartbeats.health(now_s) is not Health.FAILED
     return heartbeats, now_s
 
@@ -54,28 +54,28 @@ def test_who_comes_and_goes_is_trusted_later_each_time(
     """But not for ever."""
     heartbeats, now_s = _regular()
     for _ in range(failure_count):
-        heartbeats.failed()
+        heartbeats.mark_failed()
         assert heartbeats.health(now_s) is Health.FAILED
         now_s += 1.0
-        heartbeats.heard(now_s, 0.001)
+        heartbeats.record_heartbeat(now_s, 0.001)
 
     healthy_after_s = 0
     while heartbeats.health(now_s) is not Health.HEALTHY:
         now_s, healthy_after_s = now_s + 1.0, healthy_after_s + 1
-        heartbeats.heard(now_s, 0.001)
+        heartbeats.record_heartbeat(now_s, 0.001)
     assert healthy_after_s == pytest.approx(wait_timeout_s, abs=1)
 
 
 def test_it_is_asked_while_an_answer_is_noted() -> None:
     """By the threads of requests, which have to go on."""
-    heartbeats = Heartbeats(0.0)
+    heartbeats = FailureDetector(0.0)
     is_over = threading.Event()
 
     def hear() -> None:
         for second in itertools.count(1):
             if is_over.is_set():
                 return
-            heartbeats.heard(float(second), 0.0)
+            heartbeats.record_heartbeat(float(second), 0.0)
 
     thread = threading.Thread(target=hear)
     interval_s = sys.getswitchinterval()

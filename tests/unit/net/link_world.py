@@ -40,8 +40,8 @@ class Pipe:
         assert self.is_writable
         self.data += b"".join(buffers)
 
-    def set_reading(self, *, wanted: bool) -> None:
-        self.back.is_read = wanted
+    def set_reading(self, *, enabled: bool) -> None:
+        self.back.is_read = enabled
 
     def close(self) -> None:
         self.is_closing = True
@@ -175,16 +175,16 @@ class LinkWorld:
     def monotonic_s(self) -> float:
         return self.now_s
 
-    def is_gone(self, _: Exception) -> None:
+    def mark_down(self, _: Exception) -> None:
         self.is_unreachable = True
         self.link.reset()
 
     def post(self, work: Callable[[], None]) -> None:
         self._posted.append(work)
 
-    def dial(self, handler: DuplexHandler, failed: Callable[[Exception], None]) -> None:
+    def dial(self, handler: DuplexHandler, on_failure: Callable[[Exception], None]) -> None:
         error = self.dial_error
-        self.post(lambda: self.connect(handler) if error is None else failed(error))
+        self.post(lambda: self.connect(handler) if error is None else on_failure(error))
 
     def connect(self, handler: DuplexHandler) -> None:
         served = ServedLink(self.service)
@@ -280,7 +280,7 @@ class LinkWorld:
 
     def assert_nothing_is_held(self) -> None:
         self.settle()
-        assert (self.link.queued_bytes, self.service.held_bytes) == (0, 0)
+        assert (self.link.queued_bytes, self.service.reserved_bytes) == (0, 0)
         assert not self.store.writers
         assert not self._tasks
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from rucket.net import dns_members
-from rucket.net.dns_members import DnsMembers
+from rucket.net.dns_members import DnsMemberFinder
 from tests.dns_server import DnsServer, dns_server
 
 SERVICE = "_rucket._tcp.store.test"
@@ -20,7 +20,7 @@ def dns():
 
 
 def _find(dns: DnsServer, name: str = SERVICE, port: int | None = None):
-    return DnsMembers(name, port, ("127.0.0.1", dns.port)).find()
+    return DnsMemberFinder(name, port, ("127.0.0.1", dns.port)).find()
 
 
 def test_srv_records_name_members_and_their_ports(dns) -> None:
@@ -34,7 +34,7 @@ def test_srv_records_name_members_and_their_ports(dns) -> None:
     found = _find(dns)
 
     assert found.members == {"node-1": ("10.0.0.1", 9002), "node-2": ("10.0.0.2", 9102)}
-    assert found.troubles == ()
+    assert found.problems == ()
 
 
 def test_pods_of_a_headless_service_are_members_at_the_port_that_is_said(dns) -> None:
@@ -46,7 +46,7 @@ def test_pods_of_a_headless_service_are_members_at_the_port_that_is_said(dns) ->
     found = _find(dns, HEADLESS, 9002)
 
     assert found.members == {f"rucket-{n}": (f"10.1.0.{n}", 9002) for n in range(3)}
-    assert found.troubles == ()
+    assert found.problems == ()
 
 
 def test_a_host_with_several_addresses_has_the_same_one_for_all(dns) -> None:
@@ -79,15 +79,15 @@ def test_who_can_be_no_member_is_told_and_the_others_are_found(dns, host, addres
     found = _find(dns)
 
     assert found.members["node-3"] == ("10.0.0.3", 1)
-    assert len(found.troubles) == 1
-    assert trouble in found.troubles[0]
+    assert len(found.problems) == 1
+    assert trouble in found.problems[0]
 
 
 def test_no_records_are_told(dns) -> None:
     """Whether there is such a name or not."""
-    assert _find(dns).troubles == (f"the DNS lookup found no SRV records for {SERVICE}",)
+    assert _find(dns).problems == (f"the DNS lookup found no SRV records for {SERVICE}",)
     dns.records[f"{SERVICE}.", "A"] = ["10.0.0.1"]
-    assert _find(dns).troubles == (f"the DNS lookup found no SRV records for {SERVICE}",)
+    assert _find(dns).problems == (f"the DNS lookup found no SRV records for {SERVICE}",)
 
 
 @pytest.mark.parametrize("garbage", [b"", b"\xff", b"\0" * 500])
@@ -99,12 +99,12 @@ def test_silence_and_garbage_are_trouble_within_a_bounded_time(dns, monkeypatch,
     found = _find(dns)
 
     assert found.members == {}
-    assert f"DNS can't resolve {SERVICE}" in found.troubles[0]
+    assert f"DNS can't resolve {SERVICE}" in found.problems[0]
 
 
 def test_a_name_with_very_many_hosts_is_another_one(dns) -> None:
     """They aren't all looked up."""
     dns.records[f"{SERVICE}.", "SRV"] = [f"0 0 1 n{number}." for number in range(101)]
 
-    assert "returned 101 hosts" in _find(dns).troubles[0]
+    assert "returned 101 hosts" in _find(dns).problems[0]
     assert len(dns.asked) == 1

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from rucket.config.ec2 import Ec2Settings
-from rucket.net.ec2_members import Ec2Members
+from rucket.net.ec2_members import Ec2MemberFinder
 from tests import ec2_server as mock
 from tests.ec2_server import Ec2Server, Instance, ec2_server
 
@@ -29,14 +29,14 @@ def api():
 def _find(api: Ec2Server, secret: str = mock.SECRET_KEY, **settings):
     said = {"url": api.url, "region": mock.REGION, "access_key": mock.ACCESS_KEY, **settings}
     ec2 = Ec2Settings(secret_key=secret, **said)
-    return Ec2Members(ec2.question("rucket", "store & more")).find()
+    return Ec2MemberFinder(ec2.build_query("rucket", "store & more")).find()
 
 
 def test_instances_with_a_tag_are_members_by_their_host_names(api) -> None:
     """The question is signed as AWS's own library signs it."""
     found = _find(api)
 
-    assert found.troubles == ()
+    assert found.problems == ()
     assert found.members == {f"ip-10-0-0-{n}": (f"10.0.0.{n}", 9002) for n in (1, 2, 3)}
 
 
@@ -64,7 +64,7 @@ def test_keys_that_are_refused_are_told_without_them(api) -> None:
     found = _find(api, secret="another secret")
 
     assert found.members == {}
-    (trouble,) = found.troubles
+    (trouble,) = found.problems
     assert "status 401: AWS was not able to validate" in trouble
     assert "another secret" not in trouble
 
@@ -91,7 +91,7 @@ def test_what_is_no_answer_is_trouble(api, body, trouble) -> None:
     found = _find(api)
 
     assert found.members == {}
-    assert trouble in found.troubles[0]
+    assert trouble in found.problems[0]
 
 
 def test_instances_that_can_be_no_members_are_told(api) -> None:
@@ -103,7 +103,7 @@ def test_instances_that_can_be_no_members_are_told(api) -> None:
     found = _find(api, name_tag="Name")
 
     assert found.members == {"x": ("10.0.0.5", 9002)}
-    assert found.troubles == (
+    assert found.problems == (
         "several instances have the name node-2",
         "the instance i-3 has no private address",
     )
@@ -114,4 +114,4 @@ def test_nobody_there_is_trouble() -> None:
     with ec2_server() as server:
         pass
 
-    assert "did not respond: ConnectionRefusedError" in _find(server).troubles[0]
+    assert "did not respond: ConnectionRefusedError" in _find(server).problems[0]

@@ -116,7 +116,7 @@ def test_a_connection_is_closed_by_the_thread_that_uses_it(server: _Server) -> N
     """Whichever breaks it off: another connection would have its descriptor at once."""
     loan = HttpClient(f"http://127.0.0.1:{server.server_port}", 10).borrow()
     with loan.use() as connection:
-        ending = threading.Thread(target=loan.end)
+        ending = threading.Thread(target=loan.release)
         ending.start()
         ending.join()
         assert connection.sock.fileno() >= 0

@@ -13,8 +13,8 @@ from rucket.model.link_frames import FrameWriter, Lane
 from rucket.model.link_messages import WINDOW_BYTES, Read, StorePiece, encode_header
 from rucket.model.replica_messages import encode_batch
 from rucket.net import link_session
-from rucket.net.link_client import LAG_S, READ_SILENCE_S_MAX
-from rucket.ports.replicas import never
+from rucket.net.link_client import LAG_S, READ_STALL_S_MAX
+from rucket.ports.replicas import never_skip
 from rucket.wire.internode import link_server
 from tests.unit.net.link_world import LinkWorld, blob_id
 
@@ -34,7 +34,7 @@ def world() -> LinkWorld:
 
 
 def _batch(
-    world: LinkWorld, number: int, data: bytes = b"small", may_skip: Callable[[], bool] = never
+    world: LinkWorld, number: int, data: bytes = b"small", may_skip: Callable[[], bool] = never_skip
 ) -> list[bool]:
     ended: list[bool] = []
     world.link.send_batch(encode_batch([(blob_id(number), data)]), ended.append, may_skip, "")
@@ -45,7 +45,7 @@ def _upload(
     world: LinkWorld, number: int, size_bytes: int | None, *pieces: bytes
 ) -> tuple[ReplicaUpload, list[bool]]:
     ended: list[bool] = []
-    upload = world.link.send(blob_id(number), size_bytes, ended.append, never, "")
+    upload = world.link.send(blob_id(number), size_bytes, ended.append, never_skip, "")
     for piece in pieces:
         upload.write(piece)
     return upload, ended
@@ -73,9 +73,9 @@ def test_a_write_is_confirmed_only_after_the_store_has_returned(world: LinkWorld
     upload, medium = _upload(world, 2, MIB, DATA[:MIB])
     upload.finish()
 
-    world.wait(2 * link_session.SILENCE_S_MAX)
+    world.wait(2 * link_session.STALL_S_MAX)
     assert small == medium == []
-    assert world.link.silence_s <= 1.0, "keep-alives show that the peer is running"
+    assert world.link.stalled_s <= 1.0, "keep-alives show that the peer is running"
 
     world.is_disk_hung = False
     world.settle()
@@ -199,9 +199,9 @@ def test_a_frozen_peer_fails_reads_quickly_and_writes_later(world: LinkWorld) ->
     ended = _batch(world, 1)
     reads = [world.link.read(blob_id(1), 0, 4 * MIB, "") for _ in range(20)]
 
-    world.wait(READ_SILENCE_S_MAX + 0.5)
+    world.wait(READ_STALL_S_MAX + 0.5)
     assert all(isinstance(each.exception(0), DeviceUnavailableError) for each in reads)
-    world.wait(link_session.SILENCE_S_MAX)
+    world.wait(link_session.STALL_S_MAX)
     assert ended == [False]
 
     world.is_frozen = False
@@ -255,7 +255,7 @@ def test_a_writer_that_needs_the_peer_waits_until_it_recovers_or_is_down(
         writing = threads.submit(_batch, world, 9, b"waits", may_skip)
         asked.result(WAIT_S_MAX)
         assert not writing.done()
-        world.settle() if recovers else world.is_gone(OSError())
+        world.settle() if recovers else world.mark_down(OSError())
         ended = writing.result(WAIT_S_MAX)
 
     world.assert_nothing_is_held()
@@ -283,7 +283,7 @@ def test_a_server_that_is_short_of_memory_stops_reading(
     world.is_disk_hung = True
     ended = [_batch(world, number, DATA[:MIB]) for number in range(8)]
     world.wait(15)
-    assert world.service.held_bytes < 2 * MIB
+    assert world.service.reserved_bytes < 2 * MIB
 
     world.is_disk_hung = False
     world.assert_nothing_is_held()
@@ -345,7 +345,7 @@ def test_a_client_that_breaks_the_rules_stores_and_holds_nothing(
 
     world.served[0].received(memoryview(b"".join(frames.take())))
 
-    assert world.service.held_bytes <= link_server.LINK_BYTES_MAX + 5 * MIB
+    assert world.service.reserved_bytes <= link_server.LINK_BYTES_MAX + 5 * MIB
     world.assert_nothing_is_held()
     assert not world.store.blobs
 
@@ -380,7 +380,7 @@ def test_random_faults_end_every_request_once_and_confirm_only_stored_data(
     def fail() -> None:
         world.store.is_full = chance.random() < 0.2
         world.is_unreachable = False
-        chance.choice([world.break_connections, lambda: world.is_gone(OSError()), list, list])()
+        chance.choice([world.break_connections, lambda: world.mark_down(OSError()), list, list])()
         if world.served and chance.random() < 0.3:
             world.served[-1].stop()
         world.now_s += chance.choice([0, 0, 3, 40])

@@ -1,7 +1,7 @@
 """What members of different releases understand of each other's first message."""
 
 from rucket.net.member_handshake import decode_member_hello, encode_member_hello
-from rucket.state.cluster_version import NEWEST, OLDEST
+from rucket.state.cluster_version import NEWEST_CLUSTER_VERSION, OLDEST_CLUSTER_VERSION
 
 SIZE_BEFORE_BYTES = 8
 """Of the hello of releases that end with the feature level."""
@@ -9,11 +9,14 @@ SIZE_BEFORE_BYTES = 8
 
 def test_a_member_that_holds_its_upgrade_back_says_what_it_knows() -> None:
     """Earlier releases see the feature level, which comes first."""
-    assert decode_member_hello(encode_member_hello(OLDEST)) == (OLDEST, NEWEST)
+    assert decode_member_hello(encode_member_hello(OLDEST_CLUSTER_VERSION)) == (
+        OLDEST_CLUSTER_VERSION,
+        NEWEST_CLUSTER_VERSION,
+    )
 
 
 def test_a_member_of_an_earlier_release_knows_what_it_announces() -> None:
     """Its hello is shorter."""
-    hello = encode_member_hello(OLDEST)[:SIZE_BEFORE_BYTES]
+    hello = encode_member_hello(OLDEST_CLUSTER_VERSION)[:SIZE_BEFORE_BYTES]
 
-    assert decode_member_hello(hello) == (OLDEST, OLDEST)
+    assert decode_member_hello(hello) == (OLDEST_CLUSTER_VERSION, OLDEST_CLUSTER_VERSION)

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING
 import pytest
 
 from rucket.net.member_identity import (
-    CLOCKS_APART_DAYS_MAX,
+    CLOCK_SKEW_DAYS_MAX,
     NO_PEER_KEY,
     MemberIdentity,
     derive_key,
@@ -69,7 +69,7 @@ def test_each_side_learns_who_the_other_one_is() -> None:
     assert client.version() == "TLSv1.3"
 
 
-@pytest.mark.parametrize("days", [1 - CLOCKS_APART_DAYS_MAX, -30, 30, CLOCKS_APART_DAYS_MAX - 1])
+@pytest.mark.parametrize("days", [1 - CLOCK_SKEW_DAYS_MAX, -30, 30, CLOCK_SKEW_DAYS_MAX - 1])
 def test_clocks_may_be_days_apart(days: float) -> None:
     """In either direction, on either side."""
     here, there = _identity("here"), _identity("there", clock_days=days)
@@ -86,7 +86,7 @@ def test_clocks_may_be_days_apart(days: float) -> None:
             "self-signed certificate in certificate chain",
         ),
         (lambda: _identity("c"), "Hostname mismatch"),
-        (lambda: _identity("b", clock_days=CLOCKS_APART_DAYS_MAX + 1), "not yet valid"),
+        (lambda: _identity("b", clock_days=CLOCK_SKEW_DAYS_MAX + 1), "not yet valid"),
     ],
     ids=["secret", "name", "clock"],
 )

@@ -13,7 +13,7 @@ from rucket.model.health import Health
 from rucket.model.names import BlobId
 from rucket.net import peer_watch
 from rucket.net.http_client import HttpClient
-from rucket.net.peer_watch import PeerWatch
+from rucket.net.peer_watch import PeerMonitor
 from rucket.net.replica_client import ReplicaClient
 from rucket.runtime.system import SystemClock
 from tests.unit.cluster.loopback_cluster import HOST, WAIT_S_MAX, Node, ServiceLoop
@@ -38,7 +38,7 @@ class _Clock(SystemClock):
 class _Process:
     """A process's clients for several peers, all of which are served by the same node."""
 
-    def __init__(self, node: Node, watch: PeerWatch, count: int, stack: ExitStack) -> None:
+    def __init__(self, node: Node, watch: PeerMonitor, count: int, stack: ExitStack) -> None:
         self.watch = stack.enter_context(closing(watch))
         self.clock = _Clock()
         self.dial_count = 0
@@ -93,7 +93,7 @@ def stack(node: Node) -> Iterator[ExitStack]:
 
 
 def test_an_idle_gateway_sends_nothing(node: Node, stack: ExitStack) -> None:
-    gateway = _Process(node, PeerWatch(read_report=dict), 20, stack)
+    gateway = _Process(node, PeerMonitor(read_report=dict), 20, stack)
 
     gateway.idle(100)
     stack.close()
@@ -106,13 +106,13 @@ def test_the_threads_of_a_process_do_not_grow_with_its_peers(
     node: Node, stack: ExitStack, *, uses_links: bool
 ) -> None:
     before = set(threading.enumerate())
-    process = _Process(node, PeerWatch(), 20, stack)
+    process = _Process(node, PeerMonitor(), 20, stack)
     process.watch.uses_links = uses_links
 
     process.idle(1)
     for client in process.clients:
         assert client.read_first(BlobId(bytes(16)), 0, 1) is None
-        client.delete_soon([BlobId(bytes(16))])
+        client.queue_delete([BlobId(bytes(16))])
 
     def names() -> set[str]:
         new = set(threading.enumerate()) - before
@@ -126,8 +126,8 @@ def test_a_gateway_follows_the_report_of_the_process_that_sends_heartbeats(
     node: Node, stack: ExitStack
 ) -> None:
     report: dict[str, Health] = {}
-    watcher = _Process(node, PeerWatch(write_report=report.update), 1, stack)
-    gateway = _Process(node, PeerWatch(read_report=report.copy), 1, stack)
+    watcher = _Process(node, PeerMonitor(write_report=report.update), 1, stack)
+    gateway = _Process(node, PeerMonitor(read_report=report.copy), 1, stack)
     (client,) = gateway.clients
 
     node.stop()
@@ -145,9 +145,9 @@ def test_a_gateway_follows_the_report_of_the_process_that_sends_heartbeats(
 
 
 def test_an_outdated_report_does_not_keep_a_running_peer_down(node: Node, stack: ExitStack) -> None:
-    gateway = _Process(node, PeerWatch(read_report=lambda: {"peer-0": Health.FAILED}), 1, stack)
+    gateway = _Process(node, PeerMonitor(read_report=lambda: {"peer-0": Health.FAILED}), 1, stack)
     (client,) = gateway.clients
-    client.is_gone(OSError("connection reset"))
+    client.mark_down(OSError("connection reset"))
 
     gateway.check_until(lambda: not client.is_unreachable)
 

@@ -9,11 +9,11 @@ from http.server import BaseHTTPRequestHandler, HTTPServer
 
 import pytest
 
-from rucket.model.errors import RegionRefusesError, RegionUnreachableError
+from rucket.model.errors import RegionRejectedError, RegionUnreachableError
 from rucket.net import http_client
 from rucket.net.http_client import HttpClient
-from rucket.net.member_identity import RUNNING_DAYS_MAX, MemberIdentity, server_name
-from rucket.net.region_client import CONNECT_S, RegionClient
+from rucket.net.member_identity import CERTIFICATE_LIFETIME_DAYS, MemberIdentity, server_name
+from rucket.net.region_client import CONNECT_TIMEOUT_S, RegionClient
 from rucket.ports.regions import ForwardedRequest
 from rucket.runtime.system import SystemClock
 from tests.server_process import free_ports
@@ -23,7 +23,7 @@ SECRET = "a secret of the whole deployment"
 
 def _client(ports, name, tls):
     urls = [f"https://127.0.0.1:{port}" for port in ports]
-    nodes = [HttpClient(url, CONNECT_S, tls, name, SystemClock()) for url in urls]
+    nodes = [HttpClient(url, CONNECT_TIMEOUT_S, tls, name, SystemClock()) for url in urls]
     return RegionClient("us", nodes, lambda _: 0.0)
 
 
@@ -41,7 +41,7 @@ def test_a_region_that_isn_t_there_is_named_with_every_address():
 
 class _LongAgo(SystemClock):
     def wall_ms(self):
-        return super().wall_ms() - (RUNNING_DAYS_MAX + 1) * 24 * 60 * 60 * 1000
+        return super().wall_ms() - (CERTIFICATE_LIFETIME_DAYS + 1) * 24 * 60 * 60 * 1000
 
 
 class _FullRegion(BaseHTTPRequestHandler):
@@ -106,14 +106,14 @@ def _region(identity, handler=_FullRegion):
 def test_a_certificate_that_does_not_vouch_for_the_region_is_refused(name, secret, clock):
     """Before anything is told; no waiting would mend it."""
     identity = MemberIdentity(name, secret, clock, "regions")
-    with _region(identity) as client, pytest.raises(RegionRefusesError, match="isn't region us"):
+    with _region(identity) as client, pytest.raises(RegionRejectedError, match="isn't region us"):
         client.handshake("eu")
 
 
 def test_a_full_region_is_told_from_one_that_is_gone():
     """With what it says itself."""
     identity = MemberIdentity("us", SECRET, SystemClock(), "regions")
-    with _region(identity) as client, pytest.raises(RegionRefusesError) as error:
+    with _region(identity) as client, pytest.raises(RegionRejectedError) as error:
         client.handshake("eu")
     assert (
         str(error.value)

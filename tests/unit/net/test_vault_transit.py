@@ -54,15 +54,15 @@ def test_keys_open_as_they_were_sealed(vault: VaultServer, name: str) -> None:
     """After a rotation, too; under another context something else comes out, or nothing."""
     service = _service(vault)
 
-    key, sealed = service.new_key(name, CONTEXT)
+    key, sealed = service.generate_key(name, CONTEXT)
     vault.rotate(name)
 
     assert len(key) == 32
     assert key not in sealed
-    assert service.open_key(name, sealed, CONTEXT) == key
-    assert service.new_key(name, CONTEXT)[1].startswith(b"vault:v2:")
+    assert service.decrypt_key(name, sealed, CONTEXT) == key
+    assert service.generate_key(name, CONTEXT)[1].startswith(b"vault:v2:")
     try:
-        assert service.open_key(name, sealed, b"") != key
+        assert service.decrypt_key(name, sealed, b"") != key
     except CorruptionError:
         assert name in vault.derived
 
@@ -86,21 +86,21 @@ def test_an_operator_is_told_once_what_to_do(
     """A client gets S3's error for it."""
     caplog.set_level(logging.INFO)
     service = _service(vault)
-    _, sealed = service.new_key("first", CONTEXT)
+    _, sealed = service.generate_key("first", CONTEXT)
 
     with pytest.raises(KMSNotFoundException):
-        service.new_key("third", CONTEXT)
+        service.generate_key("third", CONTEXT)
     with pytest.raises(CorruptionError):
-        service.open_key("first", sealed[:-8] + b"AAAAAAA=", CONTEXT)
+        service.decrypt_key("first", sealed[:-8] + b"AAAAAAA=", CONTEXT)
     vault.is_sealed = True
     for _ in range(2):
         with pytest.raises(KeyServiceUnavailableError, match="unseal"):
-            service.open_key("first", sealed, CONTEXT)
+            service.decrypt_key("first", sealed, CONTEXT)
     vault.is_sealed, vault.token = False, "renewed"
     with pytest.raises(AccessDenied):
-        service.open_key("first", sealed, CONTEXT)
+        service.decrypt_key("first", sealed, CONTEXT)
     vault.token = TOKEN
-    service.open_key("first", sealed, CONTEXT)
+    service.decrypt_key("first", sealed, CONTEXT)
 
     told = [record.getMessage() for record in caplog.records]
     assert [text.partition(": ")[2][:18] for text in told] == [
@@ -114,14 +114,14 @@ def test_a_server_that_is_away_or_silent_is_told_as_such(vault: VaultServer) -> 
     service = _service(vault, timeout_s=0.2)
     vault.delay.clear()
     with pytest.raises(KeyServiceUnavailableError, match="timed out"):
-        service.new_key("first", CONTEXT)
+        service.generate_key("first", CONTEXT)
     vault.delay.set()
-    assert service.new_key("first", CONTEXT)
+    assert service.generate_key("first", CONTEXT)
 
     with vault_server("first") as gone:
         service = _service(gone)
     with pytest.raises(KeyServiceUnavailableError, match="refused"):
-        service.new_key("first", CONTEXT)
+        service.generate_key("first", CONTEXT)
 
 
 def test_a_silent_server_holds_one_thread_at_most(vault: VaultServer) -> None:
@@ -129,18 +129,18 @@ def test_a_silent_server_holds_one_thread_at_most(vault: VaultServer) -> None:
     service = _service(vault, timeout_s=2)
     vault.delay.clear()
     with pytest.raises(KeyServiceUnavailableError, match="timed out"):
-        service.new_key("first", CONTEXT)
+        service.generate_key("first", CONTEXT)
     vault.arrived = threading.Semaphore(0)
     with ThreadPoolExecutor(1) as threads:
-        trial = threads.submit(service.new_key, "first", CONTEXT)
+        trial = threads.submit(service.generate_key, "first", CONTEXT)
         vault.arrived.acquire()
 
         with pytest.raises(KeyServiceUnavailableError, match="is still not responding"):
-            service.new_key("first", CONTEXT)
+            service.generate_key("first", CONTEXT)
 
         vault.delay.set()
         assert trial.result()
-    assert service.new_key("first", CONTEXT)
+    assert service.generate_key("first", CONTEXT)
 
 
 def test_a_token_is_read_anew(vault: VaultServer, tmp_path: Path) -> None:
@@ -149,22 +149,22 @@ def test_a_token_is_read_anew(vault: VaultServer, tmp_path: Path) -> None:
     file.write_text("old\n")
     service = _service(vault, token="", token_file=file)
     with pytest.raises(AccessDenied):
-        service.new_key("first", CONTEXT)
+        service.generate_key("first", CONTEXT)
 
     file.write_text(f"{TOKEN}\n")
-    assert service.new_key("first", CONTEXT)
+    assert service.generate_key("first", CONTEXT)
     file.unlink()
     with pytest.raises(KeyServiceUnavailableError, match="token_file"):
-        service.new_key("first", CONTEXT)
+        service.generate_key("first", CONTEXT)
 
 
 def test_a_certificate_is_looked_at(tmp_path: Path) -> None:
     """By the authority that the settings name."""
     write_certificate(tmp_path, "127.0.0.1")
     with vault_server("first", certificate=tmp_path) as vault:
-        assert _service(vault, ca_file=tmp_path / "cert.pem").new_key("first", CONTEXT)
+        assert _service(vault, ca_file=tmp_path / "cert.pem").generate_key("first", CONTEXT)
         with pytest.raises(KeyServiceUnavailableError, match="CERTIFICATE_VERIFY_FAILED"):
-            _service(vault).new_key("first", CONTEXT)
+            _service(vault).generate_key("first", CONTEXT)
         with pytest.raises(ConfigurationError, match="ca_file"):
             _service(vault, ca_file=tmp_path / "none.pem")
 
@@ -174,7 +174,7 @@ def test_keys_of_both_kinds_are_there(vault: VaultServer) -> None:
     settings = {"kms_keys": [f"old:{'1a' * 32}"]}
     before = EncryptionSettings.model_validate(settings).key_service(SystemRandom())
     assert before is not None
-    key, sealed = before.new_key("old", CONTEXT)
+    key, sealed = before.generate_key("old", CONTEXT)
     of_vault = {"url": vault.url, "keys": ["first"], "token": TOKEN}
 
     now = EncryptionSettings.model_validate({**settings, "vault": of_vault}).key_service(
@@ -183,8 +183,8 @@ def test_keys_of_both_kinds_are_there(vault: VaultServer) -> None:
 
     assert now is not None
     assert now.default_key_id == "first"
-    assert now.open_key("old", sealed, CONTEXT) == key
-    assert now.open_key("first", now.new_key("first", CONTEXT)[1], CONTEXT)
+    assert now.decrypt_key("old", sealed, CONTEXT) == key
+    assert now.decrypt_key("first", now.generate_key("first", CONTEXT)[1], CONTEXT)
 
 
 @pytest.mark.parametrize(

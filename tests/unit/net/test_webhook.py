@@ -15,7 +15,7 @@ import pytest
 
 from rucket.model.errors import DeliveryFailedError
 from rucket.net import http_client
-from rucket.net.s3_notification import notification
+from rucket.net.s3_notification import encode_notification
 from rucket.net.webhook import SIGNATURE_HEADER, Webhook, WebhookTarget
 from rucket.state.events import Event, EventKind
 
@@ -104,8 +104,8 @@ def test_events_are_posted_in_order_over_one_connection(server: _Server) -> None
     webhook.close()
 
     assert server.bodies == [
-        notification([_PUT, _DELETED], "eu-west-1", "node"),
-        notification([_MADE], "eu-west-1", "node"),
+        encode_notification([_PUT, _DELETED], "eu-west-1", "node"),
+        encode_notification([_MADE], "eu-west-1", "node"),
     ]
     assert len(server.connections) == 1
     assert SIGNATURE_HEADER not in server.headers[0]
@@ -205,9 +205,9 @@ def test_a_response_that_is_not_http_is_not_repeated_in_the_error(server: _Serve
 
 def test_the_json_is_that_of_s3() -> None:
     """Version 2.1 of the event message structure, for objects and buckets."""
-    put, deleted, made = json.loads(notification([_PUT, _DELETED, _MADE], "eu-west-1", "node"))[
-        "Records"
-    ]
+    put, deleted, made = json.loads(
+        encode_notification([_PUT, _DELETED, _MADE], "eu-west-1", "node")
+    )["Records"]
 
     assert put == {
         "eventVersion": "2.1",

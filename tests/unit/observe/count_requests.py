@@ -19,7 +19,7 @@ def main() -> None:
     for _ in range(int(count)):
         metrics.observe("GetObject", 200, 0.002, 10, 1000, "")
     metrics.observe("PutObject", 404, 9.0, 0, 0, "NoSuchBucket")
-    metrics.fold()
+    metrics.flush()
     WalMetrics().batch_written(3, 300, 0)
     os.kill(os.getpid(), signal.SIGKILL)
 

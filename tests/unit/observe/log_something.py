@@ -9,7 +9,7 @@ import warnings
 
 from pydantic import SecretStr
 
-from rucket.observe.log import configure_logging, get_logger, name_log_lines, process_name
+from rucket.observe.log import configure_logging, get_logger, process_name, set_process_name
 
 
 def main() -> None:
@@ -17,7 +17,7 @@ def main() -> None:
     unbound = get_logger("before")
     configure_logging(sys.argv[2], pretty=sys.argv[1] == "pretty", process="supervisor")
     unbound.debug("about to fork")
-    name_log_lines("gateway-0")
+    set_process_name("gateway-0")
     assert process_name() == "gateway-0"
     log = unbound.bind(request_id="REQUEST")
     log.debug("a detail")

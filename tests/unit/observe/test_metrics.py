@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 from prometheus_client import CollectorRegistry
 
-from rucket.observe.metric_directory import empty_metric_directory, forget_process
+from rucket.observe.metric_directory import empty_metric_directory, remove_live_gauges
 from rucket.observe.metrics import (
     REQUEST_DURATIONS_S,
     RequestMetrics,
@@ -32,8 +32,8 @@ def test_requests_are_counted_when_folded() -> None:
     metrics.observe("GetObject", 404, 0.01, 0, 50, "NoSuchKey")
     assert value(registry, "rucket_request_bytes_total") == 0
 
-    metrics.fold()
-    metrics.fold()
+    metrics.flush()
+    metrics.flush()
 
     assert value(registry, "rucket_requests_total", operation="PutObject", status="200") == 3
     assert value(registry, "rucket_requests_total", operation="GetObject", status="404") == 1
@@ -44,10 +44,10 @@ def test_requests_are_counted_when_folded() -> None:
 
 @pytest.mark.parametrize("duration_s", [0.0, *REQUEST_DURATIONS_S, 0.0004, 0.0006, 7.0, 1e6])
 def test_folded_durations_are_what_the_library_would_have_observed(duration_s: float) -> None:
-    """The bounds of buckets belong to them: `fold` writes into the histogram's inside."""
+    """The bounds of buckets belong to them: `flush` writes into the histogram's inside."""
     metrics, reference = RequestMetrics(), RequestMetrics()
     metrics.observe("GetObject", 200, duration_s, 0, 0, "")
-    metrics.fold()
+    metrics.flush()
     reference._duration_seconds.labels("GetObject").observe(duration_s)
 
     def durations(metrics: RequestMetrics) -> list[str]:
@@ -113,7 +113,7 @@ def test_counters_survive_their_processes(tmp_path: Path) -> None:
     assert requests() == 12
     assert value(registry, "rucket_process_up", role="gateway") == 2
 
-    forget_process(directory, "gateway-0")
+    remove_live_gauges(directory, "gateway-0")
     assert requests() == 12
     assert value(registry, "rucket_process_up", role="gateway") == 1
 

@@ -9,7 +9,7 @@ from tests.unit.observe.exposition import expose
 def test_segments_and_compaction_are_told_by_device() -> None:
     """Gauges show the last pass, counters add up."""
     metrics = PackedMetrics()
-    device = metrics.of_device(3)
+    device = metrics.for_device(3)
 
     device.surveyed(2, 100, 50)
     device.surveyed(4, 300, 70)

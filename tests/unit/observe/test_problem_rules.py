@@ -13,7 +13,7 @@ from typer.core import TyperGroup
 
 from rucket.cli.main import app
 from rucket.observe.problem_rules import NEEDS_PROMETHEUS, NODE_DOWN, RULES
-from rucket.observe.problem_watch import ProblemWatch, WatchMemory
+from rucket.observe.problem_watch import MonitorState, ProblemMonitor
 from rucket.observe.readings import Readings
 from rucket.observe.runbooks import RUNBOOKS
 from tests.metrics_page import metrics
@@ -91,11 +91,11 @@ def _readings(*values: tuple[str, float]) -> Readings:
     return Readings(series)
 
 
-def _watch() -> ProblemWatch:
-    return ProblemWatch("one", 7 * _DAY_S, WatchMemory(_NOW_S * 1000))
+def _watch() -> ProblemMonitor:
+    return ProblemMonitor("one", 7 * _DAY_S, MonitorState(_NOW_S * 1000))
 
 
-def _states(watch: ProblemWatch, after_s: float, *values: tuple[str, float]) -> dict[str, bool]:
+def _states(watch: ProblemMonitor, after_s: float, *values: tuple[str, float]) -> dict[str, bool]:
     problems = watch.evaluate(_readings(*values), round((_NOW_S + after_s) * 1000))
     return {each.name.removeprefix("Rucket"): each.is_confirmed for each in problems}
 

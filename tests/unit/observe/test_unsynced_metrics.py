@@ -9,8 +9,8 @@ from tests.unit.observe.exposition import expose
 def test_unsynced_blobs_are_told_by_device() -> None:
     """What there is now, and zero from the start."""
     metrics = UnsyncedMetrics()
-    metrics.of_device(0)
-    device = metrics.of_device(3)
+    metrics.for_device(0)
+    device = metrics.for_device(3)
 
     device.unsynced(2, 100)
     device.unsynced(1, 60)

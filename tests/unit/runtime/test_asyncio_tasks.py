@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from rucket.model.errors import DeviceHangsError, DeviceUnavailableError, OverloadedError
+from rucket.model.errors import DeviceHungError, DeviceUnavailableError, OverloadedError
 from rucket.runtime.asyncio_tasks import AsyncioTasks, EssentialTaskFailed
 
 if TYPE_CHECKING:
@@ -266,20 +266,20 @@ def test_a_device_that_hangs_has_its_own_threads_waiting() -> None:
         assert await tasks.run_on_device(2, str, 17) == "17"
         assert await tasks.run_blocking(str, 18) == "18"
         with pytest.raises(DeviceUnavailableError, match="device 1 has not responded"):
-            await tasks.result_of(1, begun[0])
+            await tasks.await_device(1, begun[0])
         for task in waiting:
-            with pytest.raises(DeviceHangsError):
+            with pytest.raises(DeviceHungError):
                 await task
-        with pytest.raises(DeviceHangsError):
+        with pytest.raises(DeviceHungError):
             await tasks.run_on_device(1, done.append, "too late")
-        assert tasks.silence_s(1) >= 0.3
+        assert tasks.stalled_s(1) >= 0.3
 
         may_go_on.set()
         await begun[1]
         assert await tasks.run_on_device(1, str, 19) == "19"
-        while tasks.silence_s(1) and not done:  # the thread is just putting its tools away
+        while tasks.stalled_s(1) and not done:  # the thread is just putting its tools away
             await asyncio.sleep(0.001)
-        assert tasks.silence_s(1) == tasks.silence_s(2) == 0
+        assert tasks.stalled_s(1) == tasks.stalled_s(2) == 0
         tasks.close()
 
     asyncio.run(main())
@@ -293,17 +293,17 @@ def test_what_is_done_in_memory_is_no_answer_of_a_device() -> None:
 
     async def main() -> None:
         tasks = AsyncioTasks(4, device_timeout_s=0.3)
-        stuck = tasks.spawn(tasks.run_near_device(1, may_go_on.wait), "stuck")
-        with pytest.raises(DeviceHangsError):
+        stuck = tasks.spawn(tasks.run_cacheable_on_device(1, may_go_on.wait), "stuck")
+        with pytest.raises(DeviceHungError):
             async with asyncio.timeout(10):
                 while True:
-                    await tasks.run_near_device(1, str, 17)
+                    await tasks.run_cacheable_on_device(1, str, 17)
         with pytest.raises(DeviceUnavailableError):
-            await tasks.result_of(1, tasks.promise())
+            await tasks.await_device(1, tasks.promise())
         may_go_on.set()
         await stuck
-        assert tasks.silence_s(1) == 0
-        assert await tasks.run_near_device(1, str, 18) == "18"
+        assert tasks.stalled_s(1) == 0
+        assert await tasks.run_cacheable_on_device(1, str, 18) == "18"
         tasks.close()
 
     asyncio.run(main())

@@ -11,7 +11,7 @@ from rucket.state.entities import put_entity
 from rucket.state.iam import kinds, links, user_facts
 from rucket.state.iam.indexing import index_record
 from rucket.state.iam.kinds import IamRecord, PolicyVersion, RecordType
-from rucket.state.rows import name_below
+from rucket.state.rows import qualified_user_name
 from rucket.state.users.user_merging import replace_user
 
 if TYPE_CHECKING:
@@ -60,7 +60,7 @@ def populate(
         user_id, name = _id("AIDA", number), f"user-{number:06}"
         policy_id, group_id = _id("ANPA", number % policy_count), _id("AGPA", number % group_count)
         iam = IamUser(root_id, name, changed_hlc=_HLC)
-        user = User(name_below(account_id, name), user_id, name, created_hlc=_HLC, iam=iam)
+        user = User(qualified_user_name(account_id, name), user_id, name, created_hlc=_HLC, iam=iam)
         replace_user(None, user, transaction)
         _put(
             transaction,

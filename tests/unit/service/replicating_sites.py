@@ -17,13 +17,13 @@ from rucket.service.geo.incoming import IncomingChanges
 from rucket.service.geo.outgoing import OutgoingChanges
 from rucket.service.geo.own_region import RegionCommits
 from rucket.service.geo.restoring import Restore, RestoreSource
-from rucket.state.apply import changes_something
-from rucket.state.changes import EntityChange, changes_of, is_replicated_from_here
-from rucket.state.cluster_version import CLUSTER_VERSION, NEWEST, cluster_version
+from rucket.state.apply import took_effect
+from rucket.state.changes import EntityChange, changes_of, should_replicate
+from rucket.state.cluster_version import CLUSTER_VERSION, NEWEST_CLUSTER_VERSION, cluster_version
 from rucket.state.commands import JoinRegions, RaiseClusterVersion
 from rucket.state.entity_kinds import KINDS
-from rucket.state.row_contents import read_whole_row, row_problems
-from rucket.store.backups.row_chunks import cut_rows
+from rucket.state.row_contents import read_full_row, row_problems
+from rucket.store.backups.row_chunks import split_into_chunks
 from tests.unit.fakes import SETTINGS, FakeClock, FakeCommits, FakeIndex, FakeRandom, Node
 
 if TYPE_CHECKING:
@@ -49,7 +49,7 @@ class _TimedCommits(FakeCommits):
         self._clock.now_ms += 1000
         outcome: Any = await super().commit(command)
         self._clock.now_ms += 1000
-        if changes_something(command, outcome):
+        if took_effect(command, outcome):
             self.effective.append((command, outcome.hlc))
         return outcome
 
@@ -83,7 +83,7 @@ class Site:
 
     async def finish_upgrade(self) -> None:
         """Raises the cluster version."""
-        await self.commit(RaiseClusterVersion, NEWEST)
+        await self.commit(RaiseClusterVersion, NEWEST_CLUSTER_VERSION)
 
     async def send(self, other: Site) -> bool:
         """Sends what the log has for `other`. Returns whether it had anything."""
@@ -92,7 +92,7 @@ class Site:
         changes = [
             change
             for command, hlc in commands
-            if is_replicated_from_here(self.index, command)
+            if should_replicate(self.index, command)
             for change in changes_of(command, hlc)
         ]
         await self.send_changes(other, list(dict.fromkeys(changes)))
@@ -107,7 +107,7 @@ class Site:
 
     def batch_of(self, changes: Sequence[Change]) -> Batch:
         """The message for some changes, after encoding and decoding."""
-        told = self._outgoing.report(changes, with_data=True)
+        told = self._outgoing.build_batch(changes, with_data=True)
         assert told.change_count == len(changes)
         return decode_message(encode_message(told.batch), Batch)
 
@@ -119,7 +119,7 @@ class Site:
             if not isinstance(change, EntityChange)
             or KINDS[change.key.kind].since_version <= cluster_version(other.index)
         ]
-        answer = await IncomingChanges(other.gateway).observe(self.batch_of(changes))
+        answer = await IncomingChanges(other.gateway).apply(self.batch_of(changes))
         assert set(answer.results) <= {Result.TAKEN, Result.GONE}
 
     async def restore(self, source: Site) -> RestoreReport:
@@ -128,9 +128,9 @@ class Site:
         rows = [
             (table, *row)
             for table in Table
-            for row in source.index.scan_whole(table, b"", _ROW_COUNT_MAX)
+            for row in source.index.scan_with_attachments(table, b"", _ROW_COUNT_MAX)
         ]
-        for chunk in cut_rows([rows]):
+        for chunk in split_into_chunks([rows]):
             for row in chunk:
                 backup.put(*row)
         restored = RestoreSource("backup", backup, source.node.blobs, SETTINGS.sealing_key)
@@ -143,7 +143,7 @@ class Site:
             for table in Table
             for key, value in self.index.scan(table, b"", None, _ROW_COUNT_MAX)
             for problem in row_problems(
-                self.index, table, read_whole_row(self.index, table, key, value)
+                self.index, table, read_full_row(self.index, table, key, value)
             )
         ]
 
@@ -155,7 +155,7 @@ class Sites:
         self.clock = FakeClock()
         self.all: list[Site] = []
 
-    async def add(self, name: str = "", version: int = NEWEST) -> Site:
+    async def add(self, name: str = "", version: int = NEWEST_CLUSTER_VERSION) -> Site:
         """Starts a site."""
         site = Site(name, version, self.clock, len(self.all))
         self.all.append(site)

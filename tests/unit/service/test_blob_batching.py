@@ -131,10 +131,10 @@ class _TwoDevices(FakeBlobs):
         super().__init__()
         self.may_go_on = threading.Event()
 
-    def device_for(self, storage_class: str, crowded: Collection[int] = ()) -> int:
+    def device_for(self, storage_class: str, busy_devices: Collection[int] = ()) -> int:
         """See `Blobs.device_for`."""
         del storage_class
-        return 1 if 0 in crowded else 0
+        return 1 if 0 in busy_devices else 0
 
     def store_all(
         self, storage_class: str, bodies: Sequence[Buffer], device: int | None = None
@@ -188,7 +188,7 @@ def test_a_batch_is_in_the_traces_of_its_own_requests() -> None:
         small = BlobBatcher(_TracedBlobs(), ContextTasks(2))
 
         async def store(*, is_traced: bool) -> str:
-            span = tracer.begin_request("request", "", may_be_first=True)
+            span = tracer.begin_request("request", "", may_start_trace=True)
             assert span is not None
             if is_traced:
                 CURRENT_SPAN.set(span)
@@ -203,7 +203,7 @@ def test_a_batch_is_in_the_traces_of_its_own_requests() -> None:
 
     first, second, _, fourth = asyncio.run(store_some())
 
-    assert [(span.trace_id, span.attributes["bodies"]) for span in queue.first(9)] == [
+    assert [(span.trace_id, span.attributes["bodies"]) for span in queue.peek(9)] == [
         (first, 1),
         (second, 3),
         (fourth, 3),

@@ -134,9 +134,9 @@ async def test_a_recreated_bucket_does_not_get_the_policy_of_the_one_that_came_b
     await _put_object(us)
     deletion = eu.batch_of([BucketChange("bucket")])
     if is_back_first:
-        await IncomingChanges(us.gateway).observe(deletion)
+        await IncomingChanges(us.gateway).apply(deletion)
     await eu.commit(CreateBucket, "bucket", OWNER_ID)
-    await IncomingChanges(us.gateway).observe(deletion)
+    await IncomingChanges(us.gateway).apply(deletion)
 
     await settle(*[eu, us][::order])
 

@@ -14,9 +14,9 @@ from rucket.service.admin.cluster_administration import (
     MAINTENANCE_S_MAX,
     add_node,
     announce_maintenance,
+    get_cluster_view,
     list_nodes,
     remove_node,
-    see_cluster,
 )
 from rucket.state.commands import ChangeClusterNode
 from tests.unit.cluster_fakes import MEMBERS, FakeCluster, gateway_of
@@ -132,13 +132,13 @@ def test_a_node_that_has_left_says_so() -> None:
         await add_node(gateway, "four", "10.0.0.4:9002", may_vote=True, is_planned=False)
         await _start(gateway, "four", "10.0.0.4:9002")
         await remove_node(gateway, MEMBERS[0], is_lost=False, is_planned=False)
-        assert (await see_cluster(gateway)).trouble == ""
+        assert (await get_cluster_view(gateway)).trouble == ""
         commit_id = gateway.random.token_bytes(ID_SIZE_BYTES)
         await gateway.commits.commit(ChangeClusterNode(commit_id, MEMBERS[0], state=NodeState.GONE))
         assert isinstance(gateway.cluster, FakeCluster)
         gateway.cluster.lost = "3 of 3 members are there"
 
-        assert "has left its cluster" in (await see_cluster(gateway)).trouble
+        assert "has left its cluster" in (await get_cluster_view(gateway)).trouble
 
     asyncio.run(scenario())
 
@@ -151,14 +151,14 @@ def test_announced_maintenance_is_shown_until_it_is_over() -> None:
 
         until_ms = await announce_maintenance(gateway, "two", 7200)
         assert until_ms == gateway.clock.wall_ms() + 7_200_000
-        assert (await see_cluster(gateway)).maintenance == {"two": until_ms}
+        assert (await get_cluster_view(gateway)).maintenance == {"two": until_ms}
         assert [node.maintenance_until_ms for node in await list_nodes(gateway)] == [0, until_ms, 0]
 
         gateway.clock.now_ms = until_ms
-        assert (await see_cluster(gateway)).maintenance == {}
+        assert (await get_cluster_view(gateway)).maintenance == {}
         await announce_maintenance(gateway, "two", 60)
         assert await announce_maintenance(gateway, "two", 0) == 0
-        assert (await see_cluster(gateway)).maintenance == {}
+        assert (await get_cluster_view(gateway)).maintenance == {}
 
     asyncio.run(scenario())
 
@@ -185,7 +185,7 @@ def test_nodes_that_are_out_are_shown() -> None:
         commit_id = gateway.random.token_bytes(ID_SIZE_BYTES)
         await gateway.commits.commit(ChangeClusterNode(commit_id, "three", is_out=True))
 
-        assert (await see_cluster(gateway)).out == ("three",)
+        assert (await get_cluster_view(gateway)).out == ("three",)
         assert [node.is_out for node in await list_nodes(gateway)] == [False, False, True]
 
     asyncio.run(scenario())

@@ -9,7 +9,7 @@ import msgspec
 import pytest
 
 from rucket.model.entities import Entity, EntityKey, EntityWrite
-from rucket.model.errors import CorruptionError, RegionRefusesError, UnknownFormatError
+from rucket.model.errors import CorruptionError, RegionRejectedError, UnknownFormatError
 from rucket.model.records import Record
 from rucket.model.region_messages import Batch, SentEntity
 from rucket.ports.index import Table
@@ -264,8 +264,8 @@ async def test_an_unknown_kind_is_refused_everywhere(sites: Sites) -> None:
     entity = Entity(EntityKey(1000, "owner"), None, 1)
 
     assert isinstance(await site.commit(PutEntities, (EntityWrite(entity.key, None),)), Rejected)
-    with pytest.raises(RegionRefusesError, match="kind 1000"):
-        await IncomingChanges(site.gateway).observe(Batch("us", (), (SentEntity(entity),)))
+    with pytest.raises(RegionRejectedError, match="kind 1000"):
+        await IncomingChanges(site.gateway).apply(Batch("us", (), (SentEntity(entity),)))
     with pytest.raises(UnknownFormatError):
         decode_row(Table.ENTITIES, entity_row_key(entity.key), ENTITY.encode(entity))
 

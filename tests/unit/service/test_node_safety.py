@@ -58,7 +58,7 @@ class _Backlog(FakeRepairBacklog):
         return {name: "failed" if name in self._failed else "healthy" for name in self._names}
 
     @override
-    def writable(self) -> set[str]:
+    def writable_nodes(self) -> set[str]:
         self._failed = self.frozen  # A request that times out marks the node as down.
         return set(self._names) - set(self._diskless) - self.frozen
 

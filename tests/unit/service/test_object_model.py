@@ -112,11 +112,11 @@ class _Run:
 _WITH_KEY = ObjectEncryption(ring())
 _ENCRYPTIONS = {
     "plain": [NO_ENCRYPTION],
-    "encrypting": [_WITH_KEY.switched_on()],
-    "sometimes encrypting": [_WITH_KEY, _WITH_KEY.switched_on()],
+    "encrypting": [_WITH_KEY.with_encryption_enabled()],
+    "sometimes encrypting": [_WITH_KEY, _WITH_KEY.with_encryption_enabled()],
     "rotating": [
-        ObjectEncryption(ring(1, 2), is_on=True),
-        ObjectEncryption(ring(2, 1), is_on=True),
+        ObjectEncryption(ring(1, 2), is_enabled=True),
+        ObjectEncryption(ring(2, 1), is_enabled=True),
     ],
 }
 

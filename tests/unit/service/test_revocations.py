@@ -81,7 +81,7 @@ def _iam(site: Site, team: Team) -> Any:
 
 
 def _switch(site: Site, team: Team, *, is_active: bool) -> Awaitable[None]:
-    return iam.switch_access_key(site.gateway, team.user, team.key_id, is_active=is_active)
+    return iam.set_access_key_active(site.gateway, team.user, team.key_id, is_active=is_active)
 
 
 def _disable(site: Site, *, is_disabled: bool = True) -> Awaitable[object]:
@@ -412,7 +412,7 @@ async def test_a_key_waits_for_a_user_that_is_ahead_of_the_clock(sites: Sites) -
     sites.clock.now_ms = now_ms
 
     batch = eu.batch_of([UserChange("team"), AccessKeyChange(key_id)])
-    answer = await IncomingChanges(us.gateway).observe(batch)
+    answer = await IncomingChanges(us.gateway).apply(batch)
 
     assert answer.results == (Result.AHEAD, Result.AHEAD)
 
@@ -466,7 +466,7 @@ async def test_users_are_converted_in_batches_and_work_meanwhile(
 
     await site.finish_upgrade()
     assert sum(is_converted(site.index, user.canonical_id) for user, _ in users) == 2
-    await iam.switch_access_key(site.gateway, *users[-1], is_active=False)
+    await iam.set_access_key_active(site.gateway, *users[-1], is_active=False)
     before = identities(site.index)
     gateway: Any = site.gateway
     converting = finish_user_conversion(

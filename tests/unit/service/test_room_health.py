@@ -17,12 +17,12 @@ def test_a_gateway_that_is_rarely_checked_answers_by_the_present_state():
     async def answers():
         nonlocal state
         health = CapacityHealth(is_full_alone, run.tasks)
-        found = [health.is_good()]
+        found = [health.is_healthy()]
         for next_state in ("full", "room", "full", "broken", "full"):
             await run.tasks.sleep(60)
             state = next_state
             await run.tasks.sleep(2 * CHECK_INTERVAL_S)
-            found.append(health.is_good())
+            found.append(health.is_healthy())
         return found
 
     assert run.run(answers()) == [True, False, True, False, True, False]

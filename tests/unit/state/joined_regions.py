@@ -17,7 +17,7 @@ from rucket.state.changes import (
     find_changed_bucket,
     find_changed_versions,
     find_removal,
-    is_replicated_from_here,
+    should_replicate,
 )
 from rucket.state.commands import (
     JoinRegions,
@@ -29,8 +29,8 @@ from rucket.state.commands import (
     decode_command,
 )
 from rucket.state.object_versions import name_of
-from rucket.state.outcomes import Committed, Conflicted, idle_between
-from rucket.state.registers import Kind, changes_noted
+from rucket.state.outcomes import Committed, Conflicted, noops_between
+from rucket.state.registers import RegisterKind, recorded_changes
 from rucket.state.rows import (
     BUCKET,
     OBJECT,
@@ -41,7 +41,7 @@ from rucket.state.rows import (
     find_user_name,
 )
 from rucket.state.rules.bucket_merging import bucket_state
-from rucket.state.tombstones import winner_over
+from rucket.state.tombstones import conflict_winner
 from rucket.state.users.user_merging import access_key_changed_hlc, user_changed_hlc
 from tests.unit.state.applied_log import AppliedLog, keys_of
 
@@ -81,11 +81,11 @@ class Region(AppliedLog):
         if not entries:
             return []
         self.told = len(self.entries)
-        idle = idle_between(self.index, entries[0].sequence_number, entries[-1].sequence_number)
+        idle = noops_between(self.index, entries[0].sequence_number, entries[-1].sequence_number)
         found = []
         for entry in entries:
             command = decode_command(entry.payload)
-            if entry.sequence_number in idle or not is_replicated_from_here(self.index, command):
+            if entry.sequence_number in idle or not should_replicate(self.index, command):
                 continue
             for change in changes_of(command, entry.hlc):
                 found += self.report(change)
@@ -106,7 +106,7 @@ class Region(AppliedLog):
                             commit_id,
                             *place,
                             *version,
-                            winner=winner_over(index, *place[1:], name_of(version[0])),
+                            winner=conflict_winner(index, *place[1:], name_of(version[0])),
                         ),
                     )
                 ]
@@ -119,7 +119,7 @@ class Region(AppliedLog):
                 return [] if state is None else [MergeBucket(commit_id, state)]
             case UserChange():
                 name = find_user_name(index, "canonical_id", change.canonical_id) or change.name
-                removed = changes_noted(index, Kind.USER_REMOVAL, name)
+                removed = recorded_changes(index, RegisterKind.USER_REMOVAL, name)
                 user, changed_hlc = find_user(index, name), user_changed_hlc(index, name)
                 return [MergeUser(commit_id, name, user, changed_hlc, removed)]
             case AccessKeyChange():

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 import msgspec
 
 from rucket.model.records import Restoration
-from rucket.state.archives import is_archived, restored
+from rucket.state.archives import is_archived, request_restoration
 from rucket.state.outcomes import Rejected
 from tests.unit.state.applied_log import metadata
 
@@ -32,9 +32,9 @@ def test_a_second_request_moves_the_end() -> None:
     """Not while the first is being carried out; after its end it is a first one again."""
     present, wanted = archived(Restoration(10, 20)), Restoration(30, 40)
 
-    outcomes = [restored(present, wanted, now_ms << 16) for now_ms in (9, 10, 20)]
+    outcomes = [request_restoration(present, wanted, now_ms << 16) for now_ms in (9, 10, 20)]
 
     assert outcomes == [Rejected("RestoreAlreadyInProgress"), Restoration(10, 40), wanted]
-    refusal = restored(metadata(), wanted, 10 << 16)
+    refusal = request_restoration(metadata(), wanted, 10 << 16)
     assert isinstance(refusal, Rejected)
     assert refusal.code == "InvalidObjectState"

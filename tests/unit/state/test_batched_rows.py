@@ -22,7 +22,7 @@ ACTIONS = st.lists(
         st.tuples(st.just("get"), TABLES, KEYS),
         st.tuples(st.just("get_with_attachment"), TABLES, KEYS),
         st.tuples(st.just("scan"), TABLES, KEYS, st.none() | KEYS, st.integers(0, 5)),
-        st.tuples(st.just("scan_whole"), TABLES, KEYS, st.integers(0, 5)),
+        st.tuples(st.just("scan_with_attachments"), TABLES, KEYS, st.integers(0, 5)),
     ),
     max_size=40,
 )

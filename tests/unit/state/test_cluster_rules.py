@@ -6,7 +6,11 @@ import pytest
 
 from rucket.model.errors import NoSuchNode, RegionNeedsNode
 from rucket.model.records import NodeState
-from rucket.state.cluster_version import NEWEST, OLDEST, raise_cluster_version
+from rucket.state.cluster_version import (
+    NEWEST_CLUSTER_VERSION,
+    OLDEST_CLUSTER_VERSION,
+    raise_cluster_version,
+)
 from rucket.state.commands import ChangeClusterNode, RaiseClusterVersion
 from rucket.state.outcomes import Committed, Rejected
 from rucket.state.rows import cluster_nodes
@@ -46,7 +50,7 @@ class _Region:
 @pytest.mark.parametrize("state", [NodeState.LEAVING, NodeState.GONE])
 def test_of_several_nodes_removed_at_a_time_so_many_leave_that_three_stay(state) -> None:
     """However they are asked for: the order is that of the commands."""
-    region = _Region(NEWEST, "1", "2", "3", "4")
+    region = _Region(NEWEST_CLUSTER_VERSION, "1", "2", "3", "4")
 
     refusals = [region.remove(name, state) for name in ("2", "3", "4")]
 
@@ -56,7 +60,7 @@ def test_of_several_nodes_removed_at_a_time_so_many_leave_that_three_stay(state)
 
 def test_only_nodes_that_have_been_there_take_the_place_of_others() -> None:
     """One that is added before it is started may never come."""
-    region = _Region(NEWEST, "1", "2", "3")
+    region = _Region(NEWEST_CLUSTER_VERSION, "1", "2", "3")
     region.add("4")
     assert region.remove("2") == RegionNeedsNode.code
 
@@ -67,7 +71,7 @@ def test_only_nodes_that_have_been_there_take_the_place_of_others() -> None:
 
 def test_a_node_that_comes_back_counts_once_it_is_there_again() -> None:
     """Its disk is empty, and nobody knows when it is started."""
-    region = _Region(NEWEST, "1", "2", "3", "4")
+    region = _Region(NEWEST_CLUSTER_VERSION, "1", "2", "3", "4")
     assert not region.remove("4", NodeState.GONE)
     assert region.change("4", address="10.0.0.4:9002") == NoSuchNode.code
     region.add("4")
@@ -77,14 +81,14 @@ def test_a_node_that_comes_back_counts_once_it_is_there_again() -> None:
 
 def test_a_node_that_leaves_may_be_gone_whoever_is_left() -> None:
     """It has been counted out already."""
-    region = _Region(NEWEST, "1", "2", "3", "4")
+    region = _Region(NEWEST_CLUSTER_VERSION, "1", "2", "3", "4")
     assert not region.remove("4")
     assert not region.remove("4", NodeState.GONE)
 
 
 def test_three_stay_that_may_vote() -> None:
     """The others follow, and can't decide."""
-    region = _Region(NEWEST, "1", "2", "3", "4")
+    region = _Region(NEWEST_CLUSTER_VERSION, "1", "2", "3", "4")
     region.change("4", may_vote=False)
 
     assert region.remove("3") == RegionNeedsNode.code
@@ -93,7 +97,7 @@ def test_three_stay_that_may_vote() -> None:
 
 def test_earlier_cluster_versions_let_all_leave() -> None:
     """As a release does that knows nothing else: all nodes have to come to the same rows."""
-    region = _Region(OLDEST, "1", "2", "3", "4")
+    region = _Region(OLDEST_CLUSTER_VERSION, "1", "2", "3", "4")
 
     assert [region.remove(name) for name in ("2", "3", "4")] == ["", "", ""]
     assert not any(node.has_joined for node in cluster_nodes(region.index))

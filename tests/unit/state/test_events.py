@@ -21,11 +21,11 @@ from rucket.state.commands import (
 )
 from rucket.state.events import Event, EventKind, event_of
 from rucket.state.outcomes import (
-    IDLE_COUNT_MIN,
+    NOOP_COUNT_MIN,
     RecentOutcomes,
-    decode_idle_row,
-    idle_between,
-    idle_row,
+    decode_noop_row,
+    noop_row,
+    noops_between,
 )
 from rucket.state.rows import object_row_key, put_applied_position
 from tests.unit.fakes import FakeIndex
@@ -37,7 +37,7 @@ _SEEN = (Table.OBJECTS, Table.BUCKETS_BY_OWNER)
 
 
 def _events(log: AppliedLog) -> list[Event]:
-    idle = idle_between(log.index, 1, len(log.entries))
+    idle = noops_between(log.index, 1, len(log.entries))
     told = [event_of(entry) for entry in log.entries if entry.sequence_number not in idle]
     return [event for event in told if event is not None]
 
@@ -79,7 +79,7 @@ def test_there_is_an_event_wherever_an_object_changed_or_a_bucket_came_or_went(
         if _seen(index) != before:
             changed.append(entry.sequence_number)
 
-    idle = idle_between(index, 1, len(entries))
+    idle = noops_between(index, 1, len(entries))
 
     told = [entry for entry in entries if entry.sequence_number not in idle]
     assert [entry.sequence_number for entry in told if event_of(entry) is not None] == changed
@@ -131,25 +131,25 @@ def test_what_changed_nothing_is_known_for_long_but_not_for_ever() -> None:
     """And whoever asks for more is told, rather than told wrong."""
     index = FakeIndex()
     recent = RecentOutcomes(index)
-    far = IDLE_COUNT_MIN + 5000
+    far = NOOP_COUNT_MIN + 5000
     for number in (5, far - 10):
-        index.put(Table.OUTCOMES, *idle_row(number))
+        index.put(Table.OUTCOMES, *noop_row(number))
     entry = LogEntry(far, 1, encode_command(DeleteObject(an_id(1), 1, "key")))
 
     apply_entries([entry], index, recent)
 
     keys = [key for key, _ in index.scan(Table.OUTCOMES, b"\xff", None, 10)]
-    assert [decode_idle_row(key, b"\x02") for key in keys] == [far - 10, far]
-    assert idle_between(index, far - 20, far) == {far - 10, far}
+    assert [decode_noop_row(key, b"\x02") for key in keys] == [far - 10, far]
+    assert noops_between(index, far - 20, far) == {far - 10, far}
     for first, last in ((5, far), (far, far + 1)):
         with pytest.raises(ValueError, match="does not have the results"):
-            idle_between(index, first, last)
+            noops_between(index, first, last)
 
 
 def test_restarts_know_of_idle_commands_too() -> None:
     """The rows of both kinds don't get in each other's way."""
     index = FakeIndex()
-    index.put(Table.OUTCOMES, *idle_row(3))
+    index.put(Table.OUTCOMES, *noop_row(3))
     put_applied_position(index, 3, 3)
 
-    assert RecentOutcomes(index).first_kept == 1
+    assert RecentOutcomes(index).oldest_retained == 1

@@ -3,7 +3,7 @@
 import pytest
 
 from rucket.model.records import NULL_VERSION, Tombstone
-from rucket.state.cluster_version import NEWEST
+from rucket.state.cluster_version import NEWEST_CLUSTER_VERSION
 from rucket.state.commands import DeleteBucket, MergeRemoval, RaiseClusterVersion
 from rucket.state.tombstones import find_tombstone
 from tests.unit.state.applied_log import OWNER_ID, AppliedLog
@@ -12,7 +12,7 @@ from tests.unit.state.applied_log import OWNER_ID, AppliedLog
 @pytest.fixture
 def log():
     log = AppliedLog()
-    log.committed(RaiseClusterVersion(log.new_id(), NEWEST))
+    log.committed(RaiseClusterVersion(log.new_id(), NEWEST_CLUSTER_VERSION))
     return log
 
 

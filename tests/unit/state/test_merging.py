@@ -28,7 +28,7 @@ from rucket.state.commands import (
     PutUser,
 )
 from rucket.state.object_versions import find_version, name_of
-from rucket.state.registers import Kind, registers_of
+from rucket.state.registers import RegisterKind, registers_of
 from rucket.state.rows import (
     TOMBSTONE,
     find_access_key,
@@ -38,7 +38,7 @@ from rucket.state.rows import (
     find_user,
 )
 from rucket.state.rules.bucket_merging import bucket_state
-from rucket.state.rules.version_merging import Need, need_of
+from rucket.state.rules.version_merging import MergeNeed, merge_need_of
 from rucket.state.tombstones import conflicts_of
 from tests.unit.state.applied_log import OTHER_OWNER_ID, OWNER_ID, keys_of, metadata, recount
 from tests.unit.state.joined_regions import Region
@@ -212,7 +212,7 @@ def test_a_marker_that_comes_after_what_replaced_it_is_no_news():
     eu.now_ms = 200_000
     _put(eu)
     assert marker.is_delete_marker
-    assert need_of(eu.index, (bucket_id, "bucket", "key"), marker) is Need.NOTHING
+    assert merge_need_of(eu.index, (bucket_id, "bucket", "key"), marker) is MergeNeed.NOTHING
 
 
 def test_tags_and_holds_that_are_set_in_two_regions_are_both_there():
@@ -403,7 +403,9 @@ def test_two_people_with_the_same_name_stay_two():
     for region in regions:
         assert _user_with_key(region, "FIRST") == ("carol", "e" * 64)
         assert _user_with_key(region, "SECOND") == ("carol-aaaaaaaa", "a" * 64)
-        assert [name for name, _ in registers_of(region.index, Kind.USER_CLASH)] == ["carol"]
+        assert [name for name, _ in registers_of(region.index, RegisterKind.USER_CLASH)] == [
+            "carol"
+        ]
 
 
 def test_two_users_of_an_account_with_the_same_name_stay_two():

@@ -26,7 +26,7 @@ from rucket.state.commands import (
 from rucket.state.deferred_deletions import REMOVAL_LIMITS
 from rucket.state.outcomes import Committed, Conflicted, Outcome, Rejected
 from rucket.state.rows import find_completed_upload, find_object_with_content, find_upload
-from rucket.state.rules.multipart_rules import COMPLETED_UPLOAD_KEPT_MS
+from rucket.state.rules.multipart_rules import COMPLETED_UPLOAD_RETENTION_MS
 from tests.unit.state.applied_log import (
     OWNER_ID,
     AppliedLog,
@@ -303,7 +303,7 @@ def test_completed_uploads_are_remembered_for_a_day(log: AppliedLog) -> None:
         _complete(log, [], Content(), upload_id=an_id(number))
     assert len(keys_of(log.index, Table.COMPLETED_UPLOADS)) == 6
 
-    log.now_ms += COMPLETED_UPLOAD_KEPT_MS
+    log.now_ms += COMPLETED_UPLOAD_RETENTION_MS
     for number in range(100, 102):
         _create(log, an_id(number))
         _complete(log, [], Content(), upload_id=an_id(number))

@@ -23,7 +23,7 @@ from rucket.state.commands import (
 )
 from rucket.state.object_versions import find_version, name_of
 from rucket.state.outcomes import Committed, Conflicted, Rejected
-from rucket.state.row_contents import read_whole_row, row_problems
+from rucket.state.row_contents import read_full_row, row_problems
 from rucket.state.rows import find_object
 from tests.unit.state.applied_log import AppliedLog, hlc_at, in_blobs, metadata, recount
 
@@ -111,7 +111,7 @@ class _Bucket:
                     assert find_version(index, 1, key, NULL_VERSION) == found
         for table in (Table.OBJECTS, Table.OBJECT_VERSIONS, Table.NULL_VERSIONS):
             for row_key, value in index.scan(table, b"", None, 1000):
-                row = read_whole_row(index, table, row_key, value)
+                row = read_full_row(index, table, row_key, value)
                 assert row_problems(index, table, row) == []
 
 

@@ -19,7 +19,7 @@ from rucket.state.outcomes import (
     RecentOutcomes,
     decode_outcome_row,
     encode_outcome_row,
-    first_kept,
+    oldest_retained,
 )
 from rucket.state.rows import find_object
 from tests.unit.fakes import FakeIndex
@@ -61,13 +61,13 @@ def test_the_newest_outcomes_are_kept_and_old_ones_go_many_at_a_time() -> None:
     """In the rows as in memory, which agree on what is kept."""
     index, recent = _filled(_FULL - 1)
     assert len(keys_of(index, Table.OUTCOMES)) == _FULL - 1
-    assert recent.first_kept == 1
+    assert recent.oldest_retained == 1
 
     apply_entries([_entry(_FULL, _FULL)], index, recent)
 
     assert len(keys_of(index, Table.OUTCOMES)) == OUTCOME_COUNT_MIN
     for known in (recent, RecentOutcomes(index)):
-        assert known.first_kept == 1025
+        assert known.oldest_retained == 1025
         assert known.get(an_id(1024)) is None
         assert known.get(an_id(1025)) == Committed(hlc_at(1025))
         assert known.get(an_id(_FULL)) is not None
@@ -76,10 +76,10 @@ def test_the_newest_outcomes_are_kept_and_old_ones_go_many_at_a_time() -> None:
 @given(st.integers(0, 10 * _FULL))
 def test_enough_are_kept_and_not_many_more(sequence_number: int) -> None:
     """After any command; and none that has been forgotten comes back."""
-    kept = sequence_number - first_kept(sequence_number) + 1
+    kept = sequence_number - oldest_retained(sequence_number) + 1
 
     assert min(sequence_number, OUTCOME_COUNT_MIN) <= kept < _FULL
-    assert first_kept(sequence_number) <= first_kept(sequence_number + 1)
+    assert oldest_retained(sequence_number) <= oldest_retained(sequence_number + 1)
 
 
 def test_rows_are_the_same_with_and_without_restarts() -> None:

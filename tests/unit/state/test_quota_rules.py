@@ -42,7 +42,7 @@ from rucket.state.commands import (
 from rucket.state.outcomes import Committed, Rejected
 from rucket.state.quotas import usage_of
 from rucket.state.recount import recount_bucket
-from rucket.state.row_contents import read_whole_row, row_problems
+from rucket.state.row_contents import read_full_row, row_problems
 from rucket.state.rows import find_bucket, put_statistics
 from tests.unit.state.applied_log import OWNER_ID, AppliedLog, dump, keys_of, metadata, replay
 from tests.unit.state.joined_regions import Region
@@ -98,7 +98,7 @@ class Bucket:
             problem
             for table in (Table.BUCKETS, Table.BUCKET_STATISTICS, Table.LEFTOVERS)
             for key, value in index.scan(table, b"", None, 100)
-            for problem in row_problems(index, table, read_whole_row(index, table, key, value))
+            for problem in row_problems(index, table, read_full_row(index, table, key, value))
         ]
 
 

@@ -10,7 +10,7 @@ from rucket.model.errors import CorruptionError, CorruptRowError
 from rucket.model.records import BucketStatistics, Content, Extent, ObjectMetadata
 from rucket.ports.index import Table
 from rucket.state.recount import recount_bucket
-from rucket.state.row_contents import decode_row, read_whole_row, row_problems
+from rucket.state.row_contents import decode_row, read_full_row, row_problems
 from rucket.state.row_scan import read_rows
 from rucket.state.rows import (
     CONTENT,
@@ -51,7 +51,7 @@ def _problems(index: FakeIndex) -> list[str]:
         f"{table.name}: {problem}"
         for table in Table
         for key, value in index.scan(table, b"", None, 10_000)
-        for problem in row_problems(index, table, read_whole_row(index, table, key, value))
+        for problem in row_problems(index, table, read_full_row(index, table, key, value))
     ]
 
 

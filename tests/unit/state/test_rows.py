@@ -35,7 +35,7 @@ def test_an_ordered_text_comes_back(before: bytes, text: str, behind: bytes) -> 
     """With the place where what follows it begins."""
     key = before + rows.ordered(text) + behind
 
-    assert rows.unordered(key, len(before)) == (text, len(key) - len(behind))
+    assert rows.decode_ordered(key, len(before)) == (text, len(key) - len(behind))
 
 
 @given(TEXTS, TEXTS)

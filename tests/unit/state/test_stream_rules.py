@@ -10,11 +10,11 @@ from rucket.state.cluster_version import CLUSTER_VERSION
 from rucket.state.commands import EndStream, NoteStream, StreamNote
 from rucket.state.rules.stream_rules import (
     end_stream,
-    note_stream,
     stream_note,
     stream_notes,
     stream_position,
     stream_positions,
+    update_stream,
 )
 from tests.unit.fakes import FakeIndex
 
@@ -24,7 +24,7 @@ ID = bytes(16)
 def _note(index, name, number, *notes):
     position = None if number is None else StreamPosition(number, number << 16)
     command = NoteStream(ID, name, position, tuple(StreamNote(*note) for note in notes))
-    note_stream(command, 1, index)
+    update_stream(command, 1, index)
 
 
 def test_each_stream_has_its_own_position():
@@ -73,6 +73,6 @@ def test_late_progress_of_a_former_leader_does_not_move_a_stream_back(version, e
     index.put(Table.META, CLUSTER_VERSION, version.to_bytes(2, "big"))
     _note(index, "events", 61)
 
-    note_stream(NoteStream(ID, "events", StreamPosition(24, 0), only_advances=True), 2, index)
+    update_stream(NoteStream(ID, "events", StreamPosition(24, 0), only_advances=True), 2, index)
 
     assert stream_position(index, "events").sequence_number == expected

@@ -21,23 +21,23 @@ def writer(path: Path, clock: FakeClock, seed: int = 0) -> AccessLogWriter:
 def test_a_file_is_taken_once_nobody_writes_it(tmp_path: Path) -> None:
     """That is when it is old enough, large enough, or its process has ended."""
     clock, spool = FakeClock(), AccessLogSpool(OsDisk(), str(tmp_path / "logs"))
-    assert spool.finished() == []
+    assert spool.completed_files() == []
     first = writer(tmp_path, clock)
 
     assert first.write([b"a\n", b"b\n"])
-    assert spool.finished() == []
+    assert spool.completed_files() == []
     clock.now_ms += 60_000
     first.finish_if_due()
-    (name,) = spool.finished()
+    (name,) = spool.completed_files()
     assert spool.read(name) == b"a\nb\n"
 
     assert first.write([b"123456789\n"])
-    assert spool.finished() == [name]
+    assert spool.completed_files() == [name]
     clock.now_ms += 1
     assert first.write([b"c\n"])
     first.finish()
     first.finish()
-    assert [spool.read(each) for each in spool.finished()] == [
+    assert [spool.read(each) for each in spool.completed_files()] == [
         b"a\nb\n",
         b"123456789\n",
         b"c\n",
@@ -52,7 +52,7 @@ def test_what_waits_is_bounded(tmp_path: Path) -> None:
     assert not other.write([b"y"])
     one.finish()
 
-    for name in spool.finished():
+    for name in spool.completed_files():
         spool.remove(name)
         spool.remove(name)
 

@@ -16,7 +16,7 @@ from rucket.store.backups.directory_target import DirectoryTarget
 from rucket.store.backups.removal import References, remove_from_target
 
 _ROOT = Path(rucket.__file__).parent
-_TARGET_NAMES = ("backup_target", "directory_target", "open_target", "blobs_of_backup")
+_TARGET_NAMES = ("backup_target", "directory_target", "open_target", "backup_blob_store")
 _REMOVING = frozenset({"remove", "delete", "unlink", "rmtree", "rmdir", "remove_directory"})
 _ALLOWED = {
     "store/backups/removal.py:remove_from_target": "the function that checks every removal",

@@ -15,10 +15,10 @@ from rucket.ports.backup_target import BackupTarget, ListedFile
 from rucket.ports.index import Table
 from rucket.runtime.asyncio_tasks import AsyncioTasks
 from rucket.store.backups.blob_pieces import PIECE_SIZE_BYTES, BackedUpBlobs
-from rucket.store.backups.creation import BackupPorts, complete_backups, make_backup
+from rucket.store.backups.creation import BackupPorts, complete_backups, create_cluster_backup
 from rucket.store.backups.expiry import Expiry, expire_backups
-from rucket.store.backups.manifest import ClusterBackup, name_at, read_backup, time_of
-from rucket.store.backups.verifying import damages_of
+from rucket.store.backups.manifest import ClusterBackup, backup_name_at, backup_time_ms, read_backup
+from rucket.store.backups.verifying import find_backup_damage
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
@@ -126,13 +126,15 @@ class _Store:
         """Makes a backup."""
         self.backup_count += 1
         made_ms = 1_790_000_000_000 + self.backup_count
-        begun = ClusterBackup(name_at(made_ms), made_ms, store, 1, ())
+        begun = ClusterBackup(backup_name_at(made_ms), made_ms, store, 1, ())
 
         async def run() -> ClusterBackup:
             tasks = AsyncioTasks(4)
             try:
                 ports = BackupPorts(target, tasks, self, lambda _: 0.0)
-                made = await make_backup(ports, begun, lambda: [self.rows()], trusts_target=trusts)
+                made = await create_cluster_backup(
+                    ports, begun, lambda: [self.rows()], trusts_target=trusts
+                )
                 return made[0]
             finally:
                 tasks.close()
@@ -141,7 +143,7 @@ class _Store:
 
 
 def _damages(target: _Target, backup: ClusterBackup) -> list[tuple[str, str]]:
-    return list(damages_of(target, backup, lambda *_: None))
+    return list(find_backup_damage(target, backup, lambda *_: None))
 
 
 def _expire(target: _Target, keep: int) -> Expiry:
@@ -376,8 +378,8 @@ def test_backups_of_another_store_are_left_alone() -> None:
 
 def test_a_name_says_the_time() -> None:
     """To the millisecond; others say none."""
-    assert time_of(name_at(1_790_000_000_123)) == 1_790_000_000_123
-    assert time_of("something") == 0
+    assert backup_time_ms(backup_name_at(1_790_000_000_123)) == 1_790_000_000_123
+    assert backup_time_ms("something") == 0
 
 
 def test_a_manifest_under_another_name_is_refused() -> None:

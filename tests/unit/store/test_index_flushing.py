@@ -11,7 +11,7 @@ from rucket.store.index_flushing import (
     CHECK_INTERVAL_S,
     INTERVAL_S,
     SYNC_AFTER_S,
-    flush_often,
+    run_index_flusher,
 )
 from tests.simulator.process import Process, SimulatedTasks
 from tests.simulator.scheduler import Scheduler
@@ -62,7 +62,7 @@ def _run(share: float, meanwhile: Callable[[FakeStore], None] = lambda _: None) 
     meanwhile(store)
 
     async def main() -> None:
-        running = tasks.spawn(flush_often(store, tasks), "flushes")
+        running = tasks.spawn(run_index_flusher(store, tasks), "flushes")
         await tasks.sleep(RUN_S)
         running.cancel()
 

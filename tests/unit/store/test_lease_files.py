@@ -13,11 +13,11 @@ from hypothesis import strategies as st
 
 from rucket.disk.os_disk import OsDisk
 from rucket.store.lease_files import (
-    LEASE_SIZE_BYTES,
+    WATERMARK_FILE_SIZE_BYTES,
     WatermarkFile,
     WatermarkFiles,
-    decode_lease,
-    encode_lease,
+    decode_watermark,
+    encode_watermark,
 )
 from tests.unit.fakes import FakeClock
 
@@ -104,12 +104,12 @@ def test_a_process_that_is_silent_for_long_is_not_waited_for(
 @given(st.integers(0, (1 << 64) - 1), st.integers(0, (1 << 64) - 1))
 def test_a_lease_reads_back_as_written(watermark_hlc: int, publication: int) -> None:
     """And one that is not whole says nothing."""
-    data = encode_lease(watermark_hlc, publication)
+    data = encode_watermark(watermark_hlc, publication)
 
-    assert decode_lease(data) == (watermark_hlc, publication)
-    assert len(data) == LEASE_SIZE_BYTES
-    assert decode_lease(data[:-1]) is None
-    assert decode_lease(data[:8] + bytes([data[8] ^ 1]) + data[9:]) is None
+    assert decode_watermark(data) == (watermark_hlc, publication)
+    assert len(data) == WATERMARK_FILE_SIZE_BYTES
+    assert decode_watermark(data[:-1]) is None
+    assert decode_watermark(data[:8] + bytes([data[8] ^ 1]) + data[9:]) is None
 
 
 def test_a_lease_caught_while_it_is_written_holds_everything(

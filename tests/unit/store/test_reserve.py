@@ -16,7 +16,7 @@ from rucket.state.commands import (
     ObjectChanges,
     PutBucketConfiguration,
 )
-from rucket.store.reserve import RESERVE_NAME, Reserve, free_beyond_reserve, stores
+from rucket.store.reserve import RESERVE_NAME, Reserve, consumes_space, free_beyond_reserve
 from tests.simulator.breakable_disk import BreakableDisk
 
 if TYPE_CHECKING:
@@ -89,4 +89,4 @@ def test_what_makes_a_store_larger_leaves_room(tmp_path: Path) -> None:
 )
 def test_removals_are_told_apart(command: Command, expected: bool) -> None:  # noqa: FBT001
     """A rule removes things later."""
-    assert stores(command) is not expected
+    assert consumes_space(command) is not expected

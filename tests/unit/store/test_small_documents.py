@@ -68,7 +68,7 @@ def test_what_is_no_document_is_refused(text: bytes) -> None:
 def test_content_that_is_not_known_is_refused() -> None:
     """As damage: its check fits, and it makes no sense."""
     with pytest.raises(CorruptionError, match="name"):
-        replace(_FORMAT, of_json=lambda content: content["b"]).decode(
+        replace(_FORMAT, from_json=lambda content: content["b"]).decode(
             _FORMAT.encode({"a": 1}), "name"
         )
 

@@ -345,7 +345,7 @@ def test_an_index_without_room_takes_what_is_in_the_log_later(tmp_path: Path) ->
             await store.commit(_put(2, "key", only_if_new))
         with pytest.raises(StorageFullError):
             await store.read_barrier()
-        lease.last_until(1.0)
+        lease.extend_until(1.0)
         assert not lease.is_valid(0.5), "gateways would read without asking"
         assert not store.is_ready()
         assert store.applied_sequence_number == 1
@@ -359,7 +359,7 @@ def test_an_index_without_room_takes_what_is_in_the_log_later(tmp_path: Path) ->
                 await asyncio.sleep(0.01)
 
         await store.read_barrier()
-        lease.last_until(1.0)
+        lease.extend_until(1.0)
         assert lease.is_valid(0.5)
         assert isinstance(await store.commit(_put(2, "key", only_if_new)), Committed)
         assert isinstance(await store.commit(_put(3, "other")), Committed)

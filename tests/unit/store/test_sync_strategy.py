@@ -32,8 +32,8 @@ def test_a_period_counts_from_the_oldest_write() -> None:
     """However many follow."""
     schedule = SyncSchedule(SyncStrategy(SyncMode.PERIODIC, period_s=2.0))
 
-    schedule.wrote(1, 10, 100.0)
-    schedule.wrote(1, 10, 101.5)
+    schedule.record_write(1, 10, 100.0)
+    schedule.record_write(1, 10, 101.5)
 
     assert schedule.due_in_s(101.5) == 0.5
     assert schedule.due_in_s(103.0) == 0.0
@@ -45,10 +45,10 @@ def test_a_threshold_is_due_when_it_is_reached_or_nothing_comes() -> None:
         SyncMode.THRESHOLD, threshold_bytes=100, threshold_operations=3, idle_s=5.0
     )
     by_count, by_size, by_pause = (SyncSchedule(strategy) for _ in range(3))
-    by_count.wrote(3, 3, 0.0)
-    by_size.wrote(1, 100, 0.0)
-    by_pause.wrote(1, 1, 0.0)
-    by_pause.wrote(1, 1, 4.0)
+    by_count.record_write(3, 3, 0.0)
+    by_size.record_write(1, 100, 0.0)
+    by_pause.record_write(1, 1, 0.0)
+    by_pause.record_write(1, 1, 4.0)
 
     assert [by_count.due_in_s(0.0), by_size.due_in_s(0.0)] == [0.0, 0.0]
     assert [by_pause.due_in_s(4.0), by_pause.due_in_s(9.0)] == [5.0, 0.0]
@@ -58,7 +58,7 @@ def test_never_means_never() -> None:
     """However much is written, and however long ago."""
     schedule = SyncSchedule(SyncStrategy(SyncMode.NEVER))
 
-    schedule.wrote(10**6, 10**9, 0.0)
+    schedule.record_write(10**6, 10**9, 0.0)
 
     assert schedule.due_in_s(10.0**6) == math.inf
     assert schedule.unsynced_operation_count == 10**6
@@ -77,11 +77,11 @@ def test_whoever_syncs_when_it_is_due_stays_within_the_window(
     for operation_count, size_bytes, pause_s in steps:
         now_s += pause_s
         if schedule.due_in_s(now_s) <= 0:
-            schedule.began()
-            schedule.ended()
+            schedule.record_sync_start()
+            schedule.record_sync_end()
             oldest_s = math.inf
         count = int(min(operation_count, schedule.operations_left()))
-        schedule.wrote(count, size_bytes, now_s)
+        schedule.record_write(count, size_bytes, now_s)
         oldest_s = min(oldest_s, now_s)
 
         if strategy.mode is SyncMode.THRESHOLD:
@@ -94,12 +94,12 @@ def test_whoever_syncs_when_it_is_due_stays_within_the_window(
 def test_what_is_being_synced_is_not_synced_yet() -> None:
     """It counts until the sync has ended."""
     schedule = SyncSchedule(SyncStrategy(SyncMode.PERIODIC))
-    schedule.wrote(2, 20, 0.0)
-    schedule.began()
-    schedule.wrote(1, 10, 1.0)
+    schedule.record_write(2, 20, 0.0)
+    schedule.record_sync_start()
+    schedule.record_write(1, 10, 1.0)
 
     assert (schedule.unsynced_operation_count, schedule.unsynced_size_bytes) == (3, 30)
-    schedule.ended()
+    schedule.record_sync_end()
     assert (schedule.unsynced_operation_count, schedule.unsynced_size_bytes) == (1, 10)
 
 

@@ -31,7 +31,7 @@ ALLOW = (
 
 async def _with_bucket(*, as_aws: bool) -> Client:
     settings = replace(
-        SETTINGS, uses_aws_bucket_defaults=as_aws, takes_customer_keys_without_tls=True
+        SETTINGS, uses_aws_bucket_defaults=as_aws, allows_customer_keys_without_tls=True
     )
     client = Client(make_app(Node(settings).gateway))
     await client.request("PUT", "/bucket")

@@ -28,7 +28,7 @@ from rucket.wire.s3.protocol.body import (
     IncomingBytes,
     RequestBody,
     parse_declared_digests,
-    read_small,
+    read_small_body,
 )
 from rucket.wire.sigv4.payload_hash import parse_payload_hash
 from rucket.wire.sigv4.signature import SigningContext
@@ -74,7 +74,7 @@ def read(
         promises = parse_declared_digests(headers, context, checksum_covers_body=True)
         settings = replace(SETTINGS, body_size_bytes_max=body_size_bytes_max)
         request_body = RequestBody(incoming, headers, context, promises, settings, tasks, memory)
-        return await read_small(request_body, size_bytes_max)
+        return await read_small_body(request_body, size_bytes_max)
 
     return asyncio.run(body())
 

@@ -16,13 +16,13 @@ from rucket.wire.s3.protocol.checksums import (
     combined_checksum,
     composite_checksum,
     encode_digest,
+    full_object_checksum,
     header_name,
     new_hasher,
     parse_declared_checksum,
     parse_digest,
     parse_multipart_checksum,
     parse_trailer_names,
-    whole_checksum,
 )
 
 CHECK_VALUES = {
@@ -83,7 +83,7 @@ def test_crc_of_the_whole_follows_from_the_parts(
         algorithm, [(digest_of(algorithm, part), len(part)) for part in parts]
     )
 
-    assert combined == whole_checksum(algorithm, digest_of(algorithm, b"".join(parts)))
+    assert combined == full_object_checksum(algorithm, digest_of(algorithm, b"".join(parts)))
     assert combined.type == "FULL_OBJECT"
 
 

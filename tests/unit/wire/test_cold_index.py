@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 import pytest
 
 from rucket.ports.index import Table
-from rucket.store.index.offloading_reader import COLD_S, OffloadingIndexReader
+from rucket.store.index.offloading_reader import COLD_PERIOD_S, OffloadingIndexReader
 from rucket.wire.app import make_app
 from tests.unit.fakes import ALICE, FakeIndex
 from tests.unit.in_process_client import Client
@@ -126,19 +126,19 @@ def test_threads_are_asked_only_while_pages_come_from_the_disk() -> None:
             clock.now_ms += round(seconds * 1000)
             return patient.is_needed()
 
-        assert wait(COLD_S / 2)
+        assert wait(COLD_PERIOD_S / 2)
         name = "thread"
         patient.read(read_cold)
         name = "loop"
-        assert wait(COLD_S * 0.9)
+        assert wait(COLD_PERIOD_S * 0.9)
         patient.read(lambda _: None)
-        assert not wait(COLD_S * 0.2)
+        assert not wait(COLD_PERIOD_S * 0.2)
         counts["loop"] += 1  # a blob that wasn't in memory
         watched.read(lambda _: None)
         assert not wait(1)
         with watched.snapshot():
             counts["loop"] += 1
         assert wait(1)
-        assert not wait(COLD_S)
+        assert not wait(COLD_PERIOD_S)
 
     run(scenario)

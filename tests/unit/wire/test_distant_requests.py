@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 import pytest
 
 from rucket.model.configurations import PLACEMENT, BucketPlacement, encode_configuration
-from rucket.model.errors import RegionRefusesError, RegionUnreachableError
+from rucket.model.errors import RegionRejectedError, RegionUnreachableError
 from rucket.service.s3.buckets import existing_bucket, put_configuration
 from rucket.wire.app import make_app
 from tests.unit.fakes import ALICE, Node
@@ -62,7 +62,7 @@ class Failing:
 async def read_what_is_missing_here(elsewhere: Elsewhere | Failing) -> tuple[int, bytes]:
     """Status and body, where the bucket's reads are answered by whichever region has the object."""
     node = Node()
-    gateway = replace(node.gateway, distant={"elsewhere": elsewhere})
+    gateway = replace(node.gateway, peer_regions={"elsewhere": elsewhere})
     alice = Client(make_app(gateway), ALICE)
     await alice.request("PUT", "/bucket")
     bucket = gateway.index.read(lambda snapshot: existing_bucket(snapshot, "bucket"))
@@ -88,7 +88,7 @@ def test_an_answer_that_nobody_wants_is_read_and_closed() -> None:
     assert b"<Code>NoSuchKey</Code>" in body
 
 
-@pytest.mark.parametrize("error", [RegionRefusesError("expired"), RegionUnreachableError("away")])
+@pytest.mark.parametrize("error", [RegionRejectedError("expired"), RegionUnreachableError("away")])
 def test_a_region_that_cannot_be_asked_has_no_object(error: OperatingError) -> None:
     """A certificate that has expired there is no defect of this server."""
     status, body = asyncio.run(read_what_is_missing_here(Failing(error)))

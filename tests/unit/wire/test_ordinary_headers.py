@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from rucket.wire.s3.protocol.common_headers import ORDINARY_HEADERS
+from rucket.wire.s3.protocol.common_headers import COMMON_HEADERS
 from tests.service_model import MODEL
 
 LOOKED_AT_IN_ANY_CASE = {
@@ -29,4 +29,4 @@ def test_what_asks_for_something_is_not_ordinary() -> None:
     }
 
     assert len(taken) > 50
-    assert taken & ORDINARY_HEADERS == LOOKED_AT_IN_ANY_CASE
+    assert taken & COMMON_HEADERS == LOOKED_AT_IN_ANY_CASE

@@ -7,7 +7,7 @@ from urllib.parse import parse_qsl, urlsplit
 
 import pytest
 
-from rucket.model.replication import Place, ReplicationDestination, ReplicationRule
+from rucket.model.replication import DestinationBucket, ReplicationDestination, ReplicationRule
 from rucket.ports.http_peer import PeerLostError, PeerResponse
 from rucket.service.bucket_replication.targets import (
     ReplicaRefusedError,
@@ -15,7 +15,7 @@ from rucket.service.bucket_replication.targets import (
     TargetFailedError,
     TargetUnavailableError,
 )
-from rucket.state.causality import IN_PLACE
+from rucket.state.causality import REPLICATED_MUTABLE_ATTRIBUTES
 from rucket.wire.s3_client import replication_target
 from rucket.wire.s3_client.peer import S3Peer, WrongRegionError
 from rucket.wire.s3_client.replication_target import RemoteTarget
@@ -23,7 +23,7 @@ from rucket.wire.sigv4.signer import SigningCredentials
 from tests.unit.service.actions import put
 from tests.unit.service.world import World, find_current
 
-_PLACE = Place("far", "there")
+_PLACE = DestinationBucket("far", "there")
 _RULE = ReplicationRule(
     prefix="", status="Enabled", destination=ReplicationDestination(bucket="arn:aws:s3:far::there")
 )
@@ -33,8 +33,8 @@ class _Call:
     def __init__(self, server, request):
         self._server, self._request, self._body = server, request, b""
 
-    def send(self, piece):
-        self._body += bytes(piece)
+    def send(self, chunk):
+        self._body += bytes(chunk)
 
     def finish(self):
         return self._server.answer(self._request, self._body)
@@ -152,7 +152,7 @@ def test_what_is_too_large_for_a_request_goes_in_parts(monkeypatch):
 
 def test_all_that_changes_in_place_is_brought_there_but_acls():
     """Which name users of this server. Something new has to be brought, or be named here."""
-    assert {*IN_PLACE} - replication_target.CHANGED_THERE == {"acl"}
+    assert {*REPLICATED_MUTABLE_ATTRIBUTES} - replication_target.REPLICATED_CHANGES == {"acl"}
 
 
 @pytest.mark.parametrize(

@@ -130,8 +130,8 @@ class _Call(PeerCall):
     def __init__(self, store: _Store, request: PeerRequest) -> None:
         self._store, self._request, self._body = store, request, b""
 
-    def send(self, piece: Buffer) -> None:
-        self._body += piece
+    def send(self, chunk: Buffer) -> None:
+        self._body += chunk
 
     def finish(self) -> PeerResponse:
         return self._store.answer(self._request, self._body)

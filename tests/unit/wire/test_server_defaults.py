@@ -7,7 +7,7 @@ from dataclasses import replace
 import pytest
 
 from rucket.wire.app import make_app
-from rucket.wire.sigv4.signature import MalformedClaimError, parse_credential
+from rucket.wire.sigv4.signature import MalformedAuthFieldError, parse_credential
 from tests.unit.fakes import ALICE, SETTINGS
 from tests.unit.in_process_client import Client
 from tests.unit.wire.app_setting import Setting, run
@@ -75,7 +75,7 @@ def test_the_default_origins_do_not_apply_to_administration(
 def test_any_region_is_accepted_only_on_request() -> None:
     credential = "key/20260101/eu-west-1/s3/aws4_request"
     assert parse_credential(credential, "us-east-1 *").region == "eu-west-1"
-    with pytest.raises(MalformedClaimError):
+    with pytest.raises(MalformedAuthFieldError):
         parse_credential(credential, "us-east-1")
 
     async def scenario(setting: Setting) -> None:

@@ -45,7 +45,9 @@ def test_answers_say_that_an_object_is_encrypted(who: str) -> None:
     """PUT, GET, HEAD, copies, and each step of an upload; whoever wants it so."""
 
     async def scenario(setting: Setting) -> None:
-        client = _client(setting, WITH_KEY.switched_on() if who == "server" else WITH_KEY)
+        client = _client(
+            setting, WITH_KEY.with_encryption_enabled() if who == "server" else WITH_KEY
+        )
         asking = ASKING if who == "request" else {}
         await client.request("PUT", "/bucket")
         if who == "bucket":
@@ -113,7 +115,7 @@ def _customer_headers(key: bytes, prefix: str = HEADER) -> dict[str, str]:
 
 
 def _customers_client(setting: Setting) -> Client:
-    settings = replace(setting.node.gateway.settings, takes_customer_keys_without_tls=True)
+    settings = replace(setting.node.gateway.settings, allows_customer_keys_without_tls=True)
     return Client(make_app(replace(setting.node.gateway, settings=settings)), ALICE)
 
 
@@ -199,7 +201,7 @@ def test_keys_that_are_not_there_are_refused(headers, code):
     """A customer's key in the clear, one without its method, and any without a key service."""
 
     async def scenario(setting: Setting) -> None:
-        client = _client(setting, WITH_KEY.switched_on())
+        client = _client(setting, WITH_KEY.with_encryption_enabled())
         await client.request("PUT", "/bucket")
 
         answer = await client.request("PUT", "/bucket/key", b"", headers)
@@ -264,7 +266,7 @@ def test_a_server_that_encrypts_everything_says_so_of_every_bucket() -> None:
     """As S3 does, where no bucket is without."""
 
     async def scenario(setting: Setting) -> None:
-        client = _client(setting, WITH_KEY.switched_on())
+        client = _client(setting, WITH_KEY.with_encryption_enabled())
         await client.request("PUT", "/bucket")
 
         found = await client.request("GET", "/bucket?encryption")

@@ -248,7 +248,7 @@ async def test_a_sealed_key_works_after_a_restore_and_under_another_sealing_key(
     for change in changes:
         assert find_credentials(other, of_alice.key_id) is None
         batch = eu.batch_of([change])
-        await IncomingChanges(other).observe(batch)
+        await IncomingChanges(other).apply(batch)
 
     assert await key.at(restored.gateway).status("GET") == 200
     assert await of_alice.at(other).status("GET") == 200

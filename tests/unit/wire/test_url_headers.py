@@ -15,7 +15,7 @@ from hypothesis import strategies as st
 
 from rucket.model.errors import S3Error
 from rucket.wire.http.percent_encoding import uri_encode
-from rucket.wire.http.url_headers import carried_headers
+from rucket.wire.http.url_headers import headers_from_query
 from rucket.wire.sigv4.canonical_request import SignedRequest
 from rucket.wire.sigv4.signer import SigningCredentials, presign_query
 from tests.unit.fakes import ALICE, NOW_MS
@@ -225,7 +225,7 @@ def test_parameters_count_for_who_signs_a_header_as_well() -> None:
 def test_a_parameter_cannot_pass_for_several_headers(query: str) -> None:
     """A line break or a colon would make one line of a string to sign look like another."""
     with pytest.raises(S3Error):
-        carried_headers(query.encode())
+        headers_from_query(query.encode())
 
     assert follow(signed_by_version_4("PUT", "/bucket/key", query, {}))[0].status == 400
 
@@ -234,7 +234,7 @@ def test_a_parameter_cannot_pass_for_several_headers(query: str) -> None:
 def test_arbitrary_queries_only_raise_s3_errors(query: bytes) -> None:
     """Names are lower case, and all of them headers."""
     try:
-        names = carried_headers(b"x-amz-meta-a=1&" + query).keys()
+        names = headers_from_query(b"x-amz-meta-a=1&" + query).keys()
     except S3Error:
         return
     assert all(name.startswith(("x-amz-", "content-")) for name in names)

@@ -13,7 +13,7 @@ import uvloop
 
 from rucket_platform.front.listener import Listener
 from rucket_platform.front.regions import Node, Region, Regions
-from rucket_platform.front.watching import Watch
+from rucket_platform.front.watching import HealthChecker
 from tests.server_process import free_ports
 
 if TYPE_CHECKING:
@@ -34,7 +34,7 @@ class Front:
     """A listener before nodes of one region each."""
 
     def __init__(self, *ports: int, client_count_max: int = 100) -> None:
-        nodes = [Node(f"http://{_HOST}:{port}", _HOST, port, is_fit=True) for port in ports]
+        nodes = [Node(f"http://{_HOST}:{port}", _HOST, port, is_healthy=True) for port in ports]
         self.regions = Regions([Region(f"region-{node.port}", (node,)) for node in nodes])
         self.nodes = nodes
         self.listener = Listener(self.regions, client_count_max)
@@ -95,7 +95,7 @@ def test_a_client_may_end_its_part_and_still_hear_the_answer() -> None:
             writer.write_eof()
 
             assert await reader.read() == _BODY
-            assert [node.is_fit for node in front.nodes] == [False, True]
+            assert [node.is_healthy for node in front.nodes] == [False, True]
             writer.close()
 
     run(course())
@@ -202,12 +202,12 @@ def test_clients_need_not_wait_for_a_machine_that_is_gone() -> None:
         async with front_before(say_nothing) as front:
             reader, writer = await front.connect()
             writer.write(b"is anybody there?")
-            watch = Watch(front.regions, interval_s=0.1, silence_s=1)
+            watch = HealthChecker(front.regions, interval_s=0.1, idle_timeout_s=1)
             watching = asyncio.create_task(watch.run())
 
             with pytest.raises(ConnectionResetError):
                 await reader.read()
-            assert not any(node.is_fit for node in front.nodes)
+            assert not any(node.is_healthy for node in front.nodes)
             watching.cancel()
 
     run(course())

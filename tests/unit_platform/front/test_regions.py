@@ -8,11 +8,11 @@ import pytest
 from rucket_platform.front.regions import Node, Region, Regions
 
 if TYPE_CHECKING:
-    from rucket_platform.front.relay import Side
+    from rucket_platform.front.relay import RelayConnection
 
 
 def node(port: int, *, is_fit: bool = True) -> Node:
-    return Node(f"http://127.0.0.1:{port}", "127.0.0.1", port, is_fit=is_fit)
+    return Node(f"http://127.0.0.1:{port}", "127.0.0.1", port, is_healthy=is_fit)
 
 
 def ports(regions: Regions) -> list[int]:
@@ -25,7 +25,7 @@ def test_the_nearest_region_with_a_fit_node_comes_first() -> None:
     regions = Regions((Region("near", (near, also_near)), Region("far", (far,))))
 
     assert ports(regions) == [2, 3, 1]
-    also_near.refuse()
+    also_near.mark_unhealthy()
     assert ports(regions) == [3, 1, 2]
 
 
@@ -37,12 +37,12 @@ def test_a_region_that_is_just_back_is_left_alone_for_a_while() -> None:
 
     regions.report_changes()
     assert ports(regions) == [1, 2]
-    for near.is_fit in (False, True):
+    for near.is_healthy in (False, True):
         regions.report_changes()
     assert ports(regions) == [2, 1]
-    far.is_fit = False
+    far.is_healthy = False
     assert ports(regions) == [1, 2]
-    far.is_fit = True
+    far.is_healthy = True
     now_s[0] = 60
 
     assert ports(regions) == [1, 2]
@@ -54,7 +54,7 @@ def test_clients_are_spread_over_the_nodes_of_a_region() -> None:
     regions = Regions((Region("eu", nodes),))
 
     for number in range(7):
-        regions.take(regions.candidates()[0], cast("Side", number))
+        regions.track_connection(regions.candidates()[0], cast("RelayConnection", number))
     assert sorted(len(one.connections) for one in nodes) == [2, 2, 3]
     nodes[1].connections.clear()
 
@@ -67,12 +67,12 @@ def test_one_check_that_differs_changes_nothing() -> None:
 
     seen = []
     for is_ready in (True, False, True, False, False, True, False, True, True):
-        one.note(is_ready=is_ready)
-        seen.append(one.is_fit)
+        one.record_check(is_ready=is_ready)
+        seen.append(one.is_healthy)
     assert seen == [True, True, True, True, False, False, False, False, True]
-    one.refuse()
+    one.mark_unhealthy()
 
-    assert not one.is_fit
+    assert not one.is_healthy
 
 
 def test_a_line_of_log_tells_that_a_region_goes_or_comes(caplog: pytest.LogCaptureFixture) -> None:
@@ -82,7 +82,7 @@ def test_a_line_of_log_tells_that_a_region_goes_or_comes(caplog: pytest.LogCaptu
     regions = Regions((Region("eu", nodes),))
 
     for changed, is_ready in ((0, False), (1, False), (1, True), (0, True)):
-        nodes[changed].is_fit = is_ready
+        nodes[changed].is_healthy = is_ready
         regions.report_changes()
 
     assert [record.getMessage() for record in caplog.records] == [

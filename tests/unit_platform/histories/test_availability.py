@@ -4,7 +4,7 @@ import math
 
 import pytest
 
-from rucket_platform.histories.availability import Attempt, percentile, recovery_s, success_share
+from rucket_platform.histories.availability import Attempt, percentile, recovery_s, success_rate
 
 
 def attempts(*outcomes: tuple[float, str]) -> list[Attempt]:
@@ -15,8 +15,8 @@ def attempts(*outcomes: tuple[float, str]) -> list[Attempt]:
 def test_the_share_of_success_is_of_what_began_in_a_stretch() -> None:
     """Its end not included; of nothing there is no share."""
     seen = attempts((0, ""), (1, "SlowDown"), (2, ""), (3, "SlowDown"))
-    assert success_share(seen, 0, 3) == pytest.approx(2 / 3)
-    assert math.isnan(success_share(seen, 9, 10))
+    assert success_rate(seen, 0, 3) == pytest.approx(2 / 3)
+    assert math.isnan(success_rate(seen, 9, 10))
 
 
 def test_recovery_ends_with_the_last_failure() -> None:

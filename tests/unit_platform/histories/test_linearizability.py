@@ -9,27 +9,27 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from rucket_platform.histories.history import Answer, Kind, Operation
+from rucket_platform.histories.history import Kind, Operation, OperationOutcome
 from rucket_platform.histories.linearizability import ConsistencyError, check_key
 
 W, C, D, R = Kind.WRITE, Kind.CREATE, Kind.DELETE, Kind.READ
 
-Step = tuple[Kind, str | None, float, float, Answer]
+Step = tuple[Kind, str | None, float, float, OperationOutcome]
 
 
 def done(kind: Kind, value: str | None, start: float, end: float) -> Step:
     """An operation that was acknowledged, or a read."""
-    return (kind, value, start, end, Answer.DONE)
+    return (kind, value, start, end, OperationOutcome.DONE)
 
 
 def unknown(kind: Kind, value: str | None, start: float) -> Step:
     """An operation without an answer."""
-    return (kind, value, start, math.inf, Answer.UNKNOWN)
+    return (kind, value, start, math.inf, OperationOutcome.UNKNOWN)
 
 
 def refused(value: str, start: float, end: float) -> Step:
     """A conditional create that found something."""
-    return (C, value, start, end, Answer.REFUSED)
+    return (C, value, start, end, OperationOutcome.REFUSED)
 
 
 def check(steps: list[Step]) -> None:
@@ -118,8 +118,8 @@ def test_hundreds_of_operations_without_an_answer_are_decided() -> None:
 
 def explained_by_trying(operations: list[Operation]) -> bool:
     """Whether some order explains a history: all are tried."""
-    unanswered = [o for o in operations if o.answer is Answer.UNKNOWN]
-    answered = [o for o in operations if o.answer is not Answer.UNKNOWN]
+    unanswered = [o for o in operations if o.outcome is OperationOutcome.UNKNOWN]
+    answered = [o for o in operations if o.outcome is not OperationOutcome.UNKNOWN]
     for count in range(len(unanswered) + 1):
         for happened in itertools.combinations(unanswered, count):
             for order in itertools.permutations([*answered, *happened]):
@@ -145,7 +145,7 @@ def explains(order: tuple[Operation, ...]) -> bool:
         if operation.kind is R:
             if now != value:
                 return False
-        elif operation.kind is C and operation.answer is Answer.REFUSED:
+        elif operation.kind is C and operation.outcome is OperationOutcome.REFUSED:
             if now is None:
                 return False
         elif operation.kind is C:
@@ -164,10 +164,14 @@ def histories(draw: st.DrawFn) -> list[Operation]:
     for number in range(draw(st.integers(1, 5))):
         kind = draw(st.sampled_from([W, C, D, R]))
         started_s = draw(st.integers(0, 5))
-        answer = Answer.DONE if kind is R else draw(st.sampled_from(list(Answer)))
-        if answer is Answer.REFUSED and kind is not C:
-            answer = Answer.DONE
-        ended_s = math.inf if answer is Answer.UNKNOWN else started_s + draw(st.integers(1, 4))
+        answer = (
+            OperationOutcome.DONE if kind is R else draw(st.sampled_from(list(OperationOutcome)))
+        )
+        if answer is OperationOutcome.REFUSED and kind is not C:
+            answer = OperationOutcome.DONE
+        ended_s = (
+            math.inf if answer is OperationOutcome.UNKNOWN else started_s + draw(st.integers(1, 4))
+        )
         if kind is D:
             value = None
         elif kind is R:
@@ -190,21 +194,23 @@ def test_the_search_finds_an_order_exactly_where_there_is_one(operations: list[O
     assert found == explained_by_trying(operations)
 
 
-def replaced(expected: str, value: str, start: float, answer: Answer = Answer.DONE) -> Operation:
+def replaced(
+    expected: str, value: str, start: float, answer: OperationOutcome = OperationOutcome.DONE
+) -> Operation:
     """A write that is to take the place of what was read, and takes a second."""
-    end = math.inf if answer is Answer.UNKNOWN else start + 1
+    end = math.inf if answer is OperationOutcome.UNKNOWN else start + 1
     return Operation("client", "key", Kind.REPLACE, (value,), start, end, answer, expected)
 
 
 def test_of_two_that_replace_the_same_value_one_is_refused() -> None:
     """The other way round is a lost update; one without an answer may have happened."""
-    written = Operation("client", "key", W, ("a",), 0, 1, Answer.DONE)
-    read = Operation("client", "key", R, ("a",), 2, 3, Answer.DONE)
+    written = Operation("client", "key", W, ("a",), 0, 1, OperationOutcome.DONE)
+    read = Operation("client", "key", R, ("a",), 2, 3, OperationOutcome.DONE)
     first = replaced("a", "b", 4)
-    refusal = replaced("a", "c", 4.5, Answer.REFUSED)
+    refusal = replaced("a", "c", 4.5, OperationOutcome.REFUSED)
 
     check_key("key", [written, read, first, refusal])
-    check_key("key", [written, read, replaced("a", "b", 4, Answer.UNKNOWN), refusal])
+    check_key("key", [written, read, replaced("a", "b", 4, OperationOutcome.UNKNOWN), refusal])
     for wrong in ([first, replaced("a", "c", 4.5)], [refusal]):
         with pytest.raises(ConsistencyError):
             check_key("key", [written, read, *wrong])

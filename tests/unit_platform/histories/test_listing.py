@@ -4,14 +4,14 @@ import math
 
 import pytest
 
-from rucket_platform.histories.history import Answer, Kind, Operation
+from rucket_platform.histories.history import Kind, Operation, OperationOutcome
 from rucket_platform.histories.listing import Listing, listing_problems
 
 W, D = Kind.WRITE, Kind.DELETE
 
 
 def operation(kind: Kind, start: float, end: float = math.inf) -> Operation:
-    answer = Answer.UNKNOWN if end == math.inf else Answer.DONE
+    answer = OperationOutcome.UNKNOWN if end == math.inf else OperationOutcome.DONE
     value = "a" if kind is W else None
     return Operation("client", "k", kind, (value,), start, end, answer)
 

@@ -59,17 +59,18 @@ def twice(versions: Versions) -> None:
 
 
 def shows_another(versions: Versions) -> None:
-    versions.reads.append(VersionRead("r", "k", "v1", "w2", 5, 6, was_named=True))
+    versions.reads.append(VersionRead("r", "k", "v1", "w2", 5, 6, was_requested_by_id=True))
 
 
 def changes(versions: Versions) -> None:
     versions.reads += [
-        VersionRead("r", "k", "open", write_id, 5, 6, was_named=True) for write_id in ("a", "b")
+        VersionRead("r", "k", "open", write_id, 5, 6, was_requested_by_id=True)
+        for write_id in ("a", "b")
     ]
 
 
 def is_gone(versions: Versions) -> None:
-    versions.reads.append(VersionRead("r", "k", "v1", None, 5, 6, was_named=True))
+    versions.reads.append(VersionRead("r", "k", "v1", None, 5, 6, was_requested_by_id=True))
 
 
 def is_listed_as_newer(versions: Versions) -> None:

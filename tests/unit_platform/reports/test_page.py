@@ -9,17 +9,17 @@ from rucket_platform.reports import charts
 from rucket_platform.reports.content import (
     Band,
     Chart,
-    Drawing,
     Facts,
     Log,
     Report,
     Section,
     Series,
+    SeriesStyle,
     Table,
     Text,
     Verdict,
 )
-from rucket_platform.reports.page import html, shown
+from rucket_platform.reports.page import format_cell, html
 
 HOSTILE = "<script>alert('x')</script>"
 
@@ -85,17 +85,17 @@ def test_each_of_many_bands_has_a_colour_of_its_own() -> None:
 def test_every_kind_of_drawing_is_drawn() -> None:
     """Each series of a chart is in the page's data, with its name and values."""
     series = tuple(
-        Series(f"as {drawing}", (1.0, 2.0), (3.25, None), drawing) for drawing in Drawing
+        Series(f"as {drawing}", (1.0, 2.0), (3.25, None), drawing) for drawing in SeriesStyle
     )
     page = html(report(Section("s", (Chart("c", "x", "y", series, (Band("cut", 1, 1),)),))))
-    for drawing in Drawing:
+    for drawing in SeriesStyle:
         assert f'"as {drawing}"' in page
 
 
 def test_numbers_are_shown_with_the_digits_that_matter() -> None:
     """Large ones in groups of three, small ones with two digits."""
     values = (None, True, 1234567, 1234.5, 12.3456, 0.001234, 0.0, "as it is")
-    assert [shown(value) for value in values] == [
+    assert [format_cell(value) for value in values] == [
         "\N{EN DASH}",
         "yes",
         "1,234,567",
@@ -110,7 +110,7 @@ def test_numbers_are_shown_with_the_digits_that_matter() -> None:
 def test_bands_are_named_once_in_the_legend() -> None:
     """Beside the bands, on a telephone, names would cover one another."""
     bands = (Band("cut", 1, 2), Band("cut", 3, 4), Band("killed", 5, 5))
-    drawn = charts.drawn(Chart("c", "x", "y", (Series("a", (1, 6), (2, 3)),), bands))
+    drawn = charts.render(Chart("c", "x", "y", (Series("a", (1, 6), (2, 3)),), bands))
 
     shapes = json.loads(re.findall(r'"shapes":(\[.*?\])', drawn)[0])
 

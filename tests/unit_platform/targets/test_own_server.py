@@ -8,7 +8,7 @@ import pytest
 
 from rucket_platform.clients.s3 import Buckets
 from rucket_platform.errors import TargetError
-from rucket_platform.targets.own_server import WantedUser, own_server
+from rucket_platform.targets.own_server import UserSpec, local_server
 from rucket_platform.targets.reach import check_reachable, connection_problem
 
 
@@ -17,7 +17,7 @@ def test_a_run_s_server_has_its_users_and_keeps_its_data_until_the_run_ends(
 ) -> None:
     """Stopped and started it goes on; afterwards neither process nor folder is left."""
     folder = tmp_path / "own"
-    with own_server(users=(WantedUser("alt", "Alt", "alt@example.com"),), directory=folder) as own:
+    with local_server(users=(UserSpec("alt", "Alt", "alt@example.com"),), directory=folder) as own:
         target = own.start()
         root, alt = target.accounts
         assert (alt.name, alt.display_name, alt.email) == ("alt", "Alt", "alt@example.com")

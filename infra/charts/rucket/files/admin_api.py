@@ -22,7 +22,7 @@ SECRETS = Path("/secrets")
 PORT = 9000
 CONNECT_TIMEOUT_S = 3
 TIMEOUT_S = 20
-SURVEY_TIMEOUT_S = 6 * 60 * 60
+SAFETY_CHECK_TIMEOUT_S = 6 * 60 * 60
 OK_TO_STOP = "ok-to-stop"
 SAFE_TO_DESTROY = "safe-to-destroy"
 
@@ -124,18 +124,20 @@ class AdminApi:
         try:
             try:
                 # A rolling update begins with the highest ordinal, so that pod is the newest.
-                found = self.request_any(pods[::-1], "GET", target, SURVEY_TIMEOUT_S)
+                found = self.request_any(pods[::-1], "GET", target, SAFETY_CHECK_TIMEOUT_S)
             except UnsupportedError:
                 if not may_estimate:
                     raise
                 # A restart destroys nothing, so it does not wait for the scan of new writes.
-                known = {"is_counting": False} if check == OK_TO_STOP else {}
+                defaults = {"is_counting": False} if check == OK_TO_STOP else {}
                 nodes = self.nodes(pods)
-                return _unless_behind([n for n in nodes if not is_in_sync(known | nodes[n])], names)
+                return _estimate_verdict(
+                    [n for n in nodes if not is_in_sync(defaults | nodes[n])], names
+                )
         except AccessError as error:
             if check != OK_TO_STOP:
                 return Verdict(is_safe=False, reason=str(error))
-            return _unless_behind([pod.name for pod in pods if not pod.is_serving], names)
+            return _estimate_verdict([pod.name for pod in pods if not pod.is_serving], names)
         except AdminError as error:
             return Verdict(is_safe=False, reason=str(error))
         return Verdict(found["is_safe"], " ".join(found["reasons"]))
@@ -164,9 +166,11 @@ class AdminApi:
             connection.sock = socket.create_connection((pod.address, PORT), CONNECT_TIMEOUT_S)
             _detect_dead_peer(connection.sock)
             if pod.scheme == "https":
-                authority = SECRETS / "tls" / "ca.crt"
-                trust = ssl.create_default_context(cafile=authority if authority.exists() else None)
-                connection.sock = trust.wrap_socket(connection.sock, server_hostname=host)
+                ca_file = SECRETS / "tls" / "ca.crt"
+                tls_context = ssl.create_default_context(
+                    cafile=ca_file if ca_file.exists() else None
+                )
+                connection.sock = tls_context.wrap_socket(connection.sock, server_hostname=host)
             connection.sock.settimeout(timeout_s)
             connection.request(method, target, content or None, headers)
             response = connection.getresponse()
@@ -182,9 +186,9 @@ def is_in_sync(node: dict[str, Any]) -> bool:
     return not missing_count and not node.get("is_counting", unseen_count)
 
 
-def _unless_behind(behind: Sequence[str], excluded: Sequence[str]) -> Verdict:
-    others = ", ".join(name for name in behind if name not in excluded)
-    return Verdict(not others, others and f"These nodes are down or lack data: {others}.")
+def _estimate_verdict(lagging: Sequence[str], excluded: Sequence[str]) -> Verdict:
+    blocking = ", ".join(name for name in lagging if name not in excluded)
+    return Verdict(not blocking, blocking and f"These nodes are down or lack data: {blocking}.")
 
 
 def _detect_dead_peer(connection: socket.socket) -> None:

@@ -56,13 +56,13 @@ class Change:
             )
         return workload
 
-    def wait(self, obstacle: Callable[[], str]) -> None:
+    def wait(self, get_blocker: Callable[[], str]) -> None:
         """Polls the callback, which returns the reason to wait, until the reason is empty.
 
         The wait is limited only by the deadline of the Kubernetes Job.
         """
         reported = ""
-        while text := obstacle():
+        while text := get_blocker():
             if text != reported:
                 log(text)
                 reported = text

@@ -13,19 +13,21 @@ if TYPE_CHECKING:
     from change import Change
 
 
-def check_restart(change: Change, *, is_certain: bool = False) -> None:
+def check_restart(change: Change, *, always_restarts: bool = False) -> None:
     """Waits until it is safe to stop the pod that Kubernetes will restart first.
 
     Args:
-        is_certain: whether the pods restart even if the chart renders the same pod template.
+        always_restarts: whether the pods restart even if the chart renders the same pod template.
     """
     if not change.allows_unready_pods:
-        change.wait(lambda: _obstacle(change, is_certain=is_certain))
+        change.wait(lambda: _restart_blocker(change, always_restarts=always_restarts))
 
 
-def _obstacle(change: Change, *, is_certain: bool) -> str:
+def _restart_blocker(change: Change, *, always_restarts: bool) -> str:
     workload = change.current()
-    if not workload.is_cluster or (workload.pod_checksum == change.pod_checksum and not is_certain):
+    if not workload.is_cluster or (
+        workload.pod_checksum == change.pod_checksum and not always_restarts
+    ):
         return ""
     pods = [pod for pod in workload.pods if pod.ordinal < change.replicas]
     first = workload.pod(f"{change.name}-{min(workload.replicas, change.replicas) - 1}")

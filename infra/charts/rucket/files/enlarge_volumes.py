@@ -31,13 +31,13 @@ def enlarge_volumes(change: Change) -> None:
     """
     workload = change.current()
     _require_same_data_claim(change, workload)
-    before, wanted = (
+    before, desired = (
         {name: bytes_of(size) for name, size in each.claim_sizes.items()}
         for each in (workload, change)
     )
-    if before == wanted:
+    if before == desired:
         return
-    is_adding = bool(wanted.keys() - before.keys() - {"data"})
+    is_adding = bool(desired.keys() - before.keys() - {"data"})
     if is_adding and workload.is_cluster and not change.is_guarded:
         raise RefusedError(
             "Adding volumes to a cluster requires the chart's guard controller. Set "
@@ -45,10 +45,10 @@ def enlarge_volumes(change: Change) -> None:
         )
     items = change.api.request("GET", "persistentvolumeclaims")["items"]
     claims = {item["metadata"]["name"]: item for item in items}
-    for volume in sorted(before.keys() - wanted.keys() - {"data"}):
+    for volume in sorted(before.keys() - desired.keys() - {"data"}):
         _require_drained(change, workload, volume, claims)
     if workload.was_restarted:  # The new StatefulSet lacks the annotation, so the pods restart.
-        check_restart(change, is_certain=True)
+        check_restart(change, always_restarts=True)
     for volume, size in change.claim_sizes.items():
         for name, claim in claims.items():
             if ordinal_of(f"{volume}-{change.name}", name) is not None:
@@ -73,11 +73,13 @@ def bytes_of(quantity: str) -> int:
 
 
 def _require_same_data_claim(change: Change, workload: Workload) -> None:
-    before, wanted = (each.existing_claim or f"data-{change.name}-0" for each in (workload, change))
-    if before != wanted:
+    before, desired = (
+        each.existing_claim or f"data-{change.name}-0" for each in (workload, change)
+    )
+    if before != desired:
         raise RefusedError(
             f"The data is on volume claim {before}, but this change would start the server on a "
-            f"different claim, {wanted}. Set persistence.existingClaim={before}, or uninstall "
+            f"different claim, {desired}. Set persistence.existingClaim={before}, or uninstall "
             "the release first."
         )
 

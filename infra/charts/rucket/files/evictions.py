@@ -37,7 +37,7 @@ This tolerance is needed because a new blob reaches some nodes slightly later th
 """
 
 
-class Evictions:
+class EvictionController:
     """Keeps the labels of the pods current."""
 
     def __init__(

@@ -13,10 +13,10 @@ import time
 
 from admin_api import OK_TO_STOP, SAFE_TO_DESTROY, AdminApi
 from background_check import BackgroundCheck
-from evictions import Evictions
+from evictions import EvictionController
 from kubernetes_api import KubernetesApi, KubernetesError
 from reporting import Warnings, log
-from rollouts import Rollouts
+from rollouts import RolloutController
 from workload import read_workload
 
 POLL_S = 2
@@ -29,8 +29,8 @@ def main() -> None:
     name, warnings = os.environ["NAME"], Warnings(api)
     is_forced = os.environ["ALLOW_UNREADY_PODS"] == "true"
     controllers = (
-        Evictions(api, admin, BackgroundCheck(admin, SAFE_TO_DESTROY), warnings),
-        Rollouts(api, None if is_forced else BackgroundCheck(admin, OK_TO_STOP), warnings),
+        EvictionController(api, admin, BackgroundCheck(admin, SAFE_TO_DESTROY), warnings),
+        RolloutController(api, None if is_forced else BackgroundCheck(admin, OK_TO_STOP), warnings),
     )
     log(f"Guarding StatefulSet {name}.")
     while True:

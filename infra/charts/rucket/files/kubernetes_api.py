@@ -47,7 +47,9 @@ class KubernetesApi:
             method=method,
         )
         try:
-            with urllib.request.urlopen(request, timeout=TIMEOUT_S, context=self._trust) as reply:
+            with urllib.request.urlopen(
+                request, timeout=TIMEOUT_S, context=self._tls_context
+            ) as reply:
                 return json.load(reply)
         except urllib.error.HTTPError as error:
             if error.code == 404:
@@ -61,5 +63,5 @@ class KubernetesApi:
             ) from error
 
     @cached_property
-    def _trust(self) -> ssl.SSLContext:
+    def _tls_context(self) -> ssl.SSLContext:
         return ssl.create_default_context(cafile=ACCOUNT / "ca.crt")

@@ -21,7 +21,7 @@ from reporting import log
 from signing import Credentials
 from workload import Pod, clear_state, open_gate, read_workload
 
-FOUNDER_COUNT = 3
+BOOTSTRAP_NODE_COUNT = 3
 POLL_S = 2
 ATTEMPT_COUNT = 4
 ZONE = "topology.kubernetes.io/zone"
@@ -33,18 +33,18 @@ def main() -> None:
     set_name, _, ordinal = name.rpartition("-")
     api = KubernetesApi(os.environ.get("NAMESPACE", ""))
     is_cluster = "PODS_URL" in os.environ
-    own_file = Path(f"/config/rucket-{ordinal}.toml")
-    template = (own_file if own_file.exists() else Path("/config/rucket.toml")).read_text()
+    pod_file = Path(f"/config/rucket-{ordinal}.toml")
+    template = (pod_file if pod_file.exists() else Path("/config/rucket.toml")).read_text()
     location = read_location(api, os.environ["NODE_NAME"]) if is_cluster else ""
     Path("/etc/rucket/rucket.toml").write_text(pod_settings(template, address, location))
-    if is_cluster and int(ordinal) >= FOUNDER_COUNT:
+    if is_cluster and int(ordinal) >= BOOTSTRAP_NODE_COUNT:
         scheme, _, domain = os.environ["PODS_URL"].removesuffix(":9000").partition("://{}.")
         root = Credentials(*(os.environ[f"RUCKET_{key.upper()}"] for key in Credentials._fields))
-        founders = [
+        bootstrap_pods = [
             Pod(f"{set_name}-{each}", each, f"{set_name}-{each}.{domain}", scheme)
-            for each in range(FOUNDER_COUNT)
+            for each in range(BOOTSTRAP_NODE_COUNT)
         ]
-        join(AdminApi(domain, root), founders, name, address)
+        join(AdminApi(domain, root), bootstrap_pods, name, address)
     if os.environ.get("GUARDED") == "true":
         report_start(api, set_name, name)
 
@@ -68,7 +68,7 @@ def read_location(api: KubernetesApi, machine: str) -> str:
     return f"zone={zone},host={machine[:64]}" if zone else f"host={machine[:64]}"
 
 
-def join(admin: AdminApi, founders: list[Pod], name: str, address: str) -> None:
+def join(admin: AdminApi, bootstrap_pods: list[Pod], name: str, address: str) -> None:
     """Adds this node to the cluster, unless it is already a member or a bootstrap node.
 
     Waits until the cluster responds.
@@ -77,7 +77,7 @@ def join(admin: AdminApi, founders: list[Pod], name: str, address: str) -> None:
     reported = ""
     while True:
         terms, problem = [], "No quorum exists yet."
-        for pod in founders:
+        for pod in bootstrap_pods:
             try:
                 terms.append(admin.request(pod, "GET", "/_cluster/status")["term"])
                 if not terms[-1]:
@@ -92,7 +92,7 @@ def join(admin: AdminApi, founders: list[Pod], name: str, address: str) -> None:
             else:
                 log("This node belongs to the cluster.")
                 return
-        if terms == [0] * len(founders):
+        if terms == [0] * len(bootstrap_pods):
             log("This node is one of the initial nodes that bootstrap the cluster.")
             return
         if problem != reported:
@@ -129,16 +129,16 @@ def open_gate_outside_rollouts(api: KubernetesApi, set_name: str, name: str) -> 
     workload = read_workload(api, set_name)
     if workload is None or (pod := workload.pod(name)) is None or not pod.is_held:
         return
-    following = workload.restarts_after(pod)
-    if following and following.ordinal == pod.ordinal - 1 and not following.is_held:
+    next_pod = workload.restarts_after(pod)
+    if next_pod and next_pod.ordinal == pod.ordinal - 1 and not next_pod.is_held:
         log(
             "This pod will become ready when the guard controller confirms that "
-            f"{following.name} can be stopped safely."
+            f"{next_pod.name} can be stopped safely."
         )
         # The pod with the next higher ordinal may still be waiting for the old instance of this
         # pod. Open its gate, because this pod now pauses the update.
-        if (above := workload.pod(f"{set_name}-{pod.ordinal + 1}")) and above.is_held:
-            open_gate(api, above)
+        if (previous_pod := workload.pod(f"{set_name}-{pod.ordinal + 1}")) and previous_pod.is_held:
+            open_gate(api, previous_pod)
     else:
         open_gate(api, pod)
 

@@ -54,13 +54,13 @@ class _Drain:
         change = self._change
         pods = [pod for pod in change.current().pods if pod.ordinal < change.replicas]
         try:
-            obstacle = self._advance(pods, change.admin.nodes(pods))
+            blocker = self._advance(pods, change.admin.nodes(pods))
         except AdminError as error:
             if change.clock() - self._responded_at > WAIT_S_MAX:
                 raise RefusedError(f"The nodes cannot be drained. {error}") from error
             return str(error)
         self._responded_at = change.clock()
-        return obstacle
+        return blocker
 
     def _advance(self, pods: list[Pod], nodes: dict[str, dict[str, Any]]) -> str:
         change = self._change

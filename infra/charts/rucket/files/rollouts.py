@@ -23,7 +23,7 @@ if TYPE_CHECKING:
 STUCK_S = 30
 
 
-class Rollouts:
+class RolloutController:
     """Lets a rolling update continue when that is safe.
 
     Args:
@@ -43,17 +43,17 @@ class Rollouts:
             return
         waiting = []
         for pod in [pod for pod in workload.pods if pod.is_held and not pod.is_terminating]:
-            following = workload.restarts_after(pod)
-            if following is None or pod.revision != workload.update_revision:
+            next_pod = workload.restarts_after(pod)
+            if next_pod is None or pod.revision != workload.update_revision:
                 open_gate(self._api, pod)
             else:
-                waiting.append((pod, following))
+                waiting.append((pod, next_pod))
         incomplete = [pod for pod in workload.pods if workload.claim_sizes.keys() - pod.volumes]
         if incomplete:
             self._add_volumes(workload, incomplete[0], now)
         elif waiting:
-            pod, following = waiting[-1]
-            if pod.is_serving and self._may_stop(workload, following, now):
+            pod, next_pod = waiting[-1]
+            if pod.is_serving and self._may_stop(workload, next_pod, now):
                 open_gate(self._api, pod)
         else:
             self._down_since = {}

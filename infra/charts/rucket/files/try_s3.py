@@ -36,10 +36,10 @@ def request(method: str, path: str, body: bytes = b"") -> bytes:
     credentials = Credentials(os.environ["RUCKET_ACCESS_KEY"], os.environ["RUCKET_SECRET_KEY"])
     headers = signed_headers(method, url, body, credentials, os.environ["REGION"])
     headers["content-type"] = "application/octet-stream"
-    wanted = urllib.request.Request(url, body or None, headers, method=method)
+    http_request = urllib.request.Request(url, body or None, headers, method=method)
     try:
-        with urllib.request.urlopen(wanted, timeout=60) as answer:
-            return bytes(answer.read())
+        with urllib.request.urlopen(http_request, timeout=60) as response:
+            return bytes(response.read())
     except urllib.error.HTTPError as error:
         sys.exit(f"{method} {path}: {error.code} {error.read().decode(errors='replace')}")
 

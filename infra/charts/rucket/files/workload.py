@@ -147,8 +147,12 @@ def _server(pod_spec: dict[str, Any]) -> Any:
 
 def _parse_pod(item: dict[str, Any], ordinal: int) -> Pod:
     metadata, spec, status = item["metadata"], item["spec"], item.get("status", {})
-    met = {each["type"] for each in status.get("conditions", ()) if each["status"] == "True"}
-    is_held = {"conditionType": GATE} in spec.get("readinessGates", ()) and GATE not in met
+    true_conditions = {
+        each["type"] for each in status.get("conditions", ()) if each["status"] == "True"
+    }
+    is_held = {"conditionType": GATE} in spec.get(
+        "readinessGates", ()
+    ) and GATE not in true_conditions
     is_terminating = "deletionTimestamp" in metadata
     return Pod(
         name=metadata["name"],
@@ -162,7 +166,8 @@ def _parse_pod(item: dict[str, Any], ordinal: int) -> Pod:
         restart_count=sum(each["restartCount"] for each in status.get("containerStatuses", ())),
         is_terminating=is_terminating,
         # When a machine fails, Kubernetes resets only the Ready condition of its pods.
-        is_serving=("ContainersReady" if is_held else "Ready") in met and not is_terminating,
+        is_serving=("ContainersReady" if is_held else "Ready") in true_conditions
+        and not is_terminating,
         is_held=is_held,
         state=metadata["labels"].get(STATE_LABEL, ""),
     )

@@ -7,13 +7,17 @@ import time
 import urllib.parse
 
 from rucket_platform.hosts.agent import layout, server, system
-from rucket_platform.hosts.agent.messages import CertifyRequest, CertifyResponse, Refused
+from rucket_platform.hosts.agent.messages import (
+    InstallCertificateRequest,
+    InstallCertificateResponse,
+    Refused,
+)
 from rucket_platform.hosts.agent.ownership import require_owner
 
 FILE_NAMES = ("certificate.pem", "key.pem")
 
 
-def certify(request: CertifyRequest) -> CertifyResponse:
+def install_certificate(request: InstallCertificateRequest) -> InstallCertificateResponse:
     """Install a certificate.
 
     A node that is serving TLS gets a new certificate only while the caller holds the rolling update
@@ -21,18 +25,18 @@ def certify(request: CertifyRequest) -> CertifyResponse:
     On any other node, the next start validates the certificate.
     """
     require_owner(request["owner"])
-    wanted = dict(zip(FILE_NAMES, (request["certificate"], request["key"]), strict=True))
-    before = {name: system.read(layout.SETTINGS / "tls" / name) for name in wanted}
-    is_renewal = before != wanted and _serves_tls()
+    desired = dict(zip(FILE_NAMES, (request["certificate"], request["key"]), strict=True))
+    previous = {name: system.read(layout.SETTINGS / "tls" / name) for name in desired}
+    is_renewal = previous != desired and _serves_tls()
     if is_renewal and not request["has_turn"]:
         return {"needs_turn": True}
-    _write(wanted)
+    _write(desired)
     if is_renewal:
         # With new settings, a node may become ready only after all nodes have restarted.
         will_restart = system.read(layout.SETTINGS / "applied") != request["digest"]
         reason = _renewal_failure(request["timeout_s"], will_restart=will_restart)
         if reason:
-            _write({name: text for name, text in before.items() if text is not None})
+            _write({name: text for name, text in previous.items() if text is not None})
             raise Refused(
                 "the new certificate could not be applied, so the node's previous certificate "
                 f"was restored: {reason}"
@@ -42,17 +46,17 @@ def certify(request: CertifyRequest) -> CertifyResponse:
 
 def _serves_tls() -> bool:
     try:
-        health = server.own_url(server.READY_PATH)
+        health_url = server.local_url(server.READY_PATH)
     except Refused:
         return False
-    return health.startswith("https:") and server.is_ready(health)
+    return health_url.startswith("https:") and server.is_ready(health_url)
 
 
 def _write(texts: dict[str, str]) -> None:
     account = system.account()
     directory = layout.SETTINGS / "tls"
-    for place in (layout.SETTINGS, directory):
-        system.create_directory(place, 0o750, account)
+    for path in (layout.SETTINGS, directory):
+        system.create_directory(path, 0o750, account)
     for name, text in texts.items():
         if system.read(directory / name) != text:
             system.write(directory / name, text, 0o600, account)
@@ -69,13 +73,16 @@ def _renewal_failure(timeout_s: float, *, will_restart: bool) -> str:
         ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER).load_cert_chain(certificate, key, password="")
     except ssl.SSLError as error:
         return f"the new certificate can't be used on the host: {error}"
-    chain, health = "".join(certificate.read_text().split()), server.own_url(server.READY_PATH)
+    chain, health_url = (
+        "".join(certificate.read_text().split()),
+        server.local_url(server.READY_PATH),
+    )
     deadline_s = time.monotonic() + timeout_s
     while True:
-        presented = _presented_certificate(health)
+        presented = _presented_certificate(health_url)
         if not presented or "".join(presented.split()) not in chain:
             reason = f"the node did not serve the new certificate within {timeout_s:g} s"
-        elif not will_restart and not server.is_ready(health):
+        elif not will_restart and not server.is_ready(health_url):
             reason = f"the node was not ready with the new certificate within {timeout_s:g} s"
         else:
             return ""

@@ -47,7 +47,7 @@ exec {engine} run --rm --interactive --pull=never --log-driver=none --network=ho
     --volume={programs}:{programs}:ro --volume={settings}:{settings}:ro "$@"
 """
 # Docker grants capabilities only to root, so setpriv passes this one on to the server's user.
-_LOW_PORT_STARTS = {
+_LOW_PORT_OPTIONS = {
     "podman": "--cap-add=NET_BIND_SERVICE --entrypoint=python3 {image}",
     "docker": (
         "--user=0 --cap-add=NET_BIND_SERVICE --cap-add=SETUID --cap-add=SETGID "
@@ -71,7 +71,7 @@ def write_launcher(release: Path) -> None:
         settings=layout.SETTINGS,
         user=layout.USER,
         low_ports=LOW_PORTS_VARIABLE,
-        low_port_start=_LOW_PORT_STARTS[layout.ENGINE].format(image=layout.PYTHON_IMAGE),
+        low_port_start=_LOW_PORT_OPTIONS[layout.ENGINE].format(image=layout.PYTHON_IMAGE),
         volumes=VOLUMES_VARIABLE,
     )
     system.write(release / "python", text, 0o755)
@@ -107,8 +107,8 @@ def enter_host() -> None:
     # found through a descriptor of the container's root.
     for name in ("encodings.idna", "zlib"):
         importlib.import_module(name)
-    inside = os.open("/", os.O_PATH)
-    sys.path = [f"/proc/self/fd/{inside}{path}" for path in sys.path]
+    container_root = os.open("/", os.O_PATH)
+    sys.path = [f"/proc/self/fd/{container_root}{path}" for path in sys.path]
     host = os.open("/proc/1/ns/mnt", os.O_RDONLY)
     if ctypes.CDLL(None, use_errno=True).setns(host, 0) != 0:
         code = ctypes.get_errno()

@@ -62,13 +62,13 @@ def delete(paths: list[Path]) -> None:
     account = system.find_account()
     if account is None:
         return
-    own = [path for path in paths if path.is_dir() and path.stat().st_uid == account.pw_uid]
+    owned = [path for path in paths if path.is_dir() and path.stat().st_uid == account.pw_uid]
     for path in paths:
-        if path not in own and has_content(path):
+        if path not in owned and has_content(path):
             raise Refused(
                 f"refusing to delete {path}, because it does not belong to the user {layout.USER}"
             )
-    for path in own:
+    for path in owned:
         for entry in path.iterdir() if path.exists() else ():
             if entry.is_dir() and not entry.is_symlink():
                 shutil.rmtree(entry)

@@ -35,7 +35,7 @@ _LISTEN_TIMEOUT_S = 60.0
 def facts(request: FactsRequest) -> Facts:
     """Describe the host. Changes nothing."""
     release = platform.freedesktop_os_release() if Path("/etc/os-release").exists() else {}
-    disks = mounts.survey(request.get("directories", []))
+    disks = mounts.check_mounts(request.get("directories", []))
     ports = [] if server.is_active() else request["ports"]
     return {
         "system": release.get("PRETTY_NAME", platform.system()),
@@ -52,7 +52,7 @@ def facts(request: FactsRequest) -> Facts:
         "releases": sorted(
             path.name for path in releases.installed() if releases.matches_runtime(path)
         ),
-        "release": releases.proven(),
+        "release": releases.last_known_good(),
         "owner": current_owner(),
         "taken_ports": [port for port in ports if system.is_port_taken(port)],
         "disk_problems": disks.problems,

@@ -29,7 +29,7 @@ ROUTES = (
     Route(messages.RETIRE_DISKS, disks.retire),
     Route(messages.ERASE_DISKS, disks.erase),
     Route(messages.PROXY_REQUEST, server.proxy_request),
-    Route(messages.CERTIFY, certificates.certify),
+    Route(messages.INSTALL_CERTIFICATE, certificates.install_certificate),
     Route(messages.START_SERVICES, services.start),
     Route(messages.OBSERVE_SERVICES, services.observe),
     Route(messages.REMOVE_SERVICES, services.remove),

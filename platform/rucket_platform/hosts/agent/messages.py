@@ -157,7 +157,7 @@ class ApplyRequest(TypedDict):
     timeout_s: float
 
 
-class CertifyRequest(TypedDict):
+class InstallCertificateRequest(TypedDict):
     """A request to install a certificate and its key, both in PEM format.
 
     A certificate that is in use is replaced only if `has_turn` is true, which means that the caller
@@ -172,8 +172,8 @@ class CertifyRequest(TypedDict):
     timeout_s: float
 
 
-class CertifyResponse(TypedDict):
-    """The response to a `CertifyRequest`.
+class InstallCertificateResponse(TypedDict):
+    """The response to a `InstallCertificateRequest`.
 
     `needs_turn` is true if the certificate was not installed, because the caller must first acquire
     the rolling update lock.
@@ -332,7 +332,7 @@ APPLY = Operation[ApplyRequest, NodeState]("apply")
 OBSERVE = Operation[ObserveRequest, NodeState]("observe", is_read_only=True)
 SETTINGS = Operation[OwnerRequest, NodeSettings]("settings", is_read_only=True)
 PROXY_REQUEST = Operation[ProxyRequest, ProxyResponse]("proxy_request", is_read_only=True)
-CERTIFY = Operation[CertifyRequest, CertifyResponse]("certify")
+INSTALL_CERTIFICATE = Operation[InstallCertificateRequest, InstallCertificateResponse]("certify")
 HIDE = Operation[HideRequest, Empty]("hide")
 REMOVE = Operation[RemoveRequest, Empty]("remove")
 INSPECT_DISKS = Operation[DisksRequest, DiskContents]("inspect_disks", is_read_only=True)

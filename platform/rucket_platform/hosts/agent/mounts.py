@@ -51,7 +51,7 @@ check() {{
 
 
 @dataclass(slots=True)
-class Survey:
+class MountReport:
     """The state of a node's disks.
 
     Attributes:
@@ -67,11 +67,11 @@ class Survey:
     unavailable: set[str] = field(default_factory=set)
 
 
-def survey(wanted: list[Directory]) -> Survey:
+def check_mounts(requested: list[Directory]) -> MountReport:
     """Check that each directory is on its intended disk. Changes nothing."""
-    result = Survey()
+    result = MountReport()
     recorded = json.loads(system.read(layout.SETTINGS / RECORD_NAME) or "{}")
-    for directory in wanted:
+    for directory in requested:
         name = directory["path"]
         path = Path(os.path.realpath(name))
         actual = _mount_point(path)
@@ -96,19 +96,19 @@ def survey(wanted: list[Directory]) -> Survey:
     return result
 
 
-def record(wanted: list[Directory], found: Survey) -> None:
+def record(requested: list[Directory], result: MountReport) -> None:
     """Save the mount points, and write the script that checks them before each start."""
-    system.write(layout.SETTINGS / RECORD_NAME, json.dumps(found.mount_points) + "\n", 0o644)
+    system.write(layout.SETTINGS / RECORD_NAME, json.dumps(result.mount_points) + "\n", 0o644)
     checks = [
         shlex.join(["check", directory["role"], directory["path"], mount_point]) + "\n"
-        for directory in wanted
-        if (mount_point := found.mount_points[directory["path"]]) != str(_ROOT)
+        for directory in requested
+        if (mount_point := result.mount_points[directory["path"]]) != str(_ROOT)
     ]
     script = _CHECK.format(wait_s=MOUNT_WAIT_S, user=layout.USER) + "".join(checks)
     system.write(layout.SETTINGS / layout.MOUNT_CHECK_NAME, script, 0o755)
 
 
-def _check_unrecorded(directory: Directory, actual: Path, result: Survey) -> None:
+def _check_unrecorded(directory: Directory, actual: Path, result: MountReport) -> None:
     name = directory["path"]
     is_in_mount_area = any(
         Path(name).is_relative_to(area) and not actual.is_relative_to(os.path.realpath(area))
@@ -160,4 +160,4 @@ def _declared_mounts() -> list[Path]:
 
 
 def _unescape(text: str) -> Path:
-    return Path(re.sub(r"\\([0-7]{3})", lambda found: chr(int(found[1], 8)), text))
+    return Path(re.sub(r"\\([0-7]{3})", lambda result: chr(int(result[1], 8)), text))

@@ -38,30 +38,30 @@ _READY_WAIT_S = 10.0
 def apply(request: ApplyRequest) -> NodeState:
     """Restart the node with the requested settings and release, and wait until it is ready."""
     require_owner(request["owner"])
-    wanted = request["directories"]
-    paths = [directory["path"] for directory in wanted]
-    disks = mounts.survey(wanted)
+    requested = request["directories"]
+    paths = [directory["path"] for directory in requested]
+    disks = mounts.check_mounts(requested)
     if disks.problems:
         raise Refused("; ".join(disks.problems))
     account = system.account()
     system.create_directory(layout.PROGRAMS, 0o755)
     system.create_directory(layout.SETTINGS, 0o750, account)
-    for directory in wanted:
+    for directory in requested:
         if directory["path"] not in disks.unavailable:
             directories.prepare(directory, account)
     if (layout.PROGRAMS / request["release"]).is_dir():
         containers.write_launcher(layout.PROGRAMS / request["release"])  # it may be outdated
-    draft = layout.SETTINGS / "next.toml"
-    system.write(draft, request["config"], 0o600, account)
-    start_check.require_start(request, draft, account)
+    staged_config = layout.SETTINGS / "next.toml"
+    system.write(staged_config, request["config"], 0o600, account)
+    start_check.require_startable(request, staged_config, account)
 
     releases.mark_unapplied()
     system.write(layout.SETTINGS / "node.json", json.dumps(request["owner"]) + "\n", 0o644)
-    mounts.record(wanted, disks)
+    mounts.record(requested, disks)
     if layout.ENGINE is not None:
         containers.write_volumes(layout.SETTINGS / "volumes", paths)
         containers.write_volumes(layout.SETTINGS / "data_dir", paths[:1])  # for older launchers
-    draft.replace(layout.SETTINGS / "rucket.toml")
+    staged_config.replace(layout.SETTINGS / "rucket.toml")
     system.write(layout.UNIT, request["unit"], 0o644)
     releases.activate(request["release"])
     _unhide()
@@ -114,7 +114,7 @@ def settings(request: OwnerRequest) -> NodeSettings:
     sealing_key = Path(found.get("storage", {}).get("data_dir", "/")) / "keys" / "sealing.key"
     return {
         "settings": found,
-        "is_ready": bool(address) and server.is_ready(server.own_url(server.READY_PATH)),
+        "is_ready": bool(address) and server.is_ready(server.local_url(server.READY_PATH)),
         "sealing_key": sealing_key.read_bytes().hex() if sealing_key.is_file() else None,
     }
 
@@ -122,14 +122,14 @@ def settings(request: OwnerRequest) -> NodeSettings:
 def hide(request: HideRequest) -> Empty:
     """Restart the server on loopback, where clients cannot reach it, until the next `apply`."""
     require_owner(request["owner"])
-    if layout.HIDDEN.exists():
+    if layout.LOOPBACK_DROP_IN.exists():
         return {}
     drop_in = f"[Service]\nEnvironment=RUCKET__SERVER__BIND={server.loopback_bind()}\n"
-    layout.HIDDEN.parent.mkdir(parents=True, exist_ok=True)
+    layout.LOOPBACK_DROP_IN.parent.mkdir(parents=True, exist_ok=True)
     releases.mark_unapplied()
-    system.write(layout.HIDDEN, drop_in, 0o644)
+    system.write(layout.LOOPBACK_DROP_IN, drop_in, 0o644)
     system.run("systemctl", "daemon-reload")
-    server.restart(server.own_url(server.READY_PATH), request["timeout_s"])
+    server.restart(server.local_url(server.READY_PATH), request["timeout_s"])
     return {}
 
 
@@ -163,6 +163,6 @@ def _outermost(*names: str) -> list[Path]:
 
 
 def _unhide() -> None:
-    layout.HIDDEN.unlink(missing_ok=True)
+    layout.LOOPBACK_DROP_IN.unlink(missing_ok=True)
     with contextlib.suppress(OSError):  # the operator may have added other drop-ins
-        layout.HIDDEN.parent.rmdir()
+        layout.LOOPBACK_DROP_IN.parent.rmdir()

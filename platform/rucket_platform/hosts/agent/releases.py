@@ -17,7 +17,7 @@ from rucket_platform.hosts.agent import containers, layout, system
 if TYPE_CHECKING:
     from rucket_platform.hosts.agent.messages import Empty, InstallRequest
 
-_KEPT_COUNT = 3
+_RETAINED_COUNT = 3
 _LINKS = ("current", "proven", "before")
 # A link would not work in a container, which cannot see /usr/local/bin.
 _COMMAND = '#!/bin/sh\n# Written by the deployment.\nexec {programs}/current/bin/rucket "$@"\n'
@@ -26,29 +26,31 @@ _COMMAND = '#!/bin/sh\n# Written by the deployment.\nexec {programs}/current/bin
 def install(request: InstallRequest) -> Empty:
     """Atomically install a release from the archive on standard input."""
     system.create_directory(layout.PROGRAMS, 0o755)
-    place = layout.PROGRAMS / request["release"]
-    if place.exists() and matches_runtime(place):
+    destination = layout.PROGRAMS / request["release"]
+    if destination.exists() and matches_runtime(destination):
         return {}
     for stale in layout.PROGRAMS.glob(".new-*"):
         shutil.rmtree(stale)
-    draft = Path(tempfile.mkdtemp(prefix=".new-", dir=layout.PROGRAMS))
+    staging = Path(tempfile.mkdtemp(prefix=".new-", dir=layout.PROGRAMS))
     with tarfile.open(fileobj=sys.stdin.buffer, mode="r|gz") as archive:
         # Python has extraction filters from 3.11.4 on.
         archive.extraction_filter = getattr(tarfile, "data_filter", None)
-        archive.extractall(draft)
-    python = f"{sys.executable} -IB" if layout.ENGINE is None else str(place / "python")
-    for program in (draft / "bin").iterdir():
+        archive.extractall(staging)
+    python = f"{sys.executable} -IB" if layout.ENGINE is None else str(destination / "python")
+    for program in (staging / "bin").iterdir():
         program.write_text(f"#!{python}\n{program.read_text()}")
         program.chmod(0o755)
-    containers.write_launcher(draft)
-    _make_readable(draft)
+    containers.write_launcher(staging)
+    _make_readable(staging)
     if request["compile"]:
-        compileall.compile_dir(draft, quiet=1)
-    os.utime(draft)
-    system.run("sync", "--file-system", str(draft))
-    if place.exists():
-        place.rename(layout.PROGRAMS / f".new-{place.name}")  # the next installation deletes it
-    draft.rename(place)
+        compileall.compile_dir(staging, quiet=1)
+    os.utime(staging)
+    system.run("sync", "--file-system", str(staging))
+    if destination.exists():
+        destination.rename(
+            layout.PROGRAMS / f".new-{destination.name}"
+        )  # the next installation deletes it
+    staging.rename(destination)
     return {}
 
 
@@ -69,7 +71,7 @@ def current() -> str | None:
     return _target_of("current")
 
 
-def proven() -> str | None:
+def last_known_good() -> str | None:
     """Return the release that last became ready, which may be older than the current one."""
     if (layout.SETTINGS / "applied").exists():
         return current()
@@ -100,11 +102,13 @@ def mark_unapplied() -> None:
 
 def remove_old() -> None:
     """Delete old releases that are not used by any symbolic link or by the load balancer."""
-    kept = {(layout.PROGRAMS / name).resolve() for name in _LINKS}
-    front = system.read(layout.UNITS / "rucket-front.service") or ""  # upgraded after the nodes
+    linked = {(layout.PROGRAMS / name).resolve() for name in _LINKS}
+    load_balancer_unit = (
+        system.read(layout.UNITS / "rucket-front.service") or ""
+    )  # upgraded after the nodes
     newest = sorted(installed(), key=lambda path: path.stat().st_mtime, reverse=True)
-    for path in newest[_KEPT_COUNT:]:
-        if path not in kept and f"{path}/bin/" not in front:
+    for path in newest[_RETAINED_COUNT:]:
+        if path not in linked and f"{path}/bin/" not in load_balancer_unit:
             shutil.rmtree(path, ignore_errors=True)
 
 
@@ -133,7 +137,7 @@ def _target_of(name: str) -> str | None:
 
 
 def _link(name: str, release: str) -> None:
-    draft = layout.PROGRAMS / f".{name}"
-    draft.unlink(missing_ok=True)
-    draft.symlink_to(release)
-    draft.rename(layout.PROGRAMS / name)
+    staging = layout.PROGRAMS / f".{name}"
+    staging.unlink(missing_ok=True)
+    staging.symlink_to(release)
+    staging.rename(layout.PROGRAMS / name)

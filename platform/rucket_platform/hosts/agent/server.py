@@ -23,7 +23,7 @@ def proxy_request(request: ProxyRequest) -> ProxyResponse:
     """Forward a request to the server, wherever it listens."""
     require_owner(request["owner"])
     forwarded = urllib.request.Request(
-        own_url(request["path"]),
+        local_url(request["path"]),
         data=request["body"].encode() or None,
         headers=request["headers"],
         method=request["method"],
@@ -56,17 +56,17 @@ def loopback_bind() -> str:
     return f"127.0.0.1:{_server_section()['bind'].rpartition(':')[2]}"
 
 
-def own_url(path: str) -> str:
+def local_url(path: str) -> str:
     """Return the local URL of `path` on the running server."""
     section = _server_section()
-    bind = loopback_bind() if layout.HIDDEN.exists() else section["bind"]
+    bind = loopback_bind() if layout.LOOPBACK_DROP_IN.exists() else section["bind"]
     return health_url(bind, has_tls="tls_cert" in section).removesuffix(READY_PATH) + path
 
 
-def is_ready(health: str) -> bool:
+def is_ready(url: str) -> bool:
     """Whether the readiness check at the given URL succeeds."""
     try:
-        with _opener().open(health, timeout=HEALTH_TIMEOUT_S):
+        with _opener().open(url, timeout=HEALTH_TIMEOUT_S):
             return True
     except (OSError, ValueError):
         return False
@@ -85,7 +85,7 @@ def is_active() -> bool:
     return service_properties()["ActiveState"] in ("active", "activating", "reloading")
 
 
-def restart(health: str, timeout_s: float) -> None:
+def restart(url: str, timeout_s: float) -> None:
     """Restart the service and wait until the server is ready.
 
     Raises:
@@ -97,20 +97,20 @@ def restart(health: str, timeout_s: float) -> None:
     try:
         system.run("systemctl", "restart", layout.SERVICE)
     except Refused as error:
-        raise _not_started(str(error), started_s) from error
+        raise _start_error(str(error), started_s) from error
     deadline_s = time.monotonic() + timeout_s
-    while not is_ready(health):
+    while not is_ready(url):
         service = service_properties()
         if service["ActiveState"] == "failed":
-            raise _not_started(
+            raise _start_error(
                 f"the process exited with code {service['ExecMainStatus']}", started_s
             )
         if time.monotonic() > deadline_s:
-            raise _not_started(f"not ready within {timeout_s:g} s", started_s)
+            raise _start_error(f"not ready within {timeout_s:g} s", started_s)
         time.sleep(system.POLL_INTERVAL_S)
 
 
-def _not_started(reason: str, started_s: float) -> Refused:
+def _start_error(reason: str, started_s: float) -> Refused:
     log = system.run(
         *("journalctl", "--unit", layout.SERVICE, "--lines", str(_LOG_LINES)),
         *("--output", "cat", "--since", f"@{int(started_s)}"),

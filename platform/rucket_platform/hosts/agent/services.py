@@ -40,14 +40,14 @@ _LOW_PORTS_IN_CONTAINER = " --user=0 --cap-add=NET_BIND_SERVICE"
 
 def start(request: StartServicesRequest) -> ServiceStates:
     """Start each installed service that does not already run as requested."""
-    place = Path(request.get("place", layout.MONITORING))
-    is_front = place == layout.FRONT
-    owner = system.read(place / "stack")
+    config_root = Path(request.get("place", layout.MONITORING))
+    is_load_balancer = config_root == layout.LOAD_BALANCER
+    owner = system.read(config_root / "stack")
     if owner not in (None, request["stack"]):
         raise Refused(
             f"the host already runs the load balancer of stack {owner}. Choose another host "
             "in `endpoint`."
-            if is_front
+            if is_load_balancer
             else f"the host already monitors stack {owner}. Choose another host in `monitoring`."
         )
     if _find_program(request["services"][0]) is None:
@@ -55,24 +55,24 @@ def start(request: StartServicesRequest) -> ServiceStates:
         raise Refused(
             f"{missing} does not exist: the release has no load balancer, so the running load "
             "balancer is kept"
-            if is_front
+            if is_load_balancer
             else "`monitoring` needs Prometheus on this host. Run: apt install prometheus && "
             "systemctl disable --now prometheus"
         )
-    system.create_directory(place, 0o755)
-    system.write(place / "stack", request["stack"], 0o644)
+    system.create_directory(config_root, 0o755)
+    system.write(config_root / "stack", request["stack"], 0o644)
     for service in request["services"]:
         program = _find_program(service)
-        if program is not None and _state(place, service) != "running":
-            _restart(place, service, program, request)
+        if program is not None and _state(config_root, service) != "running":
+            _restart(config_root, service, program, request)
     return observe(request)
 
 
 def observe(request: ObserveServicesRequest) -> ServiceStates:
     """Report the state of each installed service. The first service is always reported."""
-    place, first = Path(request.get("place", layout.MONITORING)), request["services"][0]
+    config_root, first = Path(request.get("place", layout.MONITORING)), request["services"][0]
     return {
-        service["name"]: _state(place, service)
+        service["name"]: _state(config_root, service)
         for service in request["services"]
         if service is first or _find_program(service) is not None
     }
@@ -80,10 +80,10 @@ def observe(request: ObserveServicesRequest) -> ServiceStates:
 
 def remove(request: RemoveServicesRequest) -> Empty:
     """Stop and remove the services of a stack."""
-    place = Path(request.get("place", layout.MONITORING))
-    if system.read(place / "stack") != request["stack"]:
+    config_root = Path(request.get("place", layout.MONITORING))
+    if system.read(config_root / "stack") != request["stack"]:
         return {}
-    if place == layout.FRONT:
+    if config_root == layout.LOAD_BALANCER:
         standby.stop()
     for name in request["names"]:
         system.run("systemctl", "disable", "--quiet", "--now", f"rucket-{name}", may_fail=True)
@@ -93,36 +93,38 @@ def remove(request: RemoveServicesRequest) -> Empty:
             shutil.rmtree(layout.STATES / "private" / f"rucket-{name}", ignore_errors=True)
             (layout.STATES / f"rucket-{name}").unlink(missing_ok=True)
     system.run("systemctl", "daemon-reload")
-    shutil.rmtree(place)
+    shutil.rmtree(config_root)
     return {}
 
 
 def _restart(
-    place: Path, service: Service, program: list[str], request: StartServicesRequest
+    config_root: Path, service: Service, program: list[str], request: StartServicesRequest
 ) -> None:
-    directory, is_front = place / service["name"], place == layout.FRONT
+    directory, is_load_balancer = config_root / service["name"], config_root == layout.LOAD_BALANCER
     shutil.rmtree(directory, ignore_errors=True)
     directory.mkdir()
     for path, text in service["texts"].items():
         (directory / path).parent.mkdir(parents=True, exist_ok=True)
         system.write(directory / path, text, 0o644)
-    lines = _service_lines(service, program, f"rucket-{service['name']}", is_front=is_front)
+    lines = _service_lines(
+        service, program, f"rucket-{service['name']}", is_load_balancer=is_load_balancer
+    )
     text = _UNIT.format(title=service["name"].capitalize(), stack=request["stack"], lines=lines)
     timeout_s = request["timeout_s"]
-    if is_front:
-        spare = _service_lines(service, program, standby.NAME, is_front=True)
-        with standby.covering(service["port"], spare, timeout_s) as is_covered:
-            _replace_unit(service, text, timeout_s, is_covered=is_covered)
+    if is_load_balancer:
+        standby_lines = _service_lines(service, program, standby.NAME, is_load_balancer=True)
+        with standby.running(service["port"], standby_lines, timeout_s) as has_standby:
+            _replace_unit(service, text, timeout_s, has_standby=has_standby)
     else:
-        _replace_unit(service, text, timeout_s, is_covered=False)
+        _replace_unit(service, text, timeout_s, has_standby=False)
     system.write(directory / "applied", service["digest"], 0o644)
 
 
-def _replace_unit(service: Service, text: str, timeout_s: float, *, is_covered: bool) -> None:
+def _replace_unit(service: Service, text: str, timeout_s: float, *, has_standby: bool) -> None:
     name, port = service["name"], service["port"]
     unit = f"rucket-{name}"
     system.run("systemctl", "stop", unit, may_fail=True)
-    if not is_covered and system.is_port_taken(port):
+    if not has_standby and system.is_port_taken(port):
         raise Refused(
             f"port {port} is in use on the host. Stop the program that uses it, or choose "
             "another port"
@@ -137,25 +139,29 @@ def _replace_unit(service: Service, text: str, timeout_s: float, *, is_covered: 
     system.run("systemctl", "daemon-reload")
     system.run("systemctl", "enable", "--quiet", unit)
     system.run("systemctl", "restart", unit)
-    too_late = Refused(f"{name} was not ready in time. For the cause, run: journalctl -u {unit}")
+    timeout_error = Refused(
+        f"{name} was not ready in time. For the cause, run: journalctl -u {unit}"
+    )
     deadline_s = time.monotonic() + timeout_s
-    if is_covered and not standby.wait_for_listener(unit, port, other_listeners, timeout_s):
-        raise too_late
+    if has_standby and not standby.wait_for_listener(unit, port, other_listeners, timeout_s):
+        raise timeout_error
     while not server.is_ready(service["health"]):
         if time.monotonic() > deadline_s:
-            raise too_late
+            raise timeout_error
         time.sleep(system.POLL_INTERVAL_S)
 
 
-def _service_lines(service: Service, program: list[str], unit: str, *, is_front: bool) -> str:
+def _service_lines(
+    service: Service, program: list[str], unit: str, *, is_load_balancer: bool
+) -> str:
     """Return the lines of the unit's `[Service]` section that run the program unprivileged."""
     lines = f"ExecStart={quote_command([*program, *service['arguments']])}\n"
-    if is_front and layout.ENGINE is not None:
+    if is_load_balancer and layout.ENGINE is not None:
         options = f"{_LOW_PORTS_IN_CONTAINER} --env={_SHARES_PORT}"
         return lines + containers.container_lines(layout.ENGINE, unit, options)
     user = f"rucket-{service['name']}"
     lines += f"DynamicUser=yes\nUser={user}\nStateDirectory={user}\n"
-    if is_front:
+    if is_load_balancer:
         lines += f"Environment={_SHARES_PORT}\n"
     return lines + (_LOW_PORTS if service["port"] < layout.LOWEST_UNPRIVILEGED_PORT else "")
 
@@ -171,8 +177,8 @@ def _find_program(service: Service) -> list[str] | None:
     return None
 
 
-def _state(place: Path, service: Service) -> str:
-    if system.read(place / service["name"] / "applied") != service["digest"]:
+def _state(config_root: Path, service: Service) -> str:
+    if system.read(config_root / service["name"] / "applied") != service["digest"]:
         return "dead"
     if not system.is_unit_active(f"rucket-{service['name']}"):
         return "dead"

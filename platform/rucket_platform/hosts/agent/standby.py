@@ -22,21 +22,21 @@ _LISTENING = "0A"
 
 
 @contextlib.contextmanager
-def covering(port: int, service_lines: str, timeout_s: float) -> Iterator[bool]:
+def running(port: int, service_lines: str, timeout_s: float) -> Iterator[bool]:
     """Run the standby load balancer during the block, and yield whether it is listening.
 
     The result is False if either release cannot share the port, or if nothing listens there yet.
     """
     stop()  # an interrupted deployment may have left a standby running
-    before = listener_count(port)
-    if not before or not system.is_unit_active("rucket-front"):
+    initial_count = listener_count(port)
+    if not initial_count or not system.is_unit_active("rucket-front"):
         yield False
         return
     try:
         system.write(_unit_file(), _UNIT.format(lines=service_lines), 0o644)
         system.run("systemctl", "daemon-reload")
         system.run("systemctl", "start", NAME, may_fail=True)
-        yield wait_for_listener(NAME, port, before, timeout_s)
+        yield wait_for_listener(NAME, port, initial_count, timeout_s)
     finally:
         stop()
 

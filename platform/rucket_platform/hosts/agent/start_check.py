@@ -13,7 +13,7 @@ if TYPE_CHECKING:
     from pathlib import Path
 
 
-def require_start(request: ApplyRequest, config: Path, account: pwd.struct_passwd) -> None:
+def require_startable(request: ApplyRequest, config: Path, account: pwd.struct_passwd) -> None:
     """Raise an error if the requested release cannot start with the new configuration file."""
     release = request["release"]
     program = layout.PROGRAMS / release / "bin" / "rucket"
@@ -27,14 +27,14 @@ def require_start(request: ApplyRequest, config: Path, account: pwd.struct_passw
         system.run("systemctl", "stop", layout.SERVICE)
     command = [str(program), "serve", "--check", "-c", str(config)]
     if layout.ENGINE is None:
-        done = _run_as_user(command, request, account)
+        result = _run_as_user(command, request, account)
     else:
-        done = _run_in_container(command, request)
-    if done.returncode != 0:
+        result = _run_in_container(command, request)
+    if result.returncode != 0:
         config.unlink()
         if must_stop:
             system.run("systemctl", "start", layout.SERVICE, may_fail=True)
-        output = done.stderr.strip() or done.stdout.strip()
+        output = result.stderr.strip() or result.stdout.strip()
         raise Refused(
             f"release {release} failed `rucket serve --check`, so nothing was changed: {output}"
         )

@@ -21,12 +21,14 @@ def run(*command: str, may_fail: bool = False) -> str:
     Raises:
         Refused: The command failed and `may_fail` is false.
     """
-    done = subprocess.run(
+    result = subprocess.run(
         command, stdin=subprocess.DEVNULL, capture_output=True, text=True, check=False
     )
-    if done.returncode != 0 and not may_fail:
-        raise Refused(f"`{' '.join(command)}` failed: {done.stderr.strip() or done.stdout.strip()}")
-    return done.stdout
+    if result.returncode != 0 and not may_fail:
+        raise Refused(
+            f"`{' '.join(command)}` failed: {result.stderr.strip() or result.stdout.strip()}"
+        )
+    return result.stdout
 
 
 def is_unit_active(unit: str) -> bool:
@@ -50,9 +52,9 @@ def digest(path: Path) -> str | None:
 
 def write(path: Path, text: str, mode: int, owner: pwd.struct_passwd | None = None) -> None:
     """Replace a file atomically."""
-    draft = path.with_name(path.name + ".new")
-    draft.unlink(missing_ok=True)
-    descriptor = os.open(draft, os.O_WRONLY | os.O_CREAT | os.O_EXCL, mode)
+    temporary = path.with_name(path.name + ".new")
+    temporary.unlink(missing_ok=True)
+    descriptor = os.open(temporary, os.O_WRONLY | os.O_CREAT | os.O_EXCL, mode)
     with os.fdopen(descriptor, "w", encoding="utf-8") as file:
         os.fchmod(descriptor, mode)
         if owner is not None:
@@ -60,7 +62,7 @@ def write(path: Path, text: str, mode: int, owner: pwd.struct_passwd | None = No
         file.write(text)
         file.flush()
         os.fsync(descriptor)
-    draft.replace(path)
+    temporary.replace(path)
 
 
 def create_directory(path: Path, mode: int, group: pwd.struct_passwd | None = None) -> None:

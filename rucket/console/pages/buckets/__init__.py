@@ -17,7 +17,7 @@ from rucket.console.pages.buckets import (
     regions,
     tags,
 )
-from rucket.console.pages.buckets.frame import framed
+from rucket.console.pages.buckets.frame import with_settings_layout
 from rucket.console.sections import NavItem, Section, get, post
 
 _SETTINGS: Final = "/buckets/{bucket}/settings"
@@ -37,8 +37,11 @@ SECTION: Final = Section(
         post("/buckets", listing.create_bucket),
         post("/open-bucket", listing.open_bucket),
         get("/buckets/{bucket}", overview.show_overview),
-        get(_SETTINGS, framed("versioning", protection.show_versioning)),
-        *(get(f"{_SETTINGS}/{name}", framed(name, show)) for name, (show, _) in _FORMS.items()),
+        get(_SETTINGS, with_settings_layout("versioning", protection.show_versioning)),
+        *(
+            get(f"{_SETTINGS}/{name}", with_settings_layout(name, show))
+            for name, (show, _) in _FORMS.items()
+        ),
         *(post(f"{_SETTINGS}/{name}", save) for name, (_, save) in _FORMS.items()),
         post(f"{_SETTINGS}/policy/delete", policy.remove_policy),
         post(f"{_SETTINGS}/policy/simulate", policy.simulate),

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from rucket.console.page import FormError
-from rucket.console.pages.buckets.frame import whole_number
+from rucket.console.pages.buckets.frame import validate_whole_number
 from rucket.console.pages.buckets.rules import Fields, RuleEditor, lines
 from rucket.console.pages.buckets.stored import CORS
 from rucket.console.pages.buckets.xml_text import leaf, node, optional_leaf, texts
@@ -42,7 +42,7 @@ def _from_fields(fields: Fields) -> Element:
         "CORSRule",
         optional_leaf("ID", fields["id"]),
         *(leaf(tag, value) for name, tag in _LISTS.items() for value in lines(fields[name])),
-        optional_leaf("MaxAgeSeconds", whole_number(fields["max_age"], "The cache time")),
+        optional_leaf("MaxAgeSeconds", validate_whole_number(fields["max_age"], "The cache time")),
     )
 
 

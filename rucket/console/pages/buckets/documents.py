@@ -8,7 +8,12 @@ from xml.parsers import expat
 
 from rucket.console.page import FormError
 from rucket.console.pages.buckets import stored as kinds
-from rucket.console.pages.buckets.frame import framed, if_allowed, render_setting, saved
+from rucket.console.pages.buckets.frame import (
+    if_allowed,
+    redirect_after_save,
+    render_setting,
+    with_settings_layout,
+)
 from rucket.console.pages.buckets.stored import Subresource
 from rucket.console.pages.buckets.xml_text import indent
 from rucket.console.sections import PageRoute, get, post
@@ -38,8 +43,11 @@ class DocumentEditor:
     def routes(self) -> list[PageRoute]:
         """Returns the routes of the page."""
         path = f"/buckets/{{bucket}}/settings/{self.setting}"
-        shown = f"{path}/xml" if self.has_form else path
-        routes = [get(shown, framed(self.setting, self._show)), post(f"{path}/xml", self._save)]
+        view_path = f"{path}/xml" if self.has_form else path
+        routes = [
+            get(view_path, with_settings_layout(self.setting, self._show)),
+            post(f"{path}/xml", self._save),
+        ]
         return [*routes, post(f"{path}/xml/delete", self._remove)] if self.is_removable else routes
 
     async def _show(self, page: Page) -> Response:
@@ -64,12 +72,12 @@ class DocumentEditor:
         _check_syntax(text, self.subresource.root)
         stored = await self.subresource.load_unchanged(page, form.get("revision", ""))
         await stored.replace(page, text)
-        return saved(page, self.setting, "Saved the configuration.")
+        return redirect_after_save(page, self.setting, "Saved the configuration.")
 
     async def _remove(self, page: Page) -> Response:
         stored = await self.subresource.load_unchanged(page, page.query.get("revision", ""))
         await stored.remove(page)
-        return saved(page, self.setting, "Removed the configuration.")
+        return redirect_after_save(page, self.setting, "Removed the configuration.")
 
 
 def _check_syntax(text: str, root: str) -> None:

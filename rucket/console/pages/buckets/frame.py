@@ -64,7 +64,7 @@ def render_setting(
     )
 
 
-def framed(setting: str, handler: Handler) -> Handler:
+def with_settings_layout(setting: str, handler: Handler) -> Handler:
     """Keeps the navigation visible if the user may not read one setting."""
 
     @wraps(handler)
@@ -79,7 +79,7 @@ def framed(setting: str, handler: Handler) -> Handler:
     return show
 
 
-def saved(page: Page, setting: str, toast: str) -> Response:
+def redirect_after_save(page: Page, setting: str, toast: str) -> Response:
     """Returns to a settings page after a change."""
     path = f"/buckets/{page.params['bucket']}/settings/{setting}"
     return page.redirect(page.url(path), toast=toast)
@@ -95,14 +95,14 @@ async def if_allowed(request: Awaitable[Any]) -> Any:
         return None
 
 
-def whole_number(text: str, label: str, least: int = 0) -> str:
+def validate_whole_number(text: str, label: str, minimum: int = 0) -> str:
     """Validates a form field that is either empty or a whole number.
 
     Raises:
-        FormError: The text is not a number, or is less than `least`.
+        FormError: The text is not a number, or is less than `minimum`.
     """
     text = text.strip()
     is_number = text.isascii() and text.isdigit() and len(text) <= _DIGITS_MAX
-    if text and not (is_number and int(text) >= least):
-        raise FormError(f"{label} must be a whole number of at least {least}.")
+    if text and not (is_number and int(text) >= minimum):
+        raise FormError(f"{label} must be a whole number of at least {minimum}.")
     return text

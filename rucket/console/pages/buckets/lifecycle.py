@@ -6,7 +6,7 @@ import re
 from typing import TYPE_CHECKING, Any, Final
 
 from rucket.console.page import FormError
-from rucket.console.pages.buckets.frame import if_allowed, whole_number
+from rucket.console.pages.buckets.frame import if_allowed, validate_whole_number
 from rucket.console.pages.buckets.rules import Fields, RuleEditor, lines
 from rucket.console.pages.buckets.stored import LIFECYCLE
 from rucket.console.pages.buckets.tags import tag_node, tags_in
@@ -58,8 +58,8 @@ def _to_fields(rule: Element) -> Fields:
 
 def _from_fields(submitted: Fields) -> Element:
     fields = submitted | {
-        name: whole_number(submitted[name], label, least)
-        for name, (label, least) in _NUMBERS.items()
+        name: validate_whole_number(submitted[name], label, minimum)
+        for name, (label, minimum) in _NUMBERS.items()
     }
     if fields["expire_days"] and fields["remove_markers"]:
         raise FormError(

@@ -26,21 +26,21 @@ async def list_buckets(page: Page) -> Response:
     """Shows a page of the buckets that the user can see."""
     search = page.query.get("search", "").strip()
     query = {"search": search, "after": page.query.get("after"), "limit": _PAGE_SIZE}
-    listed = None
+    listing = None
     if "token" not in page.query:
-        listed = await if_allowed(page.api.admin("GET", "/_admin/v1/account/buckets", query=query))
+        listing = await if_allowed(page.api.admin("GET", "/_admin/v1/account/buckets", query=query))
     error = None
-    if listed is None:
+    if listing is None:
         try:
-            listed = await _list_through_s3(page, search)
+            listing = await _list_through_s3(page, search)
         except ApiError as denial:
             if denial.code != "AccessDenied":
                 raise
-            listed, error = {"buckets": []}, denial
-    marker = {"after": listed.get("next"), "token": listed.get("token")}
+            listing, error = {"buckets": []}, denial
+    marker = {"after": listing.get("next"), "token": listing.get("token")}
     return page.render(
         "buckets/results.html" if page.is_htmx else "buckets/list.html",
-        buckets=listed["buckets"],
+        buckets=listing["buckets"],
         search=search,
         error=error,
         next_url=page.url("/buckets", search=search, **marker) if any(marker.values()) else "",
@@ -55,12 +55,12 @@ async def _list_through_s3(page: Page, prefix: str) -> dict[str, Any]:
         "continuation-token": page.query.get("token"),
         "max-buckets": _PAGE_SIZE,
     }
-    listed = (await page.api.s3("GET", query=query)).xml
+    listing = (await page.api.s3("GET", query=query)).xml
     buckets = [
         {**_UNKNOWN, "name": each.findtext("Name"), "created": each.findtext("CreationDate")}
-        for each in listed.iterfind("Buckets/Bucket")
+        for each in listing.iterfind("Buckets/Bucket")
     ]
-    return {"buckets": buckets, "token": listed.findtext("ContinuationToken")}
+    return {"buckets": buckets, "token": listing.findtext("ContinuationToken")}
 
 
 async def open_bucket(page: Page) -> Response:

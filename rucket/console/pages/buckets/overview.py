@@ -15,29 +15,29 @@ if TYPE_CHECKING:
     from starlette.responses import Response
 
     from rucket.console.page import Page
-    from rucket.console.pages.buckets.stored import Stored, Subresource
+    from rucket.console.pages.buckets.stored import StoredConfiguration, Subresource
 
 
 def _count(number: int, noun: str) -> str:
     return f"{number:,} {noun}{'' if number == 1 else 's'}" if number else ""
 
 
-def _rules(stored: Stored) -> str:
+def _rules(stored: StoredConfiguration) -> str:
     return _count(sum(child.tag != "Role" for child in stored.xml), "rule")
 
 
-def _lock(stored: Stored) -> str:
+def _lock(stored: StoredConfiguration) -> str:
     return stored.xml.findtext(".//Mode", "").capitalize() or stored.xml.findtext(
         "ObjectLockEnabled", ""
     )
 
 
-def _encryption(stored: Stored) -> str:
+def _encryption(stored: StoredConfiguration) -> str:
     algorithm = stored.xml.findtext(".//SSEAlgorithm", "")
     return {"AES256": "SSE-S3", "aws:kms": "SSE-KMS"}.get(algorithm, algorithm)
 
 
-_SUMMARIES: Final[dict[str, tuple[Subresource, Callable[[Stored], str]]]] = {
+_SUMMARIES: Final[dict[str, tuple[Subresource, Callable[[StoredConfiguration], str]]]] = {
     "versioning": (kinds.VERSIONING, lambda stored: stored.xml.findtext("Status", "")),
     "lock": (kinds.OBJECT_LOCK, _lock),
     "encryption": (kinds.ENCRYPTION, _encryption),

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from rucket.console.api import ApiError
 from rucket.console.page import FormError
-from rucket.console.pages.buckets.frame import if_allowed, render_setting, saved
+from rucket.console.pages.buckets.frame import if_allowed, redirect_after_save, render_setting
 from rucket.console.pages.buckets.stored import POLICY
 from rucket.console.policy_text import compact, for_editing, submitted_policy
 
@@ -29,7 +29,7 @@ async def show_policy(page: Page) -> Response:
     return render_setting(page, "policy", "policy", stored=stored, text=text, is_public=is_public)
 
 
-def _within_limit(text: str) -> str:
+def _compact_if_too_large(text: str) -> str:
     """Removes the editor's indentation if the policy would otherwise be too large."""
     return text if len(text.encode()) <= _SIZE_BYTES_MAX else compact(text)
 
@@ -37,17 +37,17 @@ def _within_limit(text: str) -> str:
 async def save_policy(page: Page) -> Response:
     """Replaces the policy."""
     form = await page.form()
-    text = _within_limit(submitted_policy(form.get("policy", "")))
+    text = _compact_if_too_large(submitted_policy(form.get("policy", "")))
     stored = await POLICY.load_unchanged(page, form.get("revision", ""))
     await stored.replace(page, text)
-    return saved(page, "policy", "Saved the policy.")
+    return redirect_after_save(page, "policy", "Saved the policy.")
 
 
 async def remove_policy(page: Page) -> Response:
     """Removes the policy."""
     stored = await POLICY.load_unchanged(page, page.query.get("revision", ""))
     await stored.remove(page)
-    return saved(page, "policy", "Removed the policy.")
+    return redirect_after_save(page, "policy", "Removed the policy.")
 
 
 async def simulate(page: Page) -> Response:
@@ -65,7 +65,7 @@ async def simulate(page: Page) -> Response:
         request |= {"key": "", "query": {"prefix": request["key"]} if request["key"] else {}}
     stored, draft = await POLICY.load(page), form.get("policy", "").strip()
     if draft:
-        draft = _within_limit(submitted_policy(draft))
+        draft = _compact_if_too_large(submitted_policy(draft))
         if not stored.text or compact(draft) != compact(stored.text):
             request["policy"] = draft
     elif stored.text:

@@ -5,8 +5,13 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from rucket.console.page import FormError
-from rucket.console.pages.buckets.frame import if_allowed, render_setting, saved, whole_number
-from rucket.console.pages.buckets.stored import OBJECT_LOCK, VERSIONING, Stored
+from rucket.console.pages.buckets.frame import (
+    if_allowed,
+    redirect_after_save,
+    render_setting,
+    validate_whole_number,
+)
+from rucket.console.pages.buckets.stored import OBJECT_LOCK, VERSIONING, StoredConfiguration
 from rucket.console.pages.buckets.xml_text import leaf, node, serialize
 
 if TYPE_CHECKING:
@@ -33,8 +38,8 @@ async def save_versioning(page: Page) -> Response:
     status = (await page.form()).get("status", "")
     if status not in ("Enabled", "Suspended"):
         raise FormError("Choose whether to enable or suspend versioning.")
-    await Stored(VERSIONING, None).replace(page, versioning_document(status))
-    return saved(page, "versioning", f"Versioning is {status.lower()}.")
+    await StoredConfiguration(VERSIONING, None).replace(page, versioning_document(status))
+    return redirect_after_save(page, "versioning", f"Versioning is {status.lower()}.")
 
 
 async def show_lock(page: Page) -> Response:
@@ -61,11 +66,11 @@ async def save_lock(page: Page) -> Response:
     stored = await OBJECT_LOCK.load_unchanged(page, form.get("revision", ""))
     rule = None
     if mode := form.get("mode", ""):
-        period = whole_number(form.get("period", ""), "The retention period", least=1)
+        period = validate_whole_number(form.get("period", ""), "The retention period", minimum=1)
         if not period:
             raise FormError("Enter the retention period.")
         unit = "Years" if form.get("unit") == "Years" else "Days"
         rule = node("Rule", node("DefaultRetention", leaf("Mode", mode), leaf(unit, period)))
     document = node(OBJECT_LOCK.root, leaf("ObjectLockEnabled", "Enabled"), rule)
     await stored.replace(page, serialize(document))
-    return saved(page, "lock", "Saved the Object Lock settings.")
+    return redirect_after_save(page, "lock", "Saved the Object Lock settings.")

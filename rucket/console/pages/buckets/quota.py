@@ -7,7 +7,12 @@ from decimal import Decimal
 from typing import TYPE_CHECKING, Any, Final
 
 from rucket.console.page import FormError
-from rucket.console.pages.buckets.frame import if_allowed, render_setting, saved, whole_number
+from rucket.console.pages.buckets.frame import (
+    if_allowed,
+    redirect_after_save,
+    render_setting,
+    validate_whole_number,
+)
 from rucket.console.revisions import require_revision, revision_of
 
 if TYPE_CHECKING:
@@ -60,7 +65,7 @@ async def save_quota(page: Page) -> Response:
     size, unit = form.get("size", "").strip(), form.get("unit", "")
     if size and not (_AMOUNT.fullmatch(size) and unit in _UNITS):
         raise FormError("The size limit must be a number such as 500 or 1.5.")
-    objects = whole_number(form.get("objects", ""), "The object limit")
+    objects = validate_whole_number(form.get("objects", ""), "The object limit")
     limits = {
         "max_bytes": int(Decimal(size) * _UNITS[unit]) if size else None,
         "max_objects": int(objects) if objects else None,
@@ -68,4 +73,6 @@ async def save_quota(page: Page) -> Response:
     stored = await page.api.admin("GET", _path(page))
     require_revision(_limits_text(stored), form.get("revision", ""))
     await page.api.admin("PUT", _path(page), json=limits)
-    return saved(page, "quota", "Saved the quota." if size or objects else "Removed the quota.")
+    return redirect_after_save(
+        page, "quota", "Saved the quota." if size or objects else "Removed the quota."
+    )

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any, Final
 
-from rucket.console.pages.buckets.frame import render_setting, saved
+from rucket.console.pages.buckets.frame import redirect_after_save, render_setting
 from rucket.console.revisions import require_revision, revision_of
 
 if TYPE_CHECKING:
@@ -36,4 +36,4 @@ async def save_regions(page: Page) -> Response:
     stored = await page.api.admin("GET", _path(page))
     require_revision(_settings_text(stored), form.get("revision", ""))
     await page.api.admin("PUT", _path(page), json={name: form.get(name, "") for name in _FIELDS})
-    return saved(page, "regions", "Saved the region settings.")
+    return redirect_after_save(page, "regions", "Saved the region settings.")

@@ -10,7 +10,12 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from rucket.console.page import FormError
-from rucket.console.pages.buckets.frame import framed, render_setting, saved, whole_number
+from rucket.console.pages.buckets.frame import (
+    redirect_after_save,
+    render_setting,
+    validate_whole_number,
+    with_settings_layout,
+)
 from rucket.console.pages.buckets.xml_text import leaves, node, serialize
 from rucket.console.sections import PageRoute, get, post
 
@@ -21,7 +26,7 @@ if TYPE_CHECKING:
     from starlette.responses import Response
 
     from rucket.console.page import Page
-    from rucket.console.pages.buckets.stored import Stored, Subresource
+    from rucket.console.pages.buckets.stored import StoredConfiguration, Subresource
 
 Fields = dict[str, str]
 """The values of a rule's form. A field with several values has one value per line."""
@@ -73,8 +78,8 @@ class RuleEditor:
         """Returns the routes of the list and the form."""
         path = f"/buckets/{{bucket}}/settings/{self.setting}"
         return [
-            get(path, framed(self.setting, self._show_list)),
-            get(f"{path}/rule", framed(self.setting, self._show_form)),
+            get(path, with_settings_layout(self.setting, self._show_list)),
+            get(f"{path}/rule", with_settings_layout(self.setting, self._show_form)),
             post(f"{path}/rule", self._save),
             post(f"{path}/rule/delete", self._remove),
         ]
@@ -96,7 +101,7 @@ class RuleEditor:
     async def _show_list(self, page: Page) -> Response:
         stored = await self.subresource.load(page)
         rules = list(stored.xml)
-        start = int(whole_number(page.query.get("start", ""), "start") or 0)
+        start = int(validate_whole_number(page.query.get("start", ""), "start") or 0)
         stop, path = start + _PAGE_SIZE, f"/buckets/{page.params['bucket']}/settings/{self.setting}"
         return render_setting(
             page,
@@ -142,7 +147,7 @@ class RuleEditor:
         else:
             rules[position] = rule
         await stored.replace(page, serialize(node(self.subresource.root, *rules)))
-        return saved(page, self.setting, "Saved the rule.")
+        return redirect_after_save(page, self.setting, "Saved the rule.")
 
     async def _remove(self, page: Page) -> Response:
         stored = await self.subresource.load_unchanged(page, page.query.get("revision", ""))
@@ -155,16 +160,16 @@ class RuleEditor:
             await stored.replace(page, serialize(node(self.subresource.root, *rules)))
         else:
             await stored.remove(page)
-        return saved(page, self.setting, "Deleted the rule.")
+        return redirect_after_save(page, self.setting, "Deleted the rule.")
 
-    async def _load_for(self, page: Page, revision: str) -> Stored:
+    async def _load_for(self, page: Page, revision: str) -> StoredConfiguration:
         if revision:
             return await self.subresource.load_unchanged(page, revision)
         return await self.subresource.load(page)
 
     def _position(self, text: str, rules: list[Element], *, is_edited: bool) -> int | None:
         """Returns the position of an existing rule, or None for a new rule."""
-        if not whole_number(text, "The rule's position"):
+        if not validate_whole_number(text, "The rule's position"):
             return None
         if int(text) >= len(rules):
             raise FormError("This rule no longer exists. Reload the list of rules.")

@@ -13,10 +13,10 @@ from rucket.console.revisions import require_revision, revision_of
 if TYPE_CHECKING:
     from xml.etree.ElementTree import Element
 
-    from rucket.console.api import Reply
+    from rucket.console.api import ApiResponse
     from rucket.console.page import Page
 
-_KEPT_HEADERS: Final = ("x-amz-transition-default-minimum-object-size",)
+_PRESERVED_HEADERS: Final = ("x-amz-transition-default-minimum-object-size",)
 """The parts of a configuration that S3 transfers in headers."""
 
 
@@ -25,20 +25,20 @@ class Subresource:
     """A kind of bucket configuration in the S3 API.
 
     Attributes:
-        absence: The error code for a bucket without this configuration. If it is empty, S3 returns
-            an empty document instead and has no DELETE operation.
+        not_found_code: The error code for a bucket without this configuration. If it is empty, S3
+            returns an empty document instead and has no DELETE operation.
     """
 
     name: str
     root: str
-    absence: str = ""
+    not_found_code: str = ""
 
-    async def load(self, page: Page) -> Stored:
+    async def load(self, page: Page) -> StoredConfiguration:
         """Reads the configuration of the page's bucket."""
         request = page.api.s3("GET", page.params["bucket"], query={self.name: ""})
-        return Stored(self, await optional(request, self.absence))
+        return StoredConfiguration(self, await optional(request, self.not_found_code))
 
-    async def load_unchanged(self, page: Page, revision: str) -> Stored:
+    async def load_unchanged(self, page: Page, revision: str) -> StoredConfiguration:
         """Reads the configuration that a submitted form is based on.
 
         Raises:
@@ -50,11 +50,11 @@ class Subresource:
 
 
 @dataclass(frozen=True, slots=True)
-class Stored:
+class StoredConfiguration:
     """A bucket's configuration as it was read. `reply` is None if the bucket has none."""
 
     subresource: Subresource
-    reply: Reply | None
+    reply: ApiResponse | None
 
     @property
     def text(self) -> str:
@@ -74,8 +74,10 @@ class Stored:
     @property
     def headers(self) -> dict[str, str]:
         """The settings that are not part of the document."""
-        sent = {} if self.reply is None else self.reply.headers
-        return {name: sent[name] for name in _KEPT_HEADERS if name in sent}
+        response_headers = {} if self.reply is None else self.reply.headers
+        return {
+            name: response_headers[name] for name in _PRESERVED_HEADERS if name in response_headers
+        }
 
     async def replace(self, page: Page, text: str) -> None:
         """Stores a new document, which the server validates."""
@@ -92,7 +94,7 @@ class Stored:
 
     async def remove(self, page: Page) -> None:
         """Removes the configuration."""
-        if self.subresource.absence:
+        if self.subresource.not_found_code:
             await page.api.s3("DELETE", page.params["bucket"], query={self.subresource.name: ""})
         else:
             await self.replace(page, f"<{self.subresource.root}/>")

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from rucket.console.page import FormError
-from rucket.console.pages.buckets.frame import render_setting, saved
+from rucket.console.pages.buckets.frame import redirect_after_save, render_setting
 from rucket.console.pages.buckets.stored import TAGGING
 from rucket.console.pages.buckets.xml_text import leaf, node, serialize
 
@@ -47,4 +47,4 @@ async def save_tags(page: Page) -> Response:
         raise FormError(f"A bucket can have at most {_TAGS_MAX} tags.")
     tag_set = node("TagSet", *(tag_node(key, value) for key, value in tags))
     await stored.replace(page, serialize(node(TAGGING.root, tag_set)))
-    return saved(page, "tags", "Saved the tags.")
+    return redirect_after_save(page, "tags", "Saved the tags.")

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from rucket.console.pages.identity.kinds import USER, all_records, attempt, name_in
+from rucket.console.pages.identity.kinds import USER, all_records, attempt, entity_name
 
 if TYPE_CHECKING:
     from xml.etree.ElementTree import Element
@@ -19,9 +19,11 @@ async def keys_of(page: Page, name: str) -> list[Record]:
     """Returns a user's access keys. A key has ``LastUsed`` only if the requester may read it."""
     keys = await all_records(page, "ListAccessKeys", "AccessKeyMetadata", UserName=name)
     for key in keys:
-        use, _ = await attempt(page.api.iam("GetAccessKeyLastUsed", AccessKeyId=key["AccessKeyId"]))
-        if use is not None:
-            key["LastUsed"] = use.findtext(".//LastUsedDate", "")
+        last_used, _ = await attempt(
+            page.api.iam("GetAccessKeyLastUsed", AccessKeyId=key["AccessKeyId"])
+        )
+        if last_used is not None:
+            key["LastUsed"] = last_used.findtext(".//LastUsedDate", "")
     return keys
 
 
@@ -40,13 +42,13 @@ def show_secret(page: Page, created: Element, name: str) -> Response:
 
 async def create_key(page: Page) -> Response:
     """Creates an access key."""
-    name = name_in(page)
+    name = entity_name(page)
     return show_secret(page, await page.api.iam("CreateAccessKey", UserName=name), name)
 
 
-async def switch_key(page: Page) -> Response:
+async def set_key_status(page: Page) -> Response:
     """Activates or deactivates an access key."""
-    name, status = name_in(page), page.query.get("status", "")
+    name, status = entity_name(page), page.query.get("status", "")
     key_id = page.query.get("key", "")
     await page.api.iam("UpdateAccessKey", UserName=name, AccessKeyId=key_id, Status=status)
     return page.redirect(USER.url(page, name), toast=f"The access key is now {status.lower()}.")
@@ -54,6 +56,6 @@ async def switch_key(page: Page) -> Response:
 
 async def delete_key(page: Page) -> Response:
     """Deletes an access key."""
-    name = name_in(page)
+    name = entity_name(page)
     await page.api.iam("DeleteAccessKey", UserName=name, AccessKeyId=page.query.get("key", ""))
     return page.redirect(USER.url(page, name), toast="Deleted the access key.")

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Final
 
 from rucket.console.page import FormError
 from rucket.console.pages.identity.access_keys import render_secret
-from rucket.console.pages.identity.kinds import Kind, attempt, name_in
+from rucket.console.pages.identity.kinds import EntityKind, attempt, entity_name
 from rucket.console.pages.identity.listing import PAGE_SIZE
 
 if TYPE_CHECKING:
@@ -14,7 +14,7 @@ if TYPE_CHECKING:
 
     from rucket.console.page import Page
 
-ACCOUNT: Final = Kind(
+ACCOUNT: Final = EntityKind(
     "Account", "Accounts", "building-2", "Separate tenants, each with its own buckets and users."
 )
 _API: Final = "/_admin/v1/users"
@@ -28,19 +28,19 @@ def _segment(text: str) -> str:
 
 
 def _path(page: Page) -> str:
-    return f"{_API}/{_segment(name_in(page))}"
+    return f"{_API}/{_segment(entity_name(page))}"
 
 
 async def list_accounts(page: Page) -> Response:
     """Shows a page of accounts."""
     search, after = page.query.get("search", "").strip(), page.query.get("after")
     query = {"search": search, "after": after, "limit": PAGE_SIZE}
-    listed, error = await attempt(page.api.admin("GET", _API, query=query))
-    marker = listed and listed["next"]
+    listing, error = await attempt(page.api.admin("GET", _API, query=query))
+    marker = listing and listing["next"]
     return page.render(
         "identity/results.html" if page.is_htmx else "identity/list.html",
         kind=ACCOUNT,
-        records=listed["users"] if listed else [],
+        records=listing["users"] if listing else [],
         key="name",
         error=error,
         search=search,
@@ -53,9 +53,9 @@ async def create_account(page: Page) -> Response:
     """Creates an account and shows the secret of its first access key."""
     form = await page.form()
     fields = {name: form.get(name, "").strip() for name in ("name", "display_name", "email")}
-    made = await page.api.admin("POST", _API, json=fields)
-    done_url = ACCOUNT.url(page, made["name"])
-    return render_secret(page, made["access_key_id"], made["secret_access_key"], done_url)
+    created = await page.api.admin("POST", _API, json=fields)
+    done_url = ACCOUNT.url(page, created["name"])
+    return render_secret(page, created["access_key_id"], created["secret_access_key"], done_url)
 
 
 async def show_account(page: Page) -> Response:
@@ -71,24 +71,24 @@ async def save_account(page: Page) -> Response:
     await page.api.admin(
         "PATCH", _path(page), json={**fields, "disabled": bool(form.get("disabled"))}
     )
-    return page.redirect(ACCOUNT.url(page, name_in(page)), toast="Saved the account.")
+    return page.redirect(ACCOUNT.url(page, entity_name(page)), toast="Saved the account.")
 
 
 async def delete_account(page: Page) -> Response:
     """Deletes an account that owns no buckets."""
     await page.api.admin("DELETE", _path(page))
-    return page.redirect(page.url(ACCOUNT.path), toast=f"Deleted the account {name_in(page)}.")
+    return page.redirect(page.url(ACCOUNT.path), toast=f"Deleted the account {entity_name(page)}.")
 
 
 async def create_key(page: Page) -> Response:
     """Creates an access key for an account's root user."""
-    made = await page.api.admin("POST", f"{_path(page)}/access-keys", json={})
-    done_url = ACCOUNT.url(page, name_in(page))
-    return render_secret(page, made["access_key_id"], made["secret_access_key"], done_url)
+    created = await page.api.admin("POST", f"{_path(page)}/access-keys", json={})
+    done_url = ACCOUNT.url(page, entity_name(page))
+    return render_secret(page, created["access_key_id"], created["secret_access_key"], done_url)
 
 
 async def delete_key(page: Page) -> Response:
     """Deletes an access key of an account's root user."""
     key_id = _segment(page.query.get("key", ""))
     await page.api.admin("DELETE", f"{_path(page)}/access-keys/{key_id}")
-    return page.redirect(ACCOUNT.url(page, name_in(page)), toast="Deleted the access key.")
+    return page.redirect(ACCOUNT.url(page, entity_name(page)), toast="Deleted the access key.")

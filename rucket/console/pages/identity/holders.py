@@ -15,7 +15,7 @@ from rucket.console.pages.identity.kinds import (
     USER,
     all_records,
     attempt,
-    name_in,
+    entity_name,
     record_of,
     records_in,
 )
@@ -28,29 +28,29 @@ if TYPE_CHECKING:
     from starlette.responses import Response
 
     from rucket.console.page import Page
-    from rucket.console.pages.identity.kinds import Kind
+    from rucket.console.pages.identity.kinds import EntityKind
 
 
-async def show_holder(kind: Kind, page: Page) -> Response:
+async def show_holder(kind: EntityKind, page: Page) -> Response:
     """Shows a user, group or role. Each card that the user may not read shows its own error."""
-    name = name_in(page)
-    naming = kind.naming(name)
+    name = entity_name(page)
+    selector = kind.selector(name)
     paging: dict[str, Any] = {}
     if kind is GROUP:
         paging = {"Marker": page.query.get("marker"), "MaxItems": PAGE_SIZE}
-    result, error = await attempt(page.api.iam(f"Get{kind.title}", **naming, **paging))
-    described = None if result is None else result.find(kind.title)
-    record = {} if described is None else record_of(described)
+    result, error = await attempt(page.api.iam(f"Get{kind.title}", **selector, **paging))
+    element = None if result is None else result.find(kind.title)
+    record = {} if element is None else record_of(element)
     context: dict[str, Any] = {
         "attached": await attempt(attached_policies(page, kind, name)),
         "inline": await attempt(inline_policies(page, kind, name)),
-        "tags": [] if described is None else records_in(described, "Tags"),
+        "tags": [] if element is None else records_in(element, "Tags"),
     }
     if kind is USER:
         context["is_disabled"] = await _is_user_disabled(page, name)
         context["keys"] = await attempt(keys_of(page, name))
         context["groups"] = await attempt(
-            all_records(page, "ListGroupsForUser", "Groups", **naming)
+            all_records(page, "ListGroupsForUser", "Groups", **selector)
         )
     elif kind is GROUP:
         context["is_disabled"] = await _is_group_disabled(page, name)
@@ -75,8 +75,8 @@ async def _is_user_disabled(page: Page, name: str) -> bool:
     # No valid name sorts between this marker and the user's own name.
     after = f"{name.lower()[:-1]}{chr(max(ord(name.lower()[-1]) - 1, 1))}~"
     query = {"after": after, "limit": 1}
-    listed, _ = await attempt(page.api.admin("GET", "/_admin/v1/account/users", query=query))
-    users = listed["users"] if listed else []
+    listing, _ = await attempt(page.api.admin("GET", "/_admin/v1/account/users", query=query))
+    users = listing["users"] if listing else []
     return any(user["disabled"] and user["name"].lower() == name.lower() for user in users)
 
 
@@ -154,12 +154,12 @@ async def save_role(page: Page) -> Response:
     return page.redirect(ROLE.url(page, name), toast="Saved the role.")
 
 
-async def delete_holder(kind: Kind, page: Page) -> Response:
+async def delete_holder(kind: EntityKind, page: Page) -> Response:
     """Deletes a user, group or role together with everything that IAM requires to be removed.
 
     The deletion is attempted first, so that nothing is removed if it is not allowed.
     """
-    name = name_in(page)
+    name = entity_name(page)
     if (
         kind is USER
         and page.user.arn.lower().endswith(f"/{name.lower()}")
@@ -167,67 +167,67 @@ async def delete_holder(kind: Kind, page: Page) -> Response:
     ):
         raise FormError("You cannot delete the user that you are signed in as.")
     try:
-        await page.api.iam(f"Delete{kind.title}", **kind.naming(name))
+        await page.api.iam(f"Delete{kind.title}", **kind.selector(name))
     except ApiError as error:
         if error.code != "DeleteConflict":
             raise
         await _remove_dependents(page, kind, name)
-        await page.api.iam(f"Delete{kind.title}", **kind.naming(name))
+        await page.api.iam(f"Delete{kind.title}", **kind.selector(name))
     return page.redirect(page.url(kind.path), toast=f"Deleted the {kind.noun} {name}.")
 
 
-async def _remove_dependents(page: Page, kind: Kind, name: str) -> None:
+async def _remove_dependents(page: Page, kind: EntityKind, name: str) -> None:
     """Removes keys and members before policies, so that removing a Deny grants no access."""
-    naming = kind.naming(name)
+    selector = kind.selector(name)
     attached, inline = (
         await attached_policies(page, kind, name),
         await inline_policies(page, kind, name),
     )
     if kind is USER:
-        for key in await all_records(page, "ListAccessKeys", "AccessKeyMetadata", **naming):
-            await page.api.iam("DeleteAccessKey", AccessKeyId=key["AccessKeyId"], **naming)
+        for key in await all_records(page, "ListAccessKeys", "AccessKeyMetadata", **selector):
+            await page.api.iam("DeleteAccessKey", AccessKeyId=key["AccessKeyId"], **selector)
     elif kind is GROUP:
-        for member in await all_records(page, "GetGroup", "Users", **naming):
-            await page.api.iam("RemoveUserFromGroup", UserName=member["UserName"], **naming)
+        for member in await all_records(page, "GetGroup", "Users", **selector):
+            await page.api.iam("RemoveUserFromGroup", UserName=member["UserName"], **selector)
     for policy in attached:
-        await page.api.iam(f"Detach{kind.title}Policy", PolicyArn=policy["PolicyArn"], **naming)
+        await page.api.iam(f"Detach{kind.title}Policy", PolicyArn=policy["PolicyArn"], **selector)
     for policy_name in inline:
-        await page.api.iam(f"Delete{kind.title}Policy", PolicyName=policy_name, **naming)
+        await page.api.iam(f"Delete{kind.title}Policy", PolicyName=policy_name, **selector)
 
 
-async def add_membership(kind: Kind, page: Page) -> Response:
+async def add_membership(kind: EntityKind, page: Page) -> Response:
     """Adds the page's user to the chosen group, or the chosen user to the page's group."""
     choice = (await page.form()).get("choice", "").strip()
-    user, group = _membership(kind, name_in(page), choice)
+    user, group = _membership(kind, entity_name(page), choice)
     await page.api.iam("AddUserToGroup", UserName=user, GroupName=group)
-    return page.redirect(kind.url(page, name_in(page)), toast=f"Added {user} to {group}.")
+    return page.redirect(kind.url(page, entity_name(page)), toast=f"Added {user} to {group}.")
 
 
-async def remove_membership(kind: Kind, page: Page) -> Response:
+async def remove_membership(kind: EntityKind, page: Page) -> Response:
     """Removes a user from a group."""
-    user, group = _membership(kind, name_in(page), page.query.get("other", ""))
+    user, group = _membership(kind, entity_name(page), page.query.get("other", ""))
     await page.api.iam("RemoveUserFromGroup", UserName=user, GroupName=group)
-    return page.redirect(kind.url(page, name_in(page)), toast=f"Removed {user} from {group}.")
+    return page.redirect(kind.url(page, entity_name(page)), toast=f"Removed {user} from {group}.")
 
 
-def _membership(kind: Kind, name: str, other: str) -> tuple[str, str]:
+def _membership(kind: EntityKind, name: str, other: str) -> tuple[str, str]:
     if not other:
         raise FormError(f"Choose a {'group' if kind is USER else 'user'}.")
     return (name, other) if kind is USER else (other, name)
 
 
-async def add_tag(kind: Kind, page: Page) -> Response:
+async def add_tag(kind: EntityKind, page: Page) -> Response:
     """Sets a tag of a user or role."""
-    form, name = await page.form(), name_in(page)
+    form, name = await page.form(), entity_name(page)
     tag = {"Key": form.get("key", ""), "Value": form.get("value", "")}
-    await page.api.iam(f"Tag{kind.title}", Tags=[tag], **kind.naming(name))
+    await page.api.iam(f"Tag{kind.title}", Tags=[tag], **kind.selector(name))
     return page.redirect(kind.url(page, name), toast="Saved the tag.")
 
 
-async def remove_tag(kind: Kind, page: Page) -> Response:
+async def remove_tag(kind: EntityKind, page: Page) -> Response:
     """Removes a tag of a user or role."""
-    name = name_in(page)
+    name = entity_name(page)
     await page.api.iam(
-        f"Untag{kind.title}", TagKeys=[page.query.get("key", "")], **kind.naming(name)
+        f"Untag{kind.title}", TagKeys=[page.query.get("key", "")], **kind.selector(name)
     )
     return page.redirect(kind.url(page, name), toast="Removed the tag.")

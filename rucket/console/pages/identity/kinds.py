@@ -22,7 +22,7 @@ _PAGES_MAX: Final = 100
 
 
 @dataclass(frozen=True, slots=True)
-class Kind:
+class EntityKind:
     """Users, groups, roles or policies.
 
     Attributes:
@@ -44,7 +44,7 @@ class Kind:
         """The path of the list. Names are query parameters, because ``..`` is a valid name."""
         return f"/identity/{self.plural.lower()}"
 
-    def naming(self, name: str) -> dict[str, Any]:
+    def selector(self, name: str) -> dict[str, Any]:
         """Returns the parameter that selects an entity. A policy is selected by its ARN."""
         return {"PolicyArn" if self.title == "Policy" else f"{self.title}Name": name}
 
@@ -53,12 +53,14 @@ class Kind:
         return page.url(f"{self.path}/detail", name=name)
 
 
-USER: Final = Kind("User", "Users", "user", "People and applications with their own access keys.")
-GROUP: Final = Kind("Group", "Groups", "users", "Sets of users that share the same policies.")
-ROLE: Final = Kind(
+USER: Final = EntityKind(
+    "User", "Users", "user", "People and applications with their own access keys."
+)
+GROUP: Final = EntityKind("Group", "Groups", "users", "Sets of users that share the same policies.")
+ROLE: Final = EntityKind(
     "Role", "Roles", "id-card", "Permissions that users and services assume temporarily."
 )
-POLICY: Final = Kind(
+POLICY: Final = EntityKind(
     "Policy", "Policies", "scroll-text", "Permissions that you attach to users, groups and roles."
 )
 
@@ -80,7 +82,7 @@ async def attempt(request: Awaitable[T]) -> Outcome:
         return Outcome(None, error)
 
 
-def name_in(page: Page) -> str:
+def entity_name(page: Page) -> str:
     """Returns the name of the entity that a request is about.
 
     Raises:

@@ -10,28 +10,28 @@ if TYPE_CHECKING:
     from starlette.responses import Response
 
     from rucket.console.page import Page
-    from rucket.console.pages.identity.kinds import Kind, Record
+    from rucket.console.pages.identity.kinds import EntityKind, Record
 
 PAGE_SIZE: Final = 50
 _REQUESTS_MAX: Final = 20
 """IAM cannot search by name. A search reads this many pages and then offers to continue."""
 
 
-class Found(NamedTuple):
+class SearchResult(NamedTuple):
     """A page of entities, and the query parameters of the next page if there is one."""
 
     records: list[Record]
     next_query: dict[str, str]
 
 
-async def search(page: Page, kind: Kind) -> Found:
+async def search(page: Page, kind: EntityKind) -> SearchResult:
     """Returns the page of entities that the request's query selects."""
     text = page.query.get("search", "").strip().lower()
     if kind is USER and "marker" not in page.query:
         query = {"search": text, "after": page.query.get("after"), "limit": PAGE_SIZE}
         # This route is refused outside server.admin_networks, where IAM still works.
-        listed, _ = await attempt(page.api.admin("GET", "/_admin/v1/account/users", query=query))
-        if listed is not None:
+        listing, _ = await attempt(page.api.admin("GET", "/_admin/v1/account/users", query=query))
+        if listing is not None:
             users = [
                 {
                     "UserName": user["name"],
@@ -39,28 +39,28 @@ async def search(page: Page, kind: Kind) -> Found:
                     "CreateDate": user["created"],
                     "Disabled": "true" if user["disabled"] else "",
                 }
-                for user in listed["users"]
+                for user in listing["users"]
             ]
-            return Found(users, {"after": listed["next"]} if listed["next"] else {})
+            return SearchResult(users, {"after": listing["next"]} if listing["next"] else {})
     records: list[Record] = []
     marker = page.query.get("marker")
     for _request in range(_REQUESTS_MAX):
         result = await page.api.iam(
             f"List{kind.plural}", Marker=marker, MaxItems=2 * PAGE_SIZE if text else PAGE_SIZE
         )
-        listed = records_in(result, kind.plural)
-        records += [each for each in listed if text in each[f"{kind.title}Name"].lower()]
+        listing = records_in(result, kind.plural)
+        records += [each for each in listing if text in each[f"{kind.title}Name"].lower()]
         marker = result.findtext("Marker")
         if not marker or len(records) >= PAGE_SIZE:
             break
     records.sort(key=lambda each: each["Arn"].startswith("arn:aws:iam::aws:"))  # Built-ins last.
-    return Found(records, {"marker": marker} if marker else {})
+    return SearchResult(records, {"marker": marker} if marker else {})
 
 
-async def show_list(kind: Kind, page: Page) -> Response:
+async def show_list(kind: EntityKind, page: Page) -> Response:
     """Shows a page of entities, or only the results while the user types."""
     found, error = await attempt(search(page, kind))
-    records, next_query = found or Found([], {})
+    records, next_query = found or SearchResult([], {})
     text = page.query.get("search", "").strip()
     is_first = not page.query.keys() & {"after", "marker"}
     return page.render(
@@ -75,10 +75,10 @@ async def show_list(kind: Kind, page: Page) -> Response:
     )
 
 
-async def show_choices(kind: Kind, page: Page) -> Response:
+async def show_choices(kind: EntityKind, page: Page) -> Response:
     """Shows the entities that a dialog offers."""
     found, error = await attempt(search(page, kind))
-    records, next_query = found or Found([], {})
+    records, next_query = found or SearchResult([], {})
     return page.render(
         "identity/choices.html",
         kind=kind,

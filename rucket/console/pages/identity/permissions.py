@@ -7,7 +7,7 @@ from urllib.parse import unquote
 
 from rucket.console.api import optional
 from rucket.console.page import FormError
-from rucket.console.pages.identity.kinds import all_records, attempt, name_in, record_of
+from rucket.console.pages.identity.kinds import all_records, attempt, entity_name, record_of
 from rucket.console.policy_text import for_editing, submitted_policy
 from rucket.console.revisions import require_revision, revision_of
 
@@ -15,18 +15,20 @@ if TYPE_CHECKING:
     from starlette.responses import Response
 
     from rucket.console.page import Page
-    from rucket.console.pages.identity.kinds import Kind, Record
+    from rucket.console.pages.identity.kinds import EntityKind, Record
 
 
-async def attached_policies(page: Page, kind: Kind, name: str) -> list[Record]:
+async def attached_policies(page: Page, kind: EntityKind, name: str) -> list[Record]:
     """Returns the managed policies that are attached to an entity."""
     action = f"ListAttached{kind.title}Policies"
-    return await all_records(page, action, "AttachedPolicies", **kind.naming(name))
+    return await all_records(page, action, "AttachedPolicies", **kind.selector(name))
 
 
-async def inline_policies(page: Page, kind: Kind, name: str) -> list[str]:
+async def inline_policies(page: Page, kind: EntityKind, name: str) -> list[str]:
     """Returns the names of an entity's inline policies."""
-    names = await all_records(page, f"List{kind.title}Policies", "PolicyNames", **kind.naming(name))
+    names = await all_records(
+        page, f"List{kind.title}Policies", "PolicyNames", **kind.selector(name)
+    )
     return [each[""] for each in names]
 
 
@@ -37,44 +39,44 @@ async def _chosen_arn(page: Page) -> str:
     return arn
 
 
-async def attach(kind: Kind, page: Page) -> Response:
+async def attach(kind: EntityKind, page: Page) -> Response:
     """Attaches a managed policy."""
-    name, arn = name_in(page), await _chosen_arn(page)
-    await page.api.iam(f"Attach{kind.title}Policy", PolicyArn=arn, **kind.naming(name))
+    name, arn = entity_name(page), await _chosen_arn(page)
+    await page.api.iam(f"Attach{kind.title}Policy", PolicyArn=arn, **kind.selector(name))
     return page.redirect(kind.url(page, name), toast=f"Attached {arn.rpartition('/')[2]}.")
 
 
-async def detach(kind: Kind, page: Page) -> Response:
+async def detach(kind: EntityKind, page: Page) -> Response:
     """Detaches a managed policy."""
-    name, arn = name_in(page), page.query.get("arn", "")
-    await page.api.iam(f"Detach{kind.title}Policy", PolicyArn=arn, **kind.naming(name))
+    name, arn = entity_name(page), page.query.get("arn", "")
+    await page.api.iam(f"Detach{kind.title}Policy", PolicyArn=arn, **kind.selector(name))
     return page.redirect(kind.url(page, name), toast=f"Detached {arn.rpartition('/')[2]}.")
 
 
-async def set_boundary(kind: Kind, page: Page) -> Response:
+async def set_boundary(kind: EntityKind, page: Page) -> Response:
     """Sets the permissions boundary."""
-    name, arn = name_in(page), await _chosen_arn(page)
+    name, arn = entity_name(page), await _chosen_arn(page)
     action = f"Put{kind.title}PermissionsBoundary"
-    await page.api.iam(action, PermissionsBoundary=arn, **kind.naming(name))
+    await page.api.iam(action, PermissionsBoundary=arn, **kind.selector(name))
     return page.redirect(kind.url(page, name), toast="Set the permissions boundary.")
 
 
-async def remove_boundary(kind: Kind, page: Page) -> Response:
+async def remove_boundary(kind: EntityKind, page: Page) -> Response:
     """Removes the permissions boundary."""
-    name = name_in(page)
-    await page.api.iam(f"Delete{kind.title}PermissionsBoundary", **kind.naming(name))
+    name = entity_name(page)
+    await page.api.iam(f"Delete{kind.title}PermissionsBoundary", **kind.selector(name))
     return page.redirect(kind.url(page, name), toast="Removed the permissions boundary.")
 
 
-async def _inline_text(page: Page, kind: Kind, policy: str) -> str:
-    naming = kind.naming(name_in(page))
-    result = await page.api.iam(f"Get{kind.title}Policy", PolicyName=policy, **naming)
+async def _inline_text(page: Page, kind: EntityKind, policy: str) -> str:
+    selector = kind.selector(entity_name(page))
+    result = await page.api.iam(f"Get{kind.title}Policy", PolicyName=policy, **selector)
     return for_editing(unquote(result.findtext("PolicyDocument", "")))
 
 
-async def show_inline(kind: Kind, page: Page) -> Response:
+async def show_inline(kind: EntityKind, page: Page) -> Response:
     """Shows the editor for a new or an existing inline policy."""
-    name, policy = name_in(page), page.query.get("policy", "")
+    name, policy = entity_name(page), page.query.get("policy", "")
     text = await _inline_text(page, kind, policy) if policy else ""
     return page.render(
         "identity/inline.html",
@@ -86,9 +88,9 @@ async def show_inline(kind: Kind, page: Page) -> Response:
     )
 
 
-async def save_inline(kind: Kind, page: Page) -> Response:
+async def save_inline(kind: EntityKind, page: Page) -> Response:
     """Stores an inline policy. A new policy does not replace one with the same name."""
-    name, form = name_in(page), await page.form()
+    name, form = entity_name(page), await page.form()
     text, policy = submitted_policy(form.get("policy", "")), page.query.get("policy", "")
     if policy:
         require_revision(await _inline_text(page, kind, policy), form.get("revision", ""))
@@ -99,15 +101,15 @@ async def save_inline(kind: Kind, page: Page) -> Response:
                 f"This {kind.noun} already has a policy named {policy}. Choose another name."
             )
     await page.api.iam(
-        f"Put{kind.title}Policy", PolicyName=policy, PolicyDocument=text, **kind.naming(name)
+        f"Put{kind.title}Policy", PolicyName=policy, PolicyDocument=text, **kind.selector(name)
     )
     return page.redirect(kind.url(page, name), toast=f"Saved the policy {policy}.")
 
 
-async def delete_inline(kind: Kind, page: Page) -> Response:
+async def delete_inline(kind: EntityKind, page: Page) -> Response:
     """Deletes an inline policy."""
-    name, policy = name_in(page), page.query.get("policy", "")
-    await page.api.iam(f"Delete{kind.title}Policy", PolicyName=policy, **kind.naming(name))
+    name, policy = entity_name(page), page.query.get("policy", "")
+    await page.api.iam(f"Delete{kind.title}Policy", PolicyName=policy, **kind.selector(name))
     return page.redirect(kind.url(page, name), toast=f"Deleted the policy {policy}.")
 
 

@@ -14,7 +14,7 @@ from rucket.console.pages.identity.kinds import (
     USER,
     all_records,
     attempt,
-    name_in,
+    entity_name,
     record_of,
     records_in,
 )
@@ -41,20 +41,20 @@ async def _document(page: Page, arn: str, version: str) -> str:
     return for_editing(unquote(result.findtext(".//Document", "")))
 
 
-async def _described(page: Page, arn: str) -> Record:
+async def _get_policy(page: Page, arn: str) -> Record:
     return record_of(await page.api.iam("GetPolicy", PolicyArn=arn))
 
 
 async def show_policy(page: Page) -> Response:
     """Shows a policy, its versions and the entities that use it."""
-    arn = name_in(page)
-    record = await _described(page, arn)
+    arn = entity_name(page)
+    record = await _get_policy(page, arn)
     version = page.query.get("version") or record["DefaultVersionId"]
     marker = page.query.get("marker")
-    used, error = await attempt(
+    entities, error = await attempt(
         page.api.iam("ListEntitiesForPolicy", PolicyArn=arn, Marker=marker, MaxItems=PAGE_SIZE)
     )
-    next_marker = None if used is None else used.findtext("Marker")
+    next_marker = None if entities is None else entities.findtext("Marker")
     return page.render(
         "identity/policy.html",
         kind=POLICY,
@@ -67,7 +67,7 @@ async def show_policy(page: Page) -> Response:
         holders=[
             (kind, each[f"{kind.title}Name"])
             for kind in (USER, GROUP, ROLE)
-            for each in ([] if used is None else records_in(used, f"Policy{kind.plural}"))
+            for each in ([] if entities is None else records_in(entities, f"Policy{kind.plural}"))
         ],
         holders_error=error,
         next_url=next_marker and page.url(f"{POLICY.path}/detail", name=arn, marker=next_marker),
@@ -79,7 +79,7 @@ async def show_policy_form(page: Page) -> Response:
     """Shows the form that creates a policy, or that adds a version to the policy in the query."""
     arn, record, text, oldest = page.query.get("name", ""), {}, "", ""
     if arn:
-        record = await _described(page, arn)
+        record = await _get_policy(page, arn)
         text = await _document(page, arn, record["DefaultVersionId"])
         versions = (await attempt(_versions(page, arn))).value or []
         if len(versions) >= _VERSIONS_MAX:
@@ -110,7 +110,7 @@ async def save_policy(page: Page) -> Response:
         )
         arn = created.findtext("Policy/Arn", "")
         return page.redirect(POLICY.url(page, arn), toast="Created the policy.")
-    require_revision((await _described(page, arn))["DefaultVersionId"], form.get("revision", ""))
+    require_revision((await _get_policy(page, arn))["DefaultVersionId"], form.get("revision", ""))
     version = {"PolicyArn": arn, "PolicyDocument": text, "SetAsDefault": "true"}
     try:
         await page.api.iam("CreatePolicyVersion", **version)
@@ -125,27 +125,27 @@ async def save_policy(page: Page) -> Response:
 
 async def activate_version(page: Page) -> Response:
     """Makes a version the default."""
-    arn, version = name_in(page), page.query.get("version", "")
+    arn, version = entity_name(page), page.query.get("version", "")
     await page.api.iam("SetDefaultPolicyVersion", PolicyArn=arn, VersionId=version)
     return page.redirect(POLICY.url(page, arn), toast=f"Version {version} is now in effect.")
 
 
 async def delete_version(page: Page) -> Response:
     """Deletes a version that is not the default."""
-    arn, version = name_in(page), page.query.get("version", "")
+    arn, version = entity_name(page), page.query.get("version", "")
     await page.api.iam("DeletePolicyVersion", PolicyArn=arn, VersionId=version)
     return page.redirect(POLICY.url(page, arn), toast=f"Deleted version {version}.")
 
 
 async def delete_policy(page: Page) -> Response:
     """Deletes an unused policy with all its versions."""
-    arn = name_in(page)
+    arn = entity_name(page)
     try:
         await page.api.iam("DeletePolicy", PolicyArn=arn)
     except ApiError as error:
         if error.code != "DeleteConflict":
             raise
-        record = await _described(page, arn)
+        record = await _get_policy(page, arn)
         if record["AttachmentCount"] != "0" or record["PermissionsBoundaryUsageCount"] != "0":
             raise FormError(
                 "This policy is still in use. Detach it from all users, groups and roles first."

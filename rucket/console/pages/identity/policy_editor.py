@@ -46,13 +46,13 @@ async def check(page: Page) -> Response:
 
 async def add_statement(page: Page) -> Response:
     """Adds a statement from a template to the policy in the editor, and keeps the rest."""
-    wanted = await page.json(_Addition)
-    text = wanted.policy.strip()
+    addition = await page.json(_Addition)
+    text = addition.policy.strip()
     policy = json.loads(submitted_policy(text)) if text else {"Version": "2012-10-17"}
     statement = _statement(
-        wanted.template,
+        addition.template,
         page.query.get("bucket", ""),
-        wanted.value.strip(),
+        addition.value.strip(),
         page.user.account_id,
     )
     existing = policy.get("Statement", [])

@@ -45,16 +45,16 @@ def _policy_text(key: dict[str, Any]) -> str:
 async def list_keys(page: Page) -> Response:
     """Shows a page of service keys."""
     user, after = page.query.get("user", ""), page.query.get("after")
-    listed = error = None
+    listing = error = None
     if user or not page.user.is_federated:
         query = {"user": user or None, "after": after, "limit": PAGE_SIZE}
-        listed, error = await attempt(page.api.admin("GET", _API, query=query))
+        listing, error = await attempt(page.api.admin("GET", _API, query=query))
     return page.render(
         "identity/service_keys.html",
         user=user,
-        keys=listed["service_keys"] if listed else [],
+        keys=listing["service_keys"] if listing else [],
         error=error,
-        next_url=listed and listed["next"] and page.url(PATH, user=user, after=listed["next"]),
+        next_url=listing and listing["next"] and page.url(PATH, user=user, after=listing["next"]),
         first_url=_list_url(page) if after else "",
     )
 
@@ -99,7 +99,7 @@ async def save_key(page: Page) -> Response:
     return render_secret(page, key["access_key_id"], key["secret_access_key"], _list_url(page))
 
 
-async def switch_key(page: Page) -> Response:
+async def set_key_status(page: Page) -> Response:
     """Disables or enables a key."""
     is_disabled = page.query.get("disabled") == "true"
     await page.api.admin("PATCH", _key_path(page), json={"disabled": is_disabled})

@@ -18,7 +18,7 @@ from rucket.console.downloads import untrusted_response
 from rucket.console.page import FormError
 from rucket.console.pages.objects.listings import list_objects
 from rucket.console.pages.objects.member_names import MemberNames
-from rucket.console.pages.objects.places import Place, folder_of, name_of
+from rucket.console.pages.objects.places import ObjectLocation, folder_of, name_of
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator
@@ -39,22 +39,22 @@ _NOTICE: Final = b"\nThis archive is incomplete, because an object could not be 
 
 async def download_folder(page: Page) -> Response:
     """Sends all current objects under a prefix."""
-    place = Place(page)
-    await _check_count(page, place)
+    location = ObjectLocation(page)
+    await _check_count(page, location)
     ended = asyncio.Event()
-    chunks = aiter(async_stream_zip(_members(page, place, ended), _CHUNK_BYTES))
+    chunks = aiter(async_stream_zip(_members(page, location, ended), _CHUNK_BYTES))
     first = await anext(chunks)  # A failure at the start can still be shown as an error page.
-    filename = f"{name_of(place.prefix).strip('.') or place.bucket}.zip"
+    filename = f"{name_of(location.prefix).strip('.') or location.bucket}.zip"
     return untrusted_response(
         _body(first, chunks, ended), filename=filename, content_type="application/zip"
     )
 
 
-async def _check_count(page: Page, place: Place) -> None:
+async def _check_count(page: Page, location: ObjectLocation) -> None:
     count, token = 0, None
     while True:
-        query = {"x-rucket-usage": "", "prefix": place.prefix, "token": token}
-        step = (await page.api.s3("GET", place.bucket, query=query)).json
+        query = {"x-rucket-usage": "", "prefix": location.prefix, "token": token}
+        step = (await page.api.s3("GET", location.bucket, query=query)).json
         count, token = count + step["object_count"], step["next_token"]
         if count > OBJECTS_MAX:
             raise _too_large()
@@ -88,12 +88,12 @@ async def _body(
 
 
 async def _members(
-    page: Page, place: Place, ended: asyncio.Event
+    page: Page, location: ObjectLocation, ended: asyncio.Event
 ) -> AsyncIterator[AsyncMemberFile]:
     names, token, count = MemberNames(), None, 0
-    start = len(folder_of(place.prefix))
+    start = len(folder_of(location.prefix))
     while True:
-        listing = await list_objects(page, place.prefix, 1000, after=token)
+        listing = await list_objects(page, location.prefix, 1000, after=token)
         for entry in listing.entries:
             # The archive's thread outlives a cancelled download. Nothing would close a stream that
             # it opened afterwards.
@@ -110,12 +110,12 @@ async def _members(
                     mode = stat.S_IFDIR | 0o755
                     yield names.name_of(path), modified, mode, ZIP_AUTO(0, 0), _data_of(None)
                 continue
-            stream = await optional(page.api.open("GET", place.bucket, entry.key), "NoSuchKey")
+            stream = await optional(page.api.open("GET", location.bucket, entry.key), "NoSuchKey")
             if stream is not None:  # Otherwise the object was deleted after it was listed.
                 name = names.name_of(f"{path}_" if is_folder else path)
                 method = ZIP_AUTO(int(stream.headers["content-length"]), level=0)
                 yield name, modified, stat.S_IFREG | 0o644, method, _data_of(stream)
-        token = listing.following.get("after")
+        token = listing.next_query.get("after")
         if token is None:
             return
 

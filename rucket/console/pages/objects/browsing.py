@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Final
 from rucket.console.api import ApiError, optional
 from rucket.console.page import FormError
 from rucket.console.pages.objects.listings import list_objects, list_versions, versioning_of
-from rucket.console.pages.objects.places import Place, folder_of
+from rucket.console.pages.objects.places import ObjectLocation, folder_of
 
 if TYPE_CHECKING:
     from starlette.responses import Response
@@ -19,8 +19,8 @@ PAGE_SIZE: Final = 100
 
 async def browse(page: Page) -> Response:
     """Shows the contents of a folder. Text after the prefix's last slash filters the names."""
-    place, after = Place(page), page.query.get("after")
-    prefix, place.prefix = place.prefix, folder_of(place.prefix)
+    location, after = ObjectLocation(page), page.query.get("after")
+    prefix, location.prefix = location.prefix, folder_of(location.prefix)
     shows_deleted = page.query.get("deleted") == "1"
     read = list_versions if shows_deleted else list_objects
     try:
@@ -28,38 +28,38 @@ async def browse(page: Page) -> Response:
     except ApiError as error:
         if error.code != "AccessDenied":
             raise
-        return page.render("objects/denied.html", error.status, place=place, error=error)
+        return page.render("objects/denied.html", error.status, place=location, error=error)
     # An empty object that has the folder's own key only marks the folder.
     entries = [
         entry
         for entry in listing.entries
-        if entry.is_latest and (entry.size_bytes or entry.key != place.prefix)
+        if entry.is_latest and (entry.size_bytes or entry.key != location.prefix)
     ]
     view = {"prefix": prefix, "deleted": "1" if shows_deleted else None}
-    following = listing.following.get("after")
+    next_marker = listing.next_query.get("after")
     return page.render(
         "objects/browse.html",
-        place=place,
-        name_start=prefix[len(place.prefix) :],
+        place=location,
+        name_start=prefix[len(location.prefix) :],
         folders=listing.folders,
         entries=entries,
         shows_deleted=shows_deleted,
         versioning=await versioning_of(page),
-        next_url=place.url(**view, after=following) if following else "",
-        first_url=place.url(**view) if after else "",
+        next_url=location.url(**view, after=next_marker) if next_marker else "",
+        first_url=location.url(**view) if after else "",
     )
 
 
 async def create_folder(page: Page) -> Response:
     """Stores the empty object that marks a folder, unless the folder already has one."""
-    place, name = Place(page), (await page.form()).get("name", "").strip().strip("/")
+    location, name = ObjectLocation(page), (await page.form()).get("name", "").strip().strip("/")
     if not {"", ".", ".."}.isdisjoint(name.split("/")):
         raise FormError('Enter a folder name. It cannot be empty, "." or "..".')
-    key = f"{place.prefix}{name}/"
-    request = page.api.s3("PUT", place.bucket, key, headers={"if-none-match": "*"})
+    key = f"{location.prefix}{name}/"
+    request = page.api.s3("PUT", location.bucket, key, headers={"if-none-match": "*"})
     if await optional(request, "PreconditionFailed") is None:
         raise FormError(f"The folder {name} already exists. Choose another name.")
-    return page.redirect(place.url(prefix=key), toast="The folder was created.")
+    return page.redirect(location.url(prefix=key), toast="The folder was created.")
 
 
 async def usage_step(page: Page) -> Response:

@@ -10,7 +10,7 @@ from rucket.console.api import ApiError
 from rucket.console.page import FormError
 from rucket.console.pages.objects.browsing import PAGE_SIZE, step_parameters
 from rucket.console.pages.objects.listings import versioning_of
-from rucket.console.pages.objects.places import Place, folder_of
+from rucket.console.pages.objects.places import ObjectLocation, folder_of
 from rucket.console.pages.objects.versions import delete_version
 
 if TYPE_CHECKING:
@@ -21,49 +21,51 @@ if TYPE_CHECKING:
 
 async def delete_object(page: Page) -> Response:
     """Deletes an object, or permanently deletes one version."""
-    place = Place(page)
-    if place.version is not None:
-        await delete_version(page, place, place.version, page.query.get("etag") or '""')
-        return page.redirect(place.object_url(version=None), toast="The version was deleted.")
-    await page.api.s3("DELETE", place.bucket, place.key)
-    return page.redirect(place.url(prefix=folder_of(place.key)), toast="The object was deleted.")
+    location = ObjectLocation(page)
+    if location.version is not None:
+        await delete_version(page, location, location.version, page.query.get("etag") or '""')
+        return page.redirect(location.object_url(version=None), toast="The version was deleted.")
+    await page.api.s3("DELETE", location.bucket, location.key)
+    return page.redirect(
+        location.url(prefix=folder_of(location.key)), toast="The object was deleted."
+    )
 
 
 async def delete_selected(page: Page) -> Response:
     """Deletes the selected objects. Keys are percent-encoded, because forms change line breaks."""
-    place = Place(page)
+    location = ObjectLocation(page)
     keys = [unquote(each) for each in (await page.form()).getlist("key") if each]
     if not 1 <= len(keys) <= PAGE_SIZE:
         raise FormError(f"Select 1 to {PAGE_SIZE} objects.")
     refused = []
     for key in keys:  # DeleteObjects is not used, because XML cannot express every key.
         try:
-            await page.api.s3("DELETE", place.bucket, key)
+            await page.api.s3("DELETE", location.bucket, key)
         except ApiError as error:
             if error.status != HTTPStatus.FORBIDDEN:
                 raise
-            refused.append(f"{place.label(key)}: {error.explanation or error.message}")
+            refused.append(f"{location.label(key)}: {error.explanation or error.message}")
     if refused:
         deleted_count = len(keys) - len(refused)
         raise FormError(
             f"Deleted {deleted_count} of {len(keys)} objects. Could not delete {refused[0]}"
         )
     toast = f"{len(keys)} objects were deleted." if len(keys) > 1 else "The object was deleted."
-    return page.redirect(place.url(prefix=place.prefix), toast=toast)
+    return page.redirect(location.url(prefix=location.prefix), toast=toast)
 
 
 async def empty_page(page: Page) -> Response:
     """Shows the page that counts, and then deletes, everything under a prefix."""
-    place, versioning = Place(page), await versioning_of(page)
-    if place.prefix and not place.prefix.endswith("/"):
-        place.prefix += "/"  # The prefix "log" would also select the folder "logs".
-    default = "1" if versioning and not place.prefix else "0"
+    location, versioning = ObjectLocation(page), await versioning_of(page)
+    if location.prefix and not location.prefix.endswith("/"):
+        location.prefix += "/"  # The prefix "log" would also select the folder "logs".
+    default = "1" if versioning and not location.prefix else "0"
     return page.render(
         "objects/empty.html",
-        place=place,
+        place=location,
         versioning=versioning,
         all_versions=page.query.get("versions", default) == "1",
-        parent_url=place.url(prefix=folder_of(place.prefix.removesuffix("/"))),
+        parent_url=location.url(prefix=folder_of(location.prefix.removesuffix("/"))),
     )
 
 

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any, Final
 import msgspec
 
 from rucket.console.page import FormError
-from rucket.console.pages.objects.places import Place
+from rucket.console.pages.objects.places import ObjectLocation
 from rucket.wire.xml.escaping import escape
 
 if TYPE_CHECKING:
@@ -25,14 +25,14 @@ CONTENT_HEADERS: Final = {
     "expires": "Expires",
     "x-amz-website-redirect-location": "Website redirect",
 }
-_AS_INPUT: Final = str.maketrans("\0", "\ufffd", "\r\n")
+_INPUT_FIELD_TRANSLATION: Final = str.maketrans("\0", "\ufffd", "\r\n")
 """An input field replaces null characters and drops line breaks."""
 
 
 async def save_tags(page: Page) -> Response:
     """Replaces the tags of a version, unless it has changed since the form was built."""
-    place = Place(page)
-    if (await _stored(page, place))["revision"] != (await page.form()).get("revision"):
+    location = ObjectLocation(page)
+    if (await _stored_metadata(page, location))["revision"] != (await page.form()).get("revision"):
         raise FormError(
             "The object has changed since you opened this page, so the tags were not saved. "
             "Reload the page and repeat your change."
@@ -41,18 +41,18 @@ async def save_tags(page: Page) -> Response:
         f"<Tag><Key>{escape(name)}</Key><Value>{escape(value)}</Value></Tag>"
         for name, value in (await _pairs(page)).items()
     )
-    await _put(page, place, "tagging", f"<Tagging><TagSet>{tags}</TagSet></Tagging>")
-    return page.redirect(place.object_url(), toast="The tags were saved.")
+    await _put(page, location, "tagging", f"<Tagging><TagSet>{tags}</TagSet></Tagging>")
+    return page.redirect(location.object_url(), toast="The tags were saved.")
 
 
 async def save_metadata(page: Page) -> Response:
     """Replaces the metadata of the revision that the form was built from."""
-    place, form = Place(page), await page.form()
-    stored = (await _stored(page, place))["user_metadata"]
+    location, form = ObjectLocation(page), await page.form()
+    stored = (await _stored_metadata(page, location))["user_metadata"]
     # A value that was not edited is taken from the object, because the field may have changed it.
     user_metadata = {
         name: stored[name]
-        if name in stored and stored[name].translate(_AS_INPUT) == value
+        if name in stored and stored[name].translate(_INPUT_FIELD_TRANSLATION) == value
         else value
         for name, value in (await _pairs(page)).items()
     }
@@ -62,16 +62,16 @@ async def save_metadata(page: Page) -> Response:
         "user_metadata": user_metadata,
     }
     query, body = (
-        {"x-rucket-metadata": "", "versionId": place.version},
+        {"x-rucket-metadata": "", "versionId": location.version},
         msgspec.json.encode(document),
     )
-    await page.api.s3("PUT", place.bucket, place.key, query=query, body=body)
-    return page.redirect(place.object_url(), toast="The metadata was saved.")
+    await page.api.s3("PUT", location.bucket, location.key, query=query, body=body)
+    return page.redirect(location.object_url(), toast="The metadata was saved.")
 
 
 async def save_retention(page: Page) -> Response:
     """Sets or removes the retention of a version."""
-    place, form = Place(page), await page.form()
+    location, form = ObjectLocation(page), await page.form()
     content = ""
     if mode := form.get("mode", ""):
         try:
@@ -81,35 +81,44 @@ async def save_retention(page: Page) -> Response:
         date = until.isoformat().replace("+00:00", "Z")
         content = f"<Mode>{escape(mode)}</Mode><RetainUntilDate>{date}</RetainUntilDate>"
     headers = {"x-amz-bypass-governance-retention": "true"} if form.get("bypass", "") else {}
-    await _put(page, place, "retention", f"<Retention>{content}</Retention>", headers)
-    return page.redirect(_origin(page, place), toast="The retention was saved.")
+    await _put(page, location, "retention", f"<Retention>{content}</Retention>", headers)
+    return page.redirect(_origin(page, location), toast="The retention was saved.")
 
 
 async def save_legal_hold(page: Page) -> Response:
     """Places or releases a legal hold."""
-    place, status = Place(page), page.query.get("status", "")
+    location, status = ObjectLocation(page), page.query.get("status", "")
     document = f"<LegalHold><Status>{escape(status)}</Status></LegalHold>"
-    await _put(page, place, "legal-hold", document)
-    done = "placed" if status == "ON" else "released"
-    return page.redirect(_origin(page, place), toast=f"The legal hold was {done}.")
+    await _put(page, location, "legal-hold", document)
+    verb = "placed" if status == "ON" else "released"
+    return page.redirect(_origin(page, location), toast=f"The legal hold was {verb}.")
 
 
-async def _stored(page: Page, place: Place) -> Any:
-    query = {"x-rucket-metadata": "", "versionId": place.version}
-    return (await page.api.s3("GET", place.bucket, place.key, query=query)).json
+async def _stored_metadata(page: Page, location: ObjectLocation) -> Any:
+    query = {"x-rucket-metadata": "", "versionId": location.version}
+    return (await page.api.s3("GET", location.bucket, location.key, query=query)).json
 
 
-def _origin(page: Page, place: Place) -> str:
+def _origin(page: Page, location: ObjectLocation) -> str:
     """Returns the page that sent a lock request, which always names a version."""
-    return place.object_url(version=None if page.query.get("current") else place.version)
+    return location.object_url(version=None if page.query.get("current") else location.version)
 
 
 async def _put(
-    page: Page, place: Place, subresource: str, document: str, headers: dict[str, str] | None = None
+    page: Page,
+    location: ObjectLocation,
+    subresource: str,
+    document: str,
+    headers: dict[str, str] | None = None,
 ) -> None:
-    query = {subresource: "", "versionId": place.version}
+    query = {subresource: "", "versionId": location.version}
     await page.api.s3(
-        "PUT", place.bucket, place.key, query=query, headers=headers or {}, body=document.encode()
+        "PUT",
+        location.bucket,
+        location.key,
+        query=query,
+        headers=headers or {},
+        body=document.encode(),
     )
 
 

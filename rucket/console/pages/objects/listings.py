@@ -30,11 +30,11 @@ class Entry(NamedTuple):
 
 
 class Listing(NamedTuple):
-    """A page of a listing. `following` has the query parameters of the next page, if any."""
+    """A page of a listing. `next_query` has the query parameters of the next page, if any."""
 
     folders: list[str]
     entries: list[Entry]
-    following: dict[str, str]
+    next_query: dict[str, str]
 
 
 async def list_objects(
@@ -59,11 +59,11 @@ async def list_versions(
     """Lists versions and delete markers. `after` is a key."""
     query = {"versions": "", "key-marker": after, "version-id-marker": after_version}
     root = await _list(page, prefix, limit, delimiter, query)
-    following = {
+    next_query = {
         "after": unquote_plus(root.findtext("NextKeyMarker", "")),
         "after_version": root.findtext("NextVersionIdMarker", ""),
     }
-    return _listing(root, following if root.findtext("IsTruncated") == "true" else {})
+    return _listing(root, next_query if root.findtext("IsTruncated") == "true" else {})
 
 
 async def versioning_of(page: Page) -> str | None:
@@ -78,13 +78,17 @@ async def versioning_of(page: Page) -> str | None:
 
 
 async def _list(
-    page: Page, prefix: str, limit: int, delimiter: str | None, own: Mapping[str, str | int | None]
+    page: Page,
+    prefix: str,
+    limit: int,
+    delimiter: str | None,
+    extra_query: Mapping[str, str | int | None],
 ) -> Element:
     query = {"prefix": prefix, "delimiter": delimiter, "max-keys": limit, "encoding-type": "url"}
-    return (await page.api.s3("GET", page.params["bucket"], query={**query, **own})).xml
+    return (await page.api.s3("GET", page.params["bucket"], query={**query, **extra_query})).xml
 
 
-def _listing(root: Element, following: dict[str, str]) -> Listing:
+def _listing(root: Element, next_query: dict[str, str]) -> Listing:
     folders = [unquote_plus(each.text or "") for each in root.findall("CommonPrefixes/Prefix")]
     entries = [
         Entry(
@@ -100,4 +104,4 @@ def _listing(root: Element, following: dict[str, str]) -> Listing:
         for each in root
         if each.tag in {"Contents", "Version", "DeleteMarker"}
     ]
-    return Listing(folders, entries, following)
+    return Listing(folders, entries, next_query)

@@ -29,11 +29,11 @@ class MemberNames:
         parent = ""
         for segment in segments:
             if (parent, segment) not in self._folders:
-                self._folders[parent, segment] = self._unused(parent, segment) + "/"
+                self._folders[parent, segment] = self._unique_name(parent, segment) + "/"
             parent = self._folders[parent, segment]
-        return self._unused(parent, last) if last else parent
+        return self._unique_name(parent, last) if last else parent
 
-    def _unused(self, parent: str, segment: str) -> str:
+    def _unique_name(self, parent: str, segment: str) -> str:
         safe = segment.encode()[:_SEGMENT_BYTES_MAX].decode(errors="ignore")
         safe = _FORBIDDEN.sub("_", safe) or "_"
         if _DEVICE.match(safe):

@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 
 _CONTROL_PICTURES: Final = {code: 0x2400 + code for code in range(32)} | {0x7F: 0x2421}
 _DIRECTION_CONTROLS: Final = re.compile("[\u202a-\u202e\u2066-\u2069]")
-_UNSPECIFIC_TYPES: Final = frozenset({"", "binary/octet-stream", "application/octet-stream"})
+_GENERIC_TYPES: Final = frozenset({"", "binary/octet-stream", "application/octet-stream"})
 _TEXT_TYPES: Final = re.compile(
     r"text/.*|application/(.*[+-])?(json|xml|yaml|javascript|sh|toml|sql)"
 )
@@ -29,7 +29,7 @@ _ICONS: Final = {
 }
 
 
-class Place:
+class ObjectLocation:
     """The bucket, prefix, key and version that a request refers to."""
 
     def __init__(self, page: Page) -> None:
@@ -88,7 +88,7 @@ def name_of(path: str) -> str:
 def media_type(key: str, stored: str = "") -> str:
     """Returns an object's media type. If the stored type is generic, the key's suffix decides."""
     stored = stored.partition(";")[0].strip().lower()
-    if stored not in _UNSPECIFIC_TYPES:
+    if stored not in _GENERIC_TYPES:
         return stored
     suffix = "." + key.rpartition(".")[2].lower()
     if suffix in _TEXT_SUFFIXES:

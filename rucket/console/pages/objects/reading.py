@@ -6,7 +6,7 @@ import codecs
 from typing import TYPE_CHECKING, Final
 
 from rucket.console.downloads import untrusted_response
-from rucket.console.pages.objects.places import Place, media_type, name_of
+from rucket.console.pages.objects.places import ObjectLocation, media_type, name_of
 
 if TYPE_CHECKING:
     from starlette.responses import Response
@@ -23,18 +23,20 @@ _RESPONSE_HEADERS: Final = (
 
 async def download(page: Page) -> Response:
     """Streams an object or a range of it. The object's own headers never reach the browser."""
-    place, sent = Place(page), page.request.headers
+    location, request_headers = ObjectLocation(page), page.request.headers
     stream = await page.api.open(
         "GET",
-        place.bucket,
-        place.key,
-        query={"versionId": place.version},
-        headers={name: sent[name] for name in _REQUEST_HEADERS if name in sent},
+        location.bucket,
+        location.key,
+        query={"versionId": location.version},
+        headers={
+            name: request_headers[name] for name in _REQUEST_HEADERS if name in request_headers
+        },
     )
     return untrusted_response(
         stream,
-        filename=name_of(place.key) or "download",
-        content_type=media_type(place.key, stream.headers.get("content-type", "")),
+        filename=name_of(location.key) or "download",
+        content_type=media_type(location.key, stream.headers.get("content-type", "")),
         inline=page.query.get("inline") == "1",
         status=stream.status,
         headers={
@@ -45,31 +47,34 @@ async def download(page: Page) -> Response:
 
 async def text_preview(page: Page) -> Response:
     """Shows the beginning of an object as escaped text."""
-    place = Place(page)
+    location = ObjectLocation(page)
     reply = await page.api.s3(
         "GET",
-        place.bucket,
-        place.key,
-        query={"versionId": place.version},
+        location.bucket,
+        location.key,
+        query={"versionId": location.version},
         headers={"range": f"bytes=0-{TEXT_PREVIEW_BYTES - 1}"},
     )
-    is_cut = int(reply.headers["content-range"].rpartition("/")[2]) > len(reply.body)
+    is_truncated = int(reply.headers["content-range"].rpartition("/")[2]) > len(reply.body)
     is_utf_16 = reply.body.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE))
     decoder = codecs.getincrementaldecoder("utf-16" if is_utf_16 else "utf-8-sig")("replace")
-    text = decoder.decode(reply.body, final=not is_cut)
+    text = decoder.decode(reply.body, final=not is_truncated)
     return page.render(
-        "objects/text.html", text=text, is_binary="\0" in text, cut_at=len(reply.body) * is_cut
+        "objects/text.html",
+        text=text,
+        is_binary="\0" in text,
+        cut_at=len(reply.body) * is_truncated,
     )
 
 
 async def share(page: Page) -> Response:
     """Creates a share link for the public S3 address."""
-    place, form = Place(page), await page.form()
+    location, form = ObjectLocation(page), await page.form()
     query = {
         "x-rucket-share": "",
         "expires": form.get("expires", ""),
-        "versionId": place.version,
+        "versionId": location.version,
         "endpoint": page.s3_url,
     }
-    reply = await page.api.s3("POST", place.bucket, place.key, query=query)
+    reply = await page.api.s3("POST", location.bucket, location.key, query=query)
     return page.render("objects/link.html", link=reply.json)

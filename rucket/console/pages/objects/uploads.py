@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING
 import msgspec
 
 from rucket.console.page import FormError
-from rucket.console.pages.objects.places import Place, media_type
+from rucket.console.pages.objects.places import ObjectLocation, media_type
 from rucket.wire.xml.escaping import escape
 
 if TYPE_CHECKING:
@@ -27,7 +27,7 @@ class _Part(msgspec.Struct):
 
 async def put_data(page: Page) -> Response:
     """Streams a small object, or one part of a multipart upload."""
-    place, query = Place(page), page.query
+    location, query = ObjectLocation(page), page.query
     length = page.request.headers.get("content-length", "")
     if not length.isdecimal():
         raise FormError("The upload has no Content-Length header. Check the proxy's settings.")
@@ -36,11 +36,11 @@ async def put_data(page: Page) -> Response:
     if "upload" in query:
         part = {"uploadId": query["upload"], "partNumber": query.get("part", "")}
     else:
-        headers |= _content_type(page, place) | _condition(page)
+        headers |= _content_type(page, location) | _condition(page)
     stream = await page.api.open(
         "PUT",
-        place.bucket,
-        place.key,
+        location.bucket,
+        location.key,
         query=part,
         headers=headers,
         body=page.request.stream(),
@@ -52,20 +52,20 @@ async def put_data(page: Page) -> Response:
 
 async def start_upload(page: Page) -> Response:
     """Starts a multipart upload."""
-    place = Place(page)
+    location = ObjectLocation(page)
     headers = {
         "x-amz-checksum-algorithm": "CRC32",
         "x-amz-checksum-type": "FULL_OBJECT",
-        **_content_type(page, place),
+        **_content_type(page, location),
     }
     query = {"uploads": ""}
-    reply = await page.api.s3("POST", place.bucket, place.key, query=query, headers=headers)
+    reply = await page.api.s3("POST", location.bucket, location.key, query=query, headers=headers)
     return page.json_response({"upload": reply.xml.findtext("UploadId")})
 
 
 async def complete_upload(page: Page) -> Response:
     """Assembles the parts, which the browser lists in order."""
-    place = Place(page)
+    location = ObjectLocation(page)
     parts = "".join(
         f"<Part><PartNumber>{number}</PartNumber><ETag>{escape(part.etag)}</ETag>"
         f"<ChecksumCRC32>{escape(part.crc32)}</ChecksumCRC32></Part>"
@@ -73,8 +73,8 @@ async def complete_upload(page: Page) -> Response:
     )
     await page.api.s3(
         "POST",
-        place.bucket,
-        place.key,
+        location.bucket,
+        location.key,
         query={"uploadId": _upload_id(page)},
         headers=_condition(page),
         body=f"<CompleteMultipartUpload>{parts}</CompleteMultipartUpload>".encode(),
@@ -84,8 +84,8 @@ async def complete_upload(page: Page) -> Response:
 
 async def abort_upload(page: Page) -> Response:
     """Discards the parts of a cancelled upload."""
-    place = Place(page)
-    await page.api.s3("DELETE", place.bucket, place.key, query={"uploadId": _upload_id(page)})
+    location = ObjectLocation(page)
+    await page.api.s3("DELETE", location.bucket, location.key, query={"uploadId": _upload_id(page)})
     return page.json_response({})
 
 
@@ -97,8 +97,8 @@ def _upload_id(page: Page) -> str:
     return upload_id
 
 
-def _content_type(page: Page, place: Place) -> dict[str, str]:
-    return {"content-type": _header_value(page, "type") or media_type(place.key)}
+def _content_type(page: Page, location: ObjectLocation) -> dict[str, str]:
+    return {"content-type": _header_value(page, "type") or media_type(location.key)}
 
 
 def _condition(page: Page) -> dict[str, str]:

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Final
 
 from rucket.console.page import FormError
 from rucket.console.pages.objects import listings
-from rucket.console.pages.objects.places import Place
+from rucket.console.pages.objects.places import ObjectLocation
 
 if TYPE_CHECKING:
     from starlette.responses import Response
@@ -20,42 +20,47 @@ _MARKERS_MAX: Final = 100
 
 async def list_versions(page: Page) -> Response:
     """Shows a page of an object's versions, newest first."""
-    place, after = Place(page), page.query.get("after")
+    location, after = ObjectLocation(page), page.query.get("after")
     listing = await listings.list_versions(
-        page, place.key, PAGE_SIZE + 1, after=place.key if after else None, after_version=after
+        page,
+        location.key,
+        PAGE_SIZE + 1,
+        after=location.key if after else None,
+        after_version=after,
     )
     # The key sorts before all other keys that start with it.
-    found = [entry for entry in listing.entries if entry.key == place.key]
-    shown = found[:PAGE_SIZE]
-    latest = page.query.get("latest") or (shown[0].version if shown else None)
+    found = [entry for entry in listing.entries if entry.key == location.key]
+    entries = found[:PAGE_SIZE]
+    latest = page.query.get("latest") or (entries[0].version if entries else None)
     has_more = len(found) > PAGE_SIZE
     return page.render(
         "objects/versions.html",
-        place=place,
-        entries=shown,
+        place=location,
+        entries=entries,
         latest=latest,
-        older_url=has_more and place.object_url("versions", after=shown[-1].version, latest=latest),
-        newest_url=after and place.object_url("versions"),
+        older_url=has_more
+        and location.object_url("versions", after=entries[-1].version, latest=latest),
+        newest_url=after and location.object_url("versions"),
     )
 
 
 async def restore(page: Page) -> Response:
     """Makes a copy of a version current, unless a newer version has appeared in the meantime."""
-    place = Place(page)
+    location = ObjectLocation(page)
     query = {
         "x-rucket-revert": "",
-        "versionId": place.version,
+        "versionId": location.version,
         "if-latest": page.query.get("latest"),
     }
-    await page.api.s3("POST", place.bucket, place.key, query=query)
-    return page.redirect(place.object_url(version=None), toast="The version was restored.")
+    await page.api.s3("POST", location.bucket, location.key, query=query)
+    return page.redirect(location.object_url(version=None), toast="The version was restored.")
 
 
 async def undelete(page: Page) -> Response:
     """Removes the delete markers that hide an object's newest version."""
-    place = Place(page)
-    listing = await listings.list_versions(page, place.key, _MARKERS_MAX + 1)
-    found = [entry for entry in listing.entries if entry.key == place.key]
+    location = ObjectLocation(page)
+    listing = await listings.list_versions(page, location.key, _MARKERS_MAX + 1)
+    found = [entry for entry in listing.entries if entry.key == location.key]
     markers = list(takewhile(lambda entry: entry.is_delete_marker, found))
     if len(markers) == len(found):
         raise FormError(
@@ -63,13 +68,13 @@ async def undelete(page: Page) -> Response:
             f"{_MARKERS_MAX} newest versions. Check its list of versions."
         )
     for marker in reversed(markers):
-        await delete_version(page, place, marker.version, '""')
-    return page.redirect(place.object_url(version=None), toast="The object was undeleted.")
+        await delete_version(page, location, marker.version, '""')
+    return page.redirect(location.object_url(version=None), toast="The object was undeleted.")
 
 
-async def delete_version(page: Page, place: Place, version: str, etag: str) -> None:
+async def delete_version(page: Page, location: ObjectLocation, version: str, etag: str) -> None:
     """Permanently deletes a version. A delete marker has an empty ETag."""
     # The ID "null" is reused by every write while versioning is suspended.
     headers = {"if-match": etag} if version == "null" else {}
     query = {"versionId": version}
-    await page.api.s3("DELETE", place.bucket, place.key, query=query, headers=headers)
+    await page.api.s3("DELETE", location.bucket, location.key, query=query, headers=headers)

@@ -76,8 +76,10 @@ async def start_job(page: Page) -> Response:
 
 
 def _render(page: Page, jobs: Mapping[str, Any], toast: str = "") -> Response:
-    silent = sorted(node for node, found in jobs["nodes"].items() if found is None)
-    return page.render("operations/job_list.html", toast=toast, rows=job_rows(jobs), silent=silent)
+    unresponsive = sorted(node for node, found in jobs["nodes"].items() if found is None)
+    return page.render(
+        "operations/job_list.html", toast=toast, rows=job_rows(jobs), silent=unresponsive
+    )
 
 
 def job_rows(jobs: Mapping[str, Any]) -> list[JobRow]:

@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Final
 
 from rucket.store.blobs.blob_ids import packed_id_prefix
 from rucket.store.blobs.mirrors.mirror_format import segment_id_of
-from rucket.store.small_documents import names_in
+from rucket.store.small_documents import list_directory_or_empty
 
 if TYPE_CHECKING:
     from rucket.ports.disk import Disk
@@ -56,14 +56,14 @@ class MirrorDirectory:
 
     def was_used(self) -> bool:
         """Returns whether the device has ever had a mirror."""
-        return bool(names_in(self._disk, self._mirrors))
+        return bool(list_directory_or_empty(self._disk, self._mirrors))
 
     def prefixes(self) -> list[bytes]:
         """Returns the ID prefixes of all mirrors, in order."""
         return [
             packed_id_prefix(int(device, 16), bytes.fromhex(match[1]))
-            for device in names_in(self._disk, self._mirrors)
+            for device in list_directory_or_empty(self._disk, self._mirrors)
             if _DEVICE_NAME.fullmatch(device)
-            for name in names_in(self._disk, f"{self._mirrors}/{device}")
+            for name in list_directory_or_empty(self._disk, f"{self._mirrors}/{device}")
             if (match := _MIRROR_NAME.fullmatch(name))
         ]

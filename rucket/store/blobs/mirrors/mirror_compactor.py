@@ -22,8 +22,8 @@ from typing import TYPE_CHECKING, Final
 
 from rucket import removal
 from rucket.model.names import BlobId
-from rucket.store.blobs.bad_sectors import SkippingBadSectors
-from rucket.store.blobs.blob_ids import RECORD_ALIGNMENT_BYTES, PackedOrigin, birth_of
+from rucket.store.blobs.bad_sectors import BadSectorTolerantFile
+from rucket.store.blobs.blob_ids import RECORD_ALIGNMENT_BYTES, PackedOrigin, blob_origin
 from rucket.store.blobs.mirrors.mirror_format import PENDING, SEALED, STATE_OFFSET_BYTES
 from rucket.store.blobs.mirrors.mirror_records import (
     MIRROR_SIZE_BYTES_MAX,
@@ -43,7 +43,7 @@ if TYPE_CHECKING:
 _OPEN_COST_BYTES: Final = 64 * 1024
 _HEADER_COST_BYTES: Final = 4096
 _RECORDS_PER_HOLE_MAX: Final = 256
-_SETTLED_AFTER_MS: Final = 2000
+_MTIME_STABLE_AFTER_MS: Final = 2000
 """The minimum age of a mirror's mtime at which any later write is certain to change the mtime."""
 
 
@@ -52,21 +52,21 @@ class MirrorUsage:
     """The space that a mirror occupies.
 
     Attributes:
-        settled_ms: The mtime at the last scan. The mirror is skipped until its mtime changes. None
-            if the mirror must be scanned again.
+        scanned_mtime_ms: The mtime at the last scan. The mirror is skipped until its mtime changes.
+            None if the mirror must be scanned again.
     """
 
     live_bytes: int = 0
     dead_bytes: int = 0
-    settled_ms: int | None = None
+    scanned_mtime_ms: int | None = None
 
 
 class MirrorCompactor:
     """Compacts the mirrors of a device. Blocking and not thread-safe.
 
     Args:
-        named_blobs: Returns the referenced blob IDs that start with a prefix.
-        is_elsewhere: Returns whether another device has a blob.
+        referenced_blobs: Returns the referenced blob IDs that start with a prefix.
+        is_on_other_device: Returns whether another device has a blob.
 
     Attributes:
         usage: The space usage of each mirror that remained after the last pass, by ID prefix.
@@ -76,14 +76,14 @@ class MirrorCompactor:
         self,
         blobs: MirroredBlobs,
         clock: Clock,
-        named_blobs: Callable[[bytes], Iterator[bytes]],
-        is_elsewhere: Callable[[BlobId], bool] = lambda _: False,
+        referenced_blobs: Callable[[bytes], Iterator[bytes]],
+        is_on_other_device: Callable[[BlobId], bool] = lambda _: False,
     ) -> None:
         self._disk = blobs.disk
         self._directory = blobs.directory
         self._clock = clock
-        self._named_blobs = named_blobs
-        self._is_elsewhere = is_elsewhere
+        self._referenced_blobs = referenced_blobs
+        self._is_on_other_device = is_on_other_device
         self.usage: dict[bytes, MirrorUsage] = {}
         self._freed_bytes = 0
 
@@ -100,7 +100,7 @@ class MirrorCompactor:
             try:
                 modified_ms = self._disk.modified_ms(path)
                 known = self.usage.get(prefix)
-                if known is not None and known.settled_ms == modified_ms:
+                if known is not None and known.scanned_mtime_ms == modified_ms:
                     usage[prefix] = known
                     continue
                 file = self._disk.open(path, writable=True)
@@ -117,36 +117,36 @@ class MirrorCompactor:
         self, file: File, prefix: bytes, path: str, modified_ms: int
     ) -> Generator[int, None, MirrorUsage | None]:
         """Returns the space that the mirror still occupies, or None if it has been removed."""
-        is_settled = self._clock.wall_ms() - modified_ms > _SETTLED_AFTER_MS
+        is_mtime_stable = self._clock.wall_ms() - modified_ms > _MTIME_STABLE_AFTER_MS
         usage = MirrorUsage()
         runs: list[list[MirrorRecord]] = []
         yield _OPEN_COST_BYTES
-        scanned = SkippingBadSectors(file, path)
+        scanned = BadSectorTolerantFile(file, path)
         for record in walk_mirror(scanned, prefix, path):
             yield _HEADER_COST_BYTES
             if record.header is None:
                 continue
             if record.state == SEALED and not record.is_deleted:
                 usage.live_bytes += record.header.record_size_bytes
-            elif runs and _continues(runs[-1], record):
+            elif runs and _extends_run(runs[-1], record):
                 runs[-1].append(record)
             else:
                 runs.append([record])
         if any(run[0].is_deleted for run in runs):
             file.sync_data()
         for run in runs:
-            self._settle(file, prefix, path, run, usage)
+            self._seal_or_free(file, prefix, path, run, usage)
             yield _HEADER_COST_BYTES * len(run)
         may_be_empty = not (usage.live_bytes or scanned.bad_count)
         if may_be_empty and self._remove_if_empty(file, prefix, path):
             return None
         used = file.data_ranges(RECORD_ALIGNMENT_BYTES, MIRROR_SIZE_BYTES_MAX)
         usage.dead_bytes = max(0, sum(end - start for start, end in used) - usage.live_bytes)
-        if is_settled and usage.live_bytes and not runs:
-            usage.settled_ms = modified_ms
+        if is_mtime_stable and usage.live_bytes and not runs:
+            usage.scanned_mtime_ms = modified_ms
         return usage
 
-    def _settle(
+    def _seal_or_free(
         self, file: File, prefix: bytes, path: str, run: list[MirrorRecord], usage: MirrorUsage
     ) -> None:
         """Marks an intact pending record as complete, or frees deleted and incomplete records."""
@@ -173,17 +173,17 @@ class MirrorCompactor:
         if any(each.header and not each.is_deleted for each in walk_mirror(file, prefix, path)):
             return False
         used = file.data_ranges(RECORD_ALIGNMENT_BYTES, MIRROR_SIZE_BYTES_MAX)
-        for blob_id in self._named_blobs(prefix) if used else ():
-            birth = birth_of(blob_id)
-            if not isinstance(birth, PackedOrigin):
+        for blob_id in self._referenced_blobs(prefix) if used else ():
+            origin = blob_origin(blob_id)
+            if not isinstance(origin, PackedOrigin):
                 continue
-            at = birth.offset_bytes
-            if any(start <= at < end for start, end in used):
-                record = read_record(file, prefix, at, path)
+            offset = origin.offset_bytes
+            if any(start <= offset < end for start, end in used):
+                record = read_record(file, prefix, offset, path)
                 may_be_replica = record is None or (
                     record.state == SEALED and not record.is_deleted
                 )
-                if may_be_replica and not self._is_elsewhere(BlobId(blob_id)):
+                if may_be_replica and not self._is_on_other_device(BlobId(blob_id)):
                     return False
         removal.remove_empty_mirror(self._disk, path)
         self._freed_bytes += sum(end - start for start, end in used)
@@ -195,7 +195,7 @@ def _end_of(record: MirrorRecord) -> int:
     return record.offset_bytes + record.header.record_size_bytes
 
 
-def _continues(run: list[MirrorRecord], record: MirrorRecord) -> bool:
+def _extends_run(run: list[MirrorRecord], record: MirrorRecord) -> bool:
     """Returns whether a record extends a run of adjacent deleted records."""
     last = run[-1]
     is_adjacent = _end_of(last) == record.offset_bytes

@@ -35,8 +35,8 @@ PREFIX_SIZE_BYTES: Final = 8
 kind, the device number and the segment ID.
 """
 
-_STEM: Final = RECORD_MAGIC[:STATE_OFFSET_BYTES]
-_MAGICS: Final = (RECORD_MAGIC, _STEM + PENDING, _STEM + ABANDONED)
+_MAGIC_PREFIX: Final = RECORD_MAGIC[:STATE_OFFSET_BYTES]
+_MAGICS: Final = (RECORD_MAGIC, _MAGIC_PREFIX + PENDING, _MAGIC_PREFIX + ABANDONED)
 
 
 class MirrorRecord(msgspec.Struct, frozen=True):
@@ -63,7 +63,7 @@ def segment_id_of(prefix: bytes) -> bytes:
 
 def as_pending(encoded_header: bytes) -> bytes:
     """Converts an encoded record header into the header of a pending record."""
-    return _STEM + PENDING + encoded_header[len(RECORD_MAGIC) :]
+    return _MAGIC_PREFIX + PENDING + encoded_header[len(RECORD_MAGIC) :]
 
 
 def decode_mirror_record(

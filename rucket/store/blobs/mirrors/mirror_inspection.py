@@ -25,16 +25,16 @@ def inspect_mirrored_blob(mirrors: MirroredBlobs, blob_id: BlobId) -> RecordInsp
     Raises:
         FileNotFoundError: The blob has no record in a mirror, or the record is deleted.
     """
-    prefix, at = locate(blob_id)
+    prefix, offset = locate(blob_id)
     path = mirrors.directory.segment_path(prefix)
     with closing(mirrors.disk.open(path)) as file:
-        record = read_record(file, prefix, at, path)
+        record = read_record(file, prefix, offset, path)
         if record is None or record.is_deleted:
-            raise FileNotFoundError(f"{path}@{at}")
-        inspection = RecordInspection(path, at, record.header, damage=record.damage)
+            raise FileNotFoundError(f"{path}@{offset}")
+        inspection = RecordInspection(path, offset, record.header, damage=record.damage)
         if record.header is not None:
-            inspection.data_offset_bytes = at + record.header.size_bytes
-            inspection.damaged_blocks = damaged_blocks(file, record.header, at)
+            inspection.data_offset_bytes = offset + record.header.size_bytes
+            inspection.damaged_blocks = damaged_blocks(file, record.header, offset)
     return inspection
 
 

@@ -19,7 +19,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 from rucket.model.errors import DeviceError, OperatingError
 from rucket.store.blobs.blob_file_format import BLOCK_SIZE_BYTES
-from rucket.store.blobs.blob_ids import RECORD_ALIGNMENT_BYTES, PackedOrigin, birth_of
+from rucket.store.blobs.blob_ids import RECORD_ALIGNMENT_BYTES, PackedOrigin, blob_origin
 from rucket.store.blobs.mirrors.mirror_format import (
     ABANDONED,
     PREFIX_SIZE_BYTES,
@@ -39,7 +39,7 @@ from rucket.store.blobs.packed.segment_format import (
     encode_record_header,
     record_size_bytes,
 )
-from rucket.store.blobs.verified_blocks import block_checks
+from rucket.store.blobs.verified_blocks import block_checksums
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
@@ -51,7 +51,7 @@ if TYPE_CHECKING:
 
 _PADDING: Final = memoryview(bytes(RECORD_ALIGNMENT_BYTES))
 
-_SPLIT_FROM_BYTES: Final = 256 * 1024
+_SPLIT_THRESHOLD_BYTES: Final = 256 * 1024
 """Large writes may bypass the page cache. The first block of a large record is written separately,
 so that sealing the record does not have to read that block from the disk.
 """
@@ -72,7 +72,7 @@ class MirrorWriter:
         self._clock = clock
 
     def store(
-        self, copies: Sequence[tuple[BlobId, Buffer]], size_bytes_max: int
+        self, blobs: Sequence[tuple[BlobId, Buffer]], size_bytes_max: int
     ) -> list[tuple[BlobId, Buffer]]:
         """Durably stores the replicas of packed blobs that do not exceed the size limit.
 
@@ -81,22 +81,22 @@ class MirrorWriter:
         Raises:
             StorageFullError, DeviceError: A mirror cannot be written. Some replicas may be stored.
         """
-        left: list[tuple[BlobId, Buffer]] = []
+        unstored: list[tuple[BlobId, Buffer]] = []
         by_mirror: dict[bytes, dict[int, _Replica]] = {}
-        for blob_id, data in copies:
-            birth = birth_of(blob_id)
-            if isinstance(birth, PackedOrigin) and 0 < len(data) <= size_bytes_max:
-                start = birth.offset_bytes
+        for blob_id, data in blobs:
+            origin = blob_origin(blob_id)
+            if isinstance(origin, PackedOrigin) and 0 < len(data) <= size_bytes_max:
+                start = origin.offset_bytes
                 end = start + record_size_bytes(len(data), BLOCK_SIZE_BYTES)
                 if start >= SEGMENT_HEADER_SIZE_BYTES and end <= MIRROR_SIZE_BYTES_MAX:
                     replicas = by_mirror.setdefault(blob_id[:PREFIX_SIZE_BYTES], {})
                     replicas.setdefault(start, _Replica(start, end, blob_id, data))
                     continue
-            left.append((blob_id, data))
+            unstored.append((blob_id, data))
         for prefix, replicas in by_mirror.items():
             refused = self._store_in(prefix, [replicas[start] for start in sorted(replicas)])
-            left += [(replica.blob_id, replica.data) for replica in refused]
-        return left
+            unstored += [(replica.blob_id, replica.data) for replica in refused]
+        return unstored
 
     def _store_in(self, prefix: bytes, replicas: list[_Replica]) -> list[_Replica]:
         for _ in range(2):  # The cached handle may belong to a mirror that has been removed.
@@ -124,9 +124,9 @@ class MirrorWriter:
         """
         refused: list[_Replica] = []
         new: list[_Replica] = []
-        repeated: list[_Replica] = []
+        already_stored: list[_Replica] = []
         with ExitStack() as locks:
-            for run in _adjacent(replicas):
+            for run in _adjacent_runs(replicas):
                 start, end = run[0].start, run[-1].end
                 if not mirror.try_lock(start, end):
                     refused += run
@@ -137,13 +137,13 @@ class MirrorWriter:
                     if not any(replica.start < b and a < replica.end for a, b in used):
                         new.append(replica)
                     else:
-                        (repeated if _is_stored(mirror, replica) else refused).append(replica)
+                        (already_stored if _is_stored(mirror, replica) else refused).append(replica)
             if not mirror.file.is_linked():
                 return None
             # The sync also covers the tombstones of refused replicas. Otherwise, a damaged record
             # could reappear after a power failure and hide the file that replaces it.
             self._write_and_sync(mirror, new)
-            for replica in itertools.chain(new, repeated):
+            for replica in itertools.chain(new, already_stored):
                 mirror.file.write_at(replica.start + STATE_OFFSET_BYTES, [SEALED])
         return refused
 
@@ -163,7 +163,7 @@ class MirrorWriter:
             raise
 
 
-def _adjacent(replicas: list[_Replica]) -> Iterator[list[_Replica]]:
+def _adjacent_runs(replicas: list[_Replica]) -> Iterator[list[_Replica]]:
     """Splits sorted replicas into runs without gaps or overlaps."""
     first = 0
     for index in range(1, len(replicas) + 1):
@@ -182,11 +182,11 @@ def _is_stored(mirror: OpenMirror, replica: _Replica) -> bool:
 
 def _write(mirror: OpenMirror, replica: _Replica, written_ms: int) -> None:
     start, end, blob_id, data = replica
-    checks = block_checks(data, BLOCK_SIZE_BYTES)
-    header = RecordHeader(blob_id, len(data), BLOCK_SIZE_BYTES, written_ms, checks)
+    checksums = block_checksums(data, BLOCK_SIZE_BYTES)
+    header = RecordHeader(blob_id, len(data), BLOCK_SIZE_BYTES, written_ms, checksums)
     encoded = as_pending(encode_record_header(header, segment_id_of(blob_id), start))
     padding = _PADDING[: end - start - len(encoded) - len(data)]
-    if len(data) < _SPLIT_FROM_BYTES:
+    if len(data) < _SPLIT_THRESHOLD_BYTES:
         mirror.file.write_at(start, [encoded, data, padding])
     else:
         view, split = memoryview(data), RECORD_ALIGNMENT_BYTES - len(encoded)

@@ -16,12 +16,12 @@ from typing import TYPE_CHECKING, Final
 
 from rucket.model.errors import CorruptionError, DeviceError, DeviceUnavailableError
 from rucket.model.names import BlobId
-from rucket.store.blobs.bad_sectors import SkippingBadSectors
+from rucket.store.blobs.bad_sectors import BadSectorTolerantFile
 from rucket.store.blobs.blob_file_format import BLOCK_SIZE_BYTES, encode_tail
 from rucket.store.blobs.blob_ids import (
     RECORD_ALIGNMENT_BYTES,
     PackedOrigin,
-    birth_of,
+    blob_origin,
     group_of_token,
 )
 from rucket.store.blobs.mirrors.directory import MirrorDirectory
@@ -53,7 +53,7 @@ if TYPE_CHECKING:
     from rucket.ports.clock import Clock
     from rucket.ports.disk import Buffer, Disk
     from rucket.ports.threads import Threads
-    from rucket.store.blobs.listing import Listed
+    from rucket.store.blobs.listing import ListedBlob
     from rucket.store.blobs.mirrors.mirror_format import MirrorRecord
     from rucket.store.blobs.packed.segment_files import SharedSegment
     from rucket.store.blobs.packed.segment_format import RecordHeader
@@ -70,18 +70,18 @@ class MirroredBlobs:
     def __init__(self, disk: Disk, threads: Threads, clock: Clock, root: str) -> None:
         self.disk = disk
         self.directory = MirrorDirectory(disk, root)
-        self._written = OpenMirrors(disk, self.directory, threads)
+        self._writable_mirrors = OpenMirrors(disk, self.directory, threads)
         self._files = SegmentFiles(disk, self.directory, threads)
-        self.writer = MirrorWriter(self._written, clock)
+        self.writer = MirrorWriter(self._writable_mirrors, clock)
 
     def close(self) -> None:
         """Closes all open mirrors."""
-        self._written.close()
+        self._writable_mirrors.close()
         self._files.close()
 
     def close_removed(self) -> None:
         """Frees the disk space of removed mirrors that are still open. Call this periodically."""
-        self._written.close_idle()
+        self._writable_mirrors.close_idle()
         self._files.close_removed()
 
     def open(self, blob_id: BlobId) -> MirrorReader:
@@ -144,12 +144,12 @@ class MirroredBlobs:
             if is_synced:
                 file.sync_data()
 
-    def walk_ids(self, after: BlobId | None) -> Iterator[Listed]:
+    def walk_ids(self, after: BlobId | None) -> Iterator[ListedBlob]:
         """Yields the blobs whose IDs are greater than `after`, in order."""
         start = after or b""
         for prefix in self.directory.prefixes():
             if prefix >= start[:PREFIX_SIZE_BYTES]:
-                yield from (listed for listed in self._stored_in(prefix) if listed[0] > start)
+                yield from (listed for listed in self._list_mirror(prefix) if listed[0] > start)
 
     def list_groups(self, groups: Sequence[int]) -> Iterator[list[BlobId]]:
         """Yields the blob IDs of each of the given placement groups."""
@@ -157,9 +157,13 @@ class MirroredBlobs:
         for prefix in self.directory.prefixes():
             prefixes.setdefault(group_of_token(segment_id_of(prefix)), []).append(prefix)
         for group in groups:
-            yield [each for at in prefixes.get(group, ()) for each, _ in self._stored_in(at)]
+            yield [
+                each
+                for mirror_prefix in prefixes.get(group, ())
+                for each, _ in self._list_mirror(mirror_prefix)
+            ]
 
-    def _stored_in(self, prefix: bytes) -> list[Listed]:
+    def _list_mirror(self, prefix: bytes) -> list[ListedBlob]:
         path = self.directory.segment_path(prefix)
         try:
             file = self.disk.open(path)
@@ -168,7 +172,7 @@ class MirroredBlobs:
         with closing(file):
             return [
                 (BlobId(record.header.blob_id), record.header.written_ms)
-                for record in walk_mirror(SkippingBadSectors(file, path), prefix, path)
+                for record in walk_mirror(BadSectorTolerantFile(file, path), prefix, path)
                 if record.header is not None
                 and not record.is_deleted
                 and (record.state == SEALED or is_intact(file, record))
@@ -176,26 +180,29 @@ class MirroredBlobs:
 
     def salvage(self, blob_id: BlobId) -> bytes:
         """See `PackedBlobs.salvage`."""
-        prefix, at = locate(blob_id)
+        prefix, offset_bytes = locate(blob_id)
         path = self.directory.segment_path(prefix)
         with closing(self.disk.open(path)) as file:
-            record = read_record(file, prefix, at, path)
+            record = read_record(file, prefix, offset_bytes, path)
             if record is None or record.is_deleted or record.state != SEALED:
-                raise FileNotFoundError(f"{path}@{at}")
+                raise FileNotFoundError(f"{path}@{offset_bytes}")
             header = record.header
             if header is None:
                 starts = (each.offset_bytes for each in walk_mirror(file, prefix, path))
-                end = next((start for start in starts if start > at), at + _SALVAGED_BYTES_MAX)
-                return file.read_at(at, min(end - at, _SALVAGED_BYTES_MAX))
-            data = file.read_at(at + header.size_bytes, header.data_size_bytes)
+                end = next(
+                    (start for start in starts if start > offset_bytes),
+                    offset_bytes + _SALVAGED_BYTES_MAX,
+                )
+                return file.read_at(offset_bytes, min(end - offset_bytes, _SALVAGED_BYTES_MAX))
+            data = file.read_at(offset_bytes + header.size_bytes, header.data_size_bytes)
             return data + encode_tail(blob_id, header.data_size_bytes, list(header.checks))
 
 
 def locate(blob_id: BlobId) -> tuple[bytes, int]:
     """Returns the ID prefix of a packed blob's mirror, and the offset of the blob's record."""
-    birth = birth_of(blob_id)
-    assert isinstance(birth, PackedOrigin)
-    return blob_id[:PREFIX_SIZE_BYTES], birth.offset_bytes
+    origin = blob_origin(blob_id)
+    assert isinstance(origin, PackedOrigin)
+    return blob_id[:PREFIX_SIZE_BYTES], origin.offset_bytes
 
 
 def _usable_header(mirror: SharedSegment, record: MirrorRecord | None) -> RecordHeader | None:
@@ -244,12 +251,13 @@ class MirrorReader:
         try:
             return self._blocks.read(offset, size_bytes)
         except CorruptionError as error:
-            mirror, at = self._mirror, self._offset_bytes
+            mirror, record_offset = self._mirror, self._offset_bytes
             assert mirror is not None, "the mirror reader must be open"
-            record = read_record(mirror.file, mirror.segment_id, at, mirror.path)
+            record = read_record(mirror.file, mirror.segment_id, record_offset, mirror.path)
             if record is None or record.header != self._header:
                 raise DeviceUnavailableError(
-                    f"the replica at {mirror.path}@{at} was deleted while it was being read"
+                    f"the replica at {mirror.path}@{record_offset} was deleted while it was "
+                    "being read"
                 ) from error
             raise
 

@@ -36,20 +36,20 @@ class OpenMirror:
         self.user_count = 1
         self.is_cached = self.is_recent = True
         self._lock = threads.lock()
-        self._locked: dict[int, int] = {}
+        self._locked_ranges: dict[int, int] = {}
 
     def try_lock(self, start: int, end: int) -> bool:
         """Tries to lock a range against all other threads and processes."""
         with self._lock:
-            if any(start < stop and first < end for first, stop in self._locked.items()):
+            if any(start < stop and first < end for first, stop in self._locked_ranges.items()):
                 return False
-            self._locked[start] = end
+            self._locked_ranges[start] = end
         is_locked = False
         try:
             is_locked = self.file.try_lock_range(start, end)
         finally:
             if not is_locked:
-                self._forget(start)
+                self._release_range(start)
         return is_locked
 
     def unlock(self, start: int, end: int) -> None:
@@ -57,11 +57,11 @@ class OpenMirror:
         try:
             self.file.unlock_range(start, end)
         finally:
-            self._forget(start)
+            self._release_range(start)
 
-    def _forget(self, start: int) -> None:
+    def _release_range(self, start: int) -> None:
         with self._lock:
-            del self._locked[start]
+            del self._locked_ranges[start]
 
 
 class OpenMirrors:
@@ -167,9 +167,9 @@ class OpenMirrors:
         return None
 
 
-def _supports_mirrors(empty: File) -> bool:
+def _supports_mirrors(empty_file: File) -> bool:
     """Returns whether the file system of an empty file has range locks and can punch holes."""
-    if not empty.try_lock_range(0, SEGMENT_HEADER_SIZE_BYTES):
+    if not empty_file.try_lock_range(0, SEGMENT_HEADER_SIZE_BYTES):
         return False
-    empty.unlock_range(0, SEGMENT_HEADER_SIZE_BYTES)
-    return empty.punch_hole(0, SEGMENT_HEADER_SIZE_BYTES)
+    empty_file.unlock_range(0, SEGMENT_HEADER_SIZE_BYTES)
+    return empty_file.punch_hole(0, SEGMENT_HEADER_SIZE_BYTES)

@@ -33,8 +33,8 @@ from typing import TYPE_CHECKING, Final, Protocol
 from rucket import removal
 from rucket.model.errors import CorruptionError
 from rucket.model.names import BlobId
-from rucket.store.blobs.blob_ids import PackedOrigin, birth_of, packed_blob_id
-from rucket.store.blobs.packed.moved_map_format import Place
+from rucket.store.blobs.blob_ids import PackedOrigin, blob_origin, packed_blob_id
+from rucket.store.blobs.packed.moved_map_format import RecordLocation
 from rucket.store.blobs.packed.segment_contents import SegmentContents, SegmentSurvey
 from rucket.store.blobs.packed.segment_format import decode_segment_header, encode_record_header
 from rucket.store.blobs.packed.segment_walk import read_record_header
@@ -47,10 +47,10 @@ if TYPE_CHECKING:
     from rucket.ports.clock import Clock
     from rucket.ports.disk import File
     from rucket.store.blobs.packed.packed_blobs import PackedBlobs
-    from rucket.store.blobs.packed.segment_contents import KnownRecord
+    from rucket.store.blobs.packed.segment_contents import ReadableRecord
     from rucket.store.blobs.packed.segment_writer import Reservation
 
-    NamedBlobs = Callable[[bytes], Iterator[bytes]]
+    ReferencedBlobs = Callable[[bytes], Iterator[bytes]]
     """A function that returns the IDs of the referenced blobs that were first written to a given
     segment of this device.
     """
@@ -59,21 +59,21 @@ _OPEN_COST_BYTES: Final = 64 * 1024
 _HEADER_COST_BYTES: Final = 4096
 _MAP_COST_BYTES: Final = 64 * 1024
 _MAPS_PER_PASS: Final = 64
-_SETTLED_AFTER_MS: Final = 2000
+_MTIME_STABLE_AFTER_MS: Final = 2000
 """The minimum age of a segment's mtime at which any later write is certain to change the mtime."""
 
 _logger = logging.getLogger(__name__)
 
 
 @dataclass(slots=True)
-class _Known:
+class _SegmentScan:
     """The cached result of scanning a segment."""
 
     modified_ms: int
-    surveyed_ms: int
+    scanned_ms: int
     size_bytes: int
     live_bytes: int
-    is_left_alone: bool = False
+    is_skipped: bool = False
 
     @property
     def dead_bytes(self) -> int:
@@ -98,7 +98,7 @@ class Compactor:
     Args:
         blobs: The packed blobs of the device, also used to write the copies. No other process may
             compact them.
-        named_blobs: Looks up the referenced blobs in the index.
+        referenced_blobs: Looks up the referenced blobs in the index.
         dead_ratio_min: Fraction of dead space, from 0 to 1, at which a segment is compacted.
         mirrors: Compacts the mirrors of the same device at the start of each pass.
     """
@@ -107,7 +107,7 @@ class Compactor:
         self,
         blobs: PackedBlobs,
         clock: Clock,
-        named_blobs: NamedBlobs,
+        referenced_blobs: ReferencedBlobs,
         dead_ratio_min: float,
         observer: DevicePackedMetrics,
         mirrors: MirrorPass | None = None,
@@ -117,14 +117,14 @@ class Compactor:
         self._disk = blobs.disk
         self._directory = blobs.directory
         self._clock = clock
-        self._named_blobs = named_blobs
+        self._referenced_blobs = referenced_blobs
         self._dead_ratio_min = dead_ratio_min
         self._observer = observer
         self._survey = SegmentSurvey(
             blobs.device_number, self._find_map, self._directory.has_segment
         )
-        self._known: dict[bytes, _Known] = {}
-        self._arrival_counts: Counter[bytes] | None = None
+        self._scans: dict[bytes, _SegmentScan] = {}
+        self._relocated_counts: Counter[bytes] | None = None
         self._damaged_maps: set[bytes] = set()
         self._map_ids: set[bytes] = set()
         self._last_checked_map = b""
@@ -143,22 +143,22 @@ class Compactor:
         return 0 if self._passes.is_complete else size_bytes
 
     def _pass(self) -> Iterator[int]:
-        lost: dict[bytes, dict[int, Place]] = {}
+        lost: dict[bytes, dict[int, RecordLocation]] = {}
         # Mirrors come first, because they free the space that copying records needs.
         if self._mirrors is not None and (freed_bytes := (yield from self._mirrors.run_pass())):
             self._observer.compacted(0, freed_bytes)
         yield from self._check_maps()
-        known = {} if self._damaged_maps else self._known
-        self._known = {}
-        if self._arrival_counts is None:
-            self._arrival_counts = yield from self._count_arrivals()
+        cached = {} if self._damaged_maps else self._scans
+        self._scans = {}
+        if self._relocated_counts is None:
+            self._relocated_counts = yield from self._count_relocated()
         for segment_id in self._directory.segment_ids():
-            yield from self._poll(segment_id, known.get(segment_id), lost)
-        yield from self._rebuild(lost)
-        self._notify()
+            yield from self._scan_if_changed(segment_id, cached.get(segment_id), lost)
+        yield from self._rebuild_maps(lost)
+        self._update_metrics()
         for segment_id in self._candidates():
             yield from self._compact(segment_id)
-        self._notify()
+        self._update_metrics()
 
     def _check_maps(self) -> Iterator[int]:
         """Rereads the next batch of relocation maps from disk.
@@ -166,30 +166,32 @@ class Compactor:
         This process has most maps cached and would not notice damage, but readers in other
         processes fail on a damaged map.
         """
-        there = set(self._directory.moved_map_ids())
-        missing = self._map_ids - there
-        self._map_ids |= there
-        after = sorted(there)[bisect_right(sorted(there), self._last_checked_map) :]
-        self._last_checked_map = after[_MAPS_PER_PASS - 1] if len(after) > _MAPS_PER_PASS else b""
-        for segment_id in [*sorted(missing), *after[:_MAPS_PER_PASS]]:
+        present = set(self._directory.relocation_map_ids())
+        missing = self._map_ids - present
+        self._map_ids |= present
+        unchecked = sorted(present)[bisect_right(sorted(present), self._last_checked_map) :]
+        self._last_checked_map = (
+            unchecked[_MAPS_PER_PASS - 1] if len(unchecked) > _MAPS_PER_PASS else b""
+        )
+        for segment_id in [*sorted(missing), *unchecked[:_MAPS_PER_PASS]]:
             yield _MAP_COST_BYTES
             try:
-                if self._blobs.moved.load(segment_id):
+                if self._blobs.relocations.load(segment_id):
                     continue
-                path = self._directory.moved_map_path(segment_id)
+                path = self._directory.relocation_map_path(segment_id)
                 _logger.error("the relocation map %s is missing or empty", path)
             except CorruptionError as error:
                 _logger.error("%s", error)  # noqa: TRY400 - the message says it all
             self._damaged_maps.add(segment_id)
             # The cached map is intact, so write it back to the device immediately.
             with contextlib.suppress(CorruptionError):
-                places = self._blobs.moved.whole(segment_id)
-                if places:
-                    self._save({segment_id: places})
+                locations = self._blobs.relocations.get_map(segment_id)
+                if locations:
+                    self._save({segment_id: locations})
                     self._damaged_maps.discard(segment_id)
 
-    def _notify(self) -> None:
-        sizes = [(each.live_bytes, each.dead_bytes) for each in self._known.values()]
+    def _update_metrics(self) -> None:
+        sizes = [(each.live_bytes, each.dead_bytes) for each in self._scans.values()]
         sizes += [] if self._mirrors is None else self._mirrors.sizes()
         self._observer.surveyed(
             len(sizes), sum(live for live, _ in sizes), sum(dead for _, dead in sizes)
@@ -199,22 +201,27 @@ class Compactor:
         """Returns the segments worth compacting, emptiest first."""
         found = [
             (segment.live_bytes / max(1, segment.size_bytes), segment_id)
-            for segment_id, segment in self._known.items()
-            if not segment.is_left_alone
+            for segment_id, segment in self._scans.items()
+            if not segment.is_skipped
             and segment.dead_bytes >= self._dead_ratio_min * segment.size_bytes
         ]
         return [segment_id for _, segment_id in sorted(found)]
 
-    def _poll(
-        self, segment_id: bytes, known: _Known | None, lost: dict[bytes, dict[int, Place]]
+    def _scan_if_changed(
+        self,
+        segment_id: bytes,
+        cached: _SegmentScan | None,
+        lost: dict[bytes, dict[int, RecordLocation]],
     ) -> Iterator[int]:
         """Scans a segment, unless it is being written or is unchanged since the last scan."""
         path = self._directory.segment_path(segment_id)
         try:
             modified_ms = self._disk.modified_ms(path)
-            is_settled = known and known.surveyed_ms - known.modified_ms > _SETTLED_AFTER_MS
-            if known and is_settled and known.modified_ms == modified_ms:
-                self._known[segment_id] = known
+            is_mtime_stable = (
+                cached and cached.scanned_ms - cached.modified_ms > _MTIME_STABLE_AFTER_MS
+            )
+            if cached and is_mtime_stable and cached.modified_ms == modified_ms:
+                self._scans[segment_id] = cached
                 return
             file = self._disk.open(path)
         except FileNotFoundError:
@@ -222,16 +229,16 @@ class Compactor:
         try:
             if not file.try_lock():
                 return
-            surveyed_ms = self._clock.wall_ms()
-            contents = yield from self._contents(file, segment_id, path)
+            scanned_ms = self._clock.wall_ms()
+            contents = yield from self._scan_contents(file, segment_id, path)
             if contents.live:  # A power failure may leave a segment without header and records.
                 self._check_header(file, segment_id, path)
             for record in contents.lost:
-                lost.setdefault(record.birth.segment_id, {})[record.birth.offset_bytes] = (
-                    record.place
+                lost.setdefault(record.origin.segment_id, {})[record.origin.offset_bytes] = (
+                    record.location
                 )
-            self._known[segment_id] = _Known(
-                modified_ms, surveyed_ms, contents.size_bytes, contents.live_size_bytes
+            self._scans[segment_id] = _SegmentScan(
+                modified_ms, scanned_ms, contents.size_bytes, contents.live_size_bytes
             )
         finally:
             file.close()
@@ -250,7 +257,7 @@ class Compactor:
                     header.segment_id.hex(),
                 )
 
-    def _contents(
+    def _scan_contents(
         self, file: File, segment_id: bytes, path: str
     ) -> Generator[int, None, SegmentContents]:
         yield _OPEN_COST_BYTES
@@ -259,22 +266,24 @@ class Compactor:
             yield _HEADER_COST_BYTES
         return contents
 
-    def _rebuild(self, lost: dict[bytes, dict[int, Place]]) -> Iterator[int]:
+    def _rebuild_maps(self, lost: dict[bytes, dict[int, RecordLocation]]) -> Iterator[int]:
         """Rebuilds missing or damaged relocation maps."""
         if self._damaged_maps:
             # A segment that this process is still writing may also contain moved records.
             for segment_id in self._directory.segment_ids():
-                if segment_id not in self._known:
+                if segment_id not in self._scans:
                     yield from self._find_lost(segment_id, lost)
         for segment_id in sorted({*lost, *self._damaged_maps}):
             found = lost.get(segment_id, {})
-            births = (birth_of(blob_id) for blob_id in self._named_blobs(segment_id))
-            named = {birth.offset_bytes for birth in births if isinstance(birth, PackedOrigin)}
+            origins = (blob_origin(blob_id) for blob_id in self._referenced_blobs(segment_id))
+            referenced = {
+                origin.offset_bytes for origin in origins if isinstance(origin, PackedOrigin)
+            }
             # Unreferenced records are mapped too, and may turn out to be orphans. Such a record is
             # either a blob whose command is still in flight, or a copy that a crash left unmapped
             # before its blob was deleted.
             _logger.log(
-                logging.WARNING if named & found.keys() else logging.DEBUG,
+                logging.WARNING if referenced & found.keys() else logging.DEBUG,
                 "the relocation map of segment %s was lost or damaged, and was rebuilt with %d "
                 "blobs",
                 segment_id.hex(),
@@ -282,22 +291,26 @@ class Compactor:
             )
             self._save({segment_id: {**self._find_map(segment_id), **found}})
             yield _MAP_COST_BYTES
-            for place in found.values():
-                self._known.pop(place.segment_id, None)
+            for location in found.values():
+                self._scans.pop(location.segment_id, None)
         self._damaged_maps.clear()
 
-    def _find_lost(self, segment_id: bytes, lost: dict[bytes, dict[int, Place]]) -> Iterator[int]:
+    def _find_lost(
+        self, segment_id: bytes, lost: dict[bytes, dict[int, RecordLocation]]
+    ) -> Iterator[int]:
         path = self._directory.segment_path(segment_id)
         try:
             file = self._disk.open(path)
         except FileNotFoundError:
             return
         try:
-            contents = yield from self._contents(file, segment_id, path)
+            contents = yield from self._scan_contents(file, segment_id, path)
         finally:
             file.close()
         for record in contents.lost:
-            lost.setdefault(record.birth.segment_id, {})[record.birth.offset_bytes] = record.place
+            lost.setdefault(record.origin.segment_id, {})[record.origin.offset_bytes] = (
+                record.location
+            )
 
     def _compact(self, segment_id: bytes) -> Iterator[int]:
         path = self._directory.segment_path(segment_id)
@@ -308,40 +321,40 @@ class Compactor:
         try:
             if not file.try_lock():
                 return
-            contents = yield from self._contents(file, segment_id, path)
-            if self._arrival_counts is None:
-                self._arrival_counts = yield from self._count_arrivals()
-            missing = contents.missing(
+            contents = yield from self._scan_contents(file, segment_id, path)
+            if self._relocated_counts is None:
+                self._relocated_counts = yield from self._count_relocated()
+            missing = contents.describe_missing(
                 segment_id,
                 self._find_map(segment_id),
-                self._named_blobs(segment_id),
-                self._arrival_counts[segment_id],
+                self._referenced_blobs(segment_id),
+                self._relocated_counts[segment_id],
             )
             if contents.lost:
                 # The next pass rescans the segment and maps the records.
-                del self._known[segment_id]
+                del self._scans[segment_id]
                 return
             if missing:
-                self._leave_alone(segment_id, missing)
+                self._skip(segment_id, missing)
                 return
-            copies = _Copies(self._blobs, file, path)
+            copies = _RecordCopier(self._blobs, file, path)
             try:
                 for record in contents.live:
                     yield copies.copy(record)
                 self._make_durable(copies)
             except CorruptionError as error:
-                self._leave_alone(segment_id, str(error))
+                self._skip(segment_id, str(error))
                 return
             finally:
                 copies.release()
             if self._damaged_maps:
                 return  # The other records of the damaged maps must be found first.
-            map_cost_bytes = self._map(segment_id, contents, copies)
+            map_cost_bytes = self._update_maps(segment_id, contents, copies)
             # A delete that missed the new map has written its tombstone by now
             # (`PackedBlobs.delete`).
-            copies.bury_late()
-            for birth in contents.deleted_and_moved:
-                removal.repeat_deletion(self._blobs, packed_blob_id(birth))
+            copies.propagate_deletions()
+            for origin in contents.deleted_and_moved:
+                removal.repeat_deletion(self._blobs, packed_blob_id(origin))
             self._remove(segment_id)
             self._observer.compacted(
                 contents.live_size_bytes, contents.size_bytes - contents.live_size_bytes
@@ -350,61 +363,67 @@ class Compactor:
         finally:
             file.close()
 
-    def _make_durable(self, copies: _Copies) -> None:
+    def _make_durable(self, copies: _RecordCopier) -> None:
         copies.sync()
 
     def _remove(self, segment_id: bytes) -> None:
         path = self._directory.segment_path(segment_id)
-        removal.remove_emptied_segment(self._disk, self._blobs.moved, path)
-        self._known.pop(segment_id, None)
+        removal.remove_emptied_segment(self._disk, self._blobs.relocations, path)
+        self._scans.pop(segment_id, None)
 
-    def _leave_alone(self, segment_id: bytes, why: str) -> None:
-        _logger.error("cannot compact segment %s of packed blobs: %s", segment_id.hex(), why)
-        self._known[segment_id].is_left_alone = True
+    def _skip(self, segment_id: bytes, reason: str) -> None:
+        _logger.error("cannot compact segment %s of packed blobs: %s", segment_id.hex(), reason)
+        self._scans[segment_id].is_skipped = True
 
-    def _count_arrivals(self) -> Generator[int, None, Counter[bytes]]:
+    def _count_relocated(self) -> Generator[int, None, Counter[bytes]]:
         counts: Counter[bytes] = Counter()
-        for segment_id in self._directory.moved_map_ids():
-            counts.update(place.segment_id for place in self._find_map(segment_id).values())
+        for segment_id in self._directory.relocation_map_ids():
+            counts.update(location.segment_id for location in self._find_map(segment_id).values())
             yield _MAP_COST_BYTES
         return counts
 
-    def _map(self, segment_id: bytes, contents: SegmentContents, copies: _Copies) -> int:
+    def _update_maps(
+        self, segment_id: bytes, contents: SegmentContents, copies: _RecordCopier
+    ) -> int:
         """Durably points the maps at the copies and drops all other entries for the segment.
 
         Returns:
             The estimated number of bytes written.
         """
-        changed: dict[bytes, dict[int, Place]] = {}
-        for record, place in copies.made:
-            changed.setdefault(record.birth.segment_id, {})[record.birth.offset_bytes] = place
-        for birth in contents.dead_arrivals:
-            changed.setdefault(birth.segment_id, {})
-        maps: dict[bytes, dict[int, Place]] = {}
-        for born_in, moved in changed.items():
-            whole = {**self._find_map(born_in), **moved}
-            maps[born_in] = {
-                at: place for at, place in whole.items() if place.segment_id != segment_id
+        changed: dict[bytes, dict[int, RecordLocation]] = {}
+        for record, location in copies.copied:
+            changed.setdefault(record.origin.segment_id, {})[record.origin.offset_bytes] = location
+        for origin in contents.deleted_relocated:
+            changed.setdefault(origin.segment_id, {})
+        maps: dict[bytes, dict[int, RecordLocation]] = {}
+        for origin_segment, moved in changed.items():
+            merged = {**self._find_map(origin_segment), **moved}
+            maps[origin_segment] = {
+                offset: location
+                for offset, location in merged.items()
+                if location.segment_id != segment_id
             }
         self._save(maps)
         return _MAP_COST_BYTES * len(maps)
 
-    def _save(self, maps: dict[bytes, dict[int, Place]]) -> None:
-        counts = self._arrival_counts
-        self._arrival_counts = None
+    def _save(self, maps: dict[bytes, dict[int, RecordLocation]]) -> None:
+        counts = self._relocated_counts
+        self._relocated_counts = None
         self._map_ids.difference_update(maps)
         if counts is not None:
-            for born_in, places in maps.items():
-                counts.subtract(place.segment_id for place in self._find_map(born_in).values())
-                counts.update(place.segment_id for place in places.values())
-        self._blobs.moved.save(maps)
-        self._map_ids.update(segment_id for segment_id, places in maps.items() if places)
-        self._arrival_counts = counts
+            for origin_segment, locations in maps.items():
+                counts.subtract(
+                    location.segment_id for location in self._find_map(origin_segment).values()
+                )
+                counts.update(location.segment_id for location in locations.values())
+        self._blobs.relocations.save(maps)
+        self._map_ids.update(segment_id for segment_id, locations in maps.items() if locations)
+        self._relocated_counts = counts
 
-    def _find_map(self, segment_id: bytes) -> Mapping[int, Place]:
+    def _find_map(self, segment_id: bytes) -> Mapping[int, RecordLocation]:
         """Returns the relocation map of a segment. A damaged map is treated as lost."""
         try:
-            return self._blobs.moved.whole(segment_id)
+            return self._blobs.relocations.get_map(segment_id)
         except CorruptionError as error:
             if segment_id not in self._damaged_maps:
                 _logger.error("%s", error)  # noqa: TRY400 - the message says it all
@@ -412,7 +431,7 @@ class Compactor:
             return {}
 
 
-class _Copies:
+class _RecordCopier:
     """Copies the records of a segment into segments that this process writes."""
 
     def __init__(self, blobs: PackedBlobs, file: File, path: str) -> None:
@@ -420,9 +439,9 @@ class _Copies:
         self._file = file
         self._path = path
         self._reservations: list[Reservation] = []
-        self.made: list[tuple[KnownRecord, Place]] = []
+        self.copied: list[tuple[ReadableRecord, RecordLocation]] = []
 
-    def copy(self, record: KnownRecord) -> int:
+    def copy(self, record: ReadableRecord) -> int:
         """Copies a record, verifying each block. Returns the number of bytes read and written.
 
         Raises:
@@ -432,11 +451,11 @@ class _Copies:
         data = record.blocks(self._file, self._path).read(0, header.data_size_bytes)
         reservation = self._blobs.writer.reserve(header.record_size_bytes)
         self._reservations.append(reservation)
-        at = reservation.offset_bytes
-        encoded = encode_record_header(header, reservation.segment_id, at)
+        offset = reservation.offset_bytes
+        encoded = encode_record_header(header, reservation.segment_id, offset)
         reservation.write_at(0, [encoded, data])
-        place = Place(self._blobs.device_number, reservation.segment_id, at)
-        self.made.append((record, place))
+        location = RecordLocation(self._blobs.device_number, reservation.segment_id, offset)
+        self.copied.append((record, location))
         return 2 * header.record_size_bytes
 
     def sync(self) -> None:
@@ -449,11 +468,11 @@ class _Copies:
         for reservation in self._reservations:
             reservation.release()
 
-    def bury_late(self) -> None:
+    def propagate_deletions(self) -> None:
         """Deletes the copies of records that were deleted after being copied."""
-        for record, _ in self.made:
+        for record, _ in self.copied:
             found = read_record_header(
-                self._file, record.place.segment_id, record.place.offset_bytes, self._path
+                self._file, record.location.segment_id, record.location.offset_bytes, self._path
             )
             if found is not None and found.is_deleted:
                 removal.repeat_deletion(self._blobs, BlobId(record.header.blob_id))

@@ -12,7 +12,7 @@ import posixpath
 from typing import TYPE_CHECKING, Final
 
 from rucket.store.blobs.blob_ids import SEGMENT_ID_SIZE_BYTES
-from rucket.store.small_documents import names_in
+from rucket.store.small_documents import list_directory_or_empty
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator
@@ -29,20 +29,22 @@ class PackedDirectory:
     def __init__(self, disk: Disk, root: str) -> None:
         self._disk = disk
         self.root = root
-        self.moved = posixpath.join(root, "moved")
+        self.relocation_directory = posixpath.join(root, "moved")
 
     def prepare(self) -> None:
         """Creates the directories."""
         for number in range(_DIRECTORY_COUNT):
-            self._disk.make_directory(self._fan_out(number))
-        self._disk.make_directory(self.moved)
+            self._disk.make_directory(self._shard_path(number))
+        self._disk.make_directory(self.relocation_directory)
 
-    def _fan_out(self, number: int) -> str:
+    def _shard_path(self, number: int) -> str:
         return posixpath.join(self.root, f"{number:x}")
 
     def segment_path(self, segment_id: bytes) -> str:
         """The path of a segment, whether it exists or not."""
-        return posixpath.join(self._fan_out(_number(segment_id)), segment_id.hex() + _SUFFIX)
+        return posixpath.join(
+            self._shard_path(_shard_number(segment_id)), segment_id.hex() + _SUFFIX
+        )
 
     def has_segment(self, segment_id: bytes) -> bool:
         """Returns whether a segment exists."""
@@ -52,38 +54,38 @@ class PackedDirectory:
             return False
         return True
 
-    def moved_map_path(self, segment_id: bytes) -> str:
+    def relocation_map_path(self, segment_id: bytes) -> str:
         """The path of a segment's map, whether it exists or not."""
-        return posixpath.join(self.moved, segment_id.hex())
+        return posixpath.join(self.relocation_directory, segment_id.hex())
 
     def segment_ids(self) -> Iterator[bytes]:
         """Yields the IDs of all segments, in order."""
         for number in range(_DIRECTORY_COUNT):
             yield from self._segment_ids_in(number)
 
-    def birth_segment_ids(self, first: bytes) -> Iterator[bytes]:
+    def origin_segment_ids(self, first: bytes) -> Iterator[bytes]:
         """Yields the IDs of segments that exist or have a map, in order, starting at `first`."""
-        for number in range(_number(first), _DIRECTORY_COUNT):
+        for number in range(_shard_number(first), _DIRECTORY_COUNT):
             # The maps are listed second, because a segment is removed after its map is written.
             found = set(self._segment_ids_in(number))
-            names = names_in(self._disk, self.moved)
-            found.update(_ids(name for name in names if name.startswith(f"{number:x}")))
+            names = list_directory_or_empty(self._disk, self.relocation_directory)
+            found.update(_parse_ids(name for name in names if name.startswith(f"{number:x}")))
             yield from sorted(segment_id for segment_id in found if segment_id >= first)
 
     def _segment_ids_in(self, number: int) -> list[bytes]:
-        names = names_in(self._disk, self._fan_out(number))
-        return _ids(name.removesuffix(_SUFFIX) for name in names if name.endswith(_SUFFIX))
+        names = list_directory_or_empty(self._disk, self._shard_path(number))
+        return _parse_ids(name.removesuffix(_SUFFIX) for name in names if name.endswith(_SUFFIX))
 
-    def moved_map_ids(self) -> list[bytes]:
+    def relocation_map_ids(self) -> list[bytes]:
         """Returns the IDs of the segments that have a relocation map, in order."""
-        return _ids(names_in(self._disk, self.moved))
+        return _parse_ids(list_directory_or_empty(self._disk, self.relocation_directory))
 
 
-def _number(segment_id: bytes) -> int:
+def _shard_number(segment_id: bytes) -> int:
     return segment_id[0] >> 4
 
 
-def _ids(names: Iterable[str]) -> list[bytes]:
+def _parse_ids(names: Iterable[str]) -> list[bytes]:
     """Parses segment IDs from file names, ignoring unrelated files."""
     found = []
     for name in names:

@@ -39,8 +39,8 @@ class GroupSync:
         self._path = path
         self._threads = threads
         self._lock = threads.lock()
-        self._turn = threads.lock()
-        self._gathering: _Group | None = None
+        self._sync_lock = threads.lock()
+        self._open_group: _Group | None = None
         self.has_failed = False
 
     def sync(self) -> None:
@@ -51,10 +51,10 @@ class GroupSync:
                 lost.
         """
         with self._lock:
-            group = self._gathering
+            group = self._open_group
             is_first = group is None
             if group is None:
-                group = self._gathering = _Group(self._threads.signal())
+                group = self._open_group = _Group(self._threads.signal())
         if is_first:
             self._sync_all(group)
         else:
@@ -65,9 +65,9 @@ class GroupSync:
             raise DeviceError(f"{self._path}: {group.error}") from cause
 
     def _sync_all(self, group: _Group) -> None:
-        with self._turn:
+        with self._sync_lock:
             with self._lock:
-                self._gathering = None
+                self._open_group = None
             try:
                 if self.has_failed:
                     group.error = DeviceError("an earlier sync of this file failed")

@@ -24,7 +24,7 @@ from rucket.store.blobs.blob_ids import RECORD_ALIGNMENT_BYTES
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
-MOVED_MAP_FORMAT_VERSION: Final = 1
+RELOCATION_MAP_FORMAT_VERSION: Final = 1
 
 _MAGIC: Final = b"RKTMOVED"
 _HEADER: Final = struct.Struct("<8sHH6sHI")
@@ -32,7 +32,7 @@ _ENTRY: Final = struct.Struct("<IBB6sI")
 _CRC: Final = struct.Struct("<I")
 
 
-class Place(msgspec.Struct, frozen=True):
+class RecordLocation(msgspec.Struct, frozen=True):
     """The location of a record.
 
     This class is a msgspec Struct for speed, because every read creates an instance.
@@ -43,29 +43,29 @@ class Place(msgspec.Struct, frozen=True):
     offset_bytes: int
 
 
-def encode_moved_map(segment_id: bytes, places: Mapping[int, Place]) -> bytes:
+def encode_relocation_map(segment_id: bytes, locations: Mapping[int, RecordLocation]) -> bytes:
     """Encodes a relocation map file.
 
     Args:
         segment_id: The segment to which the records were first written.
-        places: The current location of each record, keyed by original byte offset.
+        locations: The current location of each record, keyed by original byte offset.
     """
-    pieces = [_HEADER.pack(_MAGIC, MOVED_MAP_FORMAT_VERSION, 0, segment_id, 0, len(places))]
-    pieces += [
+    chunks = [_HEADER.pack(_MAGIC, RELOCATION_MAP_FORMAT_VERSION, 0, segment_id, 0, len(locations))]
+    chunks += [
         _ENTRY.pack(
-            born_at // RECORD_ALIGNMENT_BYTES,
-            place.device_number,
+            origin_offset // RECORD_ALIGNMENT_BYTES,
+            location.device_number,
             0,
-            place.segment_id,
-            place.offset_bytes // RECORD_ALIGNMENT_BYTES,
+            location.segment_id,
+            location.offset_bytes // RECORD_ALIGNMENT_BYTES,
         )
-        for born_at, place in sorted(places.items())
+        for origin_offset, location in sorted(locations.items())
     ]
-    data = b"".join(pieces)
+    data = b"".join(chunks)
     return data + _CRC.pack(crc32c(data))
 
 
-def decode_moved_map(data: bytes, segment_id: bytes, name: str) -> dict[int, Place]:
+def decode_relocation_map(data: bytes, segment_id: bytes, name: str) -> dict[int, RecordLocation]:
     """Decodes the current locations of a segment's records, keyed and sorted by original offset.
 
     Raises:
@@ -77,16 +77,16 @@ def decode_moved_map(data: bytes, segment_id: bytes, name: str) -> dict[int, Pla
     content = memoryview(data)[: -_CRC.size]
     if _CRC.unpack_from(data, len(content))[0] != crc32c(content):
         raise CorruptionError(name, "checksum mismatch in the relocation map")
-    _, format_version, _, born_in, _, count = _HEADER.unpack_from(data)
-    if format_version != MOVED_MAP_FORMAT_VERSION:
-        raise unknown_format(name, format_version, [MOVED_MAP_FORMAT_VERSION])
-    if born_in != segment_id or len(content) != _HEADER.size + count * _ENTRY.size:
+    _, format_version, _, origin_segment, _, count = _HEADER.unpack_from(data)
+    if format_version != RELOCATION_MAP_FORMAT_VERSION:
+        raise unknown_format(name, format_version, [RELOCATION_MAP_FORMAT_VERSION])
+    if origin_segment != segment_id or len(content) != _HEADER.size + count * _ENTRY.size:
         raise CorruptionError(name, "the relocation map is truncated or belongs to another segment")
     return {
-        born_at * RECORD_ALIGNMENT_BYTES: Place(
-            device_number, moved_to, place * RECORD_ALIGNMENT_BYTES
+        origin_offset * RECORD_ALIGNMENT_BYTES: RecordLocation(
+            device_number, moved_to, offset_units * RECORD_ALIGNMENT_BYTES
         )
-        for born_at, device_number, _, moved_to, place in _ENTRY.iter_unpack(
+        for origin_offset, device_number, _, moved_to, offset_units in _ENTRY.iter_unpack(
             content[_HEADER.size :]
         )
     }

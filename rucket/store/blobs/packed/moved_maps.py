@@ -13,7 +13,7 @@ from collections import OrderedDict
 from typing import TYPE_CHECKING, Final
 
 from rucket.model.errors import CorruptionError
-from rucket.store.blobs.packed.moved_map_format import decode_moved_map, encode_moved_map
+from rucket.store.blobs.packed.moved_map_format import decode_relocation_map, encode_relocation_map
 from rucket.store.small_documents import read_small_file, rewrite_file
 
 if TYPE_CHECKING:
@@ -22,13 +22,13 @@ if TYPE_CHECKING:
     from rucket.ports.disk import Disk
     from rucket.ports.threads import Threads
     from rucket.store.blobs.packed.directory import PackedDirectory
-    from rucket.store.blobs.packed.moved_map_format import Place
+    from rucket.store.blobs.packed.moved_map_format import RecordLocation
 
-KEPT_MAPS_MAX: Final = 64
-_ASIDE: Final = ".new"
+CACHED_MAPS_MAX: Final = 64
+_TEMPORARY_SUFFIX: Final = ".new"
 
 
-class MovedMaps:
+class RelocationMaps:
     """The relocation maps of a device. All calls block."""
 
     def __init__(
@@ -38,28 +38,28 @@ class MovedMaps:
         self._device_number = device_number
         self._directory = directory
         self._lock = threads.lock()
-        self._kept: OrderedDict[bytes, dict[int, Place]] = OrderedDict()
+        self._cache: OrderedDict[bytes, dict[int, RecordLocation]] = OrderedDict()
         self._are_durable = False
 
-    def find(self, segment_id: bytes, offset_bytes: int) -> Place | None:
+    def find(self, segment_id: bytes, offset_bytes: int) -> RecordLocation | None:
         """Returns the current location of a moved record, using the cached map if available."""
-        return self.whole(segment_id).get(offset_bytes)
+        return self.get_map(segment_id).get(offset_bytes)
 
-    def find_again(self, segment_id: bytes, offset_bytes: int) -> Place | None:
+    def find_uncached(self, segment_id: bytes, offset_bytes: int) -> RecordLocation | None:
         """Like `find`, but always reads the map from disk."""
         return self.load(segment_id).get(offset_bytes)
 
-    def whole(self, segment_id: bytes) -> dict[int, Place]:
+    def get_map(self, segment_id: bytes) -> dict[int, RecordLocation]:
         """Returns the map of a segment, from the cache if available. Do not modify the result.
 
         Raises:
             CorruptionError, UnknownFormatError: See `load`.
         """
         with self._lock:
-            kept = self._kept.get(segment_id)
-        return self.load(segment_id) if kept is None else kept
+            cached = self._cache.get(segment_id)
+        return self.load(segment_id) if cached is None else cached
 
-    def load(self, segment_id: bytes) -> dict[int, Place]:
+    def load(self, segment_id: bytes) -> dict[int, RecordLocation]:
         """Reads the map of a segment from disk. Do not modify the result.
 
         The result is empty if the segment has no map.
@@ -68,35 +68,39 @@ class MovedMaps:
             CorruptionError: The map is corrupt. The compactor rebuilds it from the segments.
             UnknownFormatError: The map was written by a newer version of Rucket.
         """
-        path = self._directory.moved_map_path(segment_id)
+        path = self._directory.relocation_map_path(segment_id)
         try:
-            places = decode_moved_map(read_small_file(self._disk, path), segment_id, path)
+            locations = decode_relocation_map(read_small_file(self._disk, path), segment_id, path)
         except FileNotFoundError:
             return {}
-        if any(place.device_number != self._device_number for place in places.values()):
+        if any(location.device_number != self._device_number for location in locations.values()):
             raise CorruptionError(path, "the relocation map refers to another device")
-        if places:
-            self._keep(segment_id, places)
-        return places
+        if locations:
+            self._add_to_cache(segment_id, locations)
+        return locations
 
-    def save(self, maps: Mapping[bytes, Mapping[int, Place]]) -> None:
+    def save(self, maps: Mapping[bytes, Mapping[int, RecordLocation]]) -> None:
         """Durably replaces the maps of the given segments.
 
         An empty map is deleted. A power failure may undo that deletion, which is harmless because
         the map's records no longer exist.
         """
-        for segment_id, places in maps.items():
-            path = self._directory.moved_map_path(segment_id)
-            if places:
+        for segment_id, locations in maps.items():
+            path = self._directory.relocation_map_path(segment_id)
+            if locations:
                 self._are_durable = False
-                rewrite_file(self._disk, path + _ASIDE, encode_moved_map(segment_id, places))
-                self._disk.rename(path + _ASIDE, path)
-                self._keep(segment_id, dict(places))
+                rewrite_file(
+                    self._disk,
+                    path + _TEMPORARY_SUFFIX,
+                    encode_relocation_map(segment_id, locations),
+                )
+                self._disk.rename(path + _TEMPORARY_SUFFIX, path)
+                self._add_to_cache(segment_id, dict(locations))
                 continue
             with contextlib.suppress(FileNotFoundError):
                 self._disk.remove(path)
             with self._lock:
-                self._kept.pop(segment_id, None)
+                self._cache.pop(segment_id, None)
         if any(maps.values()):
             self.make_durable()
 
@@ -107,12 +111,12 @@ class MovedMaps:
         cache.
         """
         if not self._are_durable:
-            self._disk.sync_directory(self._directory.moved)
+            self._disk.sync_directory(self._directory.relocation_directory)
             self._are_durable = True
 
-    def _keep(self, segment_id: bytes, places: dict[int, Place]) -> None:
+    def _add_to_cache(self, segment_id: bytes, locations: dict[int, RecordLocation]) -> None:
         with self._lock:
-            self._kept[segment_id] = places
-            self._kept.move_to_end(segment_id)
-            if len(self._kept) > KEPT_MAPS_MAX:
-                self._kept.popitem(last=False)
+            self._cache[segment_id] = locations
+            self._cache.move_to_end(segment_id)
+            if len(self._cache) > CACHED_MAPS_MAX:
+                self._cache.popitem(last=False)

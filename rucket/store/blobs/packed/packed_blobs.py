@@ -21,21 +21,21 @@ from typing_extensions import override
 
 from rucket.model.errors import CorruptionError, DeviceError, StorageFullError, UnknownFormatError
 from rucket.ports.blobs import BlobWriter
-from rucket.store.blobs.bad_sectors import SkippingBadSectors
+from rucket.store.blobs.bad_sectors import BadSectorTolerantFile
 from rucket.store.blobs.blob_file_format import BLOCK_SIZE_BYTES, encode_tail
 from rucket.store.blobs.blob_ids import (
     RECORD_ALIGNMENT_BYTES,
     SEGMENT_ID_SIZE_BYTES,
     BlobKind,
     PackedOrigin,
-    birth_of,
+    blob_origin,
     group_of_token,
     packed_blob_id,
 )
 from rucket.store.blobs.listing import Pager
 from rucket.store.blobs.packed.directory import PackedDirectory
-from rucket.store.blobs.packed.moved_map_format import Place
-from rucket.store.blobs.packed.moved_maps import MovedMaps
+from rucket.store.blobs.packed.moved_map_format import RecordLocation
+from rucket.store.blobs.packed.moved_maps import RelocationMaps
 from rucket.store.blobs.packed.packed_reader import DeletedError, PackedBlobReader
 from rucket.store.blobs.packed.segment_files import SegmentFiles
 from rucket.store.blobs.packed.segment_format import (
@@ -53,7 +53,7 @@ from rucket.store.blobs.packed.segment_writer import (
     SegmentWriter,
     WriterPorts,
 )
-from rucket.store.blobs.verified_blocks import BlockChecksums, block_checks
+from rucket.store.blobs.verified_blocks import BlockChecksums, block_checksums
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Sequence
@@ -62,7 +62,7 @@ if TYPE_CHECKING:
     from rucket.ports.clock import Clock
     from rucket.ports.disk import Buffer
     from rucket.store.blobs.deferred_sync import DeferredSync
-    from rucket.store.blobs.listing import Listed
+    from rucket.store.blobs.listing import ListedBlob
     from rucket.store.blobs.packed.segment_files import SharedSegment
     from rucket.store.blobs.packed.segment_writer import Reservation
 
@@ -84,8 +84,8 @@ class PackedBlobs:
 
     Args:
         segment_size_bytes: Size of new segments, if the device has enough free space.
-        late: Performs deferred syncs. If None, finished blobs are synced immediately. Moved blobs
-            are always synced immediately.
+        deferred_sync: Performs deferred syncs. If None, finished blobs are synced immediately.
+            Moved blobs are always synced immediately.
     """
 
     def __init__(
@@ -95,15 +95,15 @@ class PackedBlobs:
         root: str,
         device_number: int,
         segment_size_bytes: int = SEGMENT_SIZE_BYTES_DEFAULT,
-        late: DeferredSync | None = None,
+        deferred_sync: DeferredSync | None = None,
     ) -> None:
         self.disk = ports.disk
         self.threads = ports.threads
         self.directory = PackedDirectory(ports.disk, root)
         self.device_number = device_number
-        self.moved = MovedMaps(ports.disk, self.directory, ports.threads, device_number)
+        self.relocations = RelocationMaps(ports.disk, self.directory, ports.threads, device_number)
         self.clock = clock
-        self._late = late
+        self._deferred_sync = deferred_sync
         self.writer = SegmentWriter(ports, self.directory, device_number, segment_size_bytes)
         self._files = SegmentFiles(ports.disk, self.directory, ports.threads)
         self._pager = Pager(self.walk_ids)
@@ -123,46 +123,50 @@ class PackedBlobs:
 
     def create(self, size_bytes: int) -> PackedBlobWriter:
         """Starts a blob of exactly `size_bytes`. Writing all data in a single call is cheapest."""
-        return PackedBlobWriter(self.writer, self.clock, self.device_number, size_bytes, self._late)
+        return PackedBlobWriter(
+            self.writer, self.clock, self.device_number, size_bytes, self._deferred_sync
+        )
 
     def store_all(
-        self, bodies: Sequence[Buffer], named: Callable[[list[BlobId]], None] | None = None
+        self,
+        bodies: Sequence[Buffer],
+        on_ids_assigned: Callable[[list[BlobId]], None] | None = None,
     ) -> list[BlobId]:
         """See `Blobs.store_all`. The records are adjacent and need a single write and sync.
 
-        `named` is called with the IDs before the sync.
+        `on_ids_assigned` is called with the IDs before the sync.
         """
         sizes = [record_size_bytes(len(body), BLOCK_SIZE_BYTES) for body in bodies]
-        place = self.writer.reserve(sum(sizes))
+        reservation = self.writer.reserve(sum(sizes))
         try:
-            blob_ids, buffers = self._records(place, bodies, sizes)
-            place.write_at(0, buffers)
-            if named is not None:
-                named(blob_ids)
-            if self._late is None:
-                place.sync()
+            blob_ids, buffers = self._encode_records(reservation, bodies, sizes)
+            reservation.write_at(0, buffers)
+            if on_ids_assigned is not None:
+                on_ids_assigned(blob_ids)
+            if self._deferred_sync is None:
+                reservation.sync()
             else:
-                self._late.take_place(place, sum(map(len, bodies)), len(bodies))
+                self._deferred_sync.add_reservation(reservation, sum(map(len, bodies)), len(bodies))
                 return blob_ids
         except BaseException:
-            place.release()
+            reservation.release()
             raise
-        place.release()
+        reservation.release()
         return blob_ids
 
-    def _records(
-        self, place: Reservation, bodies: Sequence[Buffer], sizes: Sequence[int]
+    def _encode_records(
+        self, reservation: Reservation, bodies: Sequence[Buffer], sizes: Sequence[int]
     ) -> tuple[list[BlobId], list[Buffer]]:
         """Encodes blobs as consecutive records in reserved space. Returns their IDs and buffers."""
-        segment_id, written_ms = place.segment_id, self.clock.wall_ms()
+        segment_id, written_ms = reservation.segment_id, self.clock.wall_ms()
         blob_ids: list[BlobId] = []
         buffers: list[Buffer] = []
-        offset_bytes = place.offset_bytes
+        offset_bytes = reservation.offset_bytes
         for body, size_bytes in zip(bodies, sizes, strict=True):
             blob_id = packed_blob_id(PackedOrigin(self.device_number, segment_id, offset_bytes))
-            checks = block_checks(body, BLOCK_SIZE_BYTES)
+            checksums = block_checksums(body, BLOCK_SIZE_BYTES)
             header = encode_record_header(
-                RecordHeader(blob_id, len(body), BLOCK_SIZE_BYTES, written_ms, checks),
+                RecordHeader(blob_id, len(body), BLOCK_SIZE_BYTES, written_ms, checksums),
                 segment_id,
                 offset_bytes,
             )
@@ -173,47 +177,47 @@ class PackedBlobs:
 
     def open(self, blob_id: BlobId) -> PackedBlobReader:
         """See `Blobs.open`."""
-        birth = _birth_place(blob_id)
+        origin = _origin_location(blob_id)
         try:
-            return self._open_at(blob_id, birth)
+            return self._open_at(blob_id, origin)
         except DeletedError:
             raise
         except FileNotFoundError:
-            place = self.moved.find(birth.segment_id, birth.offset_bytes)
+            location = self.relocations.find(origin.segment_id, origin.offset_bytes)
         for _ in range(_MOVES_MAX):
-            if place is None:
+            if location is None:
                 break
             try:
-                return self._open_at(blob_id, place)
+                return self._open_at(blob_id, location)
             except DeletedError:
                 raise
             except FileNotFoundError:
-                found = self.moved.find_again(birth.segment_id, birth.offset_bytes)
-                place = None if found == place else found
+                found = self.relocations.find_uncached(origin.segment_id, origin.offset_bytes)
+                location = None if found == location else found
         raise FileNotFoundError(f"there is no packed blob {blob_id.hex()}")
 
     def open_cached(self, blob_id: BlobId) -> PackedBlobReader | None:
         """See `Blobs.open_cached`."""
-        place = _birth_place(blob_id)
-        segment = self._files.acquire_open(place.segment_id)
+        location = _origin_location(blob_id)
+        segment = self._files.acquire_open(location.segment_id)
         if segment is None:
             return None
         try:
-            data = segment.file.read_cached_at(place.offset_bytes, RECORD_ALIGNMENT_BYTES)
+            data = segment.file.read_cached_at(location.offset_bytes, RECORD_ALIGNMENT_BYTES)
             if data is not None:
                 return PackedBlobReader(
-                    self._files, segment, place.offset_bytes, blob_id, bytes(data)
+                    self._files, segment, location.offset_bytes, blob_id, bytes(data)
                 )
         except (CorruptionError, FileNotFoundError, OSError):
             pass  # `open` will hit the same error and raise it.
         self._files.release(segment)
         return None
 
-    def _open_at(self, blob_id: BlobId, place: Place) -> PackedBlobReader:
-        segment = self._files.acquire(place.segment_id)
+    def _open_at(self, blob_id: BlobId, location: RecordLocation) -> PackedBlobReader:
+        segment = self._files.acquire(location.segment_id)
         try:
-            data = segment.file.read_at(place.offset_bytes, RECORD_ALIGNMENT_BYTES)
-            return PackedBlobReader(self._files, segment, place.offset_bytes, blob_id, data)
+            data = segment.file.read_at(location.offset_bytes, RECORD_ALIGNMENT_BYTES)
+            return PackedBlobReader(self._files, segment, location.offset_bytes, blob_id, data)
         except BaseException:
             self._files.release(segment)
             raise
@@ -228,45 +232,45 @@ class PackedBlobs:
         then checks for a tombstone, while this method writes the tombstone and then checks the map.
         At least one side therefore sees the other's change and deletes the copy.
         """
-        birth = _birth_place(blob_id)
-        place = birth
+        origin = _origin_location(blob_id)
+        location = origin
         for _ in range(_MOVES_MAX):
-            self.bury(blob_id, place)
-            found = self.moved.find_again(birth.segment_id, birth.offset_bytes)
-            if found is None or found == place:
+            self.write_tombstone(blob_id, location)
+            found = self.relocations.find_uncached(origin.segment_id, origin.offset_bytes)
+            if found is None or found == location:
                 return
-            place = found
+            location = found
 
-    def bury(self, blob_id: BlobId, place: Place) -> None:
+    def write_tombstone(self, blob_id: BlobId, location: RecordLocation) -> None:
         """Writes a tombstone to a record, even if the record is damaged.
 
         Does nothing if the segment no longer exists.
         """
-        path = self.directory.segment_path(place.segment_id)
+        path = self.directory.segment_path(location.segment_id)
         try:
             file = self.disk.open(path, writable=True)
         except FileNotFoundError:
             return
         try:
-            found = read_record_header(file, place.segment_id, place.offset_bytes, path)
-            is_another = found is not None and found.header and found.header.blob_id != blob_id
-            if not is_another and not (found is not None and found.is_deleted):
+            found = read_record_header(file, location.segment_id, location.offset_bytes, path)
+            is_other_blob = found is not None and found.header and found.header.blob_id != blob_id
+            if not is_other_blob and not (found is not None and found.is_deleted):
                 # Also rewrite the magic number, which may be damaged.
-                file.write_at(place.offset_bytes, [RECORD_MAGIC, TOMBSTONE])
+                file.write_at(location.offset_bytes, [RECORD_MAGIC, TOMBSTONE])
         finally:
             file.close()
 
-    def current_place(self, blob_id: BlobId) -> Place:
+    def current_location(self, blob_id: BlobId) -> RecordLocation:
         """Returns the location of a blob's record, whether or not the record exists."""
-        birth = _birth_place(blob_id)
-        moved = self.moved.find_again(birth.segment_id, birth.offset_bytes)
-        return birth if moved is None else moved
+        origin = _origin_location(blob_id)
+        relocations = self.relocations.find_uncached(origin.segment_id, origin.offset_bytes)
+        return origin if relocations is None else relocations
 
     def list_ids(self, after: BlobId | None, limit: int) -> list[tuple[BlobId, int]]:
         """See `Blobs.list_ids`. `after` may be an id of any kind."""
         return self._pager.page(after, limit)
 
-    def walk_ids(self, after: BlobId | None) -> Iterator[Listed]:
+    def walk_ids(self, after: BlobId | None) -> Iterator[ListedBlob]:
         """Yields the blobs whose IDs are greater than `after`, in order."""
         prefix = bytes([BlobKind.PACKED, self.device_number])
         start = bytes(SEGMENT_ID_SIZE_BYTES)
@@ -274,54 +278,58 @@ class PackedBlobs:
             if not after.startswith(prefix):
                 return
             start = after[len(prefix) : len(prefix) + SEGMENT_ID_SIZE_BYTES]
-        for segment_id in self.directory.birth_segment_ids(start):
-            for listed in self._born_in(segment_id):
+        for segment_id in self.directory.origin_segment_ids(start):
+            for listed in self._blobs_originating_in(segment_id):
                 if after is None or listed[0] > after:
                     yield listed
 
     def list_groups(self, groups: Sequence[int]) -> Iterator[list[BlobId]]:
         """Yields the blob IDs of each of the given placement groups."""
         segments: dict[int, list[bytes]] = {}
-        for segment_id in self.directory.birth_segment_ids(bytes(SEGMENT_ID_SIZE_BYTES)):
+        for segment_id in self.directory.origin_segment_ids(bytes(SEGMENT_ID_SIZE_BYTES)):
             segments.setdefault(group_of_token(segment_id), []).append(segment_id)
         for group in groups:
-            yield [each for at in segments.get(group, ()) for each, _ in self._born_in(at)]
+            yield [
+                each
+                for origin_segment in segments.get(group, ())
+                for each, _ in self._blobs_originating_in(origin_segment)
+            ]
 
-    def _born_in(self, segment_id: bytes) -> list[Listed]:
+    def _blobs_originating_in(self, segment_id: bytes) -> list[ListedBlob]:
         """Returns the existing blobs that were first written to a segment, in ID order.
 
         Blobs that have since moved are included. The map is read after the segment, so a concurrent
         compaction of the segment hides no blob.
         """
-        found: dict[int, Listed] = {}
+        found: dict[int, ListedBlob] = {}
         try:
             segment = self._files.acquire(segment_id)
         except FileNotFoundError:
             pass
         else:
             try:
-                file = SkippingBadSectors(segment.file, segment.path)
+                file = BadSectorTolerantFile(segment.file, segment.path)
                 for record in walk_segment(file, segment_id, segment.path):
-                    at, header = record.offset_bytes, record.header
+                    offset, header = record.offset_bytes, record.header
                     if header is None or record.is_deleted:
                         continue
-                    if header.blob_id == (blob_id := self._id_of(segment_id, at)):
-                        found[at] = blob_id, header.written_ms
+                    if header.blob_id == (blob_id := self._id_of(segment_id, offset)):
+                        found[offset] = blob_id, header.written_ms
             finally:
                 self._files.release(segment)
         try:
-            moved = self.moved.load(segment_id)
+            relocations = self.relocations.load(segment_id)
         except (CorruptionError, UnknownFormatError) as error:
             # The moved blobs cannot be located, but all other blobs are still listed.
             _logger.warning("%s", error)
-            moved = {}
-        for at, place in moved.items():
-            header, blob_id = self._header_at(place), self._id_of(segment_id, at)
+            relocations = {}
+        for offset, location in relocations.items():
+            header, blob_id = self._header_at(location), self._id_of(segment_id, offset)
             if header is not None and header.blob_id == blob_id:
-                found[at] = blob_id, header.written_ms
+                found[offset] = blob_id, header.written_ms
             else:
-                found.pop(at, None)
-        return [found[at] for at in sorted(found)]
+                found.pop(offset, None)
+        return [found[offset] for offset in sorted(found)]
 
     def salvage(self, blob_id: BlobId) -> bytes:
         """Returns a packed blob in the format of a blob file, even if its data is damaged.
@@ -334,44 +342,46 @@ class PackedBlobs:
             DeviceError: The blob cannot be read, or its location is unknown.
         """
         try:
-            place = self.current_place(blob_id)
+            location = self.current_location(blob_id)
         except CorruptionError as error:
             raise DeviceError(
                 f"cannot read the location of blob {blob_id.hex()}: {error}"
             ) from error
-        segment = self._files.acquire(place.segment_id)
+        segment = self._files.acquire(location.segment_id)
         try:
-            return self._salvage(segment, place, blob_id)
+            return self._salvage(segment, location, blob_id)
         finally:
             self._files.release(segment)
 
-    def _salvage(self, segment: SharedSegment, place: Place, blob_id: BlobId) -> bytes:
-        file, at = segment.file, place.offset_bytes
-        found = read_record_header(file, place.segment_id, at, segment.path)
+    def _salvage(self, segment: SharedSegment, location: RecordLocation, blob_id: BlobId) -> bytes:
+        file, offset = segment.file, location.offset_bytes
+        found = read_record_header(file, location.segment_id, offset, segment.path)
         if found is not None and found.is_deleted:
-            raise DeletedError(f"{segment.path}@{at}")
+            raise DeletedError(f"{segment.path}@{offset}")
         header = None if found is None else found.header
         if header is None or header.blob_id != blob_id:
-            end = at + record_size_bytes(BLOB_SIZE_BYTES_MAX, BLOCK_SIZE_BYTES)
+            end = offset + record_size_bytes(BLOB_SIZE_BYTES_MAX, BLOCK_SIZE_BYTES)
             following = walk_segment(
-                file, place.segment_id, segment.path, at + RECORD_ALIGNMENT_BYTES
+                file, location.segment_id, segment.path, offset + RECORD_ALIGNMENT_BYTES
             )
             for record in following:
                 if record.header is not None or record.offset_bytes >= end:
                     end = min(end, record.offset_bytes)
                     break
-            return file.read_at(at, end - at)
-        data = file.read_at(at + header.size_bytes, header.data_size_bytes)
+            return file.read_at(offset, end - offset)
+        data = file.read_at(offset + header.size_bytes, header.data_size_bytes)
         return data + encode_tail(blob_id, header.data_size_bytes, list(header.checks))
 
-    def _header_at(self, place: Place) -> RecordHeader | None:
+    def _header_at(self, location: RecordLocation) -> RecordHeader | None:
         try:
-            segment = self._files.acquire(place.segment_id)
+            segment = self._files.acquire(location.segment_id)
         except FileNotFoundError:
             return None
         try:
-            file = SkippingBadSectors(segment.file, segment.path)
-            found = read_record_header(file, place.segment_id, place.offset_bytes, segment.path)
+            file = BadSectorTolerantFile(segment.file, segment.path)
+            found = read_record_header(
+                file, location.segment_id, location.offset_bytes, segment.path
+            )
         finally:
             self._files.release(segment)
         return None if found is None or found.is_deleted else found.header
@@ -380,10 +390,10 @@ class PackedBlobs:
         return packed_blob_id(PackedOrigin(self.device_number, segment_id, offset_bytes))
 
 
-def _birth_place(blob_id: BlobId) -> Place:
-    birth = birth_of(blob_id)
-    assert isinstance(birth, PackedOrigin)
-    return Place(birth.device_number, birth.segment_id, birth.offset_bytes)
+def _origin_location(blob_id: BlobId) -> RecordLocation:
+    origin = blob_origin(blob_id)
+    assert isinstance(origin, PackedOrigin)
+    return RecordLocation(origin.device_number, origin.segment_id, origin.offset_bytes)
 
 
 class PackedBlobWriter(BlobWriter):
@@ -395,92 +405,92 @@ class PackedBlobWriter(BlobWriter):
         clock: Clock,
         device_number: int,
         size_bytes: int,
-        late: DeferredSync | None = None,
+        deferred_sync: DeferredSync | None = None,
     ) -> None:
-        self._late = late
+        self._deferred_sync = deferred_sync
         self._segments = segments
         self._clock = clock
         self._device_number = device_number
         self._size_bytes = size_bytes
-        self._checks = BlockChecksums(BLOCK_SIZE_BYTES)
-        self._place: Reservation | None = None
+        self._checksums = BlockChecksums(BLOCK_SIZE_BYTES)
+        self._reservation: Reservation | None = None
         self._has_header = self._is_finished = False
 
     @property
     @override
     def blob_id(self) -> BlobId | None:
-        return None if self._place is None else self._id_at(self._place)
+        return None if self._reservation is None else self._id_at(self._reservation)
 
     @override
     def reserve(self) -> BlobId:
-        return self._id_at(self._reserved())
+        return self._id_at(self._ensure_reservation())
 
     @override
     def write(self, data: Buffer) -> None:
         view = memoryview(data)
-        offset = self._checks.size_bytes
+        offset = self._checksums.size_bytes
         assert offset + len(view) <= self._size_bytes, "the blob is larger than its announced size"
-        self._checks.update(view)
-        place = self._reserved()
+        self._checksums.update(view)
+        reservation = self._ensure_reservation()
         if len(view) == self._size_bytes:
             self._has_header = True
-            place.write_at(0, [self._header(place), view])
+            reservation.write_at(0, [self._header(reservation), view])
         else:
-            place.write_at(self._header_size_bytes() + offset, [view])
+            reservation.write_at(self._header_size_bytes() + offset, [view])
 
     @override
     def finish(self) -> BlobId:
-        assert self._checks.size_bytes == self._size_bytes, (
+        assert self._checksums.size_bytes == self._size_bytes, (
             "the blob is smaller than its announced size"
         )
-        place = self._reserved()
+        reservation = self._ensure_reservation()
         if not self._has_header:
             self._has_header = True
-            place.write_at(0, [self._header(place)])
-        if self._late is None:
-            place.sync()
-            place.release()
+            reservation.write_at(0, [self._header(reservation)])
+        if self._deferred_sync is None:
+            reservation.sync()
+            reservation.release()
         else:
-            self._late.take_place(place, self._size_bytes)
+            self._deferred_sync.add_reservation(reservation, self._size_bytes)
         self._is_finished = True
-        return self._id_at(place)
+        return self._id_at(reservation)
 
     @override
     def abort(self) -> None:
         """Abandons the blob and leaves any written data as dead space."""
-        place = self._place
+        reservation = self._reservation
         # A deferred sync may be pending.
-        if place is None or place.is_released or self._is_finished:
+        if reservation is None or reservation.is_released or self._is_finished:
             return
         try:
             if self._has_header:
                 # Without its tombstone, the record is an orphan, which garbage collection removes.
                 with suppress(StorageFullError):
-                    place.write_at(TOMBSTONE_OFFSET_BYTES, [TOMBSTONE])
+                    reservation.write_at(TOMBSTONE_OFFSET_BYTES, [TOMBSTONE])
         finally:
-            place.release()
+            reservation.release()
 
-    def _reserved(self) -> Reservation:
-        if self._place is None:
-            self._place = self._segments.reserve(
+    def _ensure_reservation(self) -> Reservation:
+        if self._reservation is None:
+            self._reservation = self._segments.reserve(
                 record_size_bytes(self._size_bytes, BLOCK_SIZE_BYTES)
             )
-        return self._place
+        return self._reservation
 
     def _header_size_bytes(self) -> int:
         return header_size_bytes(-(-self._size_bytes // BLOCK_SIZE_BYTES))
 
-    def _header(self, place: Reservation) -> bytes:
+    def _header(self, reservation: Reservation) -> bytes:
         header = RecordHeader(
-            self._id_at(place),
-            self._checks.size_bytes,
+            self._id_at(reservation),
+            self._checksums.size_bytes,
             BLOCK_SIZE_BYTES,
             self._clock.wall_ms(),
-            tuple(self._checks.all()),
+            tuple(self._checksums.all()),
         )
-        return encode_record_header(header, place.segment_id, place.offset_bytes)
+        return encode_record_header(header, reservation.segment_id, reservation.offset_bytes)
 
-    def _id_at(self, place: Reservation) -> BlobId:
+    def _id_at(self, reservation: Reservation) -> BlobId:
         return packed_blob_id(
-            PackedOrigin(self._device_number, place.segment_id, place.offset_bytes)
+            PackedOrigin(self._device_number, reservation.segment_id, reservation.offset_bytes)
         )

@@ -63,13 +63,13 @@ class PackedBlobReader:
     def read(self, offset: int, size_bytes: int) -> bytes:
         """See `BlobReader.read`."""
         if self._data is not None:
-            return self._blocks.verified(self._data, 0, self.size_bytes, offset, size_bytes)
+            return self._blocks.verify_and_slice(self._data, 0, self.size_bytes, offset, size_bytes)
         return self._blocks.read(offset, size_bytes)
 
     def read_cached(self, offset: int, size_bytes: int) -> Buffer | None:
         """See `BlobReader.read_cached`."""
         if self._data is not None:
-            return self._blocks.verified(self._data, 0, self.size_bytes, offset, size_bytes)
+            return self._blocks.verify_and_slice(self._data, 0, self.size_bytes, offset, size_bytes)
         return self._blocks.read_cached(offset, size_bytes)
 
     def close(self) -> None:

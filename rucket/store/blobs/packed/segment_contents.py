@@ -19,8 +19,8 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
 from rucket.model.names import BlobId
-from rucket.store.blobs.blob_ids import PackedOrigin, birth_of
-from rucket.store.blobs.packed.moved_map_format import Place
+from rucket.store.blobs.blob_ids import PackedOrigin, blob_origin
+from rucket.store.blobs.packed.moved_map_format import RecordLocation
 from rucket.store.blobs.packed.segment_walk import walk_segment
 from rucket.store.blobs.verified_blocks import VerifiedBlocks
 
@@ -30,20 +30,20 @@ if TYPE_CHECKING:
     from rucket.ports.disk import File
     from rucket.store.blobs.packed.segment_format import RecordHeader
 
-    FindMap = Callable[[bytes], Mapping[int, Place]]
+    FindMap = Callable[[bytes], Mapping[int, RecordLocation]]
 
 
 @dataclass(frozen=True, slots=True)
-class KnownRecord:
+class ReadableRecord:
     """A record with a readable header."""
 
-    place: Place
-    birth: PackedOrigin
+    location: RecordLocation
+    origin: PackedOrigin
     header: RecordHeader
 
     def blocks(self, file: File, path: str) -> VerifiedBlocks:
         """Returns a blocking reader that verifies the record's data."""
-        header, offset_bytes = self.header, self.place.offset_bytes
+        header, offset_bytes = self.header, self.location.offset_bytes
         return VerifiedBlocks(
             file,
             offset_bytes + header.size_bytes,
@@ -61,58 +61,58 @@ class SegmentContents:
     Attributes:
         live: Records that must be kept.
         lost: Records that have no map entry although their original segment is gone.
-        dead_arrivals: Original locations of the records that were moved here and then deleted.
+        deleted_relocated: Original locations of the records that were moved here and then deleted.
         deleted_and_moved: Original locations of deleted records whose map entry points elsewhere.
             The compactor was killed before it could delete those copies.
         deleted: Offsets of the records that have a tombstone.
-        arrival_count: Number of records, live or dead, that a map points to.
-        buried_count: Number of tombstones on records with unreadable headers.
-        damages: Descriptions of unreadable headers that have no tombstone.
+        relocated_count: Number of records, live or dead, that a map points to.
+        damaged_tombstone_count: Number of tombstones on records with unreadable headers.
+        damage_reports: Descriptions of unreadable headers that have no tombstone.
     """
 
     size_bytes: int
-    live: list[KnownRecord] = field(default_factory=list)
-    lost: list[KnownRecord] = field(default_factory=list)
-    dead_arrivals: list[PackedOrigin] = field(default_factory=list)
+    live: list[ReadableRecord] = field(default_factory=list)
+    lost: list[ReadableRecord] = field(default_factory=list)
+    deleted_relocated: list[PackedOrigin] = field(default_factory=list)
     deleted_and_moved: list[PackedOrigin] = field(default_factory=list)
     deleted: set[int] = field(default_factory=set)
-    arrival_count: int = 0
-    buried_count: int = 0
-    damages: list[str] = field(default_factory=list)
+    relocated_count: int = 0
+    damaged_tombstone_count: int = 0
+    damage_reports: list[str] = field(default_factory=list)
 
     @property
     def live_size_bytes(self) -> int:
         """The space that the live records occupy."""
         return sum(record.header.record_size_bytes for record in self.live)
 
-    def missing(
+    def describe_missing(
         self,
         segment_id: bytes,
-        moved: Mapping[int, Place],
-        named_blobs: Iterable[bytes],
-        moved_here_count: int,
-        is_elsewhere: Callable[[BlobId], bool] = lambda _: False,
+        moved: Mapping[int, RecordLocation],
+        referenced_blobs: Iterable[bytes],
+        mapped_count: int,
+        is_on_other_device: Callable[[BlobId], bool] = lambda _: False,
     ) -> str:
         """Returns a description of any expected records that are missing, or an empty string.
 
         Args:
-            named_blobs: The referenced IDs among the blobs first written to this segment.
-            moved_here_count: Number of map entries that point into this segment.
-            is_elsewhere: Returns whether another device has a blob.
+            referenced_blobs: The referenced IDs among the blobs first written to this segment.
+            mapped_count: Number of map entries that point into this segment.
+            is_on_other_device: Returns whether another device has a blob.
         """
-        there = {
-            each.birth.offset_bytes for each in self.live if each.birth.segment_id == segment_id
+        live_offsets = {
+            each.origin.offset_bytes for each in self.live if each.origin.segment_id == segment_id
         }
-        for blob_id in named_blobs:
-            birth = birth_of(blob_id)
-            if not isinstance(birth, PackedOrigin):
+        for blob_id in referenced_blobs:
+            origin = blob_origin(blob_id)
+            if not isinstance(origin, PackedOrigin):
                 continue  # The ID only resembles a packed ID.
-            at = birth.offset_bytes
-            is_known = at in there or at in self.deleted or at in moved
-            if not is_known and not is_elsewhere(BlobId(blob_id)):
+            offset = origin.offset_bytes
+            is_known = offset in live_offsets or offset in self.deleted or offset in moved
+            if not is_known and not is_on_other_device(BlobId(blob_id)):
                 return f"the record of the referenced blob {blob_id.hex()} is unreadable"
-        missing = moved_here_count - self.arrival_count
-        if missing > self.buried_count:
+        missing = mapped_count - self.relocated_count
+        if missing > self.damaged_tombstone_count:
             return f"{missing} records that were moved into this segment are unreadable"
         return ""
 
@@ -133,47 +133,47 @@ class SegmentSurvey:
         Raises:
             DeviceError: The segment cannot be read.
         """
-        own_map = self.find_map(segment_id)
+        segment_map = self.find_map(segment_id)
         for found in walk_segment(file, segment_id, path):
             if found.is_deleted:
                 contents.deleted.add(found.offset_bytes)
             if found.header is not None:
-                place = Place(self.device_number, segment_id, found.offset_bytes)
-                self._classify(contents, place, found.header, own_map)
+                location = RecordLocation(self.device_number, segment_id, found.offset_bytes)
+                self._classify(contents, location, found.header, segment_map)
             elif found.is_deleted:
-                contents.buried_count += 1
+                contents.damaged_tombstone_count += 1
             else:
-                contents.damages.append(found.damage)
+                contents.damage_reports.append(found.damage)
             yield
 
     def _classify(
         self,
         contents: SegmentContents,
-        place: Place,
+        location: RecordLocation,
         header: RecordHeader,
-        own_map: Mapping[int, Place],
+        segment_map: Mapping[int, RecordLocation],
     ) -> None:
-        birth = birth_of(header.blob_id)
-        if not isinstance(birth, PackedOrigin):
-            contents.damages.append(
-                f"the record at offset {place.offset_bytes} does not have a valid packed blob ID"
+        origin = blob_origin(header.blob_id)
+        if not isinstance(origin, PackedOrigin):
+            contents.damage_reports.append(
+                f"the record at offset {location.offset_bytes} does not have a valid packed blob ID"
             )
             return
-        record = KnownRecord(place, birth, header)
-        is_born_here = (birth.segment_id, birth.offset_bytes) == (
-            place.segment_id,
-            place.offset_bytes,
+        record = ReadableRecord(location, origin, header)
+        is_original = (origin.segment_id, origin.offset_bytes) == (
+            location.segment_id,
+            location.offset_bytes,
         )
-        whole_map = own_map if is_born_here else self.find_map(birth.segment_id)
-        moved_to = whole_map.get(birth.offset_bytes)
-        if moved_to == place:
-            contents.arrival_count += 1
+        origin_map = segment_map if is_original else self.find_map(origin.segment_id)
+        moved_to = origin_map.get(origin.offset_bytes)
+        if moved_to == location:
+            contents.relocated_count += 1
         if header.is_deleted:
-            if moved_to == place:
-                contents.dead_arrivals.append(birth)
+            if moved_to == location:
+                contents.deleted_relocated.append(origin)
             elif moved_to is not None:
-                contents.deleted_and_moved.append(birth)
-        elif moved_to == place or (is_born_here and moved_to is None):
+                contents.deleted_and_moved.append(origin)
+        elif moved_to == location or (is_original and moved_to is None):
             contents.live.append(record)
-        elif moved_to is None and not self.has_segment(birth.segment_id):
+        elif moved_to is None and not self.has_segment(origin.segment_id):
             contents.lost.append(record)

@@ -44,14 +44,14 @@ _PREFIX: Final = struct.Struct("<4s8sI")
 _BODY: Final = struct.Struct("<HH16sIIQ")
 _SEED: Final = struct.Struct("<6sI")
 _BODY_OFFSET: Final = _PREFIX.size
-_CHECKS_OFFSET: Final = _BODY_OFFSET + _BODY.size
-_CHECK_SIZE_BYTES: Final = 4
+_CHECKSUMS_OFFSET: Final = _BODY_OFFSET + _BODY.size
+_CHECKSUM_SIZE_BYTES: Final = 4
 _NO_TOMBSTONE: Final = bytes(len(TOMBSTONE))
 # A tombstone torn by a power failure is a prefix of the tombstone followed by zeros.
 _TOMBSTONES: Final = frozenset(
     TOMBSTONE[:size].ljust(len(TOMBSTONE), b"\0") for size in range(1, len(TOMBSTONE) + 1)
 )
-_BLOCKS_MAX: Final = (RECORD_ALIGNMENT_BYTES - _CHECKS_OFFSET) // _CHECK_SIZE_BYTES
+_BLOCKS_MAX: Final = (RECORD_ALIGNMENT_BYTES - _CHECKSUMS_OFFSET) // _CHECKSUM_SIZE_BYTES
 
 
 class NoRecordError(CorruptionError):
@@ -94,7 +94,7 @@ class RecordHeader(msgspec.Struct, frozen=True):
 
 def header_size_bytes(block_count: int) -> int:
     """Returns the size of a record header."""
-    return _CHECKS_OFFSET + block_count * _CHECK_SIZE_BYTES
+    return _CHECKSUMS_OFFSET + block_count * _CHECKSUM_SIZE_BYTES
 
 
 def record_size_bytes(data_size_bytes: int, block_size_bytes: int) -> int:
@@ -158,7 +158,7 @@ def decode_record_header(
         UnknownFormatError: The record was written by a newer version of Rucket.
         CorruptionError: The header is corrupt.
     """
-    if len(data) < _CHECKS_OFFSET or not data.startswith(RECORD_MAGIC):
+    if len(data) < _CHECKSUMS_OFFSET or not data.startswith(RECORD_MAGIC):
         raise NoRecordError(name, "no record starts at this offset")
     _, tombstone, crc = _PREFIX.unpack_from(data)
     format_version, _, blob_id, data_size, block_size, written_ms = _BODY.unpack_from(
@@ -175,8 +175,8 @@ def decode_record_header(
     is_deleted = tombstone != _NO_TOMBSTONE
     if is_deleted and tombstone not in _TOMBSTONES:
         raise CorruptionError(name, "the tombstone marker is invalid")
-    checks = struct.unpack_from(f"<{count}I", data, _CHECKS_OFFSET)
-    return RecordHeader(blob_id, data_size, block_size, written_ms, checks, is_deleted)
+    checksums = struct.unpack_from(f"<{count}I", data, _CHECKSUMS_OFFSET)
+    return RecordHeader(blob_id, data_size, block_size, written_ms, checksums, is_deleted)
 
 
 def has_tombstone(data: bytes) -> bool:

@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 
     from rucket.model.names import BlobId
     from rucket.ports.disk import File
-    from rucket.store.blobs.packed.moved_map_format import Place
+    from rucket.store.blobs.packed.moved_map_format import RecordLocation
     from rucket.store.blobs.packed.packed_blobs import PackedBlobs
     from rucket.store.blobs.packed.segment_format import RecordHeader
     from rucket.store.blobs.packed.segment_walk import FoundRecord
@@ -44,7 +44,7 @@ class RecordInspection:
     damaged_blocks: list[int] = field(default_factory=list)
 
     @property
-    def is_whole(self) -> bool:
+    def is_intact(self) -> bool:
         """Whether the record is intact."""
         return not self.damage and not self.damaged_blocks
 
@@ -57,11 +57,11 @@ def inspect_packed_blob(packed: PackedBlobs, blob_id: BlobId) -> RecordInspectio
         CorruptionError: The relocation map for the blob is corrupt.
         DeviceError: The blob cannot be read.
     """
-    place = packed.current_place(blob_id)
-    path = packed.directory.segment_path(place.segment_id)
-    inspection = RecordInspection(path, place.offset_bytes)
+    location = packed.current_location(blob_id)
+    path = packed.directory.segment_path(location.segment_id)
+    inspection = RecordInspection(path, location.offset_bytes)
     with closing(packed.disk.open(path)) as file:
-        found = read_record_header(file, place.segment_id, place.offset_bytes, path)
+        found = read_record_header(file, location.segment_id, location.offset_bytes, path)
         if found is None:
             inspection.damage = "no record starts at this offset"
         elif found.header is None:
@@ -70,18 +70,18 @@ def inspect_packed_blob(packed: PackedBlobs, blob_id: BlobId) -> RecordInspectio
             inspection.damage = f"the record contains blob {found.header.blob_id.hex()}"
         else:
             inspection.header = found.header
-            inspection.data_offset_bytes = place.offset_bytes + found.header.size_bytes
-            inspection.damaged_blocks = damaged_blocks(file, found.header, place.offset_bytes)
+            inspection.data_offset_bytes = location.offset_bytes + found.header.size_bytes
+            inspection.damaged_blocks = damaged_blocks(file, found.header, location.offset_bytes)
     return inspection
 
 
 def damaged_blocks(file: File, header: RecordHeader, offset_bytes: int) -> list[int]:
     """Returns the numbers of a record's blocks that have a checksum mismatch."""
     found = []
-    for number, check in enumerate(header.checks):
+    for number, checksum in enumerate(header.checks):
         start = number * header.block_size_bytes
         size_bytes = min(header.block_size_bytes, header.data_size_bytes - start)
-        if crc32c(file.read_at(offset_bytes + header.size_bytes + start, size_bytes)) != check:
+        if crc32c(file.read_at(offset_bytes + header.size_bytes + start, size_bytes)) != checksum:
             found.append(number)
     return found
 
@@ -127,16 +127,16 @@ def check_all_segments(packed: PackedBlobs, progress: Callable[[int, int], None]
     known = frozenset(segment_ids)
     damaged: Counter[bytes] = Counter()
 
-    def find_map(segment_id: bytes) -> Mapping[int, Place]:
+    def find_map(segment_id: bytes) -> Mapping[int, RecordLocation]:
         try:
-            return packed.moved.whole(segment_id)
+            return packed.relocations.get_map(segment_id)
         except (CorruptionError, UnknownFormatError) as error:
             if not damaged[segment_id]:
                 check.problems.append((f"map of segment {segment_id.hex()}", str(error)))
             damaged[segment_id] += 1
             return {}
 
-    for segment_id in packed.directory.moved_map_ids():
+    for segment_id in packed.directory.relocation_map_ids():
         find_map(segment_id)
     survey = SegmentSurvey(packed.device_number, find_map, known.__contains__)
     for done, segment_id in enumerate(segment_ids, start=1):
@@ -156,9 +156,9 @@ def _check_segment(
         check.segment_count += 1
         check.live_bytes += contents.live_size_bytes
         check.dead_bytes += contents.size_bytes - contents.live_size_bytes
-        check.unreadable_count += len(contents.damages)
+        check.unreadable_count += len(contents.damage_reports)
         for record in contents.lost:
-            check.lost.setdefault(record.birth.segment_id, []).append(record.header.blob_id)
+            check.lost.setdefault(record.origin.segment_id, []).append(record.header.blob_id)
         try:
             header = decode_segment_header(file.read_at(0, RECORD_ALIGNMENT_BYTES), path)
         except (CorruptionError, UnknownFormatError) as error:

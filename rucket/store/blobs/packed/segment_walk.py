@@ -91,9 +91,9 @@ def _next_candidate(
     """Returns the next aligned offset that has a record's magic number, or the end of the file."""
     for first, end in written:
         offset = max(offset, first - first % RECORD_ALIGNMENT_BYTES)
-        for at in range(offset, end, _GAP_READ_BYTES):
-            data = file.read_at(at, min(_GAP_READ_BYTES, end - at))
+        for read_offset in range(offset, end, _GAP_READ_BYTES):
+            data = file.read_at(read_offset, min(_GAP_READ_BYTES, end - read_offset))
             for start in range(0, len(data), RECORD_ALIGNMENT_BYTES):
                 if data.startswith(RECORD_MAGIC, start):
-                    return at + start
+                    return read_offset + start
     return size_bytes

@@ -17,7 +17,11 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final
 
 from rucket.model.errors import OperatingError
-from rucket.store.blobs.blob_ids import RECORD_ALIGNMENT_BYTES, SEGMENT_ID_SIZE_BYTES, draw_token
+from rucket.store.blobs.blob_ids import (
+    RECORD_ALIGNMENT_BYTES,
+    SEGMENT_ID_SIZE_BYTES,
+    generate_token,
+)
 from rucket.store.blobs.packed.group_sync import GroupSync
 from rucket.store.blobs.packed.segment_format import (
     SEGMENT_HEADER_SIZE_BYTES,
@@ -35,7 +39,7 @@ if TYPE_CHECKING:
 
 SEGMENT_SIZE_BYTES_DEFAULT: Final = 64 * 1024 * 1024
 
-_FREE_SHARE: Final = 16
+_FREE_SPACE_DIVISOR: Final = 16
 """A segment uses at most 1/16 of the free space, which matters on small or nearly full devices."""
 
 _logger = logging.getLogger(__name__)
@@ -46,13 +50,13 @@ class WriterPorts:
     """The dependencies of a segment writer.
 
     Attributes:
-        is_kept_here: See `draw_token`.
+        is_placed_locally: See `generate_token`.
     """
 
     disk: Disk
     random: Random
     threads: Threads
-    is_kept_here: Callable[[bytes], bool] | None = None
+    is_placed_locally: Callable[[bytes], bool] | None = None
 
 
 class OpenSegment:
@@ -61,10 +65,10 @@ class OpenSegment:
     Attributes:
         end: Offset of the next record.
         writer_count: Number of unreleased reservations.
-        is_given_up: Whether the segment is retired and accepts no more records.
+        is_retired: Whether the segment is retired and accepts no more records.
     """
 
-    __slots__ = ("end", "file", "group", "is_given_up", "segment_id", "size_bytes", "writer_count")
+    __slots__ = ("end", "file", "group", "is_retired", "segment_id", "size_bytes", "writer_count")
 
     def __init__(self, file: File, segment_id: bytes, size_bytes: int, group: GroupSync) -> None:
         self.file = file
@@ -73,7 +77,7 @@ class OpenSegment:
         self.group = group
         self.end = SEGMENT_HEADER_SIZE_BYTES
         self.writer_count = 0
-        self.is_given_up = False
+        self.is_retired = False
 
     def has_free_space(self, size_bytes: int) -> bool:
         """Returns whether the segment can take a record of the given size."""
@@ -81,7 +85,7 @@ class OpenSegment:
 
     def close_if_unused(self) -> None:
         """Closes and thereby unlocks a retired segment once no writer uses it."""
-        if self.is_given_up and not self.writer_count:
+        if self.is_retired and not self.writer_count:
             self.file.close()
 
 
@@ -121,7 +125,7 @@ class Reservation:
         """Releases the reservation. Idempotent."""
         if not self.is_released:
             self.is_released = True
-            self._writer.released(self._segment)
+            self._writer.release_reservation(self._segment)
 
 
 class SegmentWriter:
@@ -145,7 +149,7 @@ class SegmentWriter:
         self._lock = ports.threads.lock()
         self._open: OpenSegment | None = None
         self._spare: OpenSegment | None = None
-        self._is_making_spare = False
+        self._is_creating_spare = False
         self._is_closed = False
 
     def reserve(self, size_bytes: int) -> Reservation:
@@ -158,22 +162,22 @@ class SegmentWriter:
         with self._lock:
             segment = self._open
             if segment is None or not segment.has_free_space(size_bytes):
-                segment = self._next(size_bytes)
+                segment = self._rotate(size_bytes)
             offset_bytes = segment.end
             segment.end += -(-size_bytes // RECORD_ALIGNMENT_BYTES) * RECORD_ALIGNMENT_BYTES
             segment.writer_count += 1
             needs_spare = (
                 self._spare is None
-                and not self._is_making_spare
+                and not self._is_creating_spare
                 and segment.end * 2 > segment.size_bytes
             )
             if needs_spare:
-                self._is_making_spare = True
+                self._is_creating_spare = True
         if needs_spare:
-            self._ports.threads.start(self._make_spare, "packed-spare")
+            self._ports.threads.start(self._create_spare, "packed-spare")
         return Reservation(self, segment, offset_bytes)
 
-    def released(self, segment: OpenSegment) -> None:
+    def release_reservation(self, segment: OpenSegment) -> None:
         """Records that a reservation in `segment` has been released."""
         with self._lock:
             segment.writer_count -= 1
@@ -183,49 +187,49 @@ class SegmentWriter:
         """Retires the open segment and the spare."""
         with self._lock:
             self._is_closed = True
-            self._give_up(self._open)
-            self._give_up(self._spare)
+            self._retire(self._open)
+            self._retire(self._spare)
             self._open = self._spare = None
 
-    def _next(self, size_bytes: int) -> OpenSegment:
-        self._give_up(self._open)
+    def _rotate(self, size_bytes: int) -> OpenSegment:
+        self._retire(self._open)
         self._open = None
         spare, self._spare = self._spare, None
         if spare is not None and not spare.has_free_space(size_bytes):
-            self._give_up(spare)
+            self._retire(spare)
             spare = None
-        self._open = spare or self._make(size_bytes)
+        self._open = spare or self._create_segment(size_bytes)
         return self._open
 
-    def _give_up(self, segment: OpenSegment | None) -> None:
+    def _retire(self, segment: OpenSegment | None) -> None:
         if segment is not None:
-            segment.is_given_up = True
+            segment.is_retired = True
             segment.close_if_unused()
 
-    def _make_spare(self) -> None:
+    def _create_spare(self) -> None:
         spare: OpenSegment | None = None
         try:
-            spare = self._make(0)
+            spare = self._create_segment(0)
         except (OperatingError, FileNotFoundError) as error:  # Not found: the device is gone.
             # The next writer will report the error.
             _logger.debug("cannot preallocate a spare segment file: %s", error)
         with self._lock:
-            self._is_making_spare = False
+            self._is_creating_spare = False
             if self._is_closed:
-                self._give_up(spare)
+                self._retire(spare)
             else:
                 self._spare = spare
 
-    def _make(self, size_bytes: int) -> OpenSegment:
+    def _create_segment(self, size_bytes: int) -> OpenSegment:
         """Creates a segment that is large enough for a record of `size_bytes`.
 
         The directory entry is durable on return. The header is synced with the first record.
         """
         ports = self._ports
-        segment_id = draw_token(ports.random, SEGMENT_ID_SIZE_BYTES, ports.is_kept_here)
+        segment_id = generate_token(ports.random, SEGMENT_ID_SIZE_BYTES, ports.is_placed_locally)
         path = self._directory.segment_path(segment_id)
         directory = posixpath.dirname(path)
-        available_bytes = self._ports.disk.free_bytes(directory) // _FREE_SHARE
+        available_bytes = self._ports.disk.free_bytes(directory) // _FREE_SPACE_DIVISOR
         size_bytes = max(
             SEGMENT_HEADER_SIZE_BYTES + size_bytes, min(self._segment_size_bytes, available_bytes)
         )

@@ -9,12 +9,12 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final, NamedTuple
 from urllib.parse import quote
 
-from rucket.model.errors import RegionRefusesError, RegionUnreachableError, ServiceUnavailable
+from rucket.model.errors import RegionRejectedError, RegionUnreachableError, ServiceUnavailable
 from rucket.model.region_messages import FORWARDED_BUCKET_PARAMETER
 from rucket.ports.regions import ForwardedRequest
 from rucket.service.geo.coordination import coordinator_of
-from rucket.wire.s3.exchange import close_pieces
-from rucket.wire.s3.protocol.body import read_small
+from rucket.wire.s3.exchange import close_chunks
+from rucket.wire.s3.protocol.body import read_small_body
 from rucket.wire.s3.protocol.operation import S3Response
 
 if TYPE_CHECKING:
@@ -46,11 +46,11 @@ async def buffer_body(
 ) -> BufferedBody:
     """Read and verify the body of a request that will be forwarded."""
     raw = exchange.incoming.recording = bytearray()
-    document = await read_small(request.body, size_bytes_max)
+    document = await read_small_body(request.body, size_bytes_max)
     return BufferedBody(bytes(raw), document)
 
 
-def unreachable(region: str) -> ServiceUnavailable:
+def region_unreachable_error(region: str) -> ServiceUnavailable:
     """Returns the error to send when a required region did not respond."""
     return ServiceUnavailable(
         f"This request needs region {region}, which is unreachable. Try again later."
@@ -58,30 +58,34 @@ def unreachable(region: str) -> ServiceUnavailable:
 
 
 async def forward(
-    exchange: Exchange, gateway: ServiceContext, region: str, body: bytes
+    exchange: Exchange, context: ServiceContext, region: str, body: bytes
 ) -> S3Response:
     """Forward a request with a buffered body. The body of the response is streamed.
 
     Raises:
         ServiceUnavailable: the region did not respond. It may have executed the request.
     """
-    tasks = _pool(gateway, region)
+    tasks = _pool(context, region)
     try:
-        response = await tasks.run_blocking(gateway.distant[region].forward, _copy(exchange, body))
-    except (RegionRefusesError, RegionUnreachableError) as error:
-        raise unreachable(region) from error
+        response = await tasks.run_blocking(
+            context.peer_regions[region].forward, _forwarded_request(exchange, body)
+        )
+    except (RegionRejectedError, RegionUnreachableError) as error:
+        raise region_unreachable_error(region) from error
     return _response(tasks, response)
 
 
-async def forward_stream(exchange: Exchange, gateway: ServiceContext, region: str) -> S3Response:
+async def forward_stream(exchange: Exchange, context: ServiceContext, region: str) -> S3Response:
     """Forward a request and stream its body, which is read only if the region accepts the headers.
 
     Raises:
         ServiceUnavailable: the region did not respond. It may have executed the request.
     """
-    tasks, incoming = _pool(gateway, region), exchange.incoming
+    tasks, incoming = _pool(context, region), exchange.incoming
     try:
-        stream = await tasks.run_blocking(gateway.distant[region].open_stream, _copy(exchange, b""))
+        stream = await tasks.run_blocking(
+            context.peer_regions[region].open_stream, _forwarded_request(exchange, b"")
+        )
         try:
             while stream.wants_body and not incoming.has_ended:
                 await tasks.run_blocking(stream.write, await incoming.read())
@@ -89,8 +93,8 @@ async def forward_stream(exchange: Exchange, gateway: ServiceContext, region: st
         except BaseException:
             stream.abort()
             raise
-    except (RegionRefusesError, RegionUnreachableError) as error:
-        raise unreachable(region) from error
+    except (RegionRejectedError, RegionUnreachableError) as error:
+        raise region_unreachable_error(region) from error
     return _response(tasks, response)
 
 
@@ -100,28 +104,28 @@ async def buffer_response(response: S3Response) -> S3Response:
     Raises:
         RegionUnreachableError: the response is incomplete or too long.
     """
-    pieces = response.body
-    assert isinstance(pieces, _ForwardedBody), "the response comes from another region"
+    chunks = response.body
+    assert isinstance(chunks, _ForwardedBody), "the response comes from another region"
     body = bytearray()
     try:
-        async for piece in pieces:
-            body += piece
+        async for chunk in chunks:
+            body += chunk
             if len(body) > _RESPONSE_SIZE_BYTES_MAX:
                 raise RegionUnreachableError(
                     "the response from another region exceeds the size limit"
                 )
     finally:
-        await close_pieces(pieces)
+        await close_chunks(chunks)
     headers = [pair for pair in response.headers if pair[0].lower() != "content-length"]
     return S3Response(response.status, headers, bytes(body))
 
 
-def _pool(gateway: ServiceContext, region: str) -> Tasks:
-    coordinator = coordinator_of(gateway)
-    return gateway.tasks if coordinator is None else coordinator.keys.peers[region].requests
+def _pool(context: ServiceContext, region: str) -> Tasks:
+    coordinator = coordinator_of(context)
+    return context.tasks if coordinator is None else coordinator.keys.peers[region].requests
 
 
-def _copy(exchange: Exchange, body: bytes) -> ForwardedRequest:
+def _forwarded_request(exchange: Exchange, body: bytes) -> ForwardedRequest:
     return ForwardedRequest(
         exchange.method,
         exchange.raw_path,
@@ -144,17 +148,17 @@ class _ForwardedBody:
 
     def __init__(self, tasks: Tasks, response: ForwardedResponse) -> None:
         self._tasks = tasks
-        self._response_for = response
+        self._upstream = response
 
     def __aiter__(self) -> AsyncIterator[bytes]:
         return self
 
     async def __anext__(self) -> bytes:
-        piece = await self._tasks.run_blocking(self._response_for.read)
-        if not piece:
+        chunk = await self._tasks.run_blocking(self._upstream.read)
+        if not chunk:
             raise StopAsyncIteration
-        return piece
+        return chunk
 
     async def aclose(self) -> None:
         """Release the connection, even if the client has disconnected."""
-        self._tasks.spawn(self._tasks.run_blocking(self._response_for.close), "close answer")
+        self._tasks.spawn(self._tasks.run_blocking(self._upstream.close), "close answer")

@@ -39,7 +39,7 @@ from rucket.wire.s3.cross_region.forwarding import (
     buffer_body,
     buffer_response,
     forward,
-    unreachable,
+    region_unreachable_error,
 )
 from rucket.wire.s3.cross_region.upload_routing import (
     UPLOAD_OPERATIONS,
@@ -69,33 +69,33 @@ _CHANGES: Final = frozenset(
 
 
 async def execute_in_responsible_region(
-    exchange: Exchange, request: S3Request, gateway: ServiceContext, route: Route
+    exchange: Exchange, request: S3Request, context: ServiceContext, route: Route
 ) -> S3Response:
     """Execute an operation in the responsible region, which is usually this region."""
     may_forward = not exchange.scope.get(IS_FORWARDED)
     if may_forward and route.name in UPLOAD_OPERATIONS:
-        if regions := regions_of_upload(request, gateway, route):
-            return await respond_from_upload_region(exchange, request, gateway, route, regions)
+        if regions := regions_of_upload(request, context, route):
+            return await respond_from_upload_region(exchange, request, context, route, regions)
     elif (may_forward and route.name in _READS) or route.name in _DELETES:
-        bucket = _find_bucket(gateway, request.bucket or "")
+        bucket = _find_bucket(context, request.bucket or "")
         if bucket is not None and route.name in _READS:
-            return await _read(exchange, request, gateway, route, bucket)
-        if bucket is not None and _is_deleted_by_home(request, gateway, route, bucket):
+            return await _read(exchange, request, context, route, bucket)
+        if bucket is not None and _must_delete_in_home_region(request, context, route, bucket):
             if not may_forward:
                 raise ServiceUnavailable(
                     "The home region of this bucket is changing. Nothing was deleted. Try again."
                 )
-            return await _delete_at_home(exchange, request, gateway, route, bucket)
-    coordinator = coordinator_of(gateway)
+            return await _delete_in_home_region(exchange, request, context, route, bucket)
+    coordinator = coordinator_of(context)
     if coordinator is not None and (needed := _needed_object(request, route)) is not None:
-        bucket = _find_bucket(gateway, needed[0])
+        bucket = _find_bucket(context, needed[0])
         if bucket is not None:
             await coordinator.keys.fetch_if_missing(bucket, needed[1])
-    return await route.run(request, gateway)
+    return await route.run(request, context)
 
 
-def _find_bucket(gateway: ServiceContext, name: str) -> BucketInfo | None:
-    return gateway.index.read(lambda snapshot: find_bucket(snapshot, name))
+def _find_bucket(context: ServiceContext, name: str) -> BucketInfo | None:
+    return context.index.read(lambda snapshot: find_bucket(snapshot, name))
 
 
 def _requested_object(request: S3Request) -> ObjectRef:
@@ -118,84 +118,88 @@ def _needed_object(request: S3Request, route: Route) -> tuple[str, ObjectRef] | 
 async def _read(
     exchange: Exchange,
     request: S3Request,
-    gateway: ServiceContext,
+    context: ServiceContext,
     route: Route,
     bucket: BucketInfo,
 ) -> S3Response:
-    home, reads = home_of(gateway.settings, bucket), placement_of(bucket).reads
-    if reads == "Nearest" or (reads == "HomeRegion" and home == gateway.settings.region):
-        return await route.run(request, gateway)
+    home, reads = home_of(context.settings, bucket), placement_of(bucket).reads
+    if reads == "Nearest" or (reads == "HomeRegion" and home == context.settings.region):
+        return await route.run(request, context)
     ref = _requested_object(request)
     if reads == "HomeRegion":
-        is_ahead = gateway.index.read(lambda rows: may_lack_changes(rows, home, bucket, ref))
-        if coordinator_of(gateway) is None or not is_ahead:
+        is_ahead = context.index.read(
+            lambda snapshot: may_lack_changes(snapshot, home, bucket, ref)
+        )
+        if coordinator_of(context) is None or not is_ahead:
             body = await buffer_body(exchange, request)
-            return await forward(exchange, gateway, home, body.raw)
-        await _pull(gateway, home, bucket, [ref])
-        return await route.run(request, gateway)
+            return await forward(exchange, context, home, body.raw)
+        await _pull(context, home, bucket, [ref])
+        return await route.run(request, context)
     try:
-        return await route.run(request, gateway)
+        return await route.run(request, context)
     except (NoSuchKey, NoSuchVersion) as error:
         # Other regions may not have received a deletion yet.
-        is_deleted = gateway.index.read(lambda rows: tombstones_of(rows, bucket.name, ref))
+        is_deleted = context.index.read(lambda snapshot: tombstones_of(snapshot, bucket.name, ref))
         if error.delete_marker_id is not None or is_deleted:
             raise
-        others = [name for name in gateway.distant if name != home] if reads == "Any" else []
-        found = await _read_elsewhere(exchange, request, gateway, [home, *others])
+        other_regions = (
+            [name for name in context.peer_regions if name != home] if reads == "Any" else []
+        )
+        found = await _read_from_other_regions(exchange, request, context, [home, *other_regions])
         if found is None:
             raise
         return found
 
 
-async def _read_elsewhere(
-    exchange: Exchange, request: S3Request, gateway: ServiceContext, regions: list[str]
+async def _read_from_other_regions(
+    exchange: Exchange, request: S3Request, context: ServiceContext, regions: list[str]
 ) -> S3Response | None:
     """Return the response of the first reachable region that has the object, or None."""
     body = await buffer_body(exchange, request)
     for name in regions:
-        if name not in gateway.distant:
+        if name not in context.peer_regions:
             continue
         with suppress(RegionUnreachableError, S3Error):
-            response = await forward(exchange, gateway, name, body.raw)
+            response = await forward(exchange, context, name, body.raw)
             if response.status != HTTPStatus.NOT_FOUND:
                 return response
             await buffer_response(response)
     return None
 
 
-def _is_deleted_by_home(
-    request: S3Request, gateway: ServiceContext, route: Route, bucket: BucketInfo
+def _must_delete_in_home_region(
+    request: S3Request, context: ServiceContext, route: Route, bucket: BucketInfo
 ) -> bool:
     """Returns whether a delete must be forwarded to the bucket's home region. Only the home region
     knows about every Object Lock retention and legal hold.
     """
     removes_versions = route.name == "DeleteObjects" or "versionId" in request.query
-    is_unreachable = home_of(gateway.settings, bucket) != gateway.settings.region
-    return is_unreachable and removes_versions and OBJECT_LOCK in bucket.configurations
+    is_home_remote = home_of(context.settings, bucket) != context.settings.region
+    return is_home_remote and removes_versions and OBJECT_LOCK in bucket.configurations
 
 
-async def _delete_at_home(
+async def _delete_in_home_region(
     exchange: Exchange,
     request: S3Request,
-    gateway: ServiceContext,
+    context: ServiceContext,
     route: Route,
     bucket: BucketInfo,
 ) -> S3Response:
-    home = home_of(gateway.settings, bucket)
+    home = home_of(context.settings, bucket)
     body = await buffer_body(exchange, request, DELETE_SIZE_BYTES_MAX)
     is_single = route.name == "DeleteObject"
     refs = [_requested_object(request)] if is_single else _listed_objects(body.document)
-    coordinator = coordinator_of(gateway)
+    coordinator = coordinator_of(context)
     if coordinator is not None:
         # The home region would report success for a version that it has not received yet.
         keys = coordinator.keys
         try:
             await keys.push(keys.peers[home], bucket.name, refs)
         except OperatingError as error:
-            raise unreachable(home) from error
-    response = await buffer_response(await forward(exchange, gateway, home, body.raw))
+            raise region_unreachable_error(home) from error
+    response = await buffer_response(await forward(exchange, context, home, body.raw))
     if response.status < HTTPStatus.MULTIPLE_CHOICES:
-        await _pull(gateway, home, bucket, refs)
+        await _pull(context, home, bucket, refs)
     return response
 
 
@@ -213,13 +217,13 @@ def _listed_objects(document: bytes) -> list[ObjectRef]:
 
 
 async def _pull(
-    gateway: ServiceContext, home: str, bucket: BucketInfo, refs: list[ObjectRef]
+    context: ServiceContext, home: str, bucket: BucketInfo, refs: list[ObjectRef]
 ) -> None:
-    coordinator = coordinator_of(gateway)
+    coordinator = coordinator_of(context)
     if coordinator is None:
         return
     keys = coordinator.keys
     try:
         await keys.pull(keys.peers[home], bucket.name, refs)
     except OperatingError as error:
-        raise unreachable(home) from error
+        raise region_unreachable_error(home) from error

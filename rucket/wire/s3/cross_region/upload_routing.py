@@ -30,7 +30,7 @@ from rucket.wire.s3.cross_region.forwarding import (
     buffer_response,
     forward,
     forward_stream,
-    unreachable,
+    region_unreachable_error,
 )
 from rucket.wire.s3.protocol.copy_source import parse_copy_source
 from rucket.wire.xml.reader import COMPLETE_SIZE_BYTES_MAX
@@ -45,7 +45,7 @@ UPLOAD_OPERATIONS: Final = frozenset(
     {"UploadPart", "UploadPartCopy", "ListParts", "AbortMultipartUpload", _COMPLETE}
 )
 
-_UNKNOWN_THERE: Final = frozenset({HTTPStatus.FORBIDDEN, HTTPStatus.NOT_FOUND})
+_UPLOAD_MISSING_STATUSES: Final = frozenset({HTTPStatus.FORBIDDEN, HTTPStatus.NOT_FOUND})
 """The status codes that may mean that a region does not have the upload. Such a region responds
 with 403 if the user has access only as the upload's initiator.
 """
@@ -53,7 +53,7 @@ with 403 if the user has access only as the upload's initiator.
 _KEEPALIVE: Final = re.compile(rb"\A(<\?xml[^>]*>\n?) +")
 
 
-def regions_of_upload(request: S3Request, gateway: ServiceContext, route: Route) -> list[str]:
+def regions_of_upload(request: S3Request, context: ServiceContext, route: Route) -> list[str]:
     """Returns the other regions that may have the upload. The list is empty if this region must
     handle the request.
     """
@@ -61,21 +61,21 @@ def regions_of_upload(request: S3Request, gateway: ServiceContext, route: Route)
         upload_id = parse_upload_id(request.query.single("uploadId") or "")
     except S3Error:
         return []
-    own = gateway.settings.region
-    creator = region_of_upload(upload_id, [own, *gateway.distant])
-    with gateway.index.snapshot() as snapshot:
+    local_region = context.settings.region
+    creator = region_of_upload(upload_id, [local_region, *context.peer_regions])
+    with context.index.snapshot() as snapshot:
         if find_completed_upload(snapshot, upload_id) is not None:
             return []
         bucket = find_bucket(snapshot, request.bucket or "")
-        may_be_here = creator in (own, None)
+        may_be_local = creator in (local_region, None)
         key = request.key or ""
-        if may_be_here and bucket and find_upload(snapshot, bucket.bucket_id, key, upload_id):
+        if may_be_local and bucket and find_upload(snapshot, bucket.bucket_id, key, upload_id):
             return []
-    regions = list(gateway.distant) if creator is None else [creator]
+    regions = list(context.peer_regions) if creator is None else [creator]
     if route.name == _COMPLETE and bucket and placement_of(bucket).consistency == "Global":
         # The home region records a conditional completion, and responds if it is repeated.
-        regions.append(home_of(gateway.settings, bucket))
-    return [name for name in dict.fromkeys(regions) if name != own]
+        regions.append(home_of(context.settings, bucket))
+    return [name for name in dict.fromkeys(regions) if name != local_region]
 
 
 def copy_source_of(request: S3Request) -> tuple[str, ObjectRef] | None:
@@ -90,7 +90,7 @@ def copy_source_of(request: S3Request) -> tuple[str, ObjectRef] | None:
 async def respond_from_upload_region(
     exchange: Exchange,
     request: S3Request,
-    gateway: ServiceContext,
+    context: ServiceContext,
     route: Route,
     regions: list[str],
 ) -> S3Response:
@@ -107,19 +107,19 @@ async def respond_from_upload_region(
     elif exchange.incoming.has_ended:
         body = b""
     refusals: list[S3Response] = []
-    failed = ""
+    failed_region = ""
     for region in regions:
         try:
-            response = await _send_request(exchange, request, gateway, route, region, body)
-            if response.status not in _UNKNOWN_THERE:
+            response = await _send_request(exchange, request, context, route, region, body)
+            if response.status not in _UPLOAD_MISSING_STATUSES:
                 return response
             refusals.append(response)
         except (OperatingError, ServiceUnavailable):
-            failed = region
+            failed_region = region
         if body is None and exchange.incoming.received_bytes:
             break  # That region had the upload, and a streamed body cannot be sent twice.
-    if failed:
-        raise unreachable(failed)
+    if failed_region:
+        raise region_unreachable_error(failed_region)
     # Any other error comes from the region that has the upload.
     return min(refusals, key=_is_no_such_upload)
 
@@ -127,7 +127,7 @@ async def respond_from_upload_region(
 async def _send_request(
     exchange: Exchange,
     request: S3Request,
-    gateway: ServiceContext,
+    context: ServiceContext,
     route: Route,
     region: str,
     body: bytes | None,
@@ -137,17 +137,17 @@ async def _send_request(
     """
     bucket_name, target = request.bucket or "", ObjectRef(request.key or "")
     if route.name == _COMPLETE:
-        await _push_if_needed(gateway, region, bucket_name, target)
+        await _push_if_needed(context, region, bucket_name, target)
     elif route.name == "UploadPartCopy" and (source := copy_source_of(request)) is not None:
-        await _push_if_needed(gateway, region, *source)
+        await _push_if_needed(context, region, *source)
     if body is None:
-        return await buffer_response(await forward_stream(exchange, gateway, region))
-    response = await buffer_response(await forward(exchange, gateway, region, body))
-    if route.may_take_long:
+        return await buffer_response(await forward_stream(exchange, context, region))
+    response = await buffer_response(await forward(exchange, context, region, body))
+    if route.is_long_running:
         # This region sends keepalive whitespace of its own (`rucket.wire.s3.slow_responses`).
         assert isinstance(response.body, bytes), "the response is buffered"
         response.body = _KEEPALIVE.sub(rb"\1", response.body).rstrip(b" ")
-    coordinator = coordinator_of(gateway)
+    coordinator = coordinator_of(context)
     if route.name == _COMPLETE and response.status == HTTPStatus.OK and coordinator is not None:
         keys = coordinator.keys
         version_id = dict(response.headers).get("x-amz-version-id")
@@ -157,12 +157,12 @@ async def _send_request(
 
 
 async def _push_if_needed(
-    gateway: ServiceContext, region: str, bucket_name: str, ref: ObjectRef
+    context: ServiceContext, region: str, bucket_name: str, ref: ObjectRef
 ) -> None:
-    with gateway.index.snapshot() as snapshot:
+    with context.index.snapshot() as snapshot:
         bucket = find_bucket(snapshot, bucket_name)
         is_needed = bucket is not None and may_lack_changes(snapshot, region, bucket, ref)
-    coordinator = coordinator_of(gateway)
+    coordinator = coordinator_of(context)
     if is_needed and coordinator is not None:
         keys = coordinator.keys
         await keys.push(keys.peers[region], bucket_name, [ref])

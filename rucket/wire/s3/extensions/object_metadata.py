@@ -19,7 +19,7 @@ from rucket.service.authorization.access_control_list import canned_acl, stored_
 from rucket.service.authorization.decision import OWNER_ENFORCED, object_ownership
 from rucket.service.s3.buckets import existing_bucket
 from rucket.service.s3.new_objects import check_public_acl
-from rucket.service.s3.rewriting import Rewrite, active_retention, changed_meanwhile, rewrite
+from rucket.service.s3.rewriting import Rewrite, active_retention, concurrent_change_error, rewrite
 from rucket.service.s3.versions import accessible_object
 from rucket.state.object_versions import find_version
 from rucket.state.revisions import revision_of
@@ -33,16 +33,16 @@ from rucket.wire.s3.objects.object_request import (
     OBJECT_DOCUMENT_SIZE_BYTES_MAX,
     accessible_version,
     bucket_in,
+    existing_object_access,
     key_of,
-    reading_access,
     requested_version,
 )
 from rucket.wire.s3.protocol.access_control import CANNED_HEADER, GRANT_HEADERS
-from rucket.wire.s3.protocol.body import read_small
+from rucket.wire.s3.protocol.body import read_small_body
 from rucket.wire.s3.protocol.server_side_encryption import (
     check_customer_key,
-    check_kept_encryption,
-    described_encryption,
+    check_existing_encryption,
+    encryption_request_headers,
 )
 from rucket.wire.s3.protocol.user_metadata import SIZE_BYTES_MAX
 
@@ -69,25 +69,25 @@ class EditableMetadata(msgspec.Struct, forbid_unknown_fields=True):
     user_metadata: dict[str, str]
 
 
-async def get_metadata(request: S3Request, gateway: ServiceContext) -> S3Response:
+async def get_metadata(request: S3Request, context: ServiceContext) -> S3Response:
     """Returns the editable metadata of a version."""
-    metadata, _ = accessible_version(request, gateway, "HeadObject")
-    check_customer_key(request, gateway.settings, metadata.encryption)
+    metadata, _ = accessible_version(request, context, "HeadObject")
+    check_customer_key(request, context.settings, metadata.encryption)
     headers = {name: _text_of(value) for name, value in metadata.content_headers.items()}
     return json_response(EditableMetadata(revision_of(metadata), headers, metadata.user_metadata))
 
 
-async def put_metadata(request: S3Request, gateway: ServiceContext) -> S3Response:
+async def put_metadata(request: S3Request, context: ServiceContext) -> S3Response:
     """Replaces the metadata of the current version, unless the object has changed."""
     if "versionId" in request.query:
         raise InvalidArgument("Only the current version can be edited.", ArgumentName="versionId")
-    accessible_version(request, gateway, "HeadObject")
-    body = await read_small(request.body, OBJECT_DOCUMENT_SIZE_BYTES_MAX)
+    accessible_version(request, context, "HeadObject")
+    body = await read_small_body(request.body, OBJECT_DOCUMENT_SIZE_BYTES_MAX)
     try:
-        wanted = msgspec.json.decode(body, type=EditableMetadata)
+        requested = msgspec.json.decode(body, type=EditableMetadata)
     except UNDECODABLE as error:
         raise InvalidArgument(f"The request body is invalid: {error}") from error
-    headers, user_metadata = _content_headers(wanted), _user_metadata(wanted)
+    headers, user_metadata = _content_headers(requested), _user_metadata(requested)
 
     def plan(snapshot: Snapshot) -> Rewrite:
         bucket, source, content = _readable_source(snapshot, request)
@@ -95,16 +95,16 @@ async def put_metadata(request: S3Request, gateway: ServiceContext) -> S3Respons
             source, content_headers=headers, user_metadata=user_metadata
         )
         _authorize_write(snapshot, request, bucket, changed)
-        check_customer_key(request, gateway.settings, source.encryption)
-        if revision_of(source) != wanted.revision:
-            raise changed_meanwhile()
+        check_customer_key(request, context.settings, source.encryption)
+        if revision_of(source) != requested.revision:
+            raise concurrent_change_error()
         return Rewrite(bucket, changed, content)
 
-    version_id = await rewrite(gateway, request.requester, key_of(request), plan)
+    version_id = await rewrite(context, request.requester, key_of(request), plan)
     return json_response({"version_id": version_id})
 
 
-async def revert_object(request: S3Request, gateway: ServiceContext) -> S3Response:
+async def revert_object(request: S3Request, context: ServiceContext) -> S3Response:
     """Makes a copy of an earlier version the current version."""
     if "versionId" not in request.query:
         raise InvalidArgument("Specify the version to restore.", ArgumentName="versionId")
@@ -115,16 +115,16 @@ async def revert_object(request: S3Request, gateway: ServiceContext) -> S3Respon
         _authorize_write(snapshot, request, planned.bucket, planned.metadata)
         newest = find_version(snapshot, planned.bucket.bucket_id, key, None)
         if expected is not None and (newest is None or version_id_of(newest[0]) != expected):
-            raise changed_meanwhile()
+            raise concurrent_change_error()
         return planned
 
-    return json_response({"version_id": await rewrite(gateway, request.requester, key, plan)})
+    return json_response({"version_id": await rewrite(context, request.requester, key, plan)})
 
 
 def _readable_source(snapshot: Snapshot, request: S3Request) -> Rewrite:
     """Looks up the source and authorizes reading it."""
     bucket = existing_bucket(snapshot, request.bucket or "")
-    access, version = reading_access(request, "GetObject"), requested_version(request)
+    access, version = existing_object_access(request, "GetObject"), requested_version(request)
     return Rewrite(bucket, *accessible_object(snapshot, access, bucket, version))
 
 
@@ -136,12 +136,14 @@ def _authorize_write(
     if metadata.acl is not None and object_ownership(bucket) != OWNER_ENFORCED:
         acl = stored_acl(metadata.acl, metadata.owner_id)
     # The request's own attribute headers have no effect, so they must not satisfy a policy.
-    own = {name: value for name, value in request.headers.items() if not _is_attribute(name)}
-    headers = own | _attribute_headers(metadata, request)
+    non_attribute_headers = {
+        name: value for name, value in request.headers.items() if not _is_attribute(name)
+    }
+    headers = non_attribute_headers | _attribute_headers(metadata, request)
     if acl is not None:
         headers |= _acl_headers(acl, metadata.owner_id, bucket)
     bucket_in(snapshot, msgspec.structs.replace(request, headers=headers), "CopyObject")
-    check_kept_encryption(bucket, metadata.encryption)
+    check_existing_encryption(bucket, metadata.encryption)
     if acl is not None:
         check_public_acl(bucket, acl)
 
@@ -153,7 +155,7 @@ def _is_attribute(name: str) -> bool:
 
 def _attribute_headers(source: ObjectMetadata, request: S3Request) -> dict[str, str]:
     """Returns the headers with which a client would set the attributes of a version."""
-    headers = dict(described_encryption(source.encryption, request))
+    headers = dict(encryption_request_headers(source.encryption, request))
     headers["x-amz-storage-class"] = source.storage_class
     if REDIRECT_LOCATION in source.content_headers:
         headers[REDIRECT_LOCATION] = source.content_headers[REDIRECT_LOCATION]
@@ -191,30 +193,30 @@ def _text_of(stored: str) -> str:
         return stored
 
 
-def _content_headers(wanted: EditableMetadata) -> dict[str, str]:
-    given = {
+def _content_headers(requested: EditableMetadata) -> dict[str, str]:
+    submitted = {
         name.lower(): value.strip().encode().decode("latin-1")
-        for name, value in wanted.content_headers.items()
+        for name, value in requested.content_headers.items()
         if value.strip()
     }
-    kept = collect_content_headers(given)
-    for name, value in given.items():
-        if name not in kept or not is_header_value(value):
+    accepted = collect_content_headers(submitted)
+    for name, value in submitted.items():
+        if name not in accepted or not is_header_value(value):
             raise InvalidArgument(
                 f"The header {name} cannot be stored with an object. Either the header is not "
                 "supported, or its value contains a control character.",
                 ArgumentName=name,
             )
-    if sum(map(len, kept.values())) > _HEADERS_SIZE_BYTES_MAX:
+    if sum(map(len, accepted.values())) > _HEADERS_SIZE_BYTES_MAX:
         raise InvalidArgument(
             f"The content headers exceed the size limit of {_HEADERS_SIZE_BYTES_MAX} bytes."
         )
-    return kept
+    return accepted
 
 
-def _user_metadata(wanted: EditableMetadata) -> dict[str, str]:
-    metadata = {name.lower(): value for name, value in wanted.user_metadata.items()}
-    if len(metadata) < len(wanted.user_metadata):
+def _user_metadata(requested: EditableMetadata) -> dict[str, str]:
+    metadata = {name.lower(): value for name, value in requested.user_metadata.items()}
+    if len(metadata) < len(requested.user_metadata):
         raise InvalidArgument("Two metadata names differ only in case. Remove one of them.")
     for name in metadata:
         if _METADATA_NAME.fullmatch(name) is None:

@@ -35,37 +35,37 @@ _PARAMETERS: Final = frozenset(
 )
 
 
-async def get_prefix_usage(request: S3Request, gateway: ServiceContext) -> S3Response:
+async def get_prefix_usage(request: S3Request, context: ServiceContext) -> S3Response:
     """Counts the next objects under a prefix."""
-    selection, cursor = _selection(request, gateway), _cursor(request, gateway)
-    usage, following = await count_step(gateway, selection, cursor)
+    selection, cursor = _selection(request, context), _cursor(request, context)
+    usage, next_cursor = await count_step(context, selection, cursor)
     return json_response(
         {
             **msgspec.structs.asdict(usage),
-            "next_token": following and following.token(),
+            "next_token": next_cursor and next_cursor.token(),
             "empty_token": Cursor(cursor.as_of).token(),
         }
     )
 
 
-async def empty_prefix(request: S3Request, gateway: ServiceContext) -> S3Response:
+async def empty_prefix(request: S3Request, context: ServiceContext) -> S3Response:
     """Deletes the next objects under a prefix. Each deletion is authorized separately."""
-    selection, cursor = _selection(request, gateway), _cursor(request, gateway)
+    selection, cursor = _selection(request, context), _cursor(request, context)
     bucket = selection.bucket
-    names_versions = selection.all_versions and bool(bucket.versioning)
-    if names_versions and gateway.distant and OBJECT_LOCK in bucket.configurations:
-        home = home_of(gateway.settings, bucket)
-        if home != gateway.settings.region:
+    deletes_versions = selection.all_versions and bool(bucket.versioning)
+    if deletes_versions and context.peer_regions and OBJECT_LOCK in bucket.configurations:
+        home = home_of(context.settings, bucket)
+        if home != context.settings.region:
             raise InvalidRequest(
                 "This bucket has Object Lock, so it can be emptied only in its home region, "
                 f"{home}. Send the request to that region."
             )
 
     def version_id(entry: ListedVersion) -> str | None:
-        return version_id_of(entry.metadata) if names_versions else None
+        return version_id_of(entry.metadata) if deletes_versions else None
 
-    def authorized(entry: ListedVersion, deletion: Deletion) -> Deletion:
-        action = action_of("DeleteObjects", has_version=names_versions)
+    def authorize_deletion(entry: ListedVersion, deletion: Deletion) -> Deletion:
+        action = action_of("DeleteObjects", has_version=deletes_versions)
         access = access_of(request, action, key=entry.key, version_id=version_id(entry))
         authorize(access, bucket)
         return msgspec.structs.replace(
@@ -74,7 +74,9 @@ async def empty_prefix(request: S3Request, gateway: ServiceContext) -> S3Respons
             requester_id=request.requester.canonical_id,
         )
 
-    outcomes, kept_count, following = await empty_step(gateway, selection, cursor, authorized)
+    outcomes, kept_count, next_cursor = await empty_step(
+        context, selection, cursor, authorize_deletion
+    )
     deleted = [entry for entry, error in outcomes if error is None]
     failures = [
         {
@@ -93,7 +95,7 @@ async def empty_prefix(request: S3Request, gateway: ServiceContext) -> S3Respons
             "kept_count": kept_count,
             "failed_count": len(failures),
             "failures": failures[:_FAILURES_SHOWN_MAX],
-            "next_token": following and following.token(),
+            "next_token": next_cursor and next_cursor.token(),
         }
     )
     if LOGGING in bucket.configurations or request.trail is not None:
@@ -106,7 +108,7 @@ async def empty_prefix(request: S3Request, gateway: ServiceContext) -> S3Respons
     return response
 
 
-def _selection(request: S3Request, gateway: ServiceContext) -> Selection:
+def _selection(request: S3Request, context: ServiceContext) -> Selection:
     """Authorizes the request as a listing of the prefix."""
     # A misspelled prefix would select the whole bucket, and an ignored delimiter would satisfy a
     # policy's s3:delimiter condition.
@@ -121,10 +123,10 @@ def _selection(request: S3Request, gateway: ServiceContext) -> Selection:
         raise InvalidArgument(
             "The parameter `all-versions` must be true or false.", ArgumentName="all-versions"
         )
-    bucket = bucket_of(gateway, request, "ListObjectVersions" if flag == "true" else "ListObjects")
+    bucket = bucket_of(context, request, "ListObjectVersions" if flag == "true" else "ListObjects")
     return Selection(bucket, request.query.single("prefix") or "", flag == "true")
 
 
-def _cursor(request: S3Request, gateway: ServiceContext) -> Cursor:
+def _cursor(request: S3Request, context: ServiceContext) -> Cursor:
     token = request.query.single("token")
-    return Cursor(applied_hlc(gateway)) if token is None else parse_cursor(token)
+    return Cursor(applied_hlc(context)) if token is None else parse_cursor(token)

@@ -15,7 +15,7 @@ from rucket.wire.http.headers import parse_number
 from rucket.wire.http.request_target import bucket_of_host
 from rucket.wire.http.timestamps import format_iso8601
 from rucket.wire.s3.extensions.responses import json_response
-from rucket.wire.s3.objects.object_request import accessible_version, key_of, reading_access
+from rucket.wire.s3.objects.object_request import accessible_version, existing_object_access, key_of
 from rucket.wire.s3.protocol.addresses import scheme_of
 from rucket.wire.s3.protocol.server_side_encryption import check_customer_key
 from rucket.wire.sigv4 import authentication
@@ -31,9 +31,9 @@ _ENDPOINT: Final = re.compile(r"(https?)://([a-z0-9._-]+|\[[0-9a-f:.]+\])(:[0-9]
 _DEFAULT_PORTS: Final = {"http": ":80", "https": ":443"}
 
 
-async def create_share_link(request: S3Request, gateway: ServiceContext) -> S3Response:
+async def create_share_link(request: S3Request, context: ServiceContext) -> S3Response:
     """Creates a link that downloads one object or version."""
-    caller = _caller(request, gateway)
+    caller = _caller(request, context)
     duration_s = parse_number(request.query.single("expires") or str(_DEFAULT_S))
     if duration_s is None or not 1 <= duration_s <= SHARE_LINK_S_MAX:
         raise InvalidArgument(
@@ -41,10 +41,10 @@ async def create_share_link(request: S3Request, gateway: ServiceContext) -> S3Re
             "days).",
             ArgumentName="expires",
         )
-    metadata, bucket = accessible_version(request, gateway, "GetObject")
-    check_customer_key(request, gateway.settings, metadata.encryption)
-    scheme, host, path = _address(request, gateway)
-    issued = await issue_link_session(gateway, caller, bucket.name, duration_s)
+    metadata, bucket = accessible_version(request, context, "GetObject")
+    check_customer_key(request, context.settings, metadata.encryption)
+    scheme, host, path = _address(request, context)
+    issued = await issue_link_session(context, caller, bucket.name, duration_s)
     # A browser must not run an uploaded page, so the link always downloads the object.
     query = "response-content-disposition=attachment"
     if (version_id := request.query.single("versionId")) is not None:
@@ -53,7 +53,7 @@ async def create_share_link(request: S3Request, gateway: ServiceContext) -> S3Re
     credentials = SigningCredentials(
         link_id,
         issued.sealed.secret_access_key,
-        gateway.settings.region,
+        context.settings.region,
         session_token=issued.sealed.token,
     )
     unsigned = SignedRequest("GET", path.encode(), query.encode(), {"host": host})
@@ -67,30 +67,32 @@ async def create_share_link(request: S3Request, gateway: ServiceContext) -> S3Re
     )
 
 
-def _caller(request: S3Request, gateway: ServiceContext) -> Caller:
+def _caller(request: S3Request, context: ServiceContext) -> Caller:
     """Identifies the credentials in the Authorization header, which is already verified."""
     parsed = None
     is_presigned = any(name.lower().endswith("signature") for name, _ in request.query.pairs)
     if not is_presigned and request.headers.get("authorization", "").startswith("AWS4-"):
         signed = SignedRequest(request.method, b"/", b"", request.headers)
-        parsed = authentication.parse(signed, signing_regions(gateway.settings))
+        parsed = authentication.parse(signed, signing_regions(context.settings))
     if parsed is None:
         raise AccessDenied(
             "To create a share link, sign the request with a Signature Version 4 Authorization "
             "header."
         )
-    return Caller(reading_access(request, "GetObject"), parsed.access_key_id, parsed.security_token)
+    return Caller(
+        existing_object_access(request, "GetObject"), parsed.access_key_id, parsed.security_token
+    )
 
 
-def _address(request: S3Request, gateway: ServiceContext) -> tuple[str, str, str]:
+def _address(request: S3Request, context: ServiceContext) -> tuple[str, str, str]:
     """Returns the scheme, host and path of the link, in the form that a browser sends."""
     key = key_of(request)
     # Clients resolve dot segments and proxies merge slashes, unless the slashes are encoded.
     is_plain = {"", ".", ".."}.isdisjoint(key.split("/"))
     path = "/" + quote(key, safe="/" if is_plain else "")
-    endpoint = request.query.single("endpoint") or gateway.settings.public_url
-    is_bucket_in_host = not endpoint and _is_virtual_host(request, gateway)
-    endpoint = endpoint or f"{scheme_of(request, gateway.settings)}://{request.host}"
+    endpoint = request.query.single("endpoint") or context.settings.public_url
+    is_bucket_in_host = not endpoint and _is_virtual_host(request, context)
+    endpoint = endpoint or f"{scheme_of(request, context.settings)}://{request.host}"
     found = _ENDPOINT.fullmatch(endpoint.lower())
     if found is None:
         raise InvalidArgument(
@@ -108,5 +110,5 @@ def _address(request: S3Request, gateway: ServiceContext) -> tuple[str, str, str
     return scheme, host, path if is_bucket_in_host else f"/{request.bucket}{path}"
 
 
-def _is_virtual_host(request: S3Request, gateway: ServiceContext) -> bool:
-    return bucket_of_host(request.host, gateway.settings.host_names) is not None
+def _is_virtual_host(request: S3Request, context: ServiceContext) -> bool:
+    return bucket_of_host(request.host, context.settings.host_names) is not None

@@ -72,11 +72,11 @@ class FormUpload:
         self._boundary_size_bytes = len(boundary)
         self._is_file = False
         self._file_has_ended = False
-        self._pieces: deque[bytes] = deque()
+        self._chunks: deque[bytes] = deque()
         self._parser = MultipartParser(
             boundary,
             {
-                "on_part_begin": self._forget_headers,
+                "on_part_begin": self._reset_headers,
                 "on_header_field": self._add_header,
                 "on_header_value": self._add_header_value,
                 "on_header_end": self._end_header,
@@ -98,7 +98,7 @@ class FormUpload:
             # The preamble before the first boundary belongs to no part, but must also be limited.
             if received_bytes > FIELDS_SIZE_BYTES_MAX:
                 raise MaxPostPreDataLengthExceededError
-            read_bytes = await self._read_on()
+            read_bytes = await self._feed_parser()
             received_bytes += read_bytes
             if not read_bytes:
                 raise InvalidArgument(
@@ -109,16 +109,16 @@ class FormUpload:
 
     async def read_file(self) -> bytes:
         """Returns the next chunk of the file, or empty bytes at the end."""
-        while not self._pieces and not self._file_has_ended:
-            if not await self._read_on():
+        while not self._chunks and not self._file_has_ended:
+            if not await self._feed_parser():
                 raise MalformedPOSTRequest
-        if self._pieces:
-            return self._pieces.popleft()
+        if self._chunks:
+            return self._chunks.popleft()
         while await self._body.read():
             pass  # skip the fields after the file
         return b""
 
-    async def _read_on(self) -> int:
+    async def _feed_parser(self) -> int:
         data = await self._body.read()
         if data:
             try:
@@ -133,7 +133,7 @@ class FormUpload:
             if self._size_bytes > FIELDS_SIZE_BYTES_MAX:
                 raise MaxPostPreDataLengthExceededError
 
-    def _forget_headers(self) -> None:
+    def _reset_headers(self) -> None:
         self._count(self._boundary_size_bytes)
         self._headers.clear()
 
@@ -161,7 +161,7 @@ class FormUpload:
 
     def _add_data(self, data: bytes, start: int, end: int) -> None:
         if self._is_file and not self._file_has_ended:
-            self._pieces.append(data[start:end])
+            self._chunks.append(data[start:end])
         elif not self._is_file:
             self._count(end - start)
             self._value += data[start:end]
@@ -205,13 +205,13 @@ class FormFile:
         Raises:
             EntityTooLarge: the file is larger than the form's policy allows.
         """
-        piece = await self._form.read_file()
-        self._size_bytes += len(piece)
+        chunk = await self._form.read_file()
+        self._size_bytes += len(chunk)
         if self._size_bytes > self._range[1]:
             raise EntityTooLarge(
                 ProposedSize=str(self._size_bytes), MaxSizeAllowed=str(self._range[1])
             )
-        return piece
+        return chunk
 
     def hashers(self) -> list[Hasher]:
         """Returns the hashers, which must be fed every byte."""

@@ -27,7 +27,7 @@ from rucket.wire.s3.objects.object_request import bucket_of, requested_part_numb
 from rucket.wire.s3.objects.permissions import permitted_headers
 from rucket.wire.s3.protocol.byte_ranges import ByteRange, resolve_range
 from rucket.wire.s3.protocol.checksums import HEADER_PREFIX
-from rucket.wire.s3.protocol.common_headers import ORDINARY_HEADERS
+from rucket.wire.s3.protocol.common_headers import COMMON_HEADERS
 from rucket.wire.s3.protocol.header_text import encode_text, readable_header
 from rucket.wire.s3.protocol.operation import S3Response
 from rucket.wire.s3.protocol.preconditions import UNCONDITIONAL, Verdict, parse_preconditions
@@ -43,7 +43,7 @@ if TYPE_CHECKING:
 Headers = list[tuple[str, str]]
 
 _DEFAULT_STORAGE_CLASS = "STANDARD"
-_HEADERS_OF_CACHES = frozenset({"cache-control", "expires"})
+_CACHE_HEADERS = frozenset({"cache-control", "expires"})
 _STATUS_OK = 200
 _STATUS_PARTIAL_CONTENT = 206
 _STATUS_NOT_MODIFIED = 304
@@ -56,14 +56,14 @@ class ObjectSelection:
         InvalidRequest, InvalidArgument: the request is inconsistent.
     """
 
-    def __init__(self, request: S3Request, gateway: ServiceContext) -> None:
+    def __init__(self, request: S3Request, context: ServiceContext) -> None:
         headers, query = request.headers, request.query
         self._request = request
-        self._gateway = gateway
-        self._is_plain = headers.keys() <= ORDINARY_HEADERS
+        self._context = context
+        self._has_only_common_headers = headers.keys() <= COMMON_HEADERS
         self._is_for_browser = "authorization" not in headers
         self._preconditions = UNCONDITIONAL
-        if not self._is_plain:
+        if not self._has_only_common_headers:
             self._preconditions = parse_preconditions(headers, request.received_ms)
         self._range = headers.get("range")
         self._part_number: int | None = None
@@ -73,7 +73,7 @@ class ObjectSelection:
                 raise InvalidRequest(
                     "Cannot specify both Range header and partNumber query parameter"
                 )
-        self._names_version = "versionId" in query
+        self._has_version_id = "versionId" in query
         self._wants_checksum = headers.get("x-amz-checksum-mode", "").upper() == "ENABLED"
         self._overrides: dict[bytes, bytes] = {}
         if query:
@@ -85,8 +85,8 @@ class ObjectSelection:
         Raises:
             PreconditionFailed, InvalidRange, InvalidPartNumber: as specified in RFC 9110.
         """
-        if metadata.encryption is not None or not self._is_plain:
-            check_customer_key(self._request, self._gateway.settings, metadata.encryption)
+        if metadata.encryption is not None or not self._has_only_common_headers:
+            check_customer_key(self._request, self._context.settings, metadata.encryption)
         if self._preconditions is not UNCONDITIONAL:
             validators = metadata.etag, modified_ms(metadata)
             verdict = self._preconditions.evaluate(*validators)
@@ -116,10 +116,10 @@ class ObjectSelection:
         ]
         content_headers = self._content_headers(metadata)
         if span is None:
-            fresh = [header for header in content_headers if header[0] in _HEADERS_OF_CACHES]
-            return S3Response(_STATUS_NOT_MODIFIED, validators + fresh)
+            cache_headers = [header for header in content_headers if header[0] in _CACHE_HEADERS]
+            return S3Response(_STATUS_NOT_MODIFIED, validators + cache_headers)
         headers: Headers = [*validators, ("accept-ranges", "bytes")]
-        if self._names_version or (bucket is not None and bucket.versioning):
+        if self._has_version_id or (bucket is not None and bucket.versioning):
             headers.append(("x-amz-version-id", version_id_of(metadata)))
         headers += content_headers
         if metadata.user_metadata:
@@ -129,7 +129,7 @@ class ObjectSelection:
             ]
         if metadata.encryption is not None:
             headers += encryption_headers(
-                metadata.encryption, self._request, self._gateway.settings
+                metadata.encryption, self._request, self._context.settings
             )
         if metadata.tags or metadata.retention or metadata.legal_hold or metadata.had_legal_hold:
             assert bucket is not None, "an object was found, so its bucket exists"
@@ -143,16 +143,16 @@ class ObjectSelection:
         is_partial = self._part_number is not None or self._byte_range(metadata) is not None
         if not (is_partial and span.size_bytes):
             return S3Response(_STATUS_OK, headers)
-        sent = ByteRange(span.offset, span.end - 1)
-        headers.append(("content-range", sent.content_range(metadata.size_bytes)))
+        sent_range = ByteRange(span.offset, span.end - 1)
+        headers.append(("content-range", sent_range.content_range(metadata.size_bytes)))
         return S3Response(_STATUS_PARTIAL_CONTENT, headers)
 
     def _byte_range(self, metadata: ObjectMetadata) -> ByteRange | None:
-        if self._range is None or not self._if_range_holds(metadata):
+        if self._range is None or not self._if_range_matches(metadata):
             return None
         return resolve_range(self._range, metadata.size_bytes)
 
-    def _if_range_holds(self, metadata: ObjectMetadata) -> bool:
+    def _if_range_matches(self, metadata: ObjectMetadata) -> bool:
         """Whether the object still matches the client's If-Range validator (RFC 9110 §13.1.5)."""
         if_range = self._request.headers.get("if-range")
         if if_range is None:
@@ -170,18 +170,18 @@ class ObjectSelection:
         them and copy them to other stores. Browsers, which send no Authorization header, get a
         readable encoding.
         """
-        sent = metadata.content_headers
+        headers = metadata.content_headers
         if self._overrides:
             replaced = {
                 name.decode("latin-1"): value.decode("latin-1")
                 for name, value in self._overrides.items()
             }
-            sent = {**sent, **replaced}
+            headers = {**headers, **replaced}
         if not self._is_for_browser:
-            return list(sent.items())
+            return list(headers.items())
         return [
             (name, value if name == "cache-control" else readable_header(name, value))
-            for name, value in sent.items()
+            for name, value in headers.items()
         ]
 
     def _covering_checksum(self, metadata: ObjectMetadata) -> Checksum | None:
@@ -211,7 +211,7 @@ def _state_headers(metadata: ObjectMetadata) -> Headers:
     return headers
 
 
-def select_object(request: S3Request, gateway: ServiceContext, operation: str) -> ObjectSelection:
+def select_object(request: S3Request, context: ServiceContext, operation: str) -> ObjectSelection:
     """Parses the preconditions, range and part number of a GET or HEAD request. Authorization
     errors take precedence over parse errors.
 
@@ -219,9 +219,9 @@ def select_object(request: S3Request, gateway: ServiceContext, operation: str) -
         S3Error: see `bucket_in` and `ObjectSelection`.
     """
     try:
-        return ObjectSelection(request, gateway)
+        return ObjectSelection(request, context)
     except S3Error:
-        bucket_of(gateway, request, operation)
+        bucket_of(context, request, operation)
         raise
 
 
@@ -240,7 +240,9 @@ def version_headers(stored: StoredObject) -> Headers:
     return [] if stored.version_id is None else [("x-amz-version-id", stored.version_id)]
 
 
-def written_headers(stored: StoredObject, request: S3Request, settings: ServiceSettings) -> Headers:
+def write_response_headers(
+    stored: StoredObject, request: S3Request, settings: ServiceSettings
+) -> Headers:
     """Returns the response headers for a write."""
     return [
         ("etag", f'"{stored.etag}"'),

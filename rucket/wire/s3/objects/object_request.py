@@ -44,10 +44,10 @@ from rucket.wire.s3.objects.permissions import (
     operation_access,
 )
 from rucket.wire.s3.protocol.access_control import acl_of_headers
-from rucket.wire.s3.protocol.common_headers import ORDINARY_HEADERS
+from rucket.wire.s3.protocol.common_headers import COMMON_HEADERS
 from rucket.wire.s3.protocol.preconditions import parse_entity_tags
 from rucket.wire.s3.protocol.request_conditions import access_of
-from rucket.wire.s3.protocol.server_side_encryption import described_encryption
+from rucket.wire.s3.protocol.server_side_encryption import encryption_request_headers
 from rucket.wire.s3.protocol.user_metadata import collect_user_metadata
 from rucket.wire.s3.validation.configuration_checks import OBJECT_TAGS_MAX, check_tags
 
@@ -74,7 +74,7 @@ _TAG_FIELDS_MAX = 100
 REPLICATION_STATUS = "x-amz-replication-status"
 """A response header. Requests that deliver a replica from another server set it to ``REPLICA``."""
 
-ORIGINAL = "x-rucket-original"
+ORIGINAL_VERSION_HEADER = "x-rucket-original"
 """The ID of a replica's original version. It prevents a duplicate when a server resends a
 replica.
 """
@@ -93,19 +93,19 @@ def bucket_in(snapshot: Snapshot, request: S3Request, operation: str) -> BucketI
     assert request.bucket is not None, "the router must supply a bucket"
     access = operation_access(request, operation)
     bucket = authorized_bucket(snapshot, access, request.bucket)
-    if not request.headers.keys() <= ORDINARY_HEADERS:
+    if not request.headers.keys() <= COMMON_HEADERS:
         version = requested_version(request) if request.method == "DELETE" else None
         authorize_headers(snapshot, access, bucket, operation, request.headers, version)
     return bucket
 
 
-def bucket_of(gateway: ServiceContext, request: S3Request, operation: str) -> BucketInfo:
+def bucket_of(context: ServiceContext, request: S3Request, operation: str) -> BucketInfo:
     """Like `bucket_in`, but opens its own snapshot."""
-    return gateway.index.read(lambda snapshot: bucket_in(snapshot, request, operation))
+    return context.index.read(lambda snapshot: bucket_in(snapshot, request, operation))
 
 
-def read_rows_of(request: S3Request, snapshot: Snapshot) -> None:
-    """Reads the rows that a request will need, for `rucket.service.index_prefetch.fetch`."""
+def prefetch_rows(request: S3Request, snapshot: Snapshot) -> None:
+    """Reads the rows that a request will need, for `rucket.service.index_prefetch.prefetch`."""
     bucket = find_bucket(snapshot, request.bucket or "")
     if bucket is None or request.key is None:
         return
@@ -126,7 +126,7 @@ def key_of(request: S3Request) -> str:
     return request.key
 
 
-def describe_object(request: S3Request, gateway: ServiceContext) -> ObjectDescription:
+def describe_object(request: S3Request, context: ServiceContext) -> ObjectDescription:
     """Extracts the attributes of a new object, which `bucket_in` has authorized.
 
     Raises:
@@ -135,26 +135,26 @@ def describe_object(request: S3Request, gateway: ServiceContext) -> ObjectDescri
         InvalidTag, InvalidArgument, InvalidRequest: the tags, ACL or lock are invalid.
     """
     headers = request.headers
-    if headers.keys() <= ORDINARY_HEADERS:
+    if headers.keys() <= COMMON_HEADERS:
         return ObjectDescription(content_headers=collect_content_headers(headers))
     return ObjectDescription(
         content_headers=collect_content_headers(headers),
         user_metadata=collect_user_metadata(headers),
-        storage_class=requested_storage_class(headers, gateway) or DEFAULT_STORAGE_CLASS,
+        storage_class=requested_storage_class(headers, context) or DEFAULT_STORAGE_CLASS,
         tags=requested_tags(headers),
-        acl=acl_of_headers(headers, gateway),
-        retention=_requested_retention(headers, gateway),
+        acl=acl_of_headers(headers, context),
+        retention=_requested_retention(headers, context),
         legal_hold=_requested_legal_hold(headers),
         is_replica=is_replica_request(headers),
-        original=_original(headers),
+        original=_original_version_id(headers),
     )
 
 
-def _original(headers: Mapping[str, str]) -> str:
+def _original_version_id(headers: Mapping[str, str]) -> str:
     """Returns the ID of the source version that another Rucket server is replicating."""
-    found = headers.get(ORIGINAL, "")
+    found = headers.get(ORIGINAL_VERSION_HEADER, "")
     if found and _VERSION_ID.fullmatch(found) is None:
-        raise InvalidArgument(ArgumentName=ORIGINAL, ArgumentValue=found)
+        raise InvalidArgument(ArgumentName=ORIGINAL_VERSION_HEADER, ArgumentValue=found)
     return found
 
 
@@ -205,7 +205,7 @@ def requested_tags(headers: Mapping[str, str]) -> dict[str, str]:
     return check_tags([Tag(key=key, value=value) for key, value in pairs], OBJECT_TAGS_MAX)
 
 
-def _requested_retention(headers: Mapping[str, str], gateway: ServiceContext) -> Retention | None:
+def _requested_retention(headers: Mapping[str, str], context: ServiceContext) -> Retention | None:
     mode, until = headers.get(LOCK_MODE), headers.get(LOCK_UNTIL)
     if mode is None and until is None:
         return None
@@ -217,7 +217,7 @@ def _requested_retention(headers: Mapping[str, str], gateway: ServiceContext) ->
     if mode not in (GOVERNANCE, COMPLIANCE):
         raise InvalidArgument("Unknown wormMode directive.", ArgumentName=LOCK_MODE)
     until_ms = parse_iso8601(until)
-    if until_ms is None or until_ms <= gateway.clock.wall_ms():
+    if until_ms is None or until_ms <= context.clock.wall_ms():
         raise InvalidArgument(
             "The retain until date must be in the future!",
             ArgumentName=LOCK_UNTIL,
@@ -239,7 +239,7 @@ def _requested_legal_hold(headers: Mapping[str, str]) -> bool | None:
     return status == "ON"
 
 
-def requested_storage_class(headers: Mapping[str, str], gateway: ServiceContext) -> str | None:
+def requested_storage_class(headers: Mapping[str, str], context: ServiceContext) -> str | None:
     """Returns the requested storage class, or None if the request has none.
 
     Raises:
@@ -248,7 +248,7 @@ def requested_storage_class(headers: Mapping[str, str], gateway: ServiceContext)
     name = headers.get("x-amz-storage-class")
     if not name:
         return None
-    if not gateway.settings.offers(name):
+    if not context.settings.offers_storage_class(name):
         if name in ARCHIVE_CLASSES:
             message = "This storage class is unavailable, because no device is configured for it."
             raise InvalidStorageClass(message, StorageClassRequested=name)
@@ -288,14 +288,14 @@ def requested_version(request: S3Request) -> VersionName | None:
     return parse_version_id(request.query.single("versionId") or "")
 
 
-def reading_access(request: S3Request, operation: str) -> Access:
+def existing_object_access(request: S3Request, operation: str) -> Access:
     """Returns the `Access` to authorize for an operation on an existing object."""
     # A requester who may list the object may also learn that it does not exist.
     return operation_access(request, operation, prefix=request.key)
 
 
 def accessible_version(
-    request: S3Request, gateway: ServiceContext, operation: str
+    request: S3Request, context: ServiceContext, operation: str
 ) -> tuple[ObjectMetadata, BucketInfo]:
     """Authorizes an operation and its headers, and returns the requested version and its bucket.
 
@@ -303,8 +303,8 @@ def accessible_version(
         NoSuchBucket, NoSuchKey, NoSuchVersion, MethodNotAllowed, AccessDenied: see
             `accessible_metadata`.
     """
-    access, version = reading_access(request, operation), requested_version(request)
-    with gateway.index.snapshot() as snapshot:
+    access, version = existing_object_access(request, operation), requested_version(request)
+    with context.index.snapshot() as snapshot:
         bucket = existing_bucket(snapshot, request.bucket or "")
         metadata = accessible_metadata(snapshot, access, bucket, version)
         authorize_headers(snapshot, access, bucket, operation, request.headers, version)
@@ -342,7 +342,7 @@ def upload_bucket(snapshot: Snapshot, request: S3Request, operation: str) -> Buc
         return bucket
 
 
-def bucket_of_parts(snapshot: Snapshot, request: S3Request, operation: str) -> BucketInfo:
+def bucket_for_upload_write(snapshot: Snapshot, request: S3Request, operation: str) -> BucketInfo:
     """Returns the bucket of an upload after authorizing the requester to continue the upload.
 
     S3 accepts encryption headers only when an upload is created. A policy that requires these
@@ -362,10 +362,12 @@ def bucket_of_parts(snapshot: Snapshot, request: S3Request, operation: str) -> B
         except NoSuchUpload:
             raise AccessDenied from None
         encryption = _encryption_of_upload(snapshot, name)
-        reported = with_headers(request, dict(described_encryption(encryption, request)))
+        effective_request = with_headers(
+            request, dict(encryption_request_headers(encryption, request))
+        )
         if request.trail is not None:
             request.trail.clear()
-        return bucket_in(snapshot, reported, operation)
+        return bucket_in(snapshot, effective_request, operation)
 
 
 def _encryption_of_upload(snapshot: Snapshot, name: UploadName) -> bytes | None:

@@ -20,7 +20,11 @@ from rucket.state.object_versions import name_of
 from rucket.state.rows import find_object
 from rucket.wire.http.percent_encoding import uri_encode
 from rucket.wire.http.timestamps import format_http_date
-from rucket.wire.s3.objects.object_request import ORIGINAL, REPLICATION_STATUS, is_replica_request
+from rucket.wire.s3.objects.object_request import (
+    ORIGINAL_VERSION_HEADER,
+    REPLICATION_STATUS,
+    is_replica_request,
+)
 
 if TYPE_CHECKING:
     from rucket.model.records import BucketInfo, ObjectMetadata
@@ -34,7 +38,7 @@ Headers = list[tuple[str, str]]
 def pending_action_headers(
     snapshot: Snapshot,
     request: S3Request,
-    gateway: ServiceContext,
+    context: ServiceContext,
     bucket: BucketInfo,
     metadata: ObjectMetadata,
 ) -> Headers:
@@ -45,31 +49,33 @@ def pending_action_headers(
         "versionId" not in request.query or _is_newest(snapshot, bucket, key, metadata)
     ):
         headers += expiration_headers(bucket, key, metadata)
-    status = _replication_status(snapshot, gateway, bucket, key, metadata)
+    status = _replication_status(snapshot, context, bucket, key, metadata)
     if status is not None:
         headers.append((REPLICATION_STATUS, status))
     origin = metadata.replication_status
     if origin.state == REPLICA and not origin.hlc and is_replica_request(request.headers):
-        headers += [(ORIGINAL, original) for original in origin.regions]
+        headers += [(ORIGINAL_VERSION_HEADER, original) for original in origin.regions]
     if metadata.restoration is not None:
-        headers += _restore_headers(gateway, metadata)
+        headers += _restore_headers(context, metadata)
     return headers
 
 
 def _replication_status(
     snapshot: Snapshot,
-    gateway: ServiceContext,
+    context: ServiceContext,
     bucket: BucketInfo,
     key: str,
     metadata: ObjectMetadata,
 ) -> str | None:
     """Returns the worst replication status across all target buckets and regions."""
-    settings, found = gateway.settings, set()
+    settings, statuses = context.settings, set()
     if REPLICATION in bucket.configurations or metadata.replication_status.state == REPLICA:
-        found.add(replication_status(snapshot, bucket, key, metadata, settings.region))
+        statuses.add(replication_status(snapshot, bucket, key, metadata, settings.region))
     if settings.other_regions:
-        found.add(arrival_status(snapshot, settings, bucket, key, metadata))
-    return next((status for status in WORST_FIRST if status in found), None) if found else None
+        statuses.add(arrival_status(snapshot, settings, bucket, key, metadata))
+    return (
+        next((status for status in WORST_FIRST if status in statuses), None) if statuses else None
+    )
 
 
 def _is_newest(snapshot: Snapshot, bucket: BucketInfo, key: str, metadata: ObjectMetadata) -> bool:
@@ -100,9 +106,9 @@ def abort_headers(bucket: BucketInfo, key: str, initiated_ms: int) -> Headers:
     ]
 
 
-def _restore_headers(gateway: ServiceContext, metadata: ObjectMetadata) -> Headers:
+def _restore_headers(context: ServiceContext, metadata: ObjectMetadata) -> Headers:
     """Returns the header that shows an archived object's restore progress or expiry."""
-    now_ms = gateway.clock.wall_ms()
+    now_ms = context.clock.wall_ms()
     found = restoration_at(metadata, now_ms)
     if found is None:
         return []

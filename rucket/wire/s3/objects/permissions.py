@@ -59,15 +59,15 @@ def authorize_headers(
         AccessDenied: An action is not allowed.
     """
     for rule in rules_for(operation, headers):
-        further = replace(access, action=rule.action)
+        rule_access = replace(access, action=rule.action)
         if rule.enforcement is Enforcement.REQUIRED:
-            authorize(further, bucket)
+            authorize(rule_access, bucket)
         elif rule.enforcement is Enforcement.ATTRIBUTE:
-            authorize_attribute(further, bucket)
+            authorize_attribute(rule_access, bucket)
         elif rule.enforcement is Enforcement.READS_TARGET:
             found = find_version(snapshot, bucket.bucket_id, access.key or "", version)
             is_missing = found is None or found[0].is_delete_marker
-            authorize(further, bucket, None if found is None or is_missing else found[0])
+            authorize(rule_access, bucket, None if found is None or is_missing else found[0])
 
 
 def authorize_attribute(access: Access, bucket: BucketInfo) -> None:

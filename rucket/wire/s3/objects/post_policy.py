@@ -22,10 +22,10 @@ from rucket.model.errors import (
 )
 from rucket.service.authorization.requester import ANONYMOUS
 from rucket.service.gateway import signing_regions
-from rucket.service.identity.key_use import note_authenticated
+from rucket.service.identity.key_use import record_authenticated
 from rucket.service.sessions.credentials import resolve_credentials
 from rucket.wire.sigv2.signature import sign as sign_by_version_2
-from rucket.wire.sigv4.signature import MalformedClaimError, parse_credential, sign, signing_key
+from rucket.wire.sigv4.signature import MalformedAuthFieldError, parse_credential, sign, signing_key
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -42,13 +42,13 @@ _UNCHECKED = frozenset(
 )
 # A checksum field needs no condition, because it can only cause an upload to be rejected.
 _UNCHECKED_PREFIXES = ("x-ignore-", "x-amz-checksum-")
-_NUMBERS = 2
+_OPERAND_COUNT = 2
 _ESCAPED = re.compile(r"\\(.)", re.DOTALL)
-_BEYOND_JSON = {"$": "$", "v": r"\u000b"}
+_NON_JSON_ESCAPES = {"$": "$", "v": r"\u000b"}
 """The escape sequences that S3 accepts in POST policies in addition to JSON's."""
 
 
-def authenticate_form(gateway: ServiceContext, fields: Mapping[str, str]) -> Requester:
+def authenticate_form(context: ServiceContext, fields: Mapping[str, str]) -> Requester:
     """Returns the requester who signed a form's policy. A form without a policy is anonymous.
 
     Raises:
@@ -72,13 +72,13 @@ def authenticate_form(gateway: ServiceContext, fields: Mapping[str, str]) -> Req
     scope = None
     if is_version_4:
         try:
-            scope = parse_credential(fields["x-amz-credential"], signing_regions(gateway.settings))
-        except MalformedClaimError as error:
+            scope = parse_credential(fields["x-amz-credential"], signing_regions(context.settings))
+        except MalformedAuthFieldError as error:
             raise InvalidArgument(str(error), ArgumentName="x-amz-credential") from error
         access_key_id = scope.access_key_id
     # HTML templates often contain the field with an empty value when the key is permanent.
     token = fields.get("x-amz-security-token") or None
-    credentials = resolve_credentials(gateway, access_key_id, token, gateway.clock.wall_ms())
+    credentials = resolve_credentials(context, access_key_id, token, context.clock.wall_ms())
     secret = credentials.secret_access_key
     if scope is None:
         expected = sign_by_version_2(secret, policy)
@@ -86,7 +86,7 @@ def authenticate_form(gateway: ServiceContext, fields: Mapping[str, str]) -> Req
         expected = sign(signing_key(secret, scope.day, scope.region, scope.service), policy)
     if not hmac.compare_digest(expected.encode(), fields[names[0]].encode()):
         raise SignatureDoesNotMatch(AWSAccessKeyId=access_key_id)
-    note_authenticated(gateway, credentials.requester, access_key_id)
+    record_authenticated(context, credentials.requester, access_key_id)
     return credentials.requester
 
 
@@ -120,29 +120,29 @@ def check_form_policy(
         raise InvalidPolicyDocument("Invalid Policy: missing or invalid 'conditions'.")
     if expires_ms <= now_ms:
         raise AccessDenied("Invalid according to Policy: Policy expired.")
-    found = {**fields, "bucket": bucket}
+    all_fields = {**fields, "bucket": bucket}
     covered: set[str] = set()
     size_range = 0, size_bytes_max
     for condition in conditions:
-        if isinstance(condition, list) and len(condition) == 1 + _NUMBERS:
+        if isinstance(condition, list) and len(condition) == 1 + _OPERAND_COUNT:
             operator, first, second = condition
             if str(operator).lower() == "content-length-range":
                 size_range = _size_range(first, second, size_bytes_max)
                 continue
-            covered.add(_check(found, str(operator).lower(), first, second))
+            covered.add(_check(all_fields, str(operator).lower(), first, second))
         elif isinstance(condition, dict) and condition:
             for name, value in condition.items():
-                covered.add(_check(found, "eq", f"${name}", value))
+                covered.add(_check(all_fields, "eq", f"${name}", value))
         else:
             raise InvalidPolicyDocument("Invalid Policy: Invalid Simple-Condition.")
-    for name in found:
+    for name in all_fields:
         if name not in covered | _UNCHECKED and not name.startswith(_UNCHECKED_PREFIXES):
             raise AccessDenied(f"Invalid according to Policy: Extra input fields: {name}")
     return size_range
 
 
 def _as_json(escape: re.Match[str]) -> str:
-    return _BEYOND_JSON.get(escape[1], escape[0])
+    return _NON_JSON_ESCAPES.get(escape[1], escape[0])
 
 
 def _check(fields: Mapping[str, str], operator: str, name: Any, value: Any) -> str:
@@ -150,23 +150,25 @@ def _check(fields: Mapping[str, str], operator: str, name: Any, value: Any) -> s
     if not isinstance(name, str) or not name.startswith("$") or not isinstance(value, str):
         raise InvalidPolicyDocument("Invalid Policy: Invalid Simple-Condition.")
     field = name[1:].lower()
-    found = fields.get(field, "")
+    actual = fields.get(field, "")
     if operator not in ("eq", "starts-with"):
         raise InvalidPolicyDocument(f"Invalid Policy: Unknown condition '{operator}'.")
     # Content-Type may be a list, in which every item must have the prefix.
-    listed = re.split(r",\s*", found) if field == "content-type" else [found]
-    begins = all(item.startswith(value) for item in listed)
-    if not (found == value if operator == "eq" else begins):
-        shown = json.dumps([operator, name, value])
-        raise AccessDenied(f"Invalid according to Policy: Policy Condition failed: {shown}")
+    items = re.split(r",\s*", actual) if field == "content-type" else [actual]
+    has_prefix = all(item.startswith(value) for item in items)
+    if not (actual == value if operator == "eq" else has_prefix):
+        condition_json = json.dumps([operator, name, value])
+        raise AccessDenied(
+            f"Invalid according to Policy: Policy Condition failed: {condition_json}"
+        )
     return field
 
 
 def _size_range(first: Any, second: Any, size_bytes_max: int) -> tuple[int, int]:
     try:
-        least, most = int(first), int(second)
+        minimum, maximum = int(first), int(second)
     except (TypeError, ValueError, OverflowError) as error:
         raise InvalidPolicyDocument("Invalid Policy: Invalid content-length-range.") from error
-    if not 0 <= least <= most:
+    if not 0 <= minimum <= maximum:
         raise InvalidPolicyDocument("Invalid Policy: Invalid content-length-range.")
-    return least, min(most, size_bytes_max)
+    return minimum, min(maximum, size_bytes_max)

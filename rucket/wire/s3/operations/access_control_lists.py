@@ -25,7 +25,7 @@ from rucket.wire.s3.protocol.access_control import (
     acl_of_headers,
     write_acl,
 )
-from rucket.wire.s3.protocol.body import read_small
+from rucket.wire.s3.protocol.body import read_small_body
 from rucket.wire.s3.protocol.operation import S3Request, S3Response, xml_response
 
 if TYPE_CHECKING:
@@ -33,46 +33,48 @@ if TYPE_CHECKING:
     from rucket.service.s3.new_objects import RequestedAcl
 
 
-async def get_bucket_acl(request: S3Request, gateway: ServiceContext) -> S3Response:
+async def get_bucket_acl(request: S3Request, context: ServiceContext) -> S3Response:
     """Returns the ACL of a bucket."""
-    bucket = bucket_of(gateway, request, "GetBucketAcl")
+    bucket = bucket_of(context, request, "GetBucketAcl")
     acl = stored_acl(bucket.configurations.get(ACL), bucket.owner_id)
-    return xml_response(write_acl(gateway, bucket.owner_id, acl))
+    return xml_response(write_acl(context, bucket.owner_id, acl))
 
 
-async def put_bucket_acl(request: S3Request, gateway: ServiceContext) -> S3Response:
+async def put_bucket_acl(request: S3Request, context: ServiceContext) -> S3Response:
     """Replaces the ACL of a bucket."""
-    bucket = bucket_of(gateway, request, "PutBucketAcl")
-    requested = await _requested(request, gateway, bucket.owner_id)
+    bucket = bucket_of(context, request, "PutBucketAcl")
+    requested = await _requested_acl(request, context, bucket.owner_id)
     document = make_acl(bucket, bucket.owner_id, requested)
-    await buckets.put_configuration(gateway, bucket, ACL, document)
+    await buckets.put_configuration(context, bucket, ACL, document)
     return S3Response()
 
 
-async def get_object_acl(request: S3Request, gateway: ServiceContext) -> S3Response:
+async def get_object_acl(request: S3Request, context: ServiceContext) -> S3Response:
     """Returns the ACL of an object version."""
-    metadata, _ = accessible_version(request, gateway, "GetObjectAcl")
+    metadata, _ = accessible_version(request, context, "GetObjectAcl")
     acl = stored_acl(metadata.acl, metadata.owner_id)
-    return xml_response(write_acl(gateway, metadata.owner_id, acl))
+    return xml_response(write_acl(context, metadata.owner_id, acl))
 
 
-async def put_object_acl(request: S3Request, gateway: ServiceContext) -> S3Response:
+async def put_object_acl(request: S3Request, context: ServiceContext) -> S3Response:
     """Replaces the ACL of a version of an object."""
-    metadata, bucket = accessible_version(request, gateway, "PutObjectAcl")
-    requested = await _requested(request, gateway, metadata.owner_id)
+    metadata, bucket = accessible_version(request, context, "PutObjectAcl")
+    requested = await _requested_acl(request, context, metadata.owner_id)
     acl = make_acl(bucket, metadata.owner_id, requested)
     if acl is not None:
         changes = ObjectChanges(acl=acl)
-        await change_object(gateway, bucket, key_of(request), requested_version(request), changes)
+        await change_object(context, bucket, key_of(request), requested_version(request), changes)
     return S3Response()
 
 
-async def _requested(request: S3Request, gateway: ServiceContext, owner_id: str) -> RequestedAcl:
+async def _requested_acl(
+    request: S3Request, context: ServiceContext, owner_id: str
+) -> RequestedAcl:
     """Parses the ACL from either the headers or the body. A request must use exactly one of
     them.
     """
-    requested = acl_of_headers(request.headers, gateway)
-    document = await read_small(request.body, ACL_SIZE_BYTES_MAX)
+    requested = acl_of_headers(request.headers, context)
+    document = await read_small_body(request.body, ACL_SIZE_BYTES_MAX)
     if requested and document:
         raise InvalidRequest("This request does not support content")
-    return requested or acl_of_document(document, gateway, owner_id)
+    return requested or acl_of_document(document, context, owner_id)

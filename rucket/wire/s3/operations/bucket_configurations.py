@@ -20,7 +20,7 @@ from rucket.model.configurations import (
 from rucket.model.errors import OperationNotImplemented
 from rucket.service.s3 import buckets
 from rucket.wire.s3.objects.object_request import bucket_of
-from rucket.wire.s3.protocol.body import read_small
+from rucket.wire.s3.protocol.body import read_small_body
 from rucket.wire.s3.protocol.operation import Operation, S3Request, S3Response, xml_response
 from rucket.wire.xml.configurations import (
     CONFIGURATION_SIZE_BYTES_MAX,
@@ -55,7 +55,7 @@ class BucketDocument(Generic[T]):
         name: the key in `BucketInfo.configurations`.
         kind: the type of the configuration in requests.
         root: the root element of the document.
-        absence: the error for a missing configuration, or None to return an empty document.
+        not_found_error: the error for a missing configuration, or None to return an empty document.
         stored_kind: the stored type, if it differs from `kind`.
         put_status: the status of a successful PUT.
     """
@@ -65,31 +65,31 @@ class BucketDocument(Generic[T]):
     kind: type[T]
     root: str
     check: Check[T]
-    absence: type[S3Error] | None = None
+    not_found_error: type[S3Error] | None = None
     stored_kind: type[Configuration] | None = None
     put_status: int = 200
 
-    async def get(self, request: S3Request, gateway: ServiceContext) -> S3Response:
+    async def get(self, request: S3Request, context: ServiceContext) -> S3Response:
         """Returns the bucket's configuration."""
-        bucket = bucket_of(gateway, request, f"Get{self.operation}")
+        bucket = bucket_of(context, request, f"Get{self.operation}")
         kind = self.stored_kind or self.kind
         found = find_configuration(bucket, self.name, kind)
         if found is None:
-            if self.absence is not None:
-                raise self.absence(BucketName=bucket.name)
+            if self.not_found_error is not None:
+                raise self.not_found_error(BucketName=bucket.name)
             found = kind()
         return xml_response(write_configuration(found, self.root))
 
-    async def put(self, request: S3Request, gateway: ServiceContext) -> S3Response:
+    async def put(self, request: S3Request, context: ServiceContext) -> S3Response:
         """Sets the bucket's configuration. For some kinds of configuration, S3 has no DELETE
         operation, so an empty document removes the configuration.
         """
-        bucket = bucket_of(gateway, request, f"Put{self.operation}")
-        body = await read_small(request.body, CONFIGURATION_SIZE_BYTES_MAX)
-        wanted = self.check(read_configuration(body, self.root, self.kind), bucket, gateway)
-        is_nothing = wanted in (BucketLoggingStatus(), Tagging())
-        stored = None if is_nothing else encode_configuration(wanted)
-        await buckets.put_configuration(gateway, bucket, self.name, stored)
+        bucket = bucket_of(context, request, f"Put{self.operation}")
+        body = await read_small_body(request.body, CONFIGURATION_SIZE_BYTES_MAX)
+        configuration = self.check(read_configuration(body, self.root, self.kind), bucket, context)
+        is_empty = configuration in (BucketLoggingStatus(), Tagging())
+        stored = None if is_empty else encode_configuration(configuration)
+        await buckets.put_configuration(context, bucket, self.name, stored)
         return S3Response(self.put_status)
 
 
@@ -99,28 +99,28 @@ class FixedDocument:
     `BucketDocument`.
 
     Attributes:
-        is_the_case: whether a client's document matches the fixed configuration. Any other document
+        matches: whether a client's document matches the fixed configuration. Any other document
             is rejected. Raises MalformedXML for a malformed document.
         content: the content of the root element.
-        reading: the name of the GET operation, if it does not start with Get.
+        get_operation: the name of the GET operation, if it does not start with Get.
     """
 
     operation: str
     root: str
-    is_the_case: Callable[[Element], bool] = lambda _: False
+    matches: Callable[[Element], bool] = lambda _: False
     content: str = ""
-    reading: str = ""
+    get_operation: str = ""
 
-    async def get(self, request: S3Request, gateway: ServiceContext) -> S3Response:
+    async def get(self, request: S3Request, context: ServiceContext) -> S3Response:
         """Returns the fixed configuration."""
-        bucket_of(gateway, request, self.reading or f"Get{self.operation}")
+        bucket_of(context, request, self.get_operation or f"Get{self.operation}")
         return xml_response(document(self.root, self.content))
 
-    async def put(self, request: S3Request, gateway: ServiceContext) -> S3Response:
+    async def put(self, request: S3Request, context: ServiceContext) -> S3Response:
         """Accepts only a document that matches the fixed configuration."""
-        bucket_of(gateway, request, f"Put{self.operation}")
-        body = await read_small(request.body, CONFIGURATION_SIZE_BYTES_MAX)
-        if not self.is_the_case(parse_document(body, self.root, CONFIGURATION_SIZE_BYTES_MAX)):
+        bucket_of(context, request, f"Put{self.operation}")
+        body = await read_small_body(request.body, CONFIGURATION_SIZE_BYTES_MAX)
+        if not self.matches(parse_document(body, self.root, CONFIGURATION_SIZE_BYTES_MAX)):
             raise OperationNotImplemented(
                 "Rucket does not support the requested bucket configuration.",
                 ResourceType=self.root,
@@ -133,19 +133,19 @@ def delete_configuration(operation_name: str, name: str) -> Operation:
     succeeds.
     """
 
-    async def operation(request: S3Request, gateway: ServiceContext) -> S3Response:
-        bucket = bucket_of(gateway, request, operation_name)
+    async def operation(request: S3Request, context: ServiceContext) -> S3Response:
+        bucket = bucket_of(context, request, operation_name)
         if name in bucket.configurations:
-            await buckets.put_configuration(gateway, bucket, name, None)
+            await buckets.put_configuration(context, bucket, name, None)
         return S3Response(_NO_CONTENT)
 
     return operation
 
 
-def absent_configuration(operation_name: str, absence: type[S3Error]) -> Operation:
+def absent_configuration(operation_name: str, not_found_error: type[S3Error]) -> Operation:
     """Builds an operation that always reports a missing configuration, for unsupported kinds."""
 
-    async def operation(request: S3Request, gateway: ServiceContext) -> S3Response:
-        raise absence(BucketName=bucket_of(gateway, request, operation_name).name)
+    async def operation(request: S3Request, context: ServiceContext) -> S3Response:
+        raise not_found_error(BucketName=bucket_of(context, request, operation_name).name)
 
     return operation

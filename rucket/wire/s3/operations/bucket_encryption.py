@@ -8,10 +8,10 @@ from rucket.model.errors import MalformedXML, ServerSideEncryptionConfigurationN
 from rucket.service.s3.buckets import put_configuration
 from rucket.service.s3.new_objects import CUSTOMER_KEYS_BLOCKED
 from rucket.wire.s3.objects.object_request import bucket_of
-from rucket.wire.s3.protocol.body import read_small
+from rucket.wire.s3.protocol.body import read_small_body
 from rucket.wire.s3.protocol.operation import S3Request, S3Response, xml_response
 from rucket.wire.s3.protocol.server_side_encryption import (
-    BLOCKABLE,
+    BLOCKABLE_TYPES,
     BUCKET_CONFIGURATION,
     SSE_S3,
     check_bucket_method,
@@ -27,55 +27,55 @@ if TYPE_CHECKING:
     from rucket.service.gateway import ServiceContext
 
 
-async def get_bucket_encryption(request: S3Request, gateway: ServiceContext) -> S3Response:
+async def get_bucket_encryption(request: S3Request, context: ServiceContext) -> S3Response:
     """Returns the bucket's default encryption.
 
     A bucket without a configuration reports SSE-S3 if this server encrypts every object. Otherwise
     it reports no configuration, as S3 did before 2023.
     """
-    bucket = bucket_of(gateway, request, "GetBucketEncryption")
+    bucket = bucket_of(context, request, "GetBucketEncryption")
     document = bucket.configurations.get(BUCKET_CONFIGURATION)
     if document is None:
-        if not gateway.encryption.is_on:
+        if not context.encryption.is_enabled:
             raise ServerSideEncryptionConfigurationNotFoundError(BucketName=bucket.name)
         document = write_server_side_encryption_configuration(SSE_S3, is_bucket_key_enabled=False)
-    elif document == CUSTOMER_KEYS_BLOCKED and gateway.encryption.is_on:
+    elif document == CUSTOMER_KEYS_BLOCKED and context.encryption.is_enabled:
         document = write_server_side_encryption_configuration(
             SSE_S3, is_bucket_key_enabled=False, blocked=("SSE-C",)
         )
     return xml_response(document)
 
 
-async def put_bucket_encryption(request: S3Request, gateway: ServiceContext) -> S3Response:
+async def put_bucket_encryption(request: S3Request, context: ServiceContext) -> S3Response:
     """Sets the default encryption for new objects in the bucket."""
-    bucket = bucket_of(gateway, request, "PutBucketEncryption")
+    bucket = bucket_of(context, request, "PutBucketEncryption")
     configuration = read_server_side_encryption_configuration(
-        await read_small(request.body, BUCKET_ENCRYPTION_SIZE_BYTES_MAX)
+        await read_small_body(request.body, BUCKET_ENCRYPTION_SIZE_BYTES_MAX)
     )
-    if not set(configuration.blocked) <= BLOCKABLE:
+    if not set(configuration.blocked) <= BLOCKABLE_TYPES:
         raise MalformedXML
     if configuration.algorithm:
-        check_bucket_method(gateway, configuration.algorithm, configuration.kms_key_id)
+        check_bucket_method(context, configuration.algorithm, configuration.kms_key_id)
     document = write_server_side_encryption_configuration(
-        configuration.algorithm or (SSE_S3 if gateway.encryption.is_on else ""),
+        configuration.algorithm or (SSE_S3 if context.encryption.is_enabled else ""),
         kms_key_id=configuration.kms_key_id,
         is_bucket_key_enabled=configuration.is_bucket_key_enabled,
-        blocked=configuration.blocked or _lasting_block(gateway, bucket),
+        blocked=configuration.blocked or _retained_blocked_types(context, bucket),
     )
-    await put_configuration(gateway, bucket, BUCKET_CONFIGURATION, document)
+    await put_configuration(context, bucket, BUCKET_CONFIGURATION, document)
     return S3Response()
 
 
-async def delete_bucket_encryption(request: S3Request, gateway: ServiceContext) -> S3Response:
+async def delete_bucket_encryption(request: S3Request, context: ServiceContext) -> S3Response:
     """Removes the bucket's default encryption, so that the server's default applies."""
-    bucket = bucket_of(gateway, request, "DeleteBucketEncryption")
-    document = CUSTOMER_KEYS_BLOCKED if _lasting_block(gateway, bucket) else None
+    bucket = bucket_of(context, request, "DeleteBucketEncryption")
+    document = CUSTOMER_KEYS_BLOCKED if _retained_blocked_types(context, bucket) else None
     if bucket.configurations.get(BUCKET_CONFIGURATION) != document:
-        await put_configuration(gateway, bucket, BUCKET_CONFIGURATION, document)
+        await put_configuration(context, bucket, BUCKET_CONFIGURATION, document)
     return S3Response(status=204)
 
 
-def _lasting_block(gateway: ServiceContext, bucket: BucketInfo) -> tuple[str, ...]:
+def _retained_blocked_types(context: ServiceContext, bucket: BucketInfo) -> tuple[str, ...]:
     """Returns the encryption types that remain blocked if a request does not specify which types to
     block.
 
@@ -83,7 +83,7 @@ def _lasting_block(gateway: ServiceContext, bucket: BucketInfo) -> tuple[str, ..
     SSE-C by accident.
     """
     document = bucket.configurations.get(BUCKET_CONFIGURATION)
-    if document is None or not gateway.settings.uses_aws_bucket_defaults:
+    if document is None or not context.settings.uses_aws_bucket_defaults:
         return ()
     blocked = read_server_side_encryption_configuration(document).blocked
     return ("SSE-C",) if "SSE-C" in blocked else ()

@@ -18,7 +18,7 @@ from rucket.model.configurations import (
 from rucket.model.errors import InvalidArgument, NoSuchLifecycleConfiguration
 from rucket.service.s3 import buckets
 from rucket.wire.s3.objects.object_request import bucket_of
-from rucket.wire.s3.protocol.body import read_small
+from rucket.wire.s3.protocol.body import read_small_body
 from rucket.wire.s3.protocol.operation import S3Request, S3Response, xml_response
 from rucket.wire.s3.validation.configuration_checks import check_lifecycle
 from rucket.wire.xml.configurations import (
@@ -32,40 +32,40 @@ if TYPE_CHECKING:
 
 _ROOT = "LifecycleConfiguration"
 _MINIMUM_SIZE = "x-amz-transition-default-minimum-object-size"
-_USUAL_MINIMUM_SIZE = "all_storage_classes_128K"
+_DEFAULT_MINIMUM_SIZE = "all_storage_classes_128K"
 
 
-async def get_bucket_lifecycle(request: S3Request, gateway: ServiceContext) -> S3Response:
+async def get_bucket_lifecycle(request: S3Request, context: ServiceContext) -> S3Response:
     """Returns the lifecycle rules of a bucket."""
-    bucket = bucket_of(gateway, request, "GetBucketLifecycleConfiguration")
+    bucket = bucket_of(context, request, "GetBucketLifecycleConfiguration")
     found = find_configuration(bucket, LIFECYCLE, StoredLifecycle)
     if found is None:
         raise NoSuchLifecycleConfiguration(BucketName=bucket.name)
     document = write_configuration(LifecycleConfiguration(rule=found.rule), _ROOT)
-    return xml_response(document, _minimum_size(found))
+    return xml_response(document, _minimum_size_headers(found))
 
 
-async def put_bucket_lifecycle(request: S3Request, gateway: ServiceContext) -> S3Response:
+async def put_bucket_lifecycle(request: S3Request, context: ServiceContext) -> S3Response:
     """Replaces the lifecycle rules of a bucket. By default, small objects are not transitioned.
 
     The minimum size setting is stored because Terraform and Pulumi wait until they can read it
     back.
     """
-    bucket = bucket_of(gateway, request, "PutBucketLifecycleConfiguration")
-    document = await read_small(request.body, CONFIGURATION_SIZE_BYTES_MAX)
-    wanted = read_configuration(document, _ROOT, LifecycleConfiguration)
-    checked = check_lifecycle(wanted, bucket, gateway)
-    size = request.headers.get(_MINIMUM_SIZE) or _USUAL_MINIMUM_SIZE
+    bucket = bucket_of(context, request, "PutBucketLifecycleConfiguration")
+    document = await read_small_body(request.body, CONFIGURATION_SIZE_BYTES_MAX)
+    requested = read_configuration(document, _ROOT, LifecycleConfiguration)
+    checked = check_lifecycle(requested, bucket, context)
+    size = request.headers.get(_MINIMUM_SIZE) or _DEFAULT_MINIMUM_SIZE
     try:
         stored = msgspec.convert(
             {"Rule": checked.rule, "TransitionDefaultMinimumObjectSize": size}, StoredLifecycle
         )
     except msgspec.ValidationError as error:
         raise InvalidArgument(ArgumentName=_MINIMUM_SIZE, ArgumentValue=size) from error
-    await buckets.put_configuration(gateway, bucket, LIFECYCLE, encode_configuration(stored))
-    return S3Response(headers=_minimum_size(stored))
+    await buckets.put_configuration(context, bucket, LIFECYCLE, encode_configuration(stored))
+    return S3Response(headers=_minimum_size_headers(stored))
 
 
-def _minimum_size(stored: StoredLifecycle) -> list[tuple[str, str]]:
+def _minimum_size_headers(stored: StoredLifecycle) -> list[tuple[str, str]]:
     size = stored.transition_default_minimum_object_size
     return [] if size is None else [(_MINIMUM_SIZE, size)]

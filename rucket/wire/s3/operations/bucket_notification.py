@@ -17,7 +17,7 @@ from rucket.model.notifications import (
 from rucket.service.notifications.configuring import put_notifications
 from rucket.service.notifications.targets import usable_targets
 from rucket.wire.s3.objects.object_request import bucket_of
-from rucket.wire.s3.protocol.body import read_small
+from rucket.wire.s3.protocol.body import read_small_body
 from rucket.wire.s3.protocol.operation import S3Request, S3Response, xml_response
 from rucket.wire.xml.configurations import (
     CONFIGURATION_SIZE_BYTES_MAX,
@@ -32,28 +32,28 @@ if TYPE_CHECKING:
 _ROOT = "NotificationConfiguration"
 
 
-async def get_bucket_notification(request: S3Request, gateway: ServiceContext) -> S3Response:
+async def get_bucket_notification(request: S3Request, context: ServiceContext) -> S3Response:
     """Returns the notification rules of a bucket."""
-    bucket = bucket_of(gateway, request, "GetBucketNotificationConfiguration")
+    bucket = bucket_of(context, request, "GetBucketNotificationConfiguration")
     found = find_configuration(bucket, NOTIFICATION, StoredNotifications)
     configuration = NotificationConfiguration() if found is None else found.configuration
     return xml_response(write_configuration(configuration, _ROOT))
 
 
-async def put_bucket_notification(request: S3Request, gateway: ServiceContext) -> S3Response:
+async def put_bucket_notification(request: S3Request, context: ServiceContext) -> S3Response:
     """Replaces the notification rules of a bucket."""
-    bucket = bucket_of(gateway, request, "PutBucketNotificationConfiguration")
-    body = await read_small(request.body, CONFIGURATION_SIZE_BYTES_MAX)
-    wanted = read_configuration(body, _ROOT, NotificationConfiguration)
-    await put_notifications(gateway, bucket, wanted)
+    bucket = bucket_of(context, request, "PutBucketNotificationConfiguration")
+    body = await read_small_body(request.body, CONFIGURATION_SIZE_BYTES_MAX)
+    requested = read_configuration(body, _ROOT, NotificationConfiguration)
+    await put_notifications(context, bucket, requested)
     return S3Response()
 
 
-async def list_notification_targets(request: S3Request, gateway: ServiceContext) -> S3Response:
+async def list_notification_targets(request: S3Request, context: ServiceContext) -> S3Response:
     """Lists the targets that the rules of a bucket may use."""
-    bucket = bucket_of(gateway, request, "ListNotificationTargets")
-    with gateway.index.snapshot() as snapshot:
-        targets = usable_targets(gateway.settings, snapshot, bucket.owner_id)
+    bucket = bucket_of(context, request, "ListNotificationTargets")
+    with context.index.snapshot() as snapshot:
+        targets = usable_targets(context.settings, snapshot, bucket.owner_id)
     content = "".join(  # The settings allow no characters that need escaping.
         f"<Target><Name>{each.name}</Name><Type>{each.type}</Type><Arn>{each.arn}</Arn></Target>"
         for each in targets

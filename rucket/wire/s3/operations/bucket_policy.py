@@ -27,7 +27,7 @@ from rucket.service.authorization.bucket_policy import (
 from rucket.service.s3 import buckets
 from rucket.state.cluster_version import cluster_version
 from rucket.wire.s3.objects.object_request import bucket_of
-from rucket.wire.s3.protocol.body import read_small
+from rucket.wire.s3.protocol.body import read_small_body
 from rucket.wire.s3.protocol.operation import S3Request, S3Response, xml_response
 from rucket.wire.xml.writer import boolean_element, document
 
@@ -37,35 +37,35 @@ if TYPE_CHECKING:
 _NO_CONTENT = 204
 
 
-async def get_bucket_policy(request: S3Request, gateway: ServiceContext) -> S3Response:
+async def get_bucket_policy(request: S3Request, context: ServiceContext) -> S3Response:
     """Returns the policy exactly as it was uploaded."""
-    document = bucket_of(gateway, request, "GetBucketPolicy").configurations.get(POLICY)
+    document = bucket_of(context, request, "GetBucketPolicy").configurations.get(POLICY)
     if document is None:
         raise NoSuchBucketPolicy(BucketName=request.bucket or "")
     return S3Response(headers=[("content-type", "application/json")], body=document)
 
 
-async def put_bucket_policy(request: S3Request, gateway: ServiceContext) -> S3Response:
+async def put_bucket_policy(request: S3Request, context: ServiceContext) -> S3Response:
     """Replaces the policy. The new policy applies from the next request."""
-    bucket = bucket_of(gateway, request, "PutBucketPolicy")
+    bucket = bucket_of(context, request, "PutBucketPolicy")
     try:
-        document = await read_small(request.body, POLICY_SIZE_BYTES_MAX)
+        document = await read_small_body(request.body, POLICY_SIZE_BYTES_MAX)
     except MaxMessageLengthExceeded as error:
         raise MalformedPolicy("Policies must be smaller than 20 KB.") from error
     policy = check_policy(document, bucket.name)
-    check_keys_for_version(policy, gateway.index.read(cluster_version))
+    check_keys_for_version(policy, context.index.read(cluster_version))
     block = find_configuration(bucket, PUBLIC_ACCESS_BLOCK, PublicAccessBlock)
     if policy.is_public and block is not None and block.block_public_policy:
         raise AccessDenied(
             "Public policies are not allowed, because BlockPublicPolicy is enabled on this bucket."
         )
-    await buckets.put_configuration(gateway, bucket, POLICY, document)
+    await buckets.put_configuration(context, bucket, POLICY, document)
     return S3Response(_NO_CONTENT)
 
 
-async def get_bucket_policy_status(request: S3Request, gateway: ServiceContext) -> S3Response:
+async def get_bucket_policy_status(request: S3Request, context: ServiceContext) -> S3Response:
     """Reports whether the bucket's policy makes it public."""
-    found = bucket_of(gateway, request, "GetBucketPolicyStatus").configurations.get(POLICY)
+    found = bucket_of(context, request, "GetBucketPolicyStatus").configurations.get(POLICY)
     if found is None:
         raise NoSuchBucketPolicy(BucketName=request.bucket or "")
     is_public = boolean_element("IsPublic", read_policy(found).is_public)

@@ -12,7 +12,7 @@ from rucket.model.replication import REPLICATION, ReplicationConfiguration, Stor
 from rucket.service.authorization.decision import authorize_account
 from rucket.service.bucket_replication.configuring import put_rules
 from rucket.wire.s3.objects.object_request import bucket_of
-from rucket.wire.s3.protocol.body import read_small
+from rucket.wire.s3.protocol.body import read_small_body
 from rucket.wire.s3.protocol.operation import S3Request, S3Response, xml_response
 from rucket.wire.s3.protocol.request_conditions import access_of
 from rucket.wire.s3.validation.replication_checks import check_replication
@@ -28,24 +28,24 @@ if TYPE_CHECKING:
 _ROOT = "ReplicationConfiguration"
 
 
-async def get_bucket_replication(request: S3Request, gateway: ServiceContext) -> S3Response:
+async def get_bucket_replication(request: S3Request, context: ServiceContext) -> S3Response:
     """Returns the replication rules of a bucket."""
-    bucket = bucket_of(gateway, request, "GetBucketReplication")
+    bucket = bucket_of(context, request, "GetBucketReplication")
     found = find_configuration(bucket, REPLICATION, StoredReplication)
     if found is None:
         raise ReplicationConfigurationNotFoundError(BucketName=bucket.name)
     return xml_response(write_configuration(found.configuration, _ROOT))
 
 
-async def put_bucket_replication(request: S3Request, gateway: ServiceContext) -> S3Response:
+async def put_bucket_replication(request: S3Request, context: ServiceContext) -> S3Response:
     """Replaces the replication rules of a bucket."""
-    bucket = bucket_of(gateway, request, "PutBucketReplication")
-    document = await read_small(request.body, CONFIGURATION_SIZE_BYTES_MAX)
-    wanted = read_configuration(document, _ROOT, ReplicationConfiguration)
+    bucket = bucket_of(context, request, "PutBucketReplication")
+    document = await read_small_body(request.body, CONFIGURATION_SIZE_BYTES_MAX)
+    requested = read_configuration(document, _ROOT, ReplicationConfiguration)
     if not request.requester.is_unrestricted:
         # Replication acts with the account's permissions, regardless of which user configured it.
-        passing = access_of(request, "iam:PassRole")
+        pass_role_access = access_of(request, "iam:PassRole")
         passed_to = {"iam:PassedToService": "s3.amazonaws.com"}
-        authorize_account(passing.with_values(passed_to), wanted.role)
-    await put_rules(gateway, bucket, check_replication(wanted, bucket, gateway))
+        authorize_account(pass_role_access.with_values(passed_to), requested.role)
+    await put_rules(context, bucket, check_replication(requested, bucket, context))
     return S3Response()

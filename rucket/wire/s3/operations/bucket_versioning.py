@@ -18,7 +18,7 @@ from rucket.model.replication import REPLICATION
 from rucket.service.s3 import buckets
 from rucket.state.object_versions import VERSIONING_ENABLED
 from rucket.wire.s3.objects.object_request import bucket_of
-from rucket.wire.s3.protocol.body import read_small
+from rucket.wire.s3.protocol.body import read_small_body
 from rucket.wire.s3.protocol.operation import S3Request, S3Response, xml_response
 from rucket.wire.xml.configurations import (
     CONFIGURATION_SIZE_BYTES_MAX,
@@ -37,29 +37,29 @@ class _VersioningConfiguration(Configuration, frozen=True):
     status: Literal["Enabled", "Suspended"] | None = None
 
 
-async def get_bucket_versioning(request: S3Request, gateway: ServiceContext) -> S3Response:
+async def get_bucket_versioning(request: S3Request, context: ServiceContext) -> S3Response:
     """Returns the versioning state, which is empty if versioning was never enabled."""
-    bucket = bucket_of(gateway, request, "GetBucketVersioning")
+    bucket = bucket_of(context, request, "GetBucketVersioning")
     configuration = msgspec.convert(
         {"Status": bucket.versioning} if bucket.versioning else {}, _VersioningConfiguration
     )
     return xml_response(write_configuration(configuration, _ROOT))
 
 
-async def put_bucket_versioning(request: S3Request, gateway: ServiceContext) -> S3Response:
+async def put_bucket_versioning(request: S3Request, context: ServiceContext) -> S3Response:
     """Enables or suspends versioning."""
-    bucket = bucket_of(gateway, request, "PutBucketVersioning")
-    document = await read_small(request.body, CONFIGURATION_SIZE_BYTES_MAX)
-    wanted = read_configuration(document, _ROOT, _VersioningConfiguration)
-    if wanted.mfa_delete == "Enabled" or "x-amz-mfa" in request.headers:
+    bucket = bucket_of(context, request, "PutBucketVersioning")
+    document = await read_small_body(request.body, CONFIGURATION_SIZE_BYTES_MAX)
+    requested = read_configuration(document, _ROOT, _VersioningConfiguration)
+    if requested.mfa_delete == "Enabled" or "x-amz-mfa" in request.headers:
         raise OperationNotImplemented("MFA Delete isn't implemented.")
-    if wanted.status is None:
+    if requested.status is None:
         raise IllegalVersioningConfigurationException
-    if REPLICATION in bucket.configurations and wanted.status != VERSIONING_ENABLED:
+    if REPLICATION in bucket.configurations and requested.status != VERSIONING_ENABLED:
         raise InvalidBucketState(
             "A replication configuration is present on this bucket, so you cannot change the "
             "versioning state. To change the versioning state, first delete the replication "
             "configuration."
         )
-    await buckets.put_versioning(gateway, bucket, wanted.status)
+    await buckets.put_versioning(context, bucket, requested.status)
     return S3Response()

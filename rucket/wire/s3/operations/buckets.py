@@ -24,7 +24,7 @@ from rucket.wire.s3.objects.object_request import bucket_of
 from rucket.wire.s3.objects.permissions import operation_access
 from rucket.wire.s3.protocol.access_control import acl_of_headers
 from rucket.wire.s3.protocol.addresses import address_of, arn_header
-from rucket.wire.s3.protocol.body import read_small
+from rucket.wire.s3.protocol.body import read_small_body
 from rucket.wire.s3.protocol.listings import parse_limit
 from rucket.wire.s3.protocol.operation import S3Request, S3Response, xml_response
 from rucket.wire.s3.protocol.request_conditions import tag_values
@@ -40,19 +40,19 @@ _OWNERSHIP = "x-amz-object-ownership"
 BUCKETS_MAX = 10_000
 
 
-async def create_bucket(request: S3Request, gateway: ServiceContext) -> S3Response:
+async def create_bucket(request: S3Request, context: ServiceContext) -> S3Response:
     """Creates a bucket that is owned by the requester."""
     assert request.bucket is not None
     if request.requester.is_anonymous:
         raise AccessDenied
-    document = await read_small(request.body, CREATE_BUCKET_SIZE_BYTES_MAX)
+    document = await read_small_body(request.body, CREATE_BUCKET_SIZE_BYTES_MAX)
     configuration = read_create_bucket_configuration(document)
     tags = tuple(Tag(key=key, value=value) for key, value in configuration.tags)
     check_tags(tags, BUCKET_TAGS_MAX)
-    acl, ownership = acl_of_headers(request.headers, gateway), _ownership(request)
+    acl, ownership = acl_of_headers(request.headers, context), _ownership(request)
     _authorize_creation(request, configuration.location_constraint, tags)
     await buckets.create_bucket(
-        gateway,
+        context,
         request.requester,
         request.bucket,
         configuration.location_constraint or "",
@@ -61,8 +61,8 @@ async def create_bucket(request: S3Request, gateway: ServiceContext) -> S3Respon
         is_locked=request.headers.get(_LOCK, "").lower() == "true",
         tagging=Tagging(tag_set=TagSet(tag=tags)) if tags else None,
     )
-    is_named_by_host = request.raw_path == "/"
-    location = address_of(request, gateway.settings) if is_named_by_host else f"/{request.bucket}"
+    is_virtual_host = request.raw_path == "/"
+    location = address_of(request, context.settings) if is_virtual_host else f"/{request.bucket}"
     return S3Response(headers=[("location", location), arn_header(request.bucket)])
 
 
@@ -85,27 +85,27 @@ def _ownership(request: S3Request) -> str:
     return ownership
 
 
-async def delete_bucket(request: S3Request, gateway: ServiceContext) -> S3Response:
+async def delete_bucket(request: S3Request, context: ServiceContext) -> S3Response:
     """Removes an empty bucket."""
     assert request.bucket is not None
-    await buckets.delete_bucket(gateway, operation_access(request, "DeleteBucket"), request.bucket)
+    await buckets.delete_bucket(context, operation_access(request, "DeleteBucket"), request.bucket)
     return S3Response(status=204)
 
 
-async def head_bucket(request: S3Request, gateway: ServiceContext) -> S3Response:
+async def head_bucket(request: S3Request, context: ServiceContext) -> S3Response:
     """Confirms that the bucket exists. The region header is added to every bucket response."""
-    bucket = bucket_of(gateway, request, "HeadBucket")
+    bucket = bucket_of(context, request, "HeadBucket")
     return xml_response(b"", [arn_header(bucket.name)])
 
 
-async def get_bucket_location(request: S3Request, gateway: ServiceContext) -> S3Response:
+async def get_bucket_location(request: S3Request, context: ServiceContext) -> S3Response:
     """Returns the region in which the bucket was created."""
-    bucket = bucket_of(gateway, request, "GetBucketLocation")
-    location = buckets.location_constraint_of(gateway, bucket)
+    bucket = bucket_of(context, request, "GetBucketLocation")
+    location = buckets.location_constraint_of(context, bucket)
     return xml_response(write_location_constraint(location))
 
 
-async def list_buckets(request: S3Request, gateway: ServiceContext) -> S3Response:
+async def list_buckets(request: S3Request, context: ServiceContext) -> S3Response:
     """Lists the requester's buckets in name order.
 
     Raises:
@@ -119,10 +119,10 @@ async def list_buckets(request: S3Request, gateway: ServiceContext) -> S3Respons
             ArgumentValue=region,
         )
     token = request.query.single("continuation-token")
-    limit = parse_limit(request.query, "max-buckets", default=BUCKETS_MAX, at_least=1)
+    limit = parse_limit(request.query, "max-buckets", default=BUCKETS_MAX, minimum=1)
     authorize_account(operation_access(request, "ListBuckets"), f"{BUCKET_ARN_PREFIX}*")
     page = await buckets.list_buckets(
-        gateway,
+        context,
         request.requester,
         prefix=request.query.single("prefix") or "",
         region=region,
@@ -134,7 +134,7 @@ async def list_buckets(request: S3Request, gateway: ServiceContext) -> S3Respons
             request.requester.canonical_id,
             request.requester.display_name,
             page.buckets,
-            gateway.settings.region,
+            context.settings.region,
             prefix=request.query.single("prefix") or None,
             next_token=None if page.next_after is None else make_token(page.next_after),
         )

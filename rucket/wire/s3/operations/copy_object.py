@@ -49,21 +49,21 @@ _COPY = "COPY"
 _REPLACE = "REPLACE"
 
 
-async def copy_object(request: S3Request, gateway: ServiceContext) -> S3Response:
+async def copy_object(request: S3Request, context: ServiceContext) -> S3Response:
     """Copies an object, either keeping or replacing its metadata."""
-    bucket = bucket_of(gateway, request, "CopyObject")
+    bucket = bucket_of(context, request, "CopyObject")
     await check_contents(request, "CopyObject")
     copies_tags = _directive(request.headers, _TAGGING_DIRECTIVE) == _COPY
-    source_request = CopySourceRequest(request, gateway.settings, copies_tags=copies_tags)
-    plan = _Plan(request, gateway, bucket, source_request)
+    source_request = CopySourceRequest(request, context.settings, copies_tags=copies_tags)
+    plan = _CopyPlanner(request, context, bucket, source_request)
     stored = await copying.copy_object(
-        gateway,
+        context,
         source_request.find,
         bucket,
         key_of(request),
         plan,
         write_condition(request.headers),
-        await encryption_of_write(request, gateway, bucket),
+        await encryption_of_write(request, context, bucket),
     )
     versions = version_headers(stored)
     if bucket.versioning and not versions:
@@ -71,36 +71,36 @@ async def copy_object(request: S3Request, gateway: ServiceContext) -> S3Response
     headers = [
         *versions,
         *source_request.headers,
-        *encryption_headers(stored.encryption, request, gateway.settings),
+        *encryption_headers(stored.encryption, request, context.settings),
         *expiration_headers(bucket, key_of(request), stored.metadata),
     ]
     document = write_copy("CopyObjectResult", stored.etag, stored.modified_ms, stored.checksum)
     return xml_response(document, headers)
 
 
-class _Plan:
+class _CopyPlanner:
     """Determines how to copy the object once the source version has been found."""
 
     def __init__(
         self,
         request: S3Request,
-        gateway: ServiceContext,
+        context: ServiceContext,
         bucket: BucketInfo,
         source_request: CopySourceRequest,
     ) -> None:
         headers = request.headers
         self._request = request
-        self._gateway = gateway
+        self._context = context
         self._bucket = bucket
         self._source_request = source_request
-        self._description = describe_object(request, gateway)
+        self._description = describe_object(request, context)
         self._replaces_metadata = _directive(headers, _METADATA_DIRECTIVE) == _REPLACE
         self._replaces_tags = _directive(headers, _TAGGING_DIRECTIVE) == _REPLACE
         self._algorithm: ChecksumAlgorithm | None = None
         if _ALGORITHM in headers:
             self._algorithm = parse_algorithm(headers[_ALGORITHM], _ALGORITHM)
         source = source_request.source
-        self._is_illegal = (
+        self._is_unchanged_self_copy = (
             (source.bucket, source.key) == (request.bucket, request.key)
             and source.version_id is None
             and not self._replaces_metadata
@@ -114,8 +114,12 @@ class _Plan:
 
     def __call__(self, source: ObjectMetadata) -> CopyPlan:
         self._source_request.check(source)
-        is_changed = hides_content(source.encryption)  # the copy uses the default key instead
-        if self._is_illegal and not is_changed and self._algorithm in (None, _algorithm_of(source)):
+        changes_key = hides_content(source.encryption)  # the copy uses the default key instead
+        if (
+            self._is_unchanged_self_copy
+            and not changes_key
+            and self._algorithm in (None, _algorithm_of(source))
+        ):
             raise InvalidRequest(
                 "This copy request is illegal because it is trying to copy an object to itself "
                 "without changing the object's metadata, storage class, website redirect location "
@@ -131,26 +135,26 @@ class _Plan:
         if not self._replaces_tags:
             authorize_copied_tags(self._request, self._bucket, "CopyObject", source.tags)
             description = msgspec.structs.replace(description, tags=source.tags)
-        metadata = new_metadata(self._gateway, self._bucket, self._request.requester, description)
+        metadata = new_metadata(self._context, self._bucket, self._request.requester, description)
         return CopyPlan(metadata, self._new_checksum(source))
 
     def _content_headers_of(self, source: ObjectMetadata) -> dict[str, str]:
         """Returns the source's content headers, except the website redirect, which is never
         copied.
         """
-        kept = {**source.content_headers}
-        kept.pop(REDIRECT_LOCATION, None)
+        headers = {**source.content_headers}
+        headers.pop(REDIRECT_LOCATION, None)
         requested = self._description.content_headers.get(REDIRECT_LOCATION)
-        return kept if requested is None else {**kept, REDIRECT_LOCATION: requested}
+        return headers if requested is None else {**headers, REDIRECT_LOCATION: requested}
 
     def _new_checksum(self, source: ObjectMetadata) -> NewChecksum | None:
         """Returns the checksum to compute, or None if the source's checksum can be reused. The
         algorithm defaults to the source's.
         """
-        own = _algorithm_of(source)
-        algorithm = self._algorithm or own or DEFAULT_ALGORITHM
+        source_algorithm = _algorithm_of(source)
+        algorithm = self._algorithm or source_algorithm or DEFAULT_ALGORITHM
         if (
-            algorithm is own
+            algorithm is source_algorithm
             and source.checksum is not None
             and source.checksum.type == ChecksumType.FULL_OBJECT.value
         ):

@@ -12,14 +12,14 @@ if TYPE_CHECKING:
     from rucket.service.gateway import ServiceContext
 
 
-async def cors_preflight(request: S3Request, gateway: ServiceContext) -> S3Response:
+async def cors_preflight(request: S3Request, context: ServiceContext) -> S3Response:
     """Checks whether a cross-origin request is allowed. The application adds the CORS headers."""
     if "origin" not in request.headers or "access-control-request-method" not in request.headers:
         raise BadRequest(
             "Insufficient information. Origin and Access-Control-Request-Method request headers "
             "are needed."
         )
-    headers = cors_headers(gateway, request.bucket, request.method, request.headers)
+    headers = cors_headers(context, request.bucket, request.method, request.headers)
     if "access-control-allow-origin" not in dict(headers):
         raise AccessForbidden(
             "CORSResponse: This CORS request is not allowed.",
@@ -27,4 +27,4 @@ async def cors_preflight(request: S3Request, gateway: ServiceContext) -> S3Respo
             ResourceType="BUCKET" if request.key is None else "OBJECT",
         )
     # S3 responds with 200 for a bucket's rules, and MinIO with 204 for its server-wide default.
-    return S3Response(204 if find_cors(gateway, request.bucket) is None else 200)
+    return S3Response(204 if find_cors(context, request.bucket) is None else 200)

@@ -15,7 +15,7 @@ from rucket.service.authorization.required_actions import action_of
 from rucket.service.s3 import objects
 from rucket.service.s3.buckets import existing_bucket
 from rucket.service.s3.objects import Deletion
-from rucket.service.s3.resource_account import learn_owner_account
+from rucket.service.s3.resource_account import resolve_owner_account
 from rucket.state.commands import DeleteCondition
 from rucket.wire.http.headers import parse_number
 from rucket.wire.http.timestamps import parse_http_date
@@ -27,8 +27,8 @@ from rucket.wire.s3.objects.object_request import (
     requested_version,
 )
 from rucket.wire.s3.objects.permissions import authorize_headers, may_bypass, operation_access
-from rucket.wire.s3.protocol.body import read_small
-from rucket.wire.s3.protocol.common_headers import ORDINARY_HEADERS
+from rucket.wire.s3.protocol.body import read_small_body
+from rucket.wire.s3.protocol.common_headers import COMMON_HEADERS
 from rucket.wire.s3.protocol.error_document import message_of, status_of
 from rucket.wire.s3.protocol.operation import S3Response, xml_response
 from rucket.wire.s3.protocol.request_conditions import access_of
@@ -51,23 +51,27 @@ _LAST_MODIFIED = "x-amz-if-match-last-modified-time"
 _KEYS_PER_SLICE = 20
 
 
-async def delete_object(request: S3Request, gateway: ServiceContext) -> S3Response:
+async def delete_object(request: S3Request, context: ServiceContext) -> S3Response:
     """Deletes an object or a specific version, if it exists."""
     version = requested_version(request)
-    bucket = bucket_of(gateway, request, "DeleteObject")
+    bucket = bucket_of(context, request, "DeleteObject")
     deletion = Deletion(
         key_of(request), version=version, requester_id=request.requester.canonical_id
     )
-    if not request.headers.keys() <= ORDINARY_HEADERS:
+    if not request.headers.keys() <= COMMON_HEADERS:
         deletion = msgspec.structs.replace(
             deletion,
             condition=_condition(request.headers),
             bypasses_governance=bypasses_governance(request, bucket, "DeleteObject"),
             is_replicated=not is_replica_request(request.headers),
         )
-    hides_replica = not deletion.is_replicated and version is None and bucket.versioning
-    delete = objects.replicate_delete_marker if hides_replica else objects.delete_object
-    deleted = await delete(gateway, bucket, deletion)
+    is_replicated_delete_marker = (
+        not deletion.is_replicated and version is None and bucket.versioning
+    )
+    delete = (
+        objects.replicate_delete_marker if is_replicated_delete_marker else objects.delete_object
+    )
+    deleted = await delete(context, bucket, deletion)
     headers = []
     if deleted.version_id is not None:
         headers.append(("x-amz-version-id", deleted.version_id))
@@ -93,38 +97,38 @@ def _size(text: str) -> int:
 
 
 def _seconds(text: str) -> int:
-    moment_ms = parse_http_date(text)
-    if moment_ms is None:
+    timestamp_ms = parse_http_date(text)
+    if timestamp_ms is None:
         raise InvalidArgument(ArgumentName=_LAST_MODIFIED, ArgumentValue=text)
-    return moment_ms // 1000
+    return timestamp_ms // 1000
 
 
-async def delete_objects(request: S3Request, gateway: ServiceContext) -> S3Response:
+async def delete_objects(request: S3Request, context: ServiceContext) -> S3Response:
     """Deletes up to 1,000 objects independently. Missing objects count as deleted."""
 
     def find(snapshot: Snapshot) -> BucketInfo:
         found = existing_bucket(snapshot, request.bucket or "")
-        learn_owner_account(snapshot, operation_access(request, "DeleteObjects"), found)
+        resolve_owner_account(snapshot, operation_access(request, "DeleteObjects"), found)
         return found
 
-    bucket = gateway.index.read(find)
+    bucket = context.index.read(find)
     if request.requester.is_anonymous and not bucket.configurations:
         raise AccessDenied
-    wanted = read_delete(await read_small(request.body, DELETE_SIZE_BYTES_MAX))
+    requested = read_delete(await read_small_body(request.body, DELETE_SIZE_BYTES_MAX))
     outcomes: dict[int, objects.DeletedObject | S3Error] = {}
     deletions: dict[int, Deletion] = {}
-    for position, item in enumerate(wanted.objects):
+    for position, item in enumerate(requested.objects):
         try:
-            deletions[position] = _deletion(request, gateway, bucket, item)
+            deletions[position] = _deletion(request, context, bucket, item)
         except S3Error as error:
             outcomes[position] = error
         if position % _KEYS_PER_SLICE == _KEYS_PER_SLICE - 1:
             # Yield to other tasks, because evaluating a policy for each key can be slow.
-            await gateway.tasks.sleep(0)
-    deleted = await objects.delete_objects(gateway, bucket, list(deletions.values()))
+            await context.tasks.sleep(0)
+    deleted = await objects.delete_objects(context, bucket, list(deletions.values()))
     outcomes.update(zip(deletions, deleted, strict=True))
-    results = [(item, outcomes[position]) for position, item in enumerate(wanted.objects)]
-    response = xml_response(write_delete(results, message_of, is_quiet=wanted.is_quiet))
+    results = [(item, outcomes[position]) for position, item in enumerate(requested.objects)]
+    response = xml_response(write_delete(results, message_of, is_quiet=requested.is_quiet))
     if LOGGING in bucket.configurations or request.trail is not None:
         response.deleted = [
             DeletedKey(item.key, item.version_id or "", status_of(outcome), outcome.code)
@@ -136,7 +140,7 @@ async def delete_objects(request: S3Request, gateway: ServiceContext) -> S3Respo
 
 
 def _deletion(
-    request: S3Request, gateway: ServiceContext, bucket: BucketInfo, item: ObjectToDelete
+    request: S3Request, context: ServiceContext, bucket: BucketInfo, item: ObjectToDelete
 ) -> Deletion:
     """Authorizes one entry of a DeleteObjects request and converts it to a `Deletion`."""
     check_object_key(item.key)
@@ -146,7 +150,7 @@ def _deletion(
     authorize(access, bucket)
     elements = {_ETAG: item.etag, _SIZE: item.size_bytes, _LAST_MODIFIED: item.last_modified_ms}
     if conditions := {name: str(value) for name, value in elements.items() if value is not None}:
-        with gateway.index.snapshot() as snapshot:
+        with context.index.snapshot() as snapshot:
             authorize_headers(snapshot, access, bucket, "DeleteObjects", conditions, version)
     return Deletion(
         item.key,

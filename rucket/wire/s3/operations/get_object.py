@@ -9,7 +9,7 @@ from rucket.service.s3.buckets import existing_bucket
 from rucket.service.s3.objects import open_object
 from rucket.service.s3.versions import accessible_metadata, accessible_object
 from rucket.wire.s3.objects.object_reading import select_object
-from rucket.wire.s3.objects.object_request import reading_access, requested_version
+from rucket.wire.s3.objects.object_request import existing_object_access, requested_version
 from rucket.wire.s3.objects.pending_actions import pending_action_headers
 from rucket.wire.s3.protocol.server_side_encryption import encryption_of_read
 
@@ -20,11 +20,11 @@ if TYPE_CHECKING:
     from rucket.wire.s3.protocol.operation import S3Request, S3Response
 
 
-async def get_object(request: S3Request, gateway: ServiceContext) -> S3Response:
+async def get_object(request: S3Request, context: ServiceContext) -> S3Response:
     """Sends an object, or a range or part of it."""
-    selection = select_object(request, gateway, "GetObject")
+    selection = select_object(request, context, "GetObject")
 
-    access, version = reading_access(request, "GetObject"), requested_version(request)
+    access, version = existing_object_access(request, "GetObject"), requested_version(request)
 
     bucket: BucketInfo | None = None
     pending_actions: list[tuple[str, str]] = []
@@ -33,11 +33,11 @@ async def get_object(request: S3Request, gateway: ServiceContext) -> S3Response:
         nonlocal bucket, pending_actions
         bucket = existing_bucket(snapshot, request.bucket or "")
         found = accessible_object(snapshot, access, bucket, version)
-        pending_actions = pending_action_headers(snapshot, request, gateway, bucket, found[0])
+        pending_actions = pending_action_headers(snapshot, request, context, bucket, found[0])
         return found
 
-    encryption = encryption_of_read(request, gateway)
-    opened = await open_object(gateway, find, selection, encryption)
+    encryption = encryption_of_read(request, context)
+    opened = await open_object(context, find, selection, encryption)
     response = selection.respond(opened.metadata, opened.span, bucket)
     response.headers += pending_actions
     if isinstance(opened.body, ContentStream):
@@ -47,11 +47,11 @@ async def get_object(request: S3Request, gateway: ServiceContext) -> S3Response:
     return response
 
 
-async def head_object(request: S3Request, gateway: ServiceContext) -> S3Response:
+async def head_object(request: S3Request, context: ServiceContext) -> S3Response:
     """Returns the same headers as GetObject, without the body."""
-    selection = select_object(request, gateway, "HeadObject")
+    selection = select_object(request, context, "HeadObject")
 
-    access, version = reading_access(request, "HeadObject"), requested_version(request)
+    access, version = existing_object_access(request, "HeadObject"), requested_version(request)
 
     bucket: BucketInfo | None = None
     pending_actions: list[tuple[str, str]] = []
@@ -60,10 +60,10 @@ async def head_object(request: S3Request, gateway: ServiceContext) -> S3Response
         nonlocal bucket, pending_actions
         bucket = existing_bucket(snapshot, request.bucket or "")
         metadata = accessible_metadata(snapshot, access, bucket, version)
-        pending_actions = pending_action_headers(snapshot, request, gateway, bucket, metadata)
+        pending_actions = pending_action_headers(snapshot, request, context, bucket, metadata)
         return metadata
 
-    metadata = gateway.index.read(find)
+    metadata = context.index.read(find)
     span = selection(metadata)
     response = selection.respond(metadata, span, bucket)
     response.headers += pending_actions

@@ -13,7 +13,7 @@ from rucket.service.s3.objects import modified_ms
 from rucket.service.s3.versions import accessible_metadata
 from rucket.wire.http.headers import parse_number
 from rucket.wire.http.timestamps import format_http_date
-from rucket.wire.s3.objects.object_request import reading_access, requested_version
+from rucket.wire.s3.objects.object_request import existing_object_access, requested_version
 from rucket.wire.s3.protocol.operation import S3Request, S3Response, xml_response
 from rucket.wire.s3.protocol.server_side_encryption import check_customer_key
 from rucket.wire.xml.escaping import escape
@@ -30,24 +30,24 @@ _PARTS_MAX: Final = 1000
 _ATTRIBUTES: Final = frozenset({"ETag", "Checksum", "ObjectParts", "StorageClass", "ObjectSize"})
 
 
-async def get_object_attributes(request: S3Request, gateway: ServiceContext) -> S3Response:
+async def get_object_attributes(request: S3Request, context: ServiceContext) -> S3Response:
     """Returns the requested attributes of an object version, without its data."""
-    wanted = {name.strip() for name in request.headers.get(_HEADER, "").split(",")} - {""}
-    if not wanted:
+    requested = {name.strip() for name in request.headers.get(_HEADER, "").split(",")} - {""}
+    if not requested:
         raise InvalidRequest(f"Missing required header for this request: {_HEADER}")
-    if unknown := wanted - _ATTRIBUTES:
+    if unknown := requested - _ATTRIBUTES:
         raise InvalidArgument(
             "Invalid attribute name specified", ArgumentName=_HEADER, ArgumentValue=min(unknown)
         )
     limit, after = _number(request, _MAX_PARTS, _PARTS_MAX), _number(request, _PART_MARKER, 0)
     version = requested_version(request)
-    with gateway.index.snapshot() as snapshot:
+    with context.index.snapshot() as snapshot:
         bucket = existing_bucket(snapshot, request.bucket or "")
         # Without permission to read the object, its attributes aren't readable either.
-        accessible_metadata(snapshot, reading_access(request, "GetObject"), bucket, version)
-        access = reading_access(request, "GetObjectAttributes")
+        accessible_metadata(snapshot, existing_object_access(request, "GetObject"), bucket, version)
+        access = existing_object_access(request, "GetObjectAttributes")
         metadata = accessible_metadata(snapshot, access, bucket, version)
-    check_customer_key(request, gateway.settings, metadata.encryption)
+    check_customer_key(request, context.settings, metadata.encryption)
     elements = {
         "ETag": f"<ETag>{escape(metadata.etag)}</ETag>",
         "Checksum": _checksum(metadata.checksum),
@@ -55,7 +55,7 @@ async def get_object_attributes(request: S3Request, gateway: ServiceContext) -> 
         "StorageClass": f"<StorageClass>{metadata.storage_class}</StorageClass>",
         "ObjectSize": f"<ObjectSize>{metadata.size_bytes}</ObjectSize>",
     }
-    body = "".join(text for name, text in elements.items() if name in wanted)
+    body = "".join(text for name, text in elements.items() if name in requested)
     headers = [("last-modified", format_http_date(modified_ms(metadata)))]
     if not metadata.is_null_version:
         headers.append(("x-amz-version-id", version_id_of(metadata)))
@@ -90,9 +90,9 @@ def _parts(metadata: ObjectMetadata, after: int, limit: int) -> str:
     """Renders the ObjectParts element, which S3 omits for objects that are not multipart."""
     if not metadata.parts:
         return ""
-    shown = [part for part in metadata.parts if part.part_number > after]
-    page = shown[:limit]
-    following = page[-1].part_number if page else after
+    remaining = [part for part in metadata.parts if part.part_number > after]
+    page = remaining[:limit]
+    next_marker = page[-1].part_number if page else after
     parts = "".join(
         f"<Part><PartNumber>{part.part_number}</PartNumber><Size>{part.size_bytes}</Size>"
         f"{'' if part.checksum is None else _value(part.checksum)}</Part>"
@@ -101,6 +101,6 @@ def _parts(metadata: ObjectMetadata, after: int, limit: int) -> str:
     return (
         f"<ObjectParts><PartsCount>{len(metadata.parts)}</PartsCount>"
         f"<PartNumberMarker>{after}</PartNumberMarker>"
-        f"<NextPartNumberMarker>{following}</NextPartNumberMarker><MaxParts>{limit}</MaxParts>"
-        f"{boolean_element('IsTruncated', len(page) < len(shown))}{parts}</ObjectParts>"
+        f"<NextPartNumberMarker>{next_marker}</NextPartNumberMarker><MaxParts>{limit}</MaxParts>"
+        f"{boolean_element('IsTruncated', len(page) < len(remaining))}{parts}</ObjectParts>"
     )

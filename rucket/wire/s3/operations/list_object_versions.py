@@ -15,7 +15,7 @@ from rucket.wire.s3.protocol.listings import (
     parse_limit,
     parse_url_encoding,
     restore_element,
-    wants_restores,
+    wants_restore_status,
 )
 from rucket.wire.s3.protocol.operation import S3Request, S3Response, xml_response
 from rucket.wire.xml.writer import write_list_versions
@@ -25,9 +25,9 @@ if TYPE_CHECKING:
     from rucket.service.gateway import ServiceContext
 
 
-async def list_object_versions(request: S3Request, gateway: ServiceContext) -> S3Response:
+async def list_object_versions(request: S3Request, context: ServiceContext) -> S3Response:
     """Returns a page of the versions and delete markers in a bucket."""
-    bucket = bucket_of(gateway, request, "ListObjectVersions")
+    bucket = bucket_of(context, request, "ListObjectVersions")
     parameters = request.query
     key_marker = parameters.single("key-marker") or ""
     version_id_marker = parameters.single("version-id-marker")
@@ -42,14 +42,14 @@ async def list_object_versions(request: S3Request, gateway: ServiceContext) -> S
         prefix=parameters.single("prefix") or "",
         delimiter=parameters.single("delimiter") or "",
         key_marker=key_marker,
-        version_marker=_marker(gateway, bucket, key_marker, version_id_marker),
+        version_marker=_marker(context, bucket, key_marker, version_id_marker),
         limit=parse_limit(parameters),
     )
     url_encoded = parse_url_encoding(parameters)
-    page = await list_versions(gateway, query)
-    listed = [entry for entry in page.entries if isinstance(entry, ListedVersion)]
-    owners = owners_of(gateway, request.requester, {each.metadata.owner_id for each in listed})
-    now_ms = request.received_ms if wants_restores(request) else None
+    page = await list_versions(context, query)
+    versions = [entry for entry in page.entries if isinstance(entry, ListedVersion)]
+    owners = owners_of(context, request.requester, {each.metadata.owner_id for each in versions})
+    now_ms = request.received_ms if wants_restore_status(request) else None
     return xml_response(
         write_list_versions(
             bucket.name,
@@ -64,7 +64,7 @@ async def list_object_versions(request: S3Request, gateway: ServiceContext) -> S
 
 
 def _marker(
-    gateway: ServiceContext, bucket: BucketInfo, key: str, version_id: str | None
+    context: ServiceContext, bucket: BucketInfo, key: str, version_id: str | None
 ) -> VersionName | None:
     """Returns the version after which a page starts.
 
@@ -77,6 +77,6 @@ def _marker(
     marker = parse_version_id(version_id)
     if marker != NULL_VERSION:
         return marker
-    with gateway.index.snapshot() as snapshot:
+    with context.index.snapshot() as snapshot:
         found = find_version(snapshot, bucket.bucket_id, key, marker)
     return BEFORE_ALL if found is None else name_of(found[0])

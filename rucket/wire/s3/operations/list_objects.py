@@ -25,26 +25,26 @@ if TYPE_CHECKING:
     from rucket.service.gateway import ServiceContext
 
 
-async def list_objects(request: S3Request, gateway: ServiceContext) -> S3Response:
+async def list_objects(request: S3Request, context: ServiceContext) -> S3Response:
     """Returns a page of the objects in a bucket."""
-    bucket = bucket_of(gateway, request, "ListObjects")
+    bucket = bucket_of(context, request, "ListObjects")
     query = _query(request, bucket, request.query.single("marker") or "")
     url_encoded = parse_url_encoding(request.query)
-    page = await listing.list_objects(gateway, query)
-    owners = _owners(request, gateway, page)
-    restores = restore_elements(request, gateway, bucket.bucket_id, page.objects)
+    page = await listing.list_objects(context, query)
+    owners = _owners(request, context, page)
+    restores = restore_elements(request, context, bucket.bucket_id, page.objects)
     return xml_response(
         write_list_bucket(bucket.name, query, page, owners, restores, url_encoded=url_encoded)
     )
 
 
-async def list_objects_v2(request: S3Request, gateway: ServiceContext) -> S3Response:
+async def list_objects_v2(request: S3Request, context: ServiceContext) -> S3Response:
     """Returns a page of the objects in a bucket.
 
     A continuation token takes precedence over `start-after`, and both are echoed. An empty token is
     rejected, because a client loop that sends it would restart the listing forever.
     """
-    bucket = bucket_of(gateway, request, "ListObjectsV2")
+    bucket = bucket_of(context, request, "ListObjectsV2")
     parameters = request.query
     if parameters.single("list-type") != "2":
         raise InvalidArgument(
@@ -57,7 +57,7 @@ async def list_objects_v2(request: S3Request, gateway: ServiceContext) -> S3Resp
     after = (start_after or "") if token is None else read_token(token)
     query = _query(request, bucket, after)
     url_encoded = parse_url_encoding(parameters)
-    page = await listing.list_objects(gateway, query)
+    page = await listing.list_objects(context, query)
     with_owner = (parameters.single("fetch-owner") or "").lower() == "true"
     with_owner = with_owner and may_see_owners(request, bucket, (key for key, _ in page.objects))
     return xml_response(
@@ -65,8 +65,8 @@ async def list_objects_v2(request: S3Request, gateway: ServiceContext) -> S3Resp
             bucket.name,
             query,
             page,
-            _owners(request, gateway, page) if with_owner else {},
-            restore_elements(request, gateway, bucket.bucket_id, page.objects),
+            _owners(request, context, page) if with_owner else {},
+            restore_elements(request, context, bucket.bucket_id, page.objects),
             url_encoded=url_encoded,
             token=token,
             next_token=None if page.next_after is None else make_token(page.next_after),
@@ -86,7 +86,7 @@ def _query(request: S3Request, bucket: BucketInfo, after: str) -> listing.Listin
 
 
 def _owners(
-    request: S3Request, gateway: ServiceContext, page: listing.ObjectPage
+    request: S3Request, context: ServiceContext, page: listing.ObjectPage
 ) -> dict[str, str]:
     ids = {summary.owner_id for _, summary in page.objects}
-    return owners_of(gateway, request.requester, ids)
+    return owners_of(context, request.requester, ids)

@@ -26,8 +26,8 @@ from rucket.service.s3.upload_listing import UploadQuery, list_uploads
 from rucket.wire.s3.objects.copy_request import CopySourceRequest
 from rucket.wire.s3.objects.object_reading import checksum_headers, version_headers
 from rucket.wire.s3.objects.object_request import (
+    bucket_for_upload_write,
     bucket_of,
-    bucket_of_parts,
     describe_object,
     key_of,
     requested_count,
@@ -38,7 +38,7 @@ from rucket.wire.s3.objects.object_request import (
 )
 from rucket.wire.s3.objects.pending_actions import abort_headers, expiration_headers
 from rucket.wire.s3.protocol.addresses import address_of
-from rucket.wire.s3.protocol.body import ChecksummedBody, read_small
+from rucket.wire.s3.protocol.body import ChecksummedBody, read_small_body
 from rucket.wire.s3.protocol.byte_ranges import check_copy_source_range, parse_copy_source_range
 from rucket.wire.s3.protocol.checksums import ComputedChecksum, parse_multipart_checksum
 from rucket.wire.s3.protocol.listings import owners_of, parse_url_encoding
@@ -70,64 +70,64 @@ _UPLOADS_MAX = 1000
 _NO_CONTENT = 204
 
 
-async def create_multipart_upload(request: S3Request, gateway: ServiceContext) -> S3Response:
+async def create_multipart_upload(request: S3Request, context: ServiceContext) -> S3Response:
     """Starts an upload and records the future object's metadata."""
-    bucket = bucket_of(gateway, request, "CreateMultipartUpload")
-    encryption = await encryption_of_write(request, gateway, bucket)
+    bucket = bucket_of(context, request, "CreateMultipartUpload")
+    encryption = await encryption_of_write(request, context, bucket)
     key = key_of(request)
     requester_id = request.requester.canonical_id
-    template = new_metadata(gateway, bucket, request.requester, describe_object(request, gateway))
+    template = new_metadata(context, bucket, request.requester, describe_object(request, context))
     requested = parse_multipart_checksum(request.headers)
     checksum = None if requested is None else (requested[0].value, requested[1].value)
     upload_id = await create_upload(
-        gateway, bucket, key, template, requester_id, checksum, encryption
+        context, bucket, key, template, requester_id, checksum, encryption
     )
-    with gateway.index.snapshot() as snapshot:
+    with context.index.snapshot() as snapshot:
         upload = pending_upload(snapshot, UploadName(bucket, key, upload_id))
     headers = []
     if checksum is not None:
         headers.append(("x-amz-checksum-algorithm", checksum[0]))
         headers.append(("x-amz-checksum-type", checksum[1]))
-    headers += encryption_headers(upload.template.encryption, request, gateway.settings)
+    headers += encryption_headers(upload.template.encryption, request, context.settings)
     headers += abort_headers(bucket, key, physical_ms_of(upload.initiated_hlc))
     return xml_response(write_initiate_multipart_upload(bucket.name, key, upload_id.hex()), headers)
 
 
-async def upload_part(request: S3Request, gateway: ServiceContext) -> S3Response:
+async def upload_part(request: S3Request, context: ServiceContext) -> S3Response:
     """Adds the request's body as a part of an upload."""
-    with gateway.index.snapshot() as snapshot:
-        bucket = bucket_of_parts(snapshot, request, "UploadPart")
+    with context.index.snapshot() as snapshot:
+        bucket = bucket_for_upload_write(snapshot, request, "UploadPart")
         part_number = requested_part_number(request)
         name = requested_upload(request, bucket)
         upload = pending_upload(snapshot, name)
     template = upload.template
     is_locked = template.retention is not None or template.legal_hold
     await check_contents(request, "UploadPart", is_locked=is_locked, upload=upload)
-    check_customer_key(request, gateway.settings, template.encryption)
+    check_customer_key(request, context.settings, template.encryption)
     body = ChecksummedBody(request.body, stored_algorithm(upload))
-    encryption = encryption_of_read(request, gateway)
-    stored = await put_part(gateway, name, part_number, body, encryption)
+    encryption = encryption_of_read(request, context)
+    stored = await put_part(context, name, part_number, body, encryption)
     # A part has no checksum type of its own.
     checksum = checksum_headers(body.response_checksum())[:1]
     headers = [
         ("etag", f'"{stored.etag}"'),
         *checksum,
-        *encryption_headers(stored.encryption, request, gateway.settings),
+        *encryption_headers(stored.encryption, request, context.settings),
     ]
     return S3Response(headers=headers)
 
 
-async def upload_part_copy(request: S3Request, gateway: ServiceContext) -> S3Response:
+async def upload_part_copy(request: S3Request, context: ServiceContext) -> S3Response:
     """Copies an object, or a range of it, as a part of an upload."""
-    with gateway.index.snapshot() as snapshot:
-        bucket = bucket_of_parts(snapshot, request, "UploadPartCopy")
+    with context.index.snapshot() as snapshot:
+        bucket = bucket_for_upload_write(snapshot, request, "UploadPartCopy")
         part_number = requested_part_number(request)
         name = requested_upload(request, bucket)
         upload = pending_upload(snapshot, name)
     await check_contents(request, "UploadPartCopy")
     algorithm = stored_algorithm(upload)
-    check_customer_key(request, gateway.settings, upload.template.encryption)
-    source_request = CopySourceRequest(request, gateway.settings)
+    check_customer_key(request, context.settings, upload.template.encryption)
+    source_request = CopySourceRequest(request, context.settings)
     byte_range = parse_copy_source_range(request.headers.get("x-amz-copy-source-range"))
 
     def select(source: ObjectMetadata) -> ByteSpan:
@@ -140,26 +140,26 @@ async def upload_part_copy(request: S3Request, gateway: ServiceContext) -> S3Res
         return span
 
     plan = PartPlan(name, part_number, select, lambda: ComputedChecksum(algorithm))
-    encryption = encryption_of_read(request, gateway)
-    stored = await copy_part(gateway, source_request.find, plan, encryption)
+    encryption = encryption_of_read(request, context)
+    stored = await copy_part(context, source_request.find, plan, encryption)
     headers = [
         *source_request.headers,
-        *encryption_headers(stored.encryption, request, gateway.settings),
+        *encryption_headers(stored.encryption, request, context.settings),
     ]
     document = write_copy("CopyPartResult", stored.etag, stored.modified_ms, stored.checksum)
     return xml_response(document, headers)
 
 
-async def list_parts(request: S3Request, gateway: ServiceContext) -> S3Response:
+async def list_parts(request: S3Request, context: ServiceContext) -> S3Response:
     """Lists the parts that an upload has so far."""
-    with gateway.index.snapshot() as snapshot:
+    with context.index.snapshot() as snapshot:
         bucket = upload_bucket(snapshot, request, "ListParts")
         name = requested_upload(request, bucket)
         limit = min(requested_count(request, "max-parts", _PARTS_MAX), _PARTS_MAX)
         after = requested_count(request, "part-number-marker", 0)
         upload, page = upload_listing.list_parts(snapshot, name, after=after, limit=limit)
     owner_id, initiator_id = upload.template.owner_id, upload.initiator_id
-    owners = owners_of(gateway, request.requester, {owner_id, initiator_id})
+    owners = owners_of(context, request.requester, {owner_id, initiator_id})
     document = write_list_parts(
         bucket.name, name.key, upload, page, owners, after=after, limit=limit
     )
@@ -167,9 +167,9 @@ async def list_parts(request: S3Request, gateway: ServiceContext) -> S3Response:
     return xml_response(document, abort_headers(bucket, name.key, initiated_ms))
 
 
-async def list_multipart_uploads(request: S3Request, gateway: ServiceContext) -> S3Response:
+async def list_multipart_uploads(request: S3Request, context: ServiceContext) -> S3Response:
     """Lists the uploads of a bucket that are still pending."""
-    bucket = bucket_of(gateway, request, "ListMultipartUploads")
+    bucket = bucket_of(context, request, "ListMultipartUploads")
     query = UploadQuery(
         bucket_id=bucket.bucket_id,
         prefix=request.query.get("prefix") or "",
@@ -178,10 +178,10 @@ async def list_multipart_uploads(request: S3Request, gateway: ServiceContext) ->
         upload_id_marker=_upload_id_marker(request),
         limit=min(requested_count(request, "max-uploads", _UPLOADS_MAX), _UPLOADS_MAX),
     )
-    page = await list_uploads(gateway, query)
+    page = await list_uploads(context, query)
     found = [listed.upload for listed in page.uploads]
     ids = {upload.template.owner_id for upload in found} | {each.initiator_id for each in found}
-    owners = owners_of(gateway, request.requester, ids)
+    owners = owners_of(context, request.requester, ids)
     marker = request.query.get("upload-id-marker") or ""
     url_encoded = parse_url_encoding(request.query)
     return xml_response(
@@ -204,13 +204,13 @@ def _upload_id_marker(request: S3Request) -> bytes | None:
         ) from error
 
 
-async def complete_multipart_upload(request: S3Request, gateway: ServiceContext) -> S3Response:
+async def complete_multipart_upload(request: S3Request, context: ServiceContext) -> S3Response:
     """Assembles an object from the listed parts. The request is idempotent."""
-    bucket = gateway.index.read(
-        lambda snapshot: bucket_of_parts(snapshot, request, "CompleteMultipartUpload")
+    bucket = context.index.read(
+        lambda snapshot: bucket_for_upload_write(snapshot, request, "CompleteMultipartUpload")
     )
     name = requested_upload(request, bucket)
-    body = await read_small(request.body, COMPLETE_SIZE_BYTES_MAX)
+    body = await read_small_body(request.body, COMPLETE_SIZE_BYTES_MAX)
     requested = [
         RequestedPart(
             part.part_number,
@@ -220,27 +220,27 @@ async def complete_multipart_upload(request: S3Request, gateway: ServiceContext)
         for part in read_complete_multipart_upload(body).parts
     ]
     stored = await complete_upload(
-        gateway,
+        context,
         name,
         requested,
         write_condition(request.headers),
         CompletionHeaders(request.headers),
     )
-    location = address_of(request, gateway.settings)
+    location = address_of(request, context.settings)
     document = write_complete_multipart_upload(
         location, bucket.name, name.key, stored.etag, stored.checksum
     )
     headers = [
         *version_headers(stored),
-        *encryption_headers(stored.encryption, request, gateway.settings),
+        *encryption_headers(stored.encryption, request, context.settings),
         *expiration_headers(bucket, name.key, stored.metadata),
     ]
     return xml_response(document, headers)
 
 
-async def abort_multipart_upload(request: S3Request, gateway: ServiceContext) -> S3Response:
+async def abort_multipart_upload(request: S3Request, context: ServiceContext) -> S3Response:
     """Aborts an upload and discards its parts."""
-    with gateway.index.snapshot() as snapshot:
+    with context.index.snapshot() as snapshot:
         bucket = upload_bucket(snapshot, request, "AbortMultipartUpload")
-    await abort_upload(gateway, requested_upload(request, bucket))
+    await abort_upload(context, requested_upload(request, bucket))
     return S3Response(_NO_CONTENT)

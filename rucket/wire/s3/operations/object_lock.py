@@ -32,7 +32,7 @@ from rucket.wire.s3.objects.object_request import (
     requested_version,
     with_headers,
 )
-from rucket.wire.s3.protocol.body import read_small
+from rucket.wire.s3.protocol.body import read_small_body
 from rucket.wire.s3.protocol.operation import S3Request, S3Response, xml_response
 from rucket.wire.xml.configurations import read_configuration, write_configuration
 
@@ -50,9 +50,9 @@ class _LegalHold(Configuration, frozen=True):
     status: Literal["ON", "OFF"]
 
 
-async def get_object_retention(request: S3Request, gateway: ServiceContext) -> S3Response:
+async def get_object_retention(request: S3Request, context: ServiceContext) -> S3Response:
     """Returns the retention of a version."""
-    metadata, _ = _find(request, gateway, "GetObjectRetention")
+    metadata, _ = _find(request, context, "GetObjectRetention")
     if metadata.retention is None:
         raise NoSuchObjectLockConfiguration
     found = _Retention(
@@ -62,52 +62,52 @@ async def get_object_retention(request: S3Request, gateway: ServiceContext) -> S
     return xml_response(write_configuration(found, "Retention"))
 
 
-async def put_object_retention(request: S3Request, gateway: ServiceContext) -> S3Response:
+async def put_object_retention(request: S3Request, context: ServiceContext) -> S3Response:
     """Sets the retention of a version. A document without a mode removes the retention."""
-    document = await read_small(request.body, OBJECT_DOCUMENT_SIZE_BYTES_MAX)
-    _, bucket = _find(_with_retention(request, document), gateway, "PutObjectRetention")
-    wanted = read_configuration(document, "Retention", _Retention)
-    if (wanted.mode is None) != (wanted.retain_until_date is None):
+    document = await read_small_body(request.body, OBJECT_DOCUMENT_SIZE_BYTES_MAX)
+    _, bucket = _find(_with_retention(request, document), context, "PutObjectRetention")
+    requested = read_configuration(document, "Retention", _Retention)
+    if (requested.mode is None) != (requested.retain_until_date is None):
         raise MalformedXML
-    until_ms = parse_iso8601(wanted.retain_until_date or "1970-01-01")
+    until_ms = parse_iso8601(requested.retain_until_date or "1970-01-01")
     if until_ms is None:
         raise MalformedXML
-    if wanted.mode is not None and until_ms <= gateway.clock.wall_ms():
+    if requested.mode is not None and until_ms <= context.clock.wall_ms():
         raise InvalidArgument(
             "The retain until date must be in the future!",
             ArgumentName="RetainUntilDate",
-            ArgumentValue=wanted.retain_until_date or "",
+            ArgumentValue=requested.retain_until_date or "",
         )
     await change_object(
-        gateway,
+        context,
         bucket,
         key_of(request),
         requested_version(request),
-        ObjectChanges(retention=Retention(wanted.mode or "", until_ms)),
+        ObjectChanges(retention=Retention(requested.mode or "", until_ms)),
         bypasses_governance=bypasses_governance(request, bucket, "PutObjectRetention"),
         is_replicated=not is_replica_request(request.headers),
     )
     return S3Response()
 
 
-async def get_object_legal_hold(request: S3Request, gateway: ServiceContext) -> S3Response:
+async def get_object_legal_hold(request: S3Request, context: ServiceContext) -> S3Response:
     """Returns the legal hold status of a version."""
-    metadata, _ = _find(request, gateway, "GetObjectLegalHold")
-    if not metadata.legal_hold and not metadata.had_legal_hold and records_released_holds(gateway):
+    metadata, _ = _find(request, context, "GetObjectLegalHold")
+    if not metadata.legal_hold and not metadata.had_legal_hold and records_released_holds(context):
         raise NoSuchObjectLockConfiguration
     found = _LegalHold(status="ON" if metadata.legal_hold else "OFF")
     return xml_response(write_configuration(found, "LegalHold"))
 
 
-async def put_object_legal_hold(request: S3Request, gateway: ServiceContext) -> S3Response:
+async def put_object_legal_hold(request: S3Request, context: ServiceContext) -> S3Response:
     """Places or releases a legal hold on a version."""
-    document = await read_small(request.body, OBJECT_DOCUMENT_SIZE_BYTES_MAX)
-    _, bucket = _find(_with_legal_hold(request, document), gateway, "PutObjectLegalHold")
-    wanted = read_configuration(document, "LegalHold", _LegalHold)
-    changes = ObjectChanges(legal_hold=wanted.status == "ON")
+    document = await read_small_body(request.body, OBJECT_DOCUMENT_SIZE_BYTES_MAX)
+    _, bucket = _find(_with_legal_hold(request, document), context, "PutObjectLegalHold")
+    requested = read_configuration(document, "LegalHold", _LegalHold)
+    changes = ObjectChanges(legal_hold=requested.status == "ON")
     key, version = key_of(request), requested_version(request)
-    is_own = not is_replica_request(request.headers)
-    await change_object(gateway, bucket, key, version, changes, is_replicated=is_own)
+    should_replicate = not is_replica_request(request.headers)
+    await change_object(context, bucket, key, version, changes, is_replicated=should_replicate)
     return S3Response()
 
 
@@ -116,25 +116,25 @@ def _with_retention(request: S3Request, document: bytes) -> S3Request:
     so that only an authorized requester sees them.
     """
     try:
-        wanted = read_configuration(document, "Retention", _Retention)
+        requested = read_configuration(document, "Retention", _Retention)
     except S3Error:
         return request
-    headers = {LOCK_MODE: wanted.mode, LOCK_UNTIL: wanted.retain_until_date}
+    headers = {LOCK_MODE: requested.mode, LOCK_UNTIL: requested.retain_until_date}
     return with_headers(request, {name: value for name, value in headers.items() if value})
 
 
 def _with_legal_hold(request: S3Request, document: bytes) -> S3Request:
     try:
-        wanted = read_configuration(document, "LegalHold", _LegalHold)
+        requested = read_configuration(document, "LegalHold", _LegalHold)
     except S3Error:
         return request
-    return with_headers(request, {LEGAL_HOLD: wanted.status})
+    return with_headers(request, {LEGAL_HOLD: requested.status})
 
 
 def _find(
-    request: S3Request, gateway: ServiceContext, operation: str
+    request: S3Request, context: ServiceContext, operation: str
 ) -> tuple[ObjectMetadata, BucketInfo]:
-    metadata, bucket = accessible_version(request, gateway, operation)
+    metadata, bucket = accessible_version(request, context, operation)
     if OBJECT_LOCK not in bucket.configurations:
         raise InvalidRequest("Bucket is missing Object Lock Configuration")
     return metadata, bucket

@@ -20,7 +20,7 @@ from rucket.wire.s3.objects.object_request import (
     requested_version,
     with_headers,
 )
-from rucket.wire.s3.protocol.body import read_small
+from rucket.wire.s3.protocol.body import read_small_body
 from rucket.wire.s3.protocol.operation import S3Request, S3Response, xml_response
 from rucket.wire.s3.validation.configuration_checks import OBJECT_TAGS_MAX, check_tags
 from rucket.wire.xml.configurations import read_configuration, write_configuration
@@ -33,34 +33,34 @@ _ROOT = "Tagging"
 _NO_CONTENT = 204
 
 
-async def get_object_tagging(request: S3Request, gateway: ServiceContext) -> S3Response:
+async def get_object_tagging(request: S3Request, context: ServiceContext) -> S3Response:
     """Returns the tags of a version, sorted by key."""
-    metadata, _ = accessible_version(request, gateway, "GetObjectTagging")
+    metadata, _ = accessible_version(request, context, "GetObjectTagging")
     tags = tuple(Tag(key=key, value=value) for key, value in sorted(metadata.tags.items()))
     document = write_configuration(Tagging(tag_set=TagSet(tag=tags)), _ROOT)
-    return xml_response(document, _version(metadata))
+    return xml_response(document, _version_headers(metadata))
 
 
-async def put_object_tagging(request: S3Request, gateway: ServiceContext) -> S3Response:
+async def put_object_tagging(request: S3Request, context: ServiceContext) -> S3Response:
     """Replaces the tags of a version."""
-    document = await read_small(request.body, OBJECT_DOCUMENT_SIZE_BYTES_MAX)
+    document = await read_small_body(request.body, OBJECT_DOCUMENT_SIZE_BYTES_MAX)
     metadata, bucket = accessible_version(
-        _with_tags(request, document), gateway, "PutObjectTagging"
+        _with_tags(request, document), context, "PutObjectTagging"
     )
     tagging = read_configuration(document, _ROOT, Tagging)
     changes = ObjectChanges(tags=check_tags(tagging.tag_set.tag, OBJECT_TAGS_MAX))
     key, version = key_of(request), requested_version(request)
-    is_own = not is_replica_request(request.headers)
-    await change_object(gateway, bucket, key, version, changes, is_replicated=is_own)
-    return S3Response(headers=_version(metadata))
+    should_replicate = not is_replica_request(request.headers)
+    await change_object(context, bucket, key, version, changes, is_replicated=should_replicate)
+    return S3Response(headers=_version_headers(metadata))
 
 
-async def delete_object_tagging(request: S3Request, gateway: ServiceContext) -> S3Response:
+async def delete_object_tagging(request: S3Request, context: ServiceContext) -> S3Response:
     """Removes all tags from a version."""
-    metadata, bucket = accessible_version(request, gateway, "DeleteObjectTagging")
+    metadata, bucket = accessible_version(request, context, "DeleteObjectTagging")
     changes = ObjectChanges(tags={})
-    await change_object(gateway, bucket, key_of(request), requested_version(request), changes)
-    return S3Response(_NO_CONTENT, _version(metadata))
+    await change_object(context, bucket, key_of(request), requested_version(request), changes)
+    return S3Response(_NO_CONTENT, _version_headers(metadata))
 
 
 def _with_tags(request: S3Request, document: bytes) -> S3Request:
@@ -76,5 +76,5 @@ def _with_tags(request: S3Request, document: bytes) -> S3Request:
     )
 
 
-def _version(metadata: ObjectMetadata) -> list[tuple[str, str]]:
+def _version_headers(metadata: ObjectMetadata) -> list[tuple[str, str]]:
     return [] if metadata.is_null_version else [("x-amz-version-id", version_id_of(metadata))]

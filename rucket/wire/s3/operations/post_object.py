@@ -19,7 +19,7 @@ from rucket.state.authorization_epoch import authorization_epoch
 from rucket.wire.http.headers import is_header_value
 from rucket.wire.http.percent_encoding import uri_encode
 from rucket.wire.s3.objects.form_upload import FormFile, FormUpload
-from rucket.wire.s3.objects.object_reading import written_headers
+from rucket.wire.s3.objects.object_reading import write_response_headers
 from rucket.wire.s3.objects.object_request import bucket_of, describe_object, write_condition
 from rucket.wire.s3.objects.post_policy import authenticate_form, check_form_policy
 from rucket.wire.s3.protocol.addresses import address_of
@@ -57,7 +57,7 @@ _NO_CONTENT = 204
 _SEE_OTHER = 303
 
 
-async def post_object(request: S3Request, gateway: ServiceContext) -> S3Response:
+async def post_object(request: S3Request, context: ServiceContext) -> S3Response:
     """Stores the file in a form as an object. The form's fields take the place of request
     headers.
     """
@@ -71,61 +71,66 @@ async def post_object(request: S3Request, gateway: ServiceContext) -> S3Response
         if name not in _SIGNED_FIELDS:
             fields[name] = value.replace(_FILE_NAME, form.file_name)
     key = check_object_key(fields["key"])
-    epoch = gateway.index.read(authorization_epoch)
-    requester = authenticate_form(gateway, fields)
+    epoch = context.index.read(authorization_epoch)
+    requester = authenticate_form(context, fields)
     size_range = check_form_policy(
         fields,
         request.bucket or "",
-        gateway.clock.wall_ms(),
-        gateway.settings.body_size_bytes_max,
+        context.clock.wall_ms(),
+        context.settings.body_size_bytes_max,
     )
     headers = _headers(fields)
     refuse_unsupported_headers(request.method, "PostObject", headers)
     redirect = _redirect(fields)
-    requested = msgspec.structs.replace(request, key=key, headers=headers, requester=requester)
-    bucket = bucket_of(gateway, requested, "PostObject")
-    encryption = await encryption_of_write(requested, gateway, bucket)
-    metadata = new_metadata(gateway, bucket, requester, describe_object(requested, gateway))
+    form_request = msgspec.structs.replace(request, key=key, headers=headers, requester=requester)
+    bucket = bucket_of(context, form_request, "PostObject")
+    encryption = await encryption_of_write(form_request, context, bucket)
+    metadata = new_metadata(context, bucket, requester, describe_object(form_request, context))
     body, condition = ChecksummedBody(FormFile(form, headers, size_range)), write_condition(headers)
 
     async def renew() -> WritePlan:
-        again = msgspec.structs.replace(requested, requester=authenticate_form(gateway, fields))
-        current = bucket_of(gateway, again, "PostObject")
-        new = new_metadata(gateway, current, again.requester, describe_object(again, gateway))
-        return WritePlan(current, new, encryption)
+        reauthenticated = msgspec.structs.replace(
+            form_request, requester=authenticate_form(context, fields)
+        )
+        current = bucket_of(context, reauthenticated, "PostObject")
+        renewed_metadata = new_metadata(
+            context, current, reauthenticated.requester, describe_object(reauthenticated, context)
+        )
+        return WritePlan(current, renewed_metadata, encryption)
 
     admission = None
     # A conditional write may be committed in another region, which has its own epoch.
-    if epoch and not (gateway.distant and (condition.if_match or condition.if_none_match)):
+    if epoch and not (context.peer_regions and (condition.if_match or condition.if_none_match)):
         admission = Admission(epoch, is_provisional=False, renew=renew)
     stored = await caused_by(
-        origin_of(requested, FORM_UPLOAD),
-        objects.put_object(gateway, bucket, key, metadata, body, condition, encryption, admission),
+        origin_of(form_request, FORM_UPLOAD),
+        objects.put_object(context, bucket, key, metadata, body, condition, encryption, admission),
     )
-    response = _response_for(requested, gateway, fields, redirect, stored)
+    response = _response_for(form_request, context, fields, redirect, stored)
     response.key = key
     response.requester_id = requester.logged_name
     return response
 
 
 def _response_for(
-    asked: S3Request,
-    gateway: ServiceContext,
+    request: S3Request,
+    context: ServiceContext,
     fields: Mapping[str, str],
     redirect: str,
     stored: objects.StoredObject,
 ) -> S3Response:
     """Builds the response or redirect that the form requests."""
-    bucket, key = asked.bucket or "", asked.key or ""
-    path = f"{asked.raw_path.rstrip('/')}/{uri_encode(key.encode(), keep_slash=True)}"
-    location = address_of(msgspec.structs.replace(asked, raw_path=path), gateway.settings)
-    response = [*written_headers(stored, asked, gateway.settings), ("location", location)]
+    bucket, key = request.bucket or "", request.key or ""
+    path = f"{request.raw_path.rstrip('/')}/{uri_encode(key.encode(), keep_slash=True)}"
+    location = address_of(msgspec.structs.replace(request, raw_path=path), context.settings)
+    headers = [*write_response_headers(stored, request, context.settings), ("location", location)]
     if redirect:
-        reported = {"bucket": bucket, "key": key, "etag": f'"{stored.etag}"'}
+        parameters = {"bucket": bucket, "key": key, "etag": f'"{stored.etag}"'}
         separator = "&" if urlsplit(redirect).query else "?"
-        url = f"{redirect}{separator}{urlencode(reported, quote_via=quote)}"
+        url = f"{redirect}{separator}{urlencode(parameters, quote_via=quote)}"
         return S3Response(
-            _SEE_OTHER, [*written_headers(stored, asked, gateway.settings), ("location", url)]
+            _SEE_OTHER,
+            [*write_response_headers(stored, request, context.settings), ("location", url)],
         )
     status = fields.get("success_action_status")
     if status == str(_CREATED):
@@ -134,19 +139,19 @@ def _response_for(
             f"<Bucket>{escape(bucket)}</Bucket><Key>{escape(key)}</Key>"
             f"<ETag>&quot;{stored.etag}&quot;</ETag></PostResponse>"
         )
-        response.append(("content-type", "application/xml"))
-        return S3Response(_CREATED, response, document.encode())
-    return S3Response(_OK if status == str(_OK) else _NO_CONTENT, response)
+        headers.append(("content-type", "application/xml"))
+        return S3Response(_CREATED, headers, document.encode())
+    return S3Response(_OK if status == str(_OK) else _NO_CONTENT, headers)
 
 
 def _redirect(fields: Mapping[str, str]) -> str:
     """Returns the form's redirect URL, or an empty string if it is missing or invalid."""
-    address = fields.get("success_action_redirect") or fields.get("redirect") or ""
+    url = fields.get("success_action_redirect") or fields.get("redirect") or ""
     try:
-        is_address = urlsplit(address).scheme in ("http", "https")
+        is_http_url = urlsplit(url).scheme in ("http", "https")
     except ValueError:
         return ""
-    return address if is_address and is_header_value(address) else ""
+    return url if is_http_url and is_header_value(url) else ""
 
 
 def _headers(fields: Mapping[str, str]) -> dict[str, str]:

@@ -12,7 +12,7 @@ from rucket.model.errors import InvalidArgument, InvalidRequest, PreconditionFai
 from rucket.service.authorization.decision import authorize
 from rucket.service.authorization.required_actions import action_of
 from rucket.service.s3.objects import modified_ms
-from rucket.service.s3.renaming import Renaming
+from rucket.service.s3.renaming import RenameTargets
 from rucket.service.s3.renaming import rename_object as rename
 from rucket.service.s3.versions import accessible_metadata
 from rucket.state.rows import find_object
@@ -39,33 +39,33 @@ _TOKEN = "x-amz-client-token"  # noqa: S105 - an idempotency token, not a secret
 _TOKEN_LENGTH_MAX = 64
 
 
-async def rename_object(request: S3Request, gateway: ServiceContext) -> S3Response:
+async def rename_object(request: S3Request, context: ServiceContext) -> S3Response:
     """Moves an object and all its metadata to a new key."""
     await check_contents(request, "RenameObject")
     source_key, key = _source_key(request), key_of(request)
     token = request.headers.get(_TOKEN, "")
     if len(token) > _TOKEN_LENGTH_MAX:
         raise InvalidArgument(ArgumentName=_TOKEN, ArgumentValue=token)
-    of_source = parse_preconditions(request.headers, request.received_ms, RENAME_SOURCE)
-    of_target = parse_preconditions(request.headers, request.received_ms)
-    reading = access_of(request, action_of("GetObject"), key=source_key, prefix=source_key)
-    deleting = access_of(request, action_of("DeleteObject"), key=source_key)
+    source_conditions = parse_preconditions(request.headers, request.received_ms, RENAME_SOURCE)
+    target_conditions = parse_preconditions(request.headers, request.received_ms)
+    read_access = access_of(request, action_of("GetObject"), key=source_key, prefix=source_key)
+    delete_access = access_of(request, action_of("DeleteObject"), key=source_key)
 
-    def look(snapshot: Snapshot, may_be_done: bool) -> Renaming:  # noqa: FBT001 - see `Look`
+    def plan_rename(snapshot: Snapshot, may_be_done: bool) -> RenameTargets:  # noqa: FBT001 - see `RenameLookup`
         bucket = bucket_in(snapshot, request, "RenameObject")
-        authorize(deleting, bucket)
+        authorize(delete_access, bucket)
         if source_key == key:
             raise InvalidRequest("The new key is the same as the object's current key.")
         target = find_object(snapshot, bucket.bucket_id, key)
         if may_be_done and target and not find_object(snapshot, bucket.bucket_id, source_key):
-            return Renaming(bucket, None, target)
-        source = accessible_metadata(snapshot, reading, bucket, None)
+            return RenameTargets(bucket, None, target)
+        source = accessible_metadata(snapshot, read_access, bucket, None)
         authorize_copied_tags(request, bucket, "RenameObject", source.tags)
-        _check(of_source, source, _SOURCE)
-        _check(of_target, target, "If-Match")
-        return Renaming(bucket, source, target)
+        _check(source_conditions, source, _SOURCE)
+        _check(target_conditions, target, "If-Match")
+        return RenameTargets(bucket, source, target)
 
-    await rename(gateway, look, source_key, key, token)
+    await rename(context, plan_rename, source_key, key, token)
     return S3Response()
 
 
@@ -89,7 +89,7 @@ def _check(conditions: Preconditions, found: ObjectMetadata | None, name: str) -
     if found is not None:
         verdict = conditions.evaluate_copy(found.etag, modified_ms(found))
     else:
-        needs_one = conditions.if_match or conditions.if_modified_since_ms is not None
-        verdict = Verdict.FAILED if needs_one else Verdict.PROCEED
+        requires_object = conditions.if_match or conditions.if_modified_since_ms is not None
+        verdict = Verdict.FAILED if requires_object else Verdict.PROCEED
     if verdict is not Verdict.PROCEED:
         raise PreconditionFailed(Condition=name)

@@ -21,7 +21,7 @@ from rucket.model.errors import S3Error
 from rucket.service.s3 import buckets
 from rucket.wire.s3.objects.object_request import bucket_of
 from rucket.wire.s3.objects.permissions import operation_access
-from rucket.wire.s3.protocol.body import read_small
+from rucket.wire.s3.protocol.body import read_small_body
 from rucket.wire.s3.protocol.operation import S3Request, S3Response, xml_response
 from rucket.wire.s3.protocol.request_conditions import tag_values
 from rucket.wire.s3.validation.configuration_checks import BUCKET_TAGS_MAX, check_tags
@@ -47,46 +47,46 @@ class _TaggedResource(Configuration, frozen=True):
     tags: TagSet = TagSet()
 
 
-async def list_tags_for_resource(request: S3Request, gateway: ServiceContext) -> S3Response:
+async def list_tags_for_resource(request: S3Request, context: ServiceContext) -> S3Response:
     """Returns the bucket's tags, which may be an empty list."""
-    found = _tags(bucket_of(gateway, request, "ListTagsForResource"))
-    listed = _TaggedResource(tags=TagSet(tag=_as_list(found)))
-    document = write_configuration(listed, "ListTagsForResourceResult", NAMESPACE)
+    found = _tags(bucket_of(context, request, "ListTagsForResource"))
+    resource = _TaggedResource(tags=TagSet(tag=_as_list(found)))
+    document = write_configuration(resource, "ListTagsForResourceResult", NAMESPACE)
     return xml_response(document)
 
 
-async def tag_resource(request: S3Request, gateway: ServiceContext) -> S3Response:
+async def tag_resource(request: S3Request, context: ServiceContext) -> S3Response:
     """Adds tags or updates their values."""
-    document = await read_small(request.body, CONFIGURATION_SIZE_BYTES_MAX)
+    document = await read_small_body(request.body, CONFIGURATION_SIZE_BYTES_MAX)
     try:
-        wanted = read_configuration(document, "TagResourceRequest", _TaggedResource).tags.tag
+        new_tags = read_configuration(document, "TagResourceRequest", _TaggedResource).tags.tag
     except S3Error:
-        bucket_of(gateway, request, "TagResource")  # Authorization errors take precedence.
+        bucket_of(context, request, "TagResource")  # Authorization errors take precedence.
         raise
-    access = operation_access(request, "TagResource").with_values(tag_values(wanted))
-    bucket = buckets.head_bucket(gateway, access, request.bucket or "")
-    await _replace(gateway, bucket, {**_tags(bucket), **check_tags(wanted, BUCKET_TAGS_MAX)})
+    access = operation_access(request, "TagResource").with_values(tag_values(new_tags))
+    bucket = buckets.head_bucket(context, access, request.bucket or "")
+    await _replace(context, bucket, {**_tags(bucket), **check_tags(new_tags, BUCKET_TAGS_MAX)})
     return S3Response(_NO_CONTENT)
 
 
-async def untag_resource(request: S3Request, gateway: ServiceContext) -> S3Response:
+async def untag_resource(request: S3Request, context: ServiceContext) -> S3Response:
     """Removes the tags with the given keys, ignoring missing keys."""
-    unwanted = frozenset(request.query.get_all("tagKeys"))
+    keys_to_remove = frozenset(request.query.get_all("tagKeys"))
     access = operation_access(request, "UntagResource").with_values(
-        {"aws:TagKeys": sorted(unwanted)}
+        {"aws:TagKeys": sorted(keys_to_remove)}
     )
-    bucket = buckets.head_bucket(gateway, access, request.bucket or "")
-    left = {key: value for key, value in _tags(bucket).items() if key not in unwanted}
-    await _replace(gateway, bucket, left)
+    bucket = buckets.head_bucket(context, access, request.bucket or "")
+    remaining = {key: value for key, value in _tags(bucket).items() if key not in keys_to_remove}
+    await _replace(context, bucket, remaining)
     return S3Response(_NO_CONTENT)
 
 
-async def _replace(gateway: ServiceContext, bucket: BucketInfo, tags: Mapping[str, str]) -> None:
-    listed = _as_list(tags)
-    check_tags(listed, BUCKET_TAGS_MAX)
-    stored = encode_configuration(Tagging(tag_set=TagSet(tag=listed))) if listed else None
+async def _replace(context: ServiceContext, bucket: BucketInfo, tags: Mapping[str, str]) -> None:
+    tag_list = _as_list(tags)
+    check_tags(tag_list, BUCKET_TAGS_MAX)
+    stored = encode_configuration(Tagging(tag_set=TagSet(tag=tag_list))) if tag_list else None
     if stored != bucket.configurations.get(TAGGING):
-        await buckets.put_configuration(gateway, bucket, TAGGING, stored)
+        await buckets.put_configuration(context, bucket, TAGGING, stored)
 
 
 def _tags(bucket: BucketInfo) -> dict[str, str]:

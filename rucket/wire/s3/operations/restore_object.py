@@ -16,7 +16,7 @@ from rucket.wire.s3.objects.object_request import (
     key_of,
     requested_version,
 )
-from rucket.wire.s3.protocol.body import read_small
+from rucket.wire.s3.protocol.body import read_small_body
 from rucket.wire.s3.protocol.operation import S3Response
 from rucket.wire.xml.reader import parse_document
 
@@ -28,24 +28,24 @@ if TYPE_CHECKING:
 _ACCEPTED = 202
 _DAYS_DIGITS_MAX = 5
 _TIERS = frozenset({"Bulk", "Expedited", "Standard"})
-_OF_QUERIES = ("OutputLocation", "SelectParameters", "Type")
+_SELECT_ELEMENTS = ("OutputLocation", "SelectParameters", "Type")
 
 
-async def restore_object(request: S3Request, gateway: ServiceContext) -> S3Response:
+async def restore_object(request: S3Request, context: ServiceContext) -> S3Response:
     """Makes an archived object readable for some days, or extends an existing restore."""
-    _, bucket = accessible_version(request, gateway, "RestoreObject")
-    document = await read_small(request.body, OBJECT_DOCUMENT_SIZE_BYTES_MAX)
+    _, bucket = accessible_version(request, context, "RestoreObject")
+    document = await read_small_body(request.body, OBJECT_DOCUMENT_SIZE_BYTES_MAX)
     days = _days(parse_document(document, "RestoreRequest", OBJECT_DOCUMENT_SIZE_BYTES_MAX))
-    available_ms = gateway.clock.wall_ms() + round(gateway.settings.restore_s * 1000)
+    available_ms = context.clock.wall_ms() + round(context.settings.restore_s * 1000)
     changes = ObjectChanges(restoration=Restoration(available_ms, due_ms(available_ms, days)))
     key, version = key_of(request), requested_version(request)
-    outcome = await change_object(gateway, bucket, key, version, changes)
+    outcome = await change_object(context, bucket, key, version, changes)
     return S3Response() if outcome.existed else S3Response(_ACCEPTED)
 
 
 def _days(root: Element) -> int:
     """Returns the requested number of days. The tier is validated but has no effect."""
-    for name in _OF_QUERIES:
+    for name in _SELECT_ELEMENTS:
         if root.children_named(name):
             raise OperationNotImplemented(
                 "Queries of archived objects aren't implemented.", ResourceType=name

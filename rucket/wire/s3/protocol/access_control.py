@@ -42,10 +42,10 @@ GRANT_HEADERS = {
 }
 _PERMISSIONS = frozenset(GRANT_HEADERS.values())
 _GRANTEE = re.compile(r'\s*(id|uri|emailAddress)\s*=\s*(?:"([^"]*)"|([^",\s]+))\s*', re.IGNORECASE)
-_INSTANCE = "http://www.w3.org/2001/XMLSchema-instance"
+_XSI_NAMESPACE = "http://www.w3.org/2001/XMLSchema-instance"
 
 
-def acl_of_headers(headers: Mapping[str, str], gateway: ServiceContext) -> RequestedAcl:
+def acl_of_headers(headers: Mapping[str, str], context: ServiceContext) -> RequestedAcl:
     """Parses the ACL in a request's headers.
 
     Raises:
@@ -60,9 +60,9 @@ def acl_of_headers(headers: Mapping[str, str], gateway: ServiceContext) -> Reque
         return RequestedAcl(canned) if canned else NO_ACL
     if canned:
         raise InvalidRequest("Specifying both Canned ACLs and Header Grants is not allowed")
-    with gateway.index.snapshot() as snapshot:
+    with context.index.snapshot() as snapshot:
         found = [
-            read_grant(gateway, snapshot, GRANT_HEADERS[name], kind, grantee)
+            read_grant(context, snapshot, GRANT_HEADERS[name], kind, grantee)
             for name, value in grants
             for kind, grantee in _grantees(name, value)
         ]
@@ -81,7 +81,7 @@ def _grantees(name: str, value: str) -> list[tuple[str, str]]:
     return found
 
 
-def acl_of_document(body: bytes, gateway: ServiceContext, owner_id: str) -> RequestedAcl:
+def acl_of_document(body: bytes, context: ServiceContext, owner_id: str) -> RequestedAcl:
     """Parses an ACL document, which may have no grants.
 
     Raises:
@@ -92,22 +92,24 @@ def acl_of_document(body: bytes, gateway: ServiceContext, owner_id: str) -> Requ
     try:
         root = parse_document(body, "AccessControlPolicy", ACL_SIZE_BYTES_MAX)
         owner = root.children_named("Owner")
-        named = owner[0].optional_text("ID") if owner else None
+        declared_owner_id = owner[0].optional_text("ID") if owner else None
         grants = root.only_child("AccessControlList").children_named("Grant")
-        read = [
+        parsed_grants = [
             (grant.required_text("Permission"), *_grantee(grant.only_child("Grantee")))
             for grant in grants
         ]
     except MalformedXML as error:
         raise MalformedACLError from error
-    if len(read) > GRANTS_MAX or any(item[0] not in _PERMISSIONS for item in read):
+    if len(parsed_grants) > GRANTS_MAX or any(
+        item[0] not in _PERMISSIONS for item in parsed_grants
+    ):
         raise MalformedACLError
-    if named not in (None, owner_id):
+    if declared_owner_id not in (None, owner_id):
         raise InvalidArgument(
-            "Invalid id", ArgumentName="CanonicalUser/ID", ArgumentValue=named or ""
+            "Invalid id", ArgumentName="CanonicalUser/ID", ArgumentValue=declared_owner_id or ""
         )
-    with gateway.index.snapshot() as snapshot:
-        found = [read_grant(gateway, snapshot, *item) for item in read]
+    with context.index.snapshot() as snapshot:
+        found = [read_grant(context, snapshot, *item) for item in parsed_grants]
     return RequestedAcl(grants=tuple(found))
 
 
@@ -120,7 +122,7 @@ def _grantee(element: Element) -> tuple[str, str]:
 
 
 def read_grant(
-    gateway: ServiceContext, snapshot: Snapshot, permission: str, kind: str, grantee: str
+    context: ServiceContext, snapshot: Snapshot, permission: str, kind: str, grantee: str
 ) -> Grant:
     """Resolves a grant to a grantee that is identified by ``id``, ``emailaddress`` or ``uri``.
 
@@ -132,25 +134,25 @@ def read_grant(
             raise InvalidArgument("Invalid group uri", ArgumentName="uri", ArgumentValue=grantee)
         return Grant(permission=permission, group=grantee)
     if kind == "emailaddress":
-        found = find_canonical_id(gateway.settings, snapshot, grantee)
+        found = find_canonical_id(context.settings, snapshot, grantee)
         if found is None:
             raise UnresolvableGrantByEmailAddress(EmailAddress=grantee)
         return Grant(permission=permission, grantee_id=found)
-    if not is_user(gateway.settings, snapshot, grantee):
+    if not is_user(context.settings, snapshot, grantee):
         raise InvalidArgument("Invalid id", ArgumentName="CanonicalUser/ID", ArgumentValue=grantee)
     return Grant(permission=permission, grantee_id=grantee)
 
 
-def write_acl(gateway: ServiceContext, owner_id: str, acl: AccessControlList) -> bytes:
+def write_acl(context: ServiceContext, owner_id: str, acl: AccessControlList) -> bytes:
     """Renders an ACL as a response document."""
-    with gateway.index.snapshot() as snapshot:
+    with context.index.snapshot() as snapshot:
         names = {
-            canonical_id: display_name_of(gateway.settings, snapshot, canonical_id)
+            canonical_id: display_name_of(context.settings, snapshot, canonical_id)
             for canonical_id in {owner_id, *(grant.grantee_id for grant in acl.grants)}
             if canonical_id
         }
     grants = "".join(
-        f'<Grant><Grantee xmlns:xsi="{_INSTANCE}" xsi:type="'
+        f'<Grant><Grantee xmlns:xsi="{_XSI_NAMESPACE}" xsi:type="'
         + (
             f'CanonicalUser">{_user(grant.grantee_id, names)}'
             if grant.grantee_id

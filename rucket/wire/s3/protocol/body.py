@@ -37,10 +37,10 @@ from rucket.wire.s3.protocol.checksums import (
     DeclaredChecksum,
     Hasher,
     check_digest,
+    full_object_checksum,
     new_hasher,
     parse_declared_checksum,
     parse_trailer_names,
-    whole_checksum,
 )
 from rucket.wire.s3.protocol.operation import Body
 from rucket.wire.sigv4.chunked_payload import ChunkedPayloadDecoder
@@ -117,11 +117,11 @@ class IncomingBytes:
         self._tasks = tasks
         self._clock = clock
         self._settings = settings
-        self._left_s = settings.body_idle_timeout_s
+        self._remaining_s = settings.body_idle_timeout_s
         self._has_started = False
         # Source: RFC 9112 §6.3.
-        is_announced = "transfer-encoding" in headers or headers.get("content-length", "0") != "0"
-        self.has_ended = not is_announced
+        has_body = "transfer-encoding" in headers or headers.get("content-length", "0") != "0"
+        self.has_ended = not has_body
         self.received_bytes = 0
 
     async def read(self) -> bytes | bytearray:
@@ -132,17 +132,17 @@ class IncomingBytes:
             IncompleteBody: the client disconnected.
         """
         self._has_started = True
-        if self._left_s <= 0:
+        if self._remaining_s <= 0:
             self.has_ended = True
             raise RequestTimeout
-        wait_s = min(self._settings.body_idle_timeout_s, self._left_s)
+        wait_s = min(self._settings.body_idle_timeout_s, self._remaining_s)
         started_s = self._clock.monotonic_s()
         try:
             message = await self._tasks.within(wait_s, self._receive())
         except TimeoutError as error:
             self.has_ended = True
             raise RequestTimeout from error
-        self._left_s -= self._clock.monotonic_s() - started_s
+        self._remaining_s -= self._clock.monotonic_s() - started_s
         if message["type"] != "http.request":
             self.has_ended = True
             raise IncompleteBody("The client disconnected before the end of the body.")
@@ -151,12 +151,12 @@ class IncomingBytes:
             self.recording += data
         size_bytes = len(data)
         self.received_bytes += size_bytes
-        self._left_s += size_bytes / self._settings.body_bytes_per_s_min
+        self._remaining_s += size_bytes / self._settings.body_bytes_per_s_min
         self.has_ended = not message["more_body"]
         return data
 
     @property
-    def is_left_unread(self) -> bool:
+    def has_unread_bytes(self) -> bool:
         """Whether the client is sending bytes that no operation has read.
 
         This is false for a client that awaits ``100 Continue``, which sends no body after a final
@@ -171,7 +171,7 @@ class IncomingBytes:
         or if the client disconnects or is too slow.
         """
         limit = self.received_bytes + size_bytes_max
-        if _announced_bytes(self._headers) > limit:
+        if _declared_length_bytes(self._headers) > limit:
             return
         while not self.has_ended and self.received_bytes < limit:
             try:
@@ -185,27 +185,28 @@ class RequestBody(Body):
 
     Args:
         context: the signing context, or None for an anonymous request.
-        promises: the declared digests, which `verify` checks.
+        digests: the declared digests, which `verify` checks.
         settings: the limits on body size and rate.
         tasks: used to hash large chunks off the event loop.
         memory: the budget for operations that buffer the whole body.
 
     Attributes:
-        at_end: called once the whole body has arrived. It may raise S3Error to refuse the request.
+        on_complete: called once the whole body has arrived. It may raise S3Error to refuse the
+            request.
 
     Raises:
         InvalidRequest: a length or framing header is invalid.
         EntityTooLarge: the declared length is too large.
     """
 
-    at_end: Callable[[], None] | None = None
+    on_complete: Callable[[], None] | None = None
 
     def __init__(
         self,
         incoming: IncomingBytes,
         headers: Mapping[str, str],
         context: SigningContext | None,
-        promises: DeclaredDigests,
+        digests: DeclaredDigests,
         settings: ServiceSettings,
         tasks: Tasks,
         memory: UploadMemory,
@@ -220,7 +221,7 @@ class RequestBody(Body):
         self.size_bytes = 0 if incoming.has_ended else self._content_length
         # Only `x-amz-content-sha256` indicates chunk framing. ``aws-chunked`` in Content-Encoding
         # is unreliable, because clients also send it with plain bodies.
-        if promises.sha256 is None and context is not None and context.payload.kind.is_chunked:
+        if digests.sha256 is None and context is not None and context.payload.kind.is_chunked:
             self.size_bytes = parse_content_length(headers.get(_DECODED_LENGTH), _DECODED_LENGTH)
             self._decoder = ChunkedPayloadDecoder(
                 context, self.size_bytes, parse_trailer_names(headers)
@@ -231,15 +232,15 @@ class RequestBody(Body):
         self._size_bytes_read = 0
         self._is_complete = False
         self._trailers: Mapping[str, str] = {}
-        self._promises = promises
-        self.declared_checksum = promises.checksum
+        self._digests = digests
+        self.declared_checksum = digests.checksum
         self.md5: Hasher | None = None
-        if promises.md5 is not None:
+        if digests.md5 is not None:
             self.md5 = hashlib.md5(usedforsecurity=False)
-        self._sha256 = None if promises.sha256 is None else hashlib.sha256()
+        self._sha256 = None if digests.sha256 is None else hashlib.sha256()
         self._checksum: Hasher | None = None
-        if promises.checksum is not None:
-            algorithm = promises.checksum.algorithm
+        if digests.checksum is not None:
+            algorithm = digests.checksum.algorithm
             self._checksum = self.hasher_of(algorithm) or new_hasher(algorithm)
             if algorithm is ChecksumAlgorithm.MD5:
                 self.md5 = self._checksum
@@ -249,19 +250,19 @@ class RequestBody(Body):
         incoming = self._incoming
         while not incoming.has_ended:
             data = await incoming.read()
-            piece = data if self._decoder is None else await self._decode(self._decoder, data)
-            self._size_bytes_read += len(piece)
+            chunk = data if self._decoder is None else await self._decode(self._decoder, data)
+            self._size_bytes_read += len(chunk)
             if self._size_bytes_read > self._size_bytes_max:
                 raise self._too_large(self._size_bytes_read)
-            if piece:
-                return piece
+            if chunk:
+                return chunk
         if not self._is_complete:
             if self._content_length not in (None, incoming.received_bytes):
                 raise IncompleteBody
             if self._decoder is not None:
                 self._trailers = self._decoder.finish()
-            if self.at_end is not None:
-                self.at_end()
+            if self.on_complete is not None:
+                self.on_complete()
             self._is_complete = True
         return b""
 
@@ -288,17 +289,17 @@ class RequestBody(Body):
     @override
     def verify(self) -> None:
         assert self._is_complete, "verify() must be called after the whole body has been read"
-        promises = self._promises
-        if self._sha256 is not None and self._sha256.hexdigest() != promises.sha256:
+        digests = self._digests
+        if self._sha256 is not None and self._sha256.hexdigest() != digests.sha256:
             raise XAmzContentSHA256Mismatch(
-                ClientComputedContentSHA256=promises.sha256 or "",
+                ClientComputedContentSHA256=digests.sha256 or "",
                 S3ComputedContentSHA256=self._sha256.hexdigest(),
             )
-        if promises.md5 is not None and self.md5 is not None and self.md5.digest() != promises.md5:
+        if digests.md5 is not None and self.md5 is not None and self.md5.digest() != digests.md5:
             raise BadDigest("The Content-MD5 you specified did not match what we received.")
-        if promises.checksum is not None and self._checksum is not None:
-            expected = promises.checksum.expected_digest(self._trailers)
-            check_digest(promises.checksum.algorithm, expected, self._checksum.digest())
+        if digests.checksum is not None and self._checksum is not None:
+            expected = digests.checksum.expected_digest(self._trailers)
+            check_digest(digests.checksum.algorithm, expected, self._checksum.digest())
 
     async def _decode(self, decoder: ChunkedPayloadDecoder, data: bytes | bytearray) -> bytearray:
         """Decodes `data` into a buffer that `ingest` need not copy."""
@@ -350,26 +351,35 @@ class ChecksummedBody:
 
     Args:
         body: the request body, which verifies the declared digests.
-        kept: the algorithm to store. None uses the declared algorithm or the default.
+        algorithm: the algorithm to store. None uses the declared algorithm or the default.
     """
 
-    __slots__ = ("_body", "_hasher", "_hashers", "_kept", "md5", "read", "size_bytes", "verify")
+    __slots__ = (
+        "_algorithm",
+        "_body",
+        "_hasher",
+        "_hashers",
+        "md5",
+        "read",
+        "size_bytes",
+        "verify",
+    )
 
-    def __init__(self, body: Body, kept: ChecksumAlgorithm | None = None) -> None:
+    def __init__(self, body: Body, algorithm: ChecksumAlgorithm | None = None) -> None:
         declared = body.declared_checksum
-        if kept is None:
-            kept = DEFAULT_ALGORITHM if declared is None else declared.algorithm
+        if algorithm is None:
+            algorithm = DEFAULT_ALGORITHM if declared is None else declared.algorithm
         self._body = body
-        self._kept = kept
+        self._algorithm = algorithm
         self._hashers = body.hashers()
         md5 = body.md5
         if md5 is None:  # MD5 costs more than everything else, so never compute it twice
             md5 = hashlib.md5(usedforsecurity=False)
             self._hashers.append(md5)
         self.md5 = md5
-        hasher = md5 if kept is ChecksumAlgorithm.MD5 else body.hasher_of(kept)
+        hasher = md5 if algorithm is ChecksumAlgorithm.MD5 else body.hasher_of(algorithm)
         if hasher is None:
-            hasher = new_hasher(kept)
+            hasher = new_hasher(algorithm)
             self._hashers.append(hasher)
         self._hasher = hasher
         self.size_bytes = body.size_bytes
@@ -382,7 +392,7 @@ class ChecksummedBody:
 
     def checksum(self) -> Checksum:
         """Returns the checksum to store. Call this after the body has been verified."""
-        return whole_checksum(self._kept, self._hasher.digest())
+        return full_object_checksum(self._algorithm, self._hasher.digest())
 
     def response_checksum(self) -> Checksum:
         """Returns the checksum for the response, in the client's algorithm if it declared any."""
@@ -391,16 +401,16 @@ class ChecksummedBody:
             return self.checksum()
         hasher = self._body.hasher_of(declared.algorithm)
         assert hasher is not None, "the body computes every declared checksum"
-        return whole_checksum(declared.algorithm, hasher.digest())
+        return full_object_checksum(declared.algorithm, hasher.digest())
 
 
-def _announced_bytes(headers: Mapping[str, str]) -> int:
+def _declared_length_bytes(headers: Mapping[str, str]) -> int:
     """Returns the Content-Length, or 0 if it is missing or invalid."""
     text = headers.get("content-length", "")
     return int(text) if text.isascii() and text.isdigit() else 0
 
 
-async def read_small(body: Body, size_bytes_max: int) -> bytes:
+async def read_small_body(body: Body, size_bytes_max: int) -> bytes:
     """Reads and verifies a whole body that must be buffered, such as an XML document.
 
     Raises:
@@ -413,15 +423,15 @@ async def read_small(body: Body, size_bytes_max: int) -> bytes:
     hashers, memory = body.hashers(), body.memory
     collected = bytearray()
     try:
-        while piece := await body.read():
-            size_bytes = len(collected) + len(piece)
+        while chunk := await body.read():
+            size_bytes = len(collected) + len(chunk)
             if size_bytes > size_bytes_max:
                 raise MaxMessageLengthExceeded(MaxMessageLengthBytes=str(size_bytes_max))
             if not memory.acquire_for_document(len(collected), size_bytes):
                 raise SlowDown
-            collected += piece
+            collected += chunk
             for hasher in hashers:
-                hasher.update(piece)
+                hasher.update(chunk)
         body.verify()
         return bytes(collected)
     finally:

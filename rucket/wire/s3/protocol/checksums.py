@@ -49,7 +49,7 @@ _TRAILER = "x-amz-trailer"
 _SDK_ALGORITHM = "x-amz-sdk-checksum-algorithm"
 _DECLARING_HEADERS = frozenset({*_ALGORITHM_OF_HEADER, _TRAILER, _SDK_ALGORITHM})
 _OTHER_HEADERS = frozenset({"algorithm", "mode", "type"})
-_COPIED_BYTES = 64 * 1024
+_COPY_CHUNK_BYTES = 64 * 1024
 _CRC_COMBINATIONS: dict[ChecksumAlgorithm, Callable[[int, int, int], int]] = {
     ChecksumAlgorithm.CRC32: awscrt.checksums.combine_crc32,
     ChecksumAlgorithm.CRC32C: awscrt.checksums.combine_crc32c,
@@ -89,8 +89,8 @@ class _XxHasher:
 
     def update(self, data: bytes | bytearray | memoryview, /) -> None:
         view = memoryview(data)
-        for start in range(0, len(view), _COPIED_BYTES):
-            self._hash.update(bytes(view[start : start + _COPIED_BYTES]))
+        for start in range(0, len(view), _COPY_CHUNK_BYTES):
+            self._hash.update(bytes(view[start : start + _COPY_CHUNK_BYTES]))
 
     def digest(self) -> bytes:
         return bytes(self._hash.finalize())
@@ -195,10 +195,10 @@ def parse_trailer_names(headers: Mapping[str, str]) -> frozenset[str]:
     Raises:
         InvalidRequest: a name is not a checksum header.
     """
-    announced = headers.get(_TRAILER)
-    if announced is None:
+    header = headers.get(_TRAILER)
+    if header is None:
         return frozenset()
-    names = frozenset(name.strip().lower() for name in announced.split(",") if name.strip())
+    names = frozenset(name.strip().lower() for name in header.split(",") if name.strip())
     if not names <= _ALGORITHM_OF_HEADER.keys():
         raise InvalidRequest("The value specified in the x-amz-trailer header is not supported")
     return names
@@ -213,17 +213,17 @@ def parse_declared_checksum(headers: Mapping[str, str]) -> DeclaredChecksum | No
     """
     if headers.keys().isdisjoint(_DECLARING_HEADERS):
         return None
-    carried = headers.keys() & _ALGORITHM_OF_HEADER.keys()
-    announced = parse_trailer_names(headers)
-    if len(carried) + len(announced) > 1:
+    header_names = headers.keys() & _ALGORITHM_OF_HEADER.keys()
+    trailer_names = parse_trailer_names(headers)
+    if len(header_names) + len(trailer_names) > 1:
         raise InvalidRequest(
             "Expecting a single x-amz-checksum- header. Multiple checksum Types are not allowed."
         )
     declared: DeclaredChecksum | None = None
-    for name in carried:
+    for name in header_names:
         algorithm = _ALGORITHM_OF_HEADER[name]
         declared = DeclaredChecksum(algorithm, parse_digest(algorithm, headers[name]))
-    for name in announced:
+    for name in trailer_names:
         declared = DeclaredChecksum(_ALGORITHM_OF_HEADER[name], None, name)
     _check_sdk_algorithm(headers, declared)
     return declared
@@ -274,8 +274,11 @@ def parse_multipart_checksum(
         return None
     algorithm = parse_algorithm(algorithm_text, "x-amz-checksum-algorithm")
     if type_text is None:
-        only_whole = algorithm is ChecksumAlgorithm.CRC64NVME
-        return algorithm, ChecksumType.FULL_OBJECT if only_whole else ChecksumType.COMPOSITE
+        is_full_object_only = algorithm is ChecksumAlgorithm.CRC64NVME
+        return (
+            algorithm,
+            ChecksumType.FULL_OBJECT if is_full_object_only else ChecksumType.COMPOSITE,
+        )
     return algorithm, _checksum_type(algorithm, type_text)
 
 
@@ -284,12 +287,12 @@ def _checksum_type(algorithm: ChecksumAlgorithm, text: str) -> ChecksumType:
         checksum_type = ChecksumType(text.upper())
     except ValueError as error:
         raise InvalidRequest("Value for x-amz-checksum-type header is invalid.") from error
-    is_possible = (
+    is_supported = (
         algorithm.is_crc
         if checksum_type is ChecksumType.FULL_OBJECT
         else algorithm is not ChecksumAlgorithm.CRC64NVME
     )
-    if not is_possible:
+    if not is_supported:
         raise InvalidRequest(
             f"The {checksum_type.value} checksum type cannot be used with the "
             f"{algorithm.value.lower()} checksum algorithm."
@@ -297,7 +300,7 @@ def _checksum_type(algorithm: ChecksumAlgorithm, text: str) -> ChecksumType:
     return checksum_type
 
 
-def whole_checksum(algorithm: ChecksumAlgorithm, digest: bytes) -> Checksum:
+def full_object_checksum(algorithm: ChecksumAlgorithm, digest: bytes) -> Checksum:
     """Builds the stored form of a checksum over all bytes of an object or part."""
     return Checksum(algorithm.value, encode_digest(digest))
 
@@ -322,7 +325,7 @@ def combined_checksum(algorithm: ChecksumAlgorithm, parts: Sequence[tuple[bytes,
     value = 0
     for digest, size_bytes in parts:
         value = combine(value, int.from_bytes(digest, "big"), size_bytes)
-    return whole_checksum(algorithm, value.to_bytes(algorithm.digest_size_bytes, "big"))
+    return full_object_checksum(algorithm, value.to_bytes(algorithm.digest_size_bytes, "big"))
 
 
 def encode_digest(digest: bytes) -> str:
@@ -350,4 +353,4 @@ class ComputedChecksum:
 
     def checksum(self) -> Checksum:
         """Returns the checksum of all bytes so far."""
-        return whole_checksum(self._algorithm, self._hasher.digest())
+        return full_object_checksum(self._algorithm, self._hasher.digest())

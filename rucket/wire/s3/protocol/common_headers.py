@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from typing import Final
 
-ORDINARY_HEADERS: Final = frozenset(
+COMMON_HEADERS: Final = frozenset(
     {
         "accept",
         "accept-encoding",

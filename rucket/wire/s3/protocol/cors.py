@@ -36,7 +36,7 @@ _EXPOSED_BY_DEFAULT = (
 
 
 def cors_headers(
-    gateway: ServiceContext, bucket_name: str | None, method: str, headers: Mapping[str, str]
+    context: ServiceContext, bucket_name: str | None, method: str, headers: Mapping[str, str]
 ) -> Headers:
     """Returns the CORS headers for a response, or an empty list if no rule matches.
 
@@ -46,26 +46,26 @@ def cors_headers(
     origin = headers.get("origin")
     if origin is None:
         return []
-    cors = find_cors(gateway, bucket_name)
-    wanted_method = headers.get(_REQUESTED_METHOD, method)
-    wanted_headers = [
+    cors = find_cors(context, bucket_name)
+    requested_method = headers.get(_REQUESTED_METHOD, method)
+    requested_headers = [
         name.strip().lower()
         for name in headers.get(_REQUESTED_HEADERS, "").split(",")
         if name.strip()
     ]
     if cors is None:
-        return _default_headers(gateway.settings.cors_origins, origin, wanted_headers)
+        return _default_headers(context.settings.cors_origins, origin, requested_headers)
     for rule in cors.cors_rule:
-        if _matches(rule, origin, wanted_method, wanted_headers):
-            return _response_for(rule, origin, wanted_headers)
+        if _matches(rule, origin, requested_method, requested_headers):
+            return _rule_headers(rule, origin, requested_headers)
     return []
 
 
-def find_cors(gateway: ServiceContext, bucket_name: str | None) -> CorsConfiguration | None:
+def find_cors(context: ServiceContext, bucket_name: str | None) -> CorsConfiguration | None:
     """Returns the CORS rules of a bucket, or None if there is no bucket or it has no rules."""
     if bucket_name is None:
         return None
-    with gateway.index.snapshot() as snapshot:
+    with context.index.snapshot() as snapshot:
         bucket = find_bucket(snapshot, bucket_name)
     return None if bucket is None else find_configuration(bucket, CORS, CorsConfiguration)
 
@@ -106,10 +106,10 @@ def _matches(rule: CorsRule, origin: str, method: str, headers: list[str]) -> bo
     )
 
 
-def _response_for(rule: CorsRule, origin: str, headers: list[str]) -> Headers:
-    is_for_all = _ANY in rule.allowed_origin
+def _rule_headers(rule: CorsRule, origin: str, headers: list[str]) -> Headers:
+    allows_any_origin = _ANY in rule.allowed_origin
     response = [
-        ("access-control-allow-origin", _ANY if is_for_all else origin),
+        ("access-control-allow-origin", _ANY if allows_any_origin else origin),
         ("access-control-allow-methods", ", ".join(rule.allowed_method)),
     ]
     if headers:
@@ -118,7 +118,7 @@ def _response_for(rule: CorsRule, origin: str, headers: list[str]) -> Headers:
         response.append(("access-control-expose-headers", ", ".join(rule.expose_header)))
     if rule.max_age_seconds is not None:
         response.append(("access-control-max-age", str(rule.max_age_seconds)))
-    if not is_for_all:
+    if not allows_any_origin:
         response.append(("access-control-allow-credentials", "true"))
     response.append(_VARY)
     return response

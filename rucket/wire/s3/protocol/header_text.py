@@ -30,8 +30,8 @@ _B_SIZE_MAX = _Q_SIZE_MAX // 4 * 3
 _WITH_PARAMETERS = frozenset({"content-disposition", "content-type"})
 _PARAMETER = re.compile(r""";[ \t]*([^\s;="]+)[ \t]*=[ \t]*("(?:[^"\\]|\\.)*"|[^;"]*)""")
 _ESCAPED = re.compile(r"\\(.)")
-_BEYOND_ASCII = re.compile(r"[^\x00-\x7f]+")
-_TEXT_BEYOND_ASCII = re.compile(r"[^\x00-\x7f]+(?:[ \t]+[^\x00-\x7f]+)*")
+_NON_ASCII = re.compile(r"[^\x00-\x7f]+")
+_NON_ASCII_TEXT = re.compile(r"[^\x00-\x7f]+(?:[ \t]+[^\x00-\x7f]+)*")
 
 
 def decode_text(value: str) -> str:
@@ -59,7 +59,7 @@ def readable_header(name: str, value: str) -> str:
     text = _decode_bytes(value)
     if name in _WITH_PARAMETERS:
         text = _extend_parameters(text)
-    return _TEXT_BEYOND_ASCII.sub(lambda match: _encode_words(match.group()), text)
+    return _NON_ASCII_TEXT.sub(lambda match: _encode_words(match.group()), text)
 
 
 def _decode_bytes(value: str) -> str:
@@ -103,7 +103,7 @@ def _extend_parameters(text: str) -> str:
         name, value = match.groups()
         if value.isascii() or not name.isascii():
             return match.group()
-        plain = f"; {name}={_BEYOND_ASCII.sub('_', value)}"
+        plain = f"; {name}={_NON_ASCII.sub('_', value)}"
         if f"{name.lower()}*" in names:
             return plain
         content = _ESCAPED.sub(r"\1", value[1:-1]) if value[0] == '"' else value.strip(" \t")
@@ -124,11 +124,11 @@ def _encode_words(text: str) -> str:
     return " ".join([f"=?UTF-8?B?{word.decode()}?=" for word in words])
 
 
-def _pack(pieces: list[bytes], size_bytes_max: int) -> list[bytes]:
+def _pack(chunks: list[bytes], size_bytes_max: int) -> list[bytes]:
     """Joins consecutive chunks into groups of at most `size_bytes_max` bytes."""
     packed = [b""]
-    for piece in pieces:
-        if len(packed[-1]) + len(piece) > size_bytes_max:
+    for chunk in chunks:
+        if len(packed[-1]) + len(chunk) > size_bytes_max:
             packed.append(b"")
-        packed[-1] += piece
+        packed[-1] += chunk
     return packed

@@ -31,12 +31,12 @@ _RESTORE_STATUS = "RestoreStatus"
 
 
 def parse_limit(
-    query: QueryParameters, name: str = "max-keys", *, default: int = KEYS_MAX, at_least: int = 0
+    query: QueryParameters, name: str = "max-keys", *, default: int = KEYS_MAX, minimum: int = 0
 ) -> int:
     """Returns the requested page size, capped at `default`.
 
     Raises:
-        InvalidArgument: the value is not a number from `at_least` to 2,147,483,647.
+        InvalidArgument: the value is not a number from `minimum` to 2,147,483,647.
     """
     text = query.single(name)
     if not text:
@@ -45,8 +45,8 @@ def parse_limit(
     if not (digits.isascii() and digits.isdigit()) or len(digits) > _DIGITS_MAX:
         raise _invalid(name, text, "Provided {name} not an integer or within integer range")
     number = int(text)
-    if not at_least <= number <= _NUMBER_MAX:
-        message = f"Argument {{name}} must be an integer between {at_least} and {_NUMBER_MAX}"
+    if not minimum <= number <= _NUMBER_MAX:
+        message = f"Argument {{name}} must be an integer between {minimum} and {_NUMBER_MAX}"
         raise _invalid(name, text, message)
     return min(number, default)
 
@@ -69,44 +69,44 @@ def _invalid(name: str, value: str, message: str) -> InvalidArgument:
     return InvalidArgument(message.format(name=name), ArgumentName=name, ArgumentValue=value)
 
 
-def owners_of(gateway: ServiceContext, requester: Requester, owner_ids: set[str]) -> dict[str, str]:
+def owners_of(context: ServiceContext, requester: Requester, owner_ids: set[str]) -> dict[str, str]:
     """Returns the display names of users by canonical ID. Anonymous requesters get no names."""
     if requester.is_anonymous:
         return {}
-    settings = gateway.settings
-    return gateway.index.read(
+    settings = context.settings
+    return context.index.read(
         lambda snapshot: {each: display_name_of(settings, snapshot, each) for each in owner_ids}
     )
 
 
-def wants_restores(request: S3Request) -> bool:
+def wants_restore_status(request: S3Request) -> bool:
     """Whether the listing should include the restore status.
 
     Raises:
         InvalidArgument: a different optional attribute is requested.
     """
-    wanted = request.headers.get(_ATTRIBUTES)
-    if wanted is None:
+    requested = request.headers.get(_ATTRIBUTES)
+    if requested is None:
         return False
-    if any(each.strip(" \t") != _RESTORE_STATUS for each in wanted.split(",")):
+    if any(each.strip(" \t") != _RESTORE_STATUS for each in requested.split(",")):
         raise InvalidArgument(
-            "Invalid attribute name specified.", ArgumentName=_ATTRIBUTES, ArgumentValue=wanted
+            "Invalid attribute name specified.", ArgumentName=_ATTRIBUTES, ArgumentValue=requested
         )
     return True
 
 
 def restore_elements(
-    request: S3Request, gateway: ServiceContext, bucket_id: int, entries: Sequence[ListedObject]
+    request: S3Request, context: ServiceContext, bucket_id: int, entries: Sequence[ListedObject]
 ) -> Mapping[str, str]:
     """Returns the RestoreStatus elements for the restored or restoring objects on a page, by key.
 
     Raises:
-        InvalidArgument: see `wants_restores`.
+        InvalidArgument: see `wants_restore_status`.
     """
-    if not wants_restores(request):
+    if not wants_restore_status(request):
         return {}
     archived = [key for key, entry in entries if entry.storage_class in ARCHIVE_CLASSES]
-    with gateway.index.snapshot() as snapshot:
+    with context.index.snapshot() as snapshot:
         found = {key: find_object(snapshot, bucket_id, key) for key in archived}
     return {
         key: element

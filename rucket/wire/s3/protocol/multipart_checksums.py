@@ -79,7 +79,7 @@ class CompletionHeaders:
         for name, value in self._values.items():
             if name != f"{HEADER_PREFIX}{checksum.algorithm.lower()}":
                 declared = name.removeprefix(HEADER_PREFIX)
-                raise mismatch(checksum.algorithm, declared)
+                raise algorithm_mismatch_error(checksum.algorithm, declared)
             # Some clients omit the part count from a composite checksum.
             if value not in (checksum.value, checksum.value.partition("-")[0]):
                 raise BadDigest(
@@ -100,7 +100,7 @@ def _checksum(
     return combined_checksum(algorithm, digests)
 
 
-def mismatch(expected: str, actual: str) -> InvalidRequest:
+def algorithm_mismatch_error(expected: str, actual: str) -> InvalidRequest:
     """Builds the error for a checksum whose algorithm differs from the upload's."""
     return InvalidRequest(
         f"Checksum Type mismatch occurred, expected checksum Type: {expected.lower()}, actual "

@@ -150,11 +150,11 @@ class Route:
         name: the S3 operation name, for logs and metrics.
         checksum_covers_body: whether `x-amz-checksum-*` describes the request body instead of the
             object.
-        may_take_long: whether keepalive whitespace is sent while the operation runs
+        is_long_running: whether keepalive whitespace is sent while the operation runs
             (`rucket.wire.s3.slow_responses`).
     """
 
     name: str
     run: Operation
     checksum_covers_body: bool = True
-    may_take_long: bool = False
+    is_long_running: bool = False

@@ -79,9 +79,13 @@ class Preconditions:
 
     def evaluate(self, etag: str, last_modified_ms: int) -> Verdict:
         """Evaluates the conditions for a GET or HEAD of an existing object."""
-        if not self._is_expected(etag, last_modified_ms):
+        if not self._passes_match_conditions(etag, last_modified_ms):
             return Verdict.FAILED
-        return Verdict.PROCEED if self._is_wanted(etag, last_modified_ms) else Verdict.NOT_MODIFIED
+        return (
+            Verdict.PROCEED
+            if self._passes_none_match_conditions(etag, last_modified_ms)
+            else Verdict.NOT_MODIFIED
+        )
 
     def evaluate_copy(self, etag: str, last_modified_ms: int) -> Verdict:
         """Evaluates the conditions for a copy source. The result is PROCEED or FAILED."""
@@ -92,18 +96,18 @@ class Preconditions:
         """Returns the name of the failed condition for an error document. A condition must have
         failed.
         """
-        if not self._is_expected(etag, last_modified_ms):
+        if not self._passes_match_conditions(etag, last_modified_ms):
             return "If-Match" if self.if_match is not None else "If-Unmodified-Since"
         return "If-None-Match" if self.if_none_match is not None else "If-Modified-Since"
 
-    def _is_expected(self, etag: str, last_modified_ms: int) -> bool:
+    def _passes_match_conditions(self, etag: str, last_modified_ms: int) -> bool:
         """Evaluates If-Match or If-Unmodified-Since."""
         if self.if_match is not None:
             return self.if_match.matches_strongly(etag)
         since_ms = self.if_unmodified_since_ms
         return since_ms is None or last_modified_ms // _SECOND_MS <= since_ms // _SECOND_MS
 
-    def _is_wanted(self, etag: str, last_modified_ms: int) -> bool:
+    def _passes_none_match_conditions(self, etag: str, last_modified_ms: int) -> bool:
         """Evaluates If-None-Match or If-Modified-Since."""
         if self.if_none_match is not None:
             return not self.if_none_match.matches_weakly(etag)

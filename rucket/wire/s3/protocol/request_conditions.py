@@ -28,8 +28,8 @@ _REQUEST_TAG = "s3:requestobjecttag/"
 _HEADER = "s3:x-amz-"
 _COPY_SOURCE = "s3:x-amz-copy-source"
 _RETAIN_UNTIL = "x-amz-object-lock-retain-until-date"
-_WRITING = frozenset({"POST", "PUT"})
-_BESIDES = frozenset({"acl", "legal-hold", "restore", "retention", "tagging"})
+_WRITE_METHODS = frozenset({"POST", "PUT"})
+_METADATA_SUBRESOURCES = frozenset({"acl", "legal-hold", "restore", "retention", "tagging"})
 _SECOND_MS = 1000
 _DAY_MS = 24 * 60 * 60 * _SECOND_MS
 
@@ -94,9 +94,11 @@ def access_of(
         version_id: the version of that object, if the request specifies it.
         etag: the ETag that the object is required to have.
     """
-    about = request.key if key is None else key
-    known = RequestConditions(request, prefix, version_id, etag, action in LISTING_ACTIONS)
-    return Access(request.requester, action, about, known, request.trail, request.owner_accounts)
+    object_key = request.key if key is None else key
+    conditions = RequestConditions(request, prefix, version_id, etag, action in LISTING_ACTIONS)
+    return Access(
+        request.requester, action, object_key, conditions, request.trail, request.owner_accounts
+    )
 
 
 def tag_values(tags: Sequence[Tag]) -> dict[str, Sequence[str]]:
@@ -120,7 +122,7 @@ def _copy_source(request: S3Request) -> str | None:
     return f"{source.bucket}/{source.key}"
 
 
-def _claim(request: S3Request) -> str:
+def _signature_identifier(request: S3Request) -> str:
     """Returns the header or parameter value that identifies the signature version. The fields of a
     form upload are treated as headers.
     """
@@ -133,12 +135,12 @@ def _claim(request: S3Request) -> str:
 def _signature_version(request: S3Request) -> str | None:
     if request.requester.is_anonymous:
         return None
-    return "AWS4-HMAC-SHA256" if _claim(request).startswith("AWS4") else "AWS"
+    return "AWS4-HMAC-SHA256" if _signature_identifier(request).startswith("AWS4") else "AWS"
 
 
 def _signature_age(request: S3Request) -> str | None:
     """Returns the signature's age in milliseconds. Version 2 signatures have no signing time."""
-    if request.requester.is_anonymous or not _claim(request).startswith("AWS4"):
+    if request.requester.is_anonymous or not _signature_identifier(request).startswith("AWS4"):
         return None
     text = request.query.get("X-Amz-Date") or request.headers.get("x-amz-date", "")
     signed_ms = parse_basic(text)
@@ -165,23 +167,27 @@ def _creates_object(request: S3Request) -> str | None:
     None for requests that write no object data, such as tagging.
     """
     query = request.query
-    if request.key is None or request.method not in _WRITING or not _BESIDES.isdisjoint(query):
+    if (
+        request.key is None
+        or request.method not in _WRITE_METHODS
+        or not _METADATA_SUBRESOURCES.isdisjoint(query)
+    ):
         return None
     return "false" if "partNumber" in query or "uploads" in query else "true"
 
 
-def _of_header(name: str) -> Callable[[S3Request], str | None]:
+def _header_getter(name: str) -> Callable[[S3Request], str | None]:
     return lambda request: request.headers.get(name)
 
 
-def _of_query(name: str) -> Callable[[S3Request], str | None]:
+def _query_getter(name: str) -> Callable[[S3Request], str | None]:
     return lambda request: request.query.get(name)
 
 
 _KEYS: dict[str, Callable[[S3Request], str | None]] = {
     "aws:currenttime": lambda request: format_iso8601(request.received_ms),
     "aws:epochtime": lambda request: str(request.received_ms // _SECOND_MS),
-    "aws:referer": _of_header("referer"),
+    "aws:referer": _header_getter("referer"),
     "aws:requestedregion": lambda request: request.region or None,
     # The evaluator replaces the resource's account if the resource is an existing bucket.
     "aws:resourceaccount": lambda request: request.requester.account_id or None,
@@ -190,21 +196,21 @@ _KEYS: dict[str, Callable[[S3Request], str | None]] = {
     "aws:sourceaccount": lambda request: request.source_account_id or None,
     "aws:sourcearn": lambda request: request.source_arn or None,
     "aws:sourceip": lambda request: request.remote.rpartition(":")[0].strip("[]") or None,
-    "aws:useragent": _of_header("user-agent"),
+    "aws:useragent": _header_getter("user-agent"),
     "aws:viaawsservice": lambda _: "false",
     "s3:authtype": _auth_type,
-    "s3:delimiter": _of_query("delimiter"),
-    "s3:if-match": _of_header("if-match"),
-    "s3:if-none-match": _of_header("if-none-match"),
-    "s3:max-keys": _of_query("max-keys"),
-    "s3:object-lock-legal-hold": _of_header("x-amz-object-lock-legal-hold"),
-    "s3:object-lock-mode": _of_header("x-amz-object-lock-mode"),
+    "s3:delimiter": _query_getter("delimiter"),
+    "s3:if-match": _header_getter("if-match"),
+    "s3:if-none-match": _header_getter("if-none-match"),
+    "s3:max-keys": _query_getter("max-keys"),
+    "s3:object-lock-legal-hold": _header_getter("x-amz-object-lock-legal-hold"),
+    "s3:object-lock-mode": _header_getter("x-amz-object-lock-mode"),
     "s3:object-lock-remaining-retention-days": _retention_days,
-    "s3:object-lock-retain-until-date": _of_header(_RETAIN_UNTIL),
+    "s3:object-lock-retain-until-date": _header_getter(_RETAIN_UNTIL),
     "s3:objectcreationoperation": _creates_object,
-    "s3:prefix": _of_query("prefix"),
+    "s3:prefix": _query_getter("prefix"),
     "s3:signatureage": _signature_age,
     "s3:signatureversion": _signature_version,
     "s3:tlsversion": lambda request: request.tls_version.removeprefix("TLSv") or None,
-    "s3:versionid": _of_query("versionId"),
+    "s3:versionid": _query_getter("versionId"),
 }

@@ -22,7 +22,7 @@ from typing import TYPE_CHECKING, Final
 from rucket.model.checksums import ChecksumType
 from rucket.model.errors import InvalidArgument, InvalidRequest, MissingContentLength
 from rucket.wire.http.headers import is_aws_chunked
-from rucket.wire.s3.protocol.multipart_checksums import mismatch
+from rucket.wire.s3.protocol.multipart_checksums import algorithm_mismatch_error
 from rucket.wire.sigv4.payload_hash import PayloadKind, parse_payload_hash
 
 if TYPE_CHECKING:
@@ -35,7 +35,7 @@ _PAYLOAD: Final = "x-amz-content-sha256"
 _DECODED_LENGTH: Final = "x-amz-decoded-content-length"
 
 
-_WRITING: Final = {"PutObject": "Put Object", "UploadPart": "Put Part"}
+_UPLOAD_OPERATIONS: Final = {"PutObject": "Put Object", "UploadPart": "Put Part"}
 """The operations that have a body, with their names in S3's messages."""
 
 
@@ -59,7 +59,7 @@ async def check_contents(
         InvalidRequest: the body is not allowed, or the checksum is missing or uses the wrong
             algorithm.
     """
-    if operation not in _WRITING:
+    if operation not in _UPLOAD_OPERATIONS:
         body = request.body
         if body.size_bytes or (body.size_bytes is None and await body.read()):
             raise InvalidRequest(
@@ -77,14 +77,14 @@ async def check_contents(
     declared = request.body.declared_checksum
     if is_locked and declared is None and request.body.md5 is None:
         raise InvalidRequest(
-            f"Content-MD5 OR x-amz-checksum- HTTP header is required for {_WRITING[operation]} "
-            "requests with Object Lock parameters"
+            "Content-MD5 OR x-amz-checksum- HTTP header is required for "
+            f"{_UPLOAD_OPERATIONS[operation]} requests with Object Lock parameters"
         )
     if upload is not None and upload.checksum_algorithm:
         actual = "null" if declared is None else declared.algorithm.value
         is_missing = declared is None and upload.checksum_type == ChecksumType.COMPOSITE.value
         if is_missing or (declared is not None and actual != upload.checksum_algorithm):
-            raise mismatch(upload.checksum_algorithm, actual)
+            raise algorithm_mismatch_error(upload.checksum_algorithm, actual)
 
 
 def _check_framing(headers: Mapping[str, str]) -> None:

@@ -33,7 +33,7 @@ from rucket.model.errors import (
 from rucket.service.encryption.key_ring import KEY_SIZE_BYTES, KeyOrigin, MasterKey
 from rucket.service.encryption.object_encryption import Wrapping
 from rucket.service.identity.users import derived_account_id
-from rucket.wire.s3.protocol.common_headers import ORDINARY_HEADERS
+from rucket.wire.s3.protocol.common_headers import COMMON_HEADERS
 from rucket.wire.xml.reader import read_server_side_encryption_configuration
 
 if TYPE_CHECKING:
@@ -47,7 +47,7 @@ if TYPE_CHECKING:
 HEADER: Final = "x-amz-server-side-encryption"
 SSE_S3: Final = "AES256"
 _CUSTOMER_KEYS: Final = "SSE-C"
-BLOCKABLE: Final = frozenset({_CUSTOMER_KEYS, "NONE"})
+BLOCKABLE_TYPES: Final = frozenset({_CUSTOMER_KEYS, "NONE"})
 """The kinds of encryption that a bucket can block."""
 
 BUCKET_CONFIGURATION: Final = "encryption"
@@ -63,9 +63,11 @@ _ALL_CUSTOMER_HEADERS: Final = frozenset().union(*_CUSTOMER_HEADERS.values())
 _KMS_KEY_ID: Final = f"{HEADER}-aws-kms-key-id"
 _KMS_CONTEXT: Final = f"{HEADER}-context"
 _BUCKET_KEY: Final = f"{HEADER}-bucket-key-enabled"
-_UNKNOWN_HERE: Final = frozenset({"aws:backup", "aws:fsx", "aws:kms:dsse"})
-_ENCRYPTING: Final = frozenset({"CopyObject", "CreateMultipartUpload", "PostObject", "PutObject"})
-_READING: Final = frozenset({"GET", "HEAD"})
+_UNSUPPORTED_ALGORITHMS: Final = frozenset({"aws:backup", "aws:fsx", "aws:kms:dsse"})
+_ENCRYPTING_OPERATIONS: Final = frozenset(
+    {"CopyObject", "CreateMultipartUpload", "PostObject", "PutObject"}
+)
+_READ_METHODS: Final = frozenset({"GET", "HEAD"})
 _CONTEXT_SIZE_BYTES_MAX: Final = 8 * 1024
 _WRONG_KEY: Final = (
     "Requests specifying Server Side Encryption with Customer provided keys must provide the "
@@ -95,21 +97,21 @@ def check_encryption_header(method: str, operation: str, value: str) -> None:
         InvalidArgument: the method is unknown, or the operation does not choose the encryption.
         InvalidRequest: the header was sent with a read.
     """
-    if method in _READING:
+    if method in _READ_METHODS:
         raise InvalidRequest("The encryption parameters are not applicable to this object.")
-    if operation not in _ENCRYPTING:
+    if operation not in _ENCRYPTING_OPERATIONS:
         _check_algorithm(value)
         raise _invalid(HEADER, value, f"{HEADER} header is not supported for this operation.")
 
 
 def _check_algorithm(value: str) -> None:
-    if value in _UNKNOWN_HERE:
+    if value in _UNSUPPORTED_ALGORITHMS:
         raise OperationNotImplemented(Header=HEADER)
     if value not in (SSE_S3, SSE_KMS):
         raise _invalid(HEADER, value, "The encryption method specified is not supported")
 
 
-def check_bucket_method(gateway: ServiceContext, algorithm: str, kms_key_id: str | None) -> None:
+def check_bucket_method(context: ServiceContext, algorithm: str, kms_key_id: str | None) -> None:
     """Validates a bucket's default encryption method.
 
     Raises:
@@ -118,21 +120,21 @@ def check_bucket_method(gateway: ServiceContext, algorithm: str, kms_key_id: str
         InvalidArgument: a KMS key was given for a method other than SSE-KMS.
         KMSNotFoundException: the KMS key does not exist.
     """
-    if algorithm in _UNKNOWN_HERE:
+    if algorithm in _UNSUPPORTED_ALGORITHMS:
         raise OperationNotImplemented(f"The encryption algorithm {algorithm} isn't implemented.")
     if algorithm not in (SSE_S3, SSE_KMS):
         raise MalformedXML
     if algorithm == SSE_KMS:
-        _kms_key(gateway, kms_key_id or "")
+        _kms_key(context, kms_key_id or "")
         return
     if kms_key_id is not None:
         message = "a KMSMasterKeyID is not applicable if the default sse algorithm is not aws:kms"
         raise _invalid("KMSMasterKeyID", kms_key_id, message)
-    _check_master_key(gateway)
+    _check_master_key(context)
 
 
 async def encryption_of_write(
-    request: S3Request, gateway: ServiceContext, bucket: BucketInfo
+    request: S3Request, context: ServiceContext, bucket: BucketInfo
 ) -> ObjectEncryption:
     """Returns the encryption for a write, as chosen by the request, the bucket or the server.
 
@@ -145,10 +147,10 @@ async def encryption_of_write(
         KMSNotFoundException: the KMS key does not exist.
     """
     headers, document = request.headers, bucket.configurations.get(BUCKET_CONFIGURATION)
-    if document is None and headers.keys() <= ORDINARY_HEADERS:
-        return gateway.encryption
-    encryption = encryption_of_read(request, gateway)
-    customer_key = _customer_key(request, gateway.settings, CUSTOMER_PREFIX)
+    if document is None and headers.keys() <= COMMON_HEADERS:
+        return context.encryption
+    encryption = encryption_of_read(request, context)
+    customer_key = _customer_key(request, context.settings, CUSTOMER_PREFIX)
     method = _requested_method(headers)
     if customer_key is not None:
         _check_customer_keys_allowed(bucket)
@@ -156,7 +158,7 @@ async def encryption_of_write(
             message = "Server Side Encryption with Customer provided key is incompatible with the "
             message += "encryption method specified"
             raise _invalid(HEADER, method.algorithm, message)
-        return encryption.wrapping_under(Wrapping(customer_key, KeyOrigin(SSE_C)))
+        return encryption.with_wrapping(Wrapping(customer_key, KeyOrigin(SSE_C)))
     if document is not None:
         default = _bucket_method(document)
         if not method.algorithm:
@@ -164,24 +166,24 @@ async def encryption_of_write(
         elif method.has_bucket_key is None:
             method = method._replace(has_bucket_key=default.has_bucket_key)
     if method.algorithm == SSE_KMS:
-        context = _context(headers)
-        key_id = _kms_key(gateway, method.kms_key_id)
+        kms_context = _context(headers)
+        key_id = _kms_key(context, method.kms_key_id)
         assert encryption.key_service is not None, "a KMS must be configured if a KMS key was found"
-        key, sealed = await gateway.tasks.run_blocking(
-            encryption.key_service.new_key, key_id, context
+        key, sealed = await context.tasks.run_blocking(
+            encryption.key_service.generate_key, key_id, kms_context
         )
         master_key = MasterKey(key)
-        encryption.note_opened(sealed, master_key)
+        encryption.cache_kms_key(sealed, master_key)
         arn = method.kms_key_id if _is_arn(method.kms_key_id) else ""
-        origin = KeyOrigin(SSE_KMS, key_id, sealed, context, bool(method.has_bucket_key), arn)
-        return encryption.wrapping_under(Wrapping(master_key, origin))
-    if encryption.is_on or not method.algorithm:
+        origin = KeyOrigin(SSE_KMS, key_id, sealed, kms_context, bool(method.has_bucket_key), arn)
+        return encryption.with_wrapping(Wrapping(master_key, origin))
+    if encryption.is_enabled or not method.algorithm:
         return encryption
-    _check_master_key(gateway)
-    return encryption.switched_on()
+    _check_master_key(context)
+    return encryption.with_encryption_enabled()
 
 
-def check_kept_encryption(bucket: BucketInfo, record: bytes | None) -> None:
+def check_existing_encryption(bucket: BucketInfo, record: bytes | None) -> None:
     """Checks that the bucket accepts a new version with an existing encryption record.
 
     Raises:
@@ -199,7 +201,7 @@ def _check_customer_keys_allowed(bucket: BucketInfo) -> None:
         )
 
 
-def encryption_of_read(request: S3Request, gateway: ServiceContext) -> ObjectEncryption:
+def encryption_of_read(request: S3Request, context: ServiceContext) -> ObjectEncryption:
     """Returns the object that decrypts data for a read. It uses the server's keys and any SSE-C
     keys in the request.
 
@@ -207,13 +209,13 @@ def encryption_of_read(request: S3Request, gateway: ServiceContext) -> ObjectEnc
         InvalidArgument, InvalidRequest: a key is invalid or was sent without TLS.
     """
     if _ALL_CUSTOMER_HEADERS.isdisjoint(request.headers):
-        return gateway.encryption
+        return context.encryption
     keys = [
         key
         for prefix in (CUSTOMER_PREFIX, COPY_SOURCE_PREFIX)
-        if (key := _customer_key(request, gateway.settings, prefix)) is not None
+        if (key := _customer_key(request, context.settings, prefix)) is not None
     ]
-    return gateway.encryption.with_customer_keys(*keys)
+    return context.encryption.with_customer_keys(*keys)
 
 
 def has_encryption_headers(headers: Mapping[str, str]) -> bool:
@@ -238,7 +240,7 @@ def check_customer_key(
         InvalidRequest, InvalidArgument: the key is missing, invalid or unexpected.
         AccessDenied: a read supplied the wrong key.
     """
-    is_read = request.method in _READING
+    is_read = request.method in _READ_METHODS
     digest = f"{prefix}key-md5"
     if is_read and f"{prefix}key" in request.headers and digest not in request.headers:
         raise AccessDenied(_WRONG_KEY)
@@ -269,14 +271,14 @@ def encryption_headers(
     """
     if record is None:
         return []
-    headers = described_encryption(record, request)
+    headers = encryption_request_headers(record, request)
     return [
         (name, _arn_of(value, settings) if name == _KMS_KEY_ID else value)
         for name, value in headers
     ]
 
 
-def described_encryption(record: bytes | None, request: S3Request) -> Headers:
+def encryption_request_headers(record: bytes | None, request: S3Request) -> Headers:
     """Returns the request headers that a client would send to select the encryption in this
     record.
     """
@@ -318,9 +320,9 @@ def _bucket_method(document: bytes) -> _Method:
     )
 
 
-def _kms_key(gateway: ServiceContext, key_id: str) -> str:
+def _kms_key(context: ServiceContext, key_id: str) -> str:
     """Resolves a key ID or ARN to the name of an existing KMS key."""
-    service = gateway.encryption.key_service
+    service = context.encryption.key_service
     if service is None:
         raise OperationNotImplemented(
             "Encryption with aws:kms was requested, but this server has no KMS configured."
@@ -371,7 +373,7 @@ def _customer_key(request: S3Request, settings: ServiceSettings, prefix: str) ->
         return None
     algorithm = headers.get(f"{prefix}algorithm")
     text, digest = headers.get(f"{prefix}key"), headers.get(f"{prefix}key-md5")
-    if request.scheme != "https" and not settings.takes_customer_keys_without_tls:
+    if request.scheme != "https" and not settings.allows_customer_keys_without_tls:
         raise InvalidRequest(
             "Requests specifying Server Side Encryption with Customer provided keys must be made "
             "over a secure connection."
@@ -395,8 +397,8 @@ def _customer_key(request: S3Request, settings: ServiceSettings, prefix: str) ->
     return MasterKey(key)
 
 
-def _check_master_key(gateway: ServiceContext) -> None:
-    if gateway.encryption.ring is None:
+def _check_master_key(context: ServiceContext) -> None:
+    if context.encryption.ring is None:
         raise OperationNotImplemented(
             "Server-side encryption was requested, but this server has no master key."
         )

@@ -18,20 +18,20 @@ from rucket.model.errors import InvalidRequest, OperationNotImplemented
 from rucket.wire.s3.protocol import server_side_encryption
 from rucket.wire.s3.protocol.access_control import GRANT_HEADERS
 from rucket.wire.s3.protocol.checksums import HEADER_PREFIX, check_header_name
-from rucket.wire.s3.protocol.common_headers import ORDINARY_HEADERS
+from rucket.wire.s3.protocol.common_headers import COMMON_HEADERS
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
 _PREFIX = "x-amz-"
-_REFUSED = frozenset(
+_UNSUPPORTED_HEADERS = frozenset(
     {
         "x-amz-if-match-initiated-time",
         "x-amz-write-offset-bytes",
     }
 )
-_PROMISING = ("x-amz-grant-", "x-amz-object-lock-", server_side_encryption.HEADER)
-_KEPT_PROMISES = frozenset(
+_SECURITY_PREFIXES = ("x-amz-grant-", "x-amz-object-lock-", server_side_encryption.HEADER)
+_SUPPORTED_SECURITY_HEADERS = frozenset(
     {
         *GRANT_HEADERS,
         "x-amz-object-lock-legal-hold",
@@ -49,14 +49,16 @@ _KEPT_PROMISES = frozenset(
 """The supported grant, lock and encryption headers. Other headers with the same prefixes are
 rejected, because S3 adds new headers and a client that sends them relies on their effect.
 """
-_RENAME_SOURCE, _RENAMING = "x-amz-rename-source", "RenameObject"
-_COPIED_RANGE = "x-amz-copy-source-range"
+_RENAME_SOURCE, _RENAME_OPERATION = "x-amz-rename-source", "RenameObject"
+_COPY_SOURCE_RANGE = "x-amz-copy-source-range"
 _CONTENT_RANGE = re.compile(r"bytes 0-([0-9]{1,19})/([0-9]{1,19})")
 _NAMESPACE, _GLOBAL = "x-amz-bucket-namespace", "global"
 
-_READING = frozenset({"GET", "HEAD"})
-_CONDITIONAL_WRITES = frozenset({"CompleteMultipartUpload", "CopyObject", "PutObject", _RENAMING})
-_DELETION = "DeleteObject"
+_READ_METHODS = frozenset({"GET", "HEAD"})
+_CONDITIONAL_WRITES = frozenset(
+    {"CompleteMultipartUpload", "CopyObject", "PutObject", _RENAME_OPERATION}
+)
+_DELETE_OPERATION = "DeleteObject"
 _FORCE_DELETE = "x-minio-force-delete"
 _CONDITIONS_ON_READS = {
     "if-modified-since": "If-Modified-Since",
@@ -73,20 +75,20 @@ def refuse_unsupported_headers(method: str, operation: str, headers: Mapping[str
         InvalidRequest: a read has an encryption header that applies only to writes, or the checksum
             algorithm is unknown to S3.
     """
-    if headers.keys() <= ORDINARY_HEADERS:
+    if headers.keys() <= COMMON_HEADERS:
         return
-    if operation in _CONDITIONAL_WRITES or operation == _DELETION:
+    if operation in _CONDITIONAL_WRITES or operation == _DELETE_OPERATION:
         _refuse_unsupported_conditions(operation, headers)
-    if operation == _DELETION and headers.get(_FORCE_DELETE) == "true":
+    if operation == _DELETE_OPERATION and headers.get(_FORCE_DELETE) == "true":
         raise OperationNotImplemented(
             "Rucket does not support `mc rm --purge`. Use `mc rm --recursive --versions --force`.",
             Header=_FORCE_DELETE,
         )
-    if _RENAME_SOURCE in headers and operation != _RENAMING:
+    if _RENAME_SOURCE in headers and operation != _RENAME_OPERATION:
         raise _not_implemented(_RENAME_SOURCE)
-    if operation == "CopyObject" and _COPIED_RANGE in headers:
-        raise _not_implemented(_COPIED_RANGE)
-    if operation == "PutObject" and not _is_whole(headers.get("content-range")):
+    if operation == "CopyObject" and _COPY_SOURCE_RANGE in headers:
+        raise _not_implemented(_COPY_SOURCE_RANGE)
+    if operation == "PutObject" and not _is_full_object(headers.get("content-range")):
         raise _not_implemented("Content-Range")
     for name, value in headers.items():
         if not name.startswith(_PREFIX):
@@ -98,17 +100,17 @@ def refuse_unsupported_headers(method: str, operation: str, headers: Mapping[str
 
 
 def _refuse_unsupported_conditions(operation: str, headers: Mapping[str, str]) -> None:
-    for name, shown in _CONDITIONS_ON_READS.items():
-        if name in headers and operation != _RENAMING:
-            raise _not_implemented(shown)
+    for name, display_name in _CONDITIONS_ON_READS.items():
+        if name in headers and operation != _RENAME_OPERATION:
+            raise _not_implemented(display_name)
     if "if-none-match" in headers:
-        if headers["if-none-match"] != "*" or operation == _DELETION:
+        if headers["if-none-match"] != "*" or operation == _DELETE_OPERATION:
             raise _not_implemented("If-None-Match")
         if "if-match" in headers:
             raise _not_implemented("If-Match,If-None-Match")
 
 
-def _is_whole(content_range: str | None) -> bool:
+def _is_full_object(content_range: str | None) -> bool:
     """Whether the body is a whole object instead of a partial update (RFC 9110 §14.5)."""
     if content_range is None:
         return True
@@ -117,15 +119,15 @@ def _is_whole(content_range: str | None) -> bool:
 
 
 def _check(method: str, name: str, value: str) -> None:
-    is_unknown = name.startswith(_PROMISING) and name not in _KEPT_PROMISES
-    if is_unknown or name in _REFUSED or (name == _NAMESPACE and value != _GLOBAL):
+    is_unknown = name.startswith(_SECURITY_PREFIXES) and name not in _SUPPORTED_SECURITY_HEADERS
+    if is_unknown or name in _UNSUPPORTED_HEADERS or (name == _NAMESPACE and value != _GLOBAL):
         raise _not_implemented(name)
     if name.startswith(HEADER_PREFIX):
         check_header_name(name)
-    is_about_writing = name.startswith(server_side_encryption.HEADER) and not name.startswith(
+    is_write_only_header = name.startswith(server_side_encryption.HEADER) and not name.startswith(
         server_side_encryption.CUSTOMER_PREFIX
     )
-    if method in _READING and is_about_writing:
+    if method in _READ_METHODS and is_write_only_header:
         raise InvalidRequest("The encryption parameters are not applicable to this object.")
 
 

@@ -43,7 +43,7 @@ from rucket.model.errors import (
 )
 from rucket.service.authorization.access_control_list import stored_acl
 from rucket.service.authorization.decision import OWNER_ENFORCED, object_ownership
-from rucket.service.s3.lifecycle_rules import is_about_keys_alone
+from rucket.service.s3.lifecycle_rules import filters_by_key_only
 from rucket.service.s3.new_objects import make_acl
 from rucket.state.object_versions import VERSIONING_ENABLED
 from rucket.wire.http.headers import is_header_value
@@ -108,20 +108,20 @@ def _is_tag_text(text: str) -> bool:
     )
 
 
-def check_tagging(tagging: Tagging, bucket: BucketInfo, gateway: ServiceContext) -> Tagging:
+def check_tagging(tagging: Tagging, bucket: BucketInfo, context: ServiceContext) -> Tagging:
     """Validates a bucket's tags."""
-    del bucket, gateway
+    del bucket, context
     check_tags(tagging.tag_set.tag, BUCKET_TAGS_MAX)
     return tagging
 
 
 def check_ownership(
-    controls: OwnershipControls, bucket: BucketInfo, gateway: ServiceContext
+    controls: OwnershipControls, bucket: BucketInfo, context: ServiceContext
 ) -> OwnershipControls:
     """Checks that there is exactly one ownership rule. ACLs cannot be disabled while they grant
     access to other users.
     """
-    del gateway
+    del context
     if len(controls.rule) != 1:
         raise MalformedXML
     if controls.rule[0].object_ownership == OWNER_ENFORCED:
@@ -132,10 +132,10 @@ def check_ownership(
 
 
 def check_cors(
-    cors: CorsConfiguration, bucket: BucketInfo, gateway: ServiceContext
+    cors: CorsConfiguration, bucket: BucketInfo, context: ServiceContext
 ) -> CorsConfiguration:
     """Validates a bucket's CORS configuration."""
-    del bucket, gateway
+    del bucket, context
     return check_cors_rules(cors)
 
 
@@ -172,28 +172,28 @@ def check_cors_rules(cors: CorsConfiguration) -> CorsConfiguration:
 
 
 def check_object_lock(
-    lock: RequestedObjectLock, bucket: BucketInfo, gateway: ServiceContext
+    lock: RequestedObjectLock, bucket: BucketInfo, context: ServiceContext
 ) -> ObjectLockConfiguration:
     """Checks that versioning is enabled and that the default retention period is valid."""
-    del gateway
+    del context
     if bucket.versioning != VERSIONING_ENABLED:
         raise InvalidBucketState("Versioning must be 'Enabled' on the bucket to use Object Lock.")
     default = lock.rule.default_retention if lock.rule else None
     if lock.rule is not None:
         if default is None or (default.days is None) == (default.years is None):
             raise MalformedXML
-        period, longest = (
+        period, period_max = (
             (default.days, _RETENTION_DAYS_MAX)
             if default.days is not None
             else (default.years, _RETENTION_YEARS_MAX)
         )
-        if not 1 <= (period or 0) <= longest:
+        if not 1 <= (period or 0) <= period_max:
             raise InvalidRetentionPeriod
     return ObjectLockConfiguration(rule=lock.rule)
 
 
 def check_logging(
-    status: BucketLoggingStatus, bucket: BucketInfo, gateway: ServiceContext
+    status: BucketLoggingStatus, bucket: BucketInfo, context: ServiceContext
 ) -> BucketLoggingStatus:
     """Checks that the target bucket is valid, and that the prefix is short enough to leave space
     for the rest of the key.
@@ -211,7 +211,7 @@ def check_logging(
             f"TargetPrefix can't be longer than {LOG_PREFIX_SIZE_BYTES_MAX} bytes.",
             ArgumentName="TargetPrefix",
         )
-    with gateway.index.snapshot() as snapshot:
+    with context.index.snapshot() as snapshot:
         target = find_target(snapshot, bucket, enabled)
         if enabled.target_grants is None:
             return status
@@ -220,31 +220,35 @@ def check_logging(
                 "TargetGrants cannot be used, because the target bucket has ACLs disabled.",
                 TargetBucket=target.name,
             )
-        grants = tuple(_target_grant(gateway, snapshot, g) for g in enabled.target_grants.grant)
-    granted = msgspec.structs.replace(enabled, target_grants=TargetGrants(grant=grants))
-    make_acl(target, target.owner_id, acl_of_logs(target, granted))  # rejects a blocked public ACL
-    return BucketLoggingStatus(logging_enabled=granted)
+        grants = tuple(_target_grant(context, snapshot, g) for g in enabled.target_grants.grant)
+    with_grants = msgspec.structs.replace(enabled, target_grants=TargetGrants(grant=grants))
+    make_acl(
+        target, target.owner_id, acl_of_logs(target, with_grants)
+    )  # rejects a blocked public ACL
+    return BucketLoggingStatus(logging_enabled=with_grants)
 
 
-def _target_grant(gateway: ServiceContext, snapshot: Snapshot, wanted: TargetGrant) -> TargetGrant:
+def _target_grant(
+    context: ServiceContext, snapshot: Snapshot, requested: TargetGrant
+) -> TargetGrant:
     """Resolves a grant, identifying a user by canonical ID regardless of the form in the
     request.
     """
-    grantee = wanted.grantee
-    for kind, who in (
+    grantee = requested.grantee
+    for kind, identifier in (
         ("id", grantee.id),
         ("uri", grantee.uri),
         ("emailaddress", grantee.email_address),
     ):
-        if who:
-            found = read_grant(gateway, snapshot, wanted.permission, kind, who.strip())
-            known = Grantee(id=found.grantee_id or None, uri=found.group or None)
-            return TargetGrant(grantee=known, permission=wanted.permission)
+        if identifier:
+            found = read_grant(context, snapshot, requested.permission, kind, identifier.strip())
+            resolved = Grantee(id=found.grantee_id or None, uri=found.group or None)
+            return TargetGrant(grantee=resolved, permission=requested.permission)
     raise MalformedXML
 
 
 def check_lifecycle(
-    lifecycle: LifecycleConfiguration, bucket: BucketInfo, gateway: ServiceContext
+    lifecycle: LifecycleConfiguration, bucket: BucketInfo, context: ServiceContext
 ) -> LifecycleConfiguration:
     """Checks that each lifecycle rule has an action and a filter. Assigns an ID to each rule that
     lacks one.
@@ -261,14 +265,21 @@ def check_lifecycle(
         )
     return LifecycleConfiguration(
         rule=tuple(
-            msgspec.structs.replace(rule, id=rule.id or gateway.random.token_bytes(12).hex())
-            for rule in map(partial(check_lifecycle_rule, gateway.settings.offers), lifecycle.rule)
+            msgspec.structs.replace(rule, id=rule.id or context.random.token_bytes(12).hex())
+            for rule in map(
+                partial(check_lifecycle_rule, context.settings.offers_storage_class), lifecycle.rule
+            )
         )
     )
 
 
-def check_lifecycle_rule(offers: Callable[[str], bool], rule: LifecycleRule) -> LifecycleRule:
-    """Validates a lifecycle rule. `offers` returns whether a storage class is available."""
+def check_lifecycle_rule(
+    is_class_available: Callable[[str], bool], rule: LifecycleRule
+) -> LifecycleRule:
+    """Validates a lifecycle rule.
+
+    `is_class_available` returns whether a storage class is available.
+    """
     if len(rule.id or "") > RULE_ID_LENGTH_MAX:
         raise InvalidArgument(
             f"ID length should not exceed allowed limit of {RULE_ID_LENGTH_MAX}",
@@ -304,17 +315,17 @@ def check_lifecycle_rule(offers: Callable[[str], bool], rule: LifecycleRule) -> 
         *(transition.storage_class for transition in rule.transition),
         *(transition.storage_class for transition in rule.noncurrent_version_transition),
     ):
-        if not offers(storage_class):
+        if not is_class_available(storage_class):
             raise MalformedXML
-    if not is_about_keys_alone(rule):
-        _check_actions_on_objects(rule)
+    if not filters_by_key_only(rule):
+        _check_actions_allowed_with_filter(rule)
     abort = rule.abort_incomplete_multipart_upload
     if abort is not None:
         _check_days(abort.days_after_initiation, 1, "AbortIncompleteMultipartUpload")
     return rule
 
 
-def _check_actions_on_objects(rule: LifecycleRule) -> None:
+def _check_actions_allowed_with_filter(rule: LifecycleRule) -> None:
     """Rejects actions on incomplete uploads and delete markers in a rule that filters by tag or
     size. Uploads and delete markers have neither tags nor a size.
     """
@@ -330,8 +341,8 @@ def _check_actions_on_objects(rule: LifecycleRule) -> None:
 
 
 def _check_expiration(expiration: LifecycleExpiration) -> None:
-    given = (expiration.days, expiration.date, expiration.expired_object_delete_marker)
-    if sum(value is not None for value in given) != 1:
+    values = (expiration.days, expiration.date, expiration.expired_object_delete_marker)
+    if sum(value is not None for value in values) != 1:
         raise MalformedXML
     _check_days(expiration.days, 1, "Expiration")
     _check_date(expiration.date)
@@ -339,25 +350,27 @@ def _check_expiration(expiration: LifecycleExpiration) -> None:
 
 def _check_noncurrent_expiration(noncurrent: NoncurrentVersionExpiration) -> None:
     """Checks that the action specifies an age, a number of newer versions to keep, or both."""
-    days, kept = noncurrent.noncurrent_days, noncurrent.newer_noncurrent_versions
-    if days is None and kept is None:
+    days, retained_count = noncurrent.noncurrent_days, noncurrent.newer_noncurrent_versions
+    if days is None and retained_count is None:
         raise MalformedXML("NoncurrentVersionExpiration requires NoncurrentDays.")
     _check_days(days, 1, "NoncurrentVersionExpiration")
-    if kept is not None and (kept < 0 or (days is None and kept == 0)):
+    if retained_count is not None and (
+        retained_count < 0 or (days is None and retained_count == 0)
+    ):
         raise InvalidArgument(
             "'NewerNoncurrentVersions' must be a positive integer",
             ArgumentName="NewerNoncurrentVersions",
-            ArgumentValue=str(kept),
+            ArgumentValue=str(retained_count),
         )
 
 
-def _check_days(days: int | None, least: int, action: str) -> None:
+def _check_days(days: int | None, minimum: int, action: str) -> None:
     if days is not None and days > _DAYS_MAX:
         raise MalformedXML
-    if days is not None and days < least:
-        what = "positive integer" if least else "nonnegative integer"
+    if days is not None and days < minimum:
+        requirement = "positive integer" if minimum else "nonnegative integer"
         raise InvalidArgument(
-            f"'Days' for {action} action must be a {what}",
+            f"'Days' for {action} action must be a {requirement}",
             ArgumentName="Days",
             ArgumentValue=str(days),
         )
@@ -366,10 +379,10 @@ def _check_days(days: int | None, least: int, action: str) -> None:
 def _check_date(date: str | None) -> None:
     if date is None:
         return
-    moment_ms = parse_iso8601(date)
-    if moment_ms is None:
+    timestamp_ms = parse_iso8601(date)
+    if timestamp_ms is None:
         raise MalformedXML
-    if moment_ms % _DAY_MS:
+    if timestamp_ms % _DAY_MS:
         raise InvalidArgument(
             "'Date' must be at midnight GMT", ArgumentName="Date", ArgumentValue=date
         )

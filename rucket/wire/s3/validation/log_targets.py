@@ -46,13 +46,17 @@ def find_target(snapshot: Snapshot, source: BucketInfo, enabled: LoggingEnabled)
 
 def acl_of_logs(target: BucketInfo, enabled: LoggingEnabled) -> RequestedAcl:
     """Returns the ACL for log objects: full control for the owner, plus the configured grants."""
-    granted = enabled.target_grants
-    if granted is None or not granted.grant or object_ownership(target) == OWNER_ENFORCED:
+    target_grants = enabled.target_grants
+    if (
+        target_grants is None
+        or not target_grants.grant
+        or object_ownership(target) == OWNER_ENFORCED
+    ):
         return NO_ACL
-    others = (
+    extra_grants = (
         Grant(permission=g.permission, grantee_id=g.grantee.id or "", group=g.grantee.uri or "")
-        for g in granted.grant
+        for g in target_grants.grant
     )
     return RequestedAcl(
-        grants=(Grant(permission=FULL_CONTROL, grantee_id=target.owner_id), *others)
+        grants=(Grant(permission=FULL_CONTROL, grantee_id=target.owner_id), *extra_grants)
     )

@@ -19,7 +19,7 @@ from rucket.model.errors import (
     MalformedXML,
     OperationNotImplemented,
 )
-from rucket.model.replication import Place, parse_bucket_arn
+from rucket.model.replication import DestinationBucket, parse_bucket_arn
 from rucket.model.storage_classes import ARCHIVE_CLASSES, STORAGE_CLASSES
 from rucket.service.bucket_replication.target_users import may_use_target
 from rucket.service.identity.users import account_id_of
@@ -52,7 +52,7 @@ _SCHEMA = (
 
 
 def check_replication(
-    wanted: ReplicationConfiguration, bucket: BucketInfo, gateway: ServiceContext
+    configuration: ReplicationConfiguration, bucket: BucketInfo, context: ServiceContext
 ) -> ReplicationConfiguration:
     """Validates the rules and returns their stored form, in which every rule has an ID.
 
@@ -65,43 +65,43 @@ def check_replication(
         raise InvalidRequest(
             "Versioning must be 'Enabled' on the bucket to apply a replication configuration"
         )
-    if not 1 <= len(wanted.rule) <= RULES_MAX:
+    if not 1 <= len(configuration.rule) <= RULES_MAX:
         raise MalformedXML
-    _check_unique(wanted)
-    with gateway.index.snapshot() as snapshot:
-        for rule in wanted.rule:
+    _check_unique(configuration)
+    with context.index.snapshot() as snapshot:
+        for rule in configuration.rule:
             _check_rule(rule)
-            _check_destination(gateway, snapshot, bucket, rule.destination)
+            _check_destination(context, snapshot, bucket, rule.destination)
     return msgspec.structs.replace(
-        wanted,
+        configuration,
         rule=tuple(
             msgspec.structs.replace(
-                rule, id=rule.id or gateway.random.token_bytes(_ID_SIZE_BYTES).hex()
+                rule, id=rule.id or context.random.token_bytes(_ID_SIZE_BYTES).hex()
             )
-            for rule in wanted.rule
+            for rule in configuration.rule
         ),
     )
 
 
-def _check_unique(wanted: ReplicationConfiguration) -> None:
-    ids = [rule.id for rule in wanted.rule if rule.id]
+def _check_unique(configuration: ReplicationConfiguration) -> None:
+    ids = [rule.id for rule in configuration.rule if rule.id]
     if len(set(ids)) < len(ids):
         raise InvalidArgument(
             "Rule Id must be unique. Found same Id for more than one rule.",
             ArgumentName="ID",
             ArgumentValue=max(ids, key=ids.count),
         )
-    if len({rule.filter is None for rule in wanted.rule}) > 1:
+    if len({rule.filter is None for rule in configuration.rule}) > 1:
         raise InvalidRequest("Rules with a Filter and rules without one can't be combined.")
-    if wanted.rule[0].filter is not None:
-        priorities = [rule.priority for rule in wanted.rule if rule.priority is not None]
+    if configuration.rule[0].filter is not None:
+        priorities = [rule.priority for rule in configuration.rule if rule.priority is not None]
         if len(set(priorities)) < len(priorities):
-            found = max(priorities, key=priorities.count)
+            duplicate = max(priorities, key=priorities.count)
             raise InvalidRequest(
-                f"Found duplicate priority {found}. Each rule must have a unique priority."
+                f"Found duplicate priority {duplicate}. Each rule must have a unique priority."
             )
         return
-    prefixes = sorted(rule.prefix or "" for rule in wanted.rule)
+    prefixes = sorted(rule.prefix or "" for rule in configuration.rule)
     for shorter, longer in itertools.pairwise(prefixes):
         if longer.startswith(shorter):
             raise InvalidRequest(f"Found overlapping prefixes '{shorter}' and '{longer}'")
@@ -128,14 +128,14 @@ def _check_rule(rule: ReplicationRule) -> None:
         raise MalformedXML
     if rule.filter is not None:
         _check_filter(rule.filter)
-        if rule.filter.tags and rule.takes_delete_markers:
+        if rule.filter.tags and rule.replicates_delete_markers:
             raise InvalidRequest(
                 "Delete marker replication is not supported if any Tag filter is specified. "
                 "Please refer to S3 Developer Guide for more information."
             )
     criteria = rule.source_selection_criteria
     kms = None if criteria is None else criteria.sse_kms_encrypted_objects
-    if kms is not None and kms.is_on:
+    if kms is not None and kms.is_enabled:
         raise OperationNotImplemented(
             "Remove SseKmsEncryptedObjects from the rule, because SSE-KMS objects are not "
             "replicated to other servers. Replication within this server includes them "
@@ -144,22 +144,25 @@ def _check_rule(rule: ReplicationRule) -> None:
         )
 
 
-def _check_filter(found: ReplicationFilter) -> None:
-    if sum(part is not None for part in (found.prefix, found.tag, found.and_)) > 1:
+def _check_filter(rule_filter: ReplicationFilter) -> None:
+    if (
+        sum(part is not None for part in (rule_filter.prefix, rule_filter.tag, rule_filter.and_))
+        > 1
+    ):
         raise MalformedXML
-    if found.and_ is not None and not found.and_.tag:
+    if rule_filter.and_ is not None and not rule_filter.and_.tag:
         raise MalformedXML
-    check_tags(found.tags, OBJECT_TAGS_MAX)
+    check_tags(rule_filter.tags, OBJECT_TAGS_MAX)
 
 
 def _check_destination(
-    gateway: ServiceContext,
+    context: ServiceContext,
     snapshot: Snapshot,
     bucket: BucketInfo,
     destination: ReplicationDestination,
 ) -> None:
-    place = parse_bucket_arn(destination.bucket)
-    if place is None:
+    location = parse_bucket_arn(destination.bucket)
+    if location is None:
         raise InvalidArgument(
             "Invalid bucket ARN. Use arn:aws:s3:::BUCKET, or arn:aws:s3:TARGET::BUCKET for a "
             "bucket on another server.",
@@ -174,48 +177,49 @@ def _check_destination(
         )
     if destination.access_control_translation is not None and destination.account is None:
         raise InvalidRequest("Account must be specified when AccessControlTranslation is used.")
-    if place.target:
-        _check_target(gateway, snapshot, bucket, place)
-        offers = destination.storage_class in {None, *STORAGE_CLASSES, *ARCHIVE_CLASSES}
+    if location.target:
+        _check_target(context, snapshot, bucket, location)
+        is_class_available = destination.storage_class in {None, *STORAGE_CLASSES, *ARCHIVE_CLASSES}
     else:
-        _check_bucket_here(gateway, snapshot, bucket, destination, place)
-        offers = destination.storage_class is None or gateway.settings.offers(
-            destination.storage_class
+        _check_local_bucket(context, snapshot, bucket, destination, location)
+        is_class_available = (
+            destination.storage_class is None
+            or context.settings.offers_storage_class(destination.storage_class)
         )
-    if not offers:
+    if not is_class_available:
         raise MalformedXML
 
 
 def _check_target(
-    gateway: ServiceContext, snapshot: Snapshot, bucket: BucketInfo, place: Place
+    context: ServiceContext, snapshot: Snapshot, bucket: BucketInfo, location: DestinationBucket
 ) -> None:
-    if place.target not in gateway.settings.replication_targets:
+    if location.target not in context.settings.replication_targets:
         raise InvalidArgument(
-            f"The target {place.target!r} is not configured in replication.targets.",
+            f"The target {location.target!r} is not configured in replication.targets.",
             ArgumentName="Bucket",
-            ArgumentValue=place.target,
+            ArgumentValue=location.target,
         )
-    if not may_use_target(gateway.settings, snapshot, place.target, bucket.owner_id):
+    if not may_use_target(context.settings, snapshot, location.target, bucket.owner_id):
         raise AccessDenied(
-            f"This bucket's owner is not allowed to use the target {place.target!r} "
+            f"This bucket's owner is not allowed to use the target {location.target!r} "
             "(replication.targets)."
         )
 
 
-def _check_bucket_here(
-    gateway: ServiceContext,
+def _check_local_bucket(
+    context: ServiceContext,
     snapshot: Snapshot,
     bucket: BucketInfo,
     destination: ReplicationDestination,
-    place: Place,
+    location: DestinationBucket,
 ) -> None:
-    there = find_bucket(snapshot, place.bucket)
-    if there is None:
+    destination_bucket = find_bucket(snapshot, location.bucket)
+    if destination_bucket is None:
         raise InvalidRequest("Destination bucket must exist.")
-    if there.bucket_id == bucket.bucket_id:
+    if destination_bucket.bucket_id == bucket.bucket_id:
         raise InvalidRequest("Destination bucket cannot be the same as the source bucket.")
-    if there.versioning != VERSIONING_ENABLED:
+    if destination_bucket.versioning != VERSIONING_ENABLED:
         raise InvalidRequest("Destination bucket must have versioning enabled.")
-    account_id = account_id_of(gateway.settings, snapshot, there.owner_id)
+    account_id = account_id_of(context.settings, snapshot, destination_bucket.owner_id)
     if destination.account not in (None, account_id):
         raise InvalidRequest("Destination bucket must be owned by the Account that is specified.")

@@ -25,19 +25,19 @@ _HOST = re.compile("[!-~]+")  # copied into a header, and may include a path
 
 
 def check_website(
-    website: WebsiteConfiguration, bucket: BucketInfo, gateway: ServiceContext
+    website: WebsiteConfiguration, bucket: BucketInfo, context: ServiceContext
 ) -> WebsiteConfiguration:
     """Requires either a redirect for all requests, or an index document with optional rules."""
-    del bucket, gateway
-    everything = website.redirect_all_requests_to
-    if everything is not None:
+    del bucket, context
+    redirect_all = website.redirect_all_requests_to
+    if redirect_all is not None:
         if website.index_document or website.error_document or website.routing_rules:
             raise InvalidArgument(
                 "RedirectAllRequestsTo cannot be provided in conjunction with other Routing Rules.",
                 ArgumentName="RedirectAllRequestsTo",
                 ArgumentValue="not null",
             )
-        _check_destination(everything.host_name, everything.protocol)
+        _check_destination(redirect_all.host_name, redirect_all.protocol)
         return website
     if website.index_document is None:
         raise InvalidArgument(

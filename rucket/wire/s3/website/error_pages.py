@@ -58,8 +58,8 @@ def error_page(
 
 
 def _items(error: S3Error) -> str:
-    known = {"Code": error.code, "Message": message_of(error), **error.details}
-    return "".join(_item(name, value) for name, value in known.items())
+    fields = {"Code": error.code, "Message": message_of(error), **error.details}
+    return "".join(_item(name, value) for name, value in fields.items())
 
 
 def _item(name: str, value: str) -> str:

@@ -22,7 +22,7 @@ from rucket.wire.http.percent_encoding import uri_encode
 if TYPE_CHECKING:
     from rucket.model.configurations import RoutingRule, WebsiteConfiguration
 
-_IN_URLS = "!#$%&'()*+,/:;=?@[]~"
+_URL_SAFE_CHARACTERS = "!#$%&'()*+,/:;=?@[]~"
 
 
 def find_rule(website: WebsiteConfiguration, key: str, error: int | None) -> RoutingRule | None:
@@ -48,11 +48,11 @@ def redirected_path(rule: RoutingRule, key: str) -> str:
     """Returns the percent-encoded path to which a rule redirects `key`."""
     redirect, condition = rule.redirect, rule.condition
     if redirect.replace_key_with is not None:
-        return f"/{url_text(redirect.replace_key_with)}"
+        return f"/{quote_url(redirect.replace_key_with)}"
     if redirect.replace_key_prefix_with is not None:
         prefix = "" if condition is None else condition.key_prefix_equals or ""
         rest = uri_encode(key[len(prefix) :].encode(), keep_slash=True)
-        return f"/{url_text(redirect.replace_key_prefix_with)}{rest}"
+        return f"/{quote_url(redirect.replace_key_prefix_with)}{rest}"
     return path_of(key)
 
 
@@ -64,6 +64,6 @@ def path_of(key: str) -> str:
     return f"/%2F{path[1:]}" if path[:1] == "/" else f"/{path}"
 
 
-def url_text(text: str) -> str:
+def quote_url(text: str) -> str:
     """Percent-encodes only the characters that are not allowed anywhere in a URL."""
-    return quote(text, safe=_IN_URLS, errors="replace")
+    return quote(text, safe=_URL_SAFE_CHARACTERS, errors="replace")

@@ -17,7 +17,7 @@ from rucket.model.configurations import (
 )
 from rucket.model.errors import LogPositionLostError
 from rucket.model.replication import (
-    Place,
+    DestinationBucket,
     ReplicationConfiguration,
     ReplicationDestination,
     ReplicationRule,
@@ -81,7 +81,7 @@ class ReplicatedWorld(World):
         assert found is not None
         return found
 
-    async def replicate(self, source: str, place: Place, **rule: object) -> None:
+    async def replicate(self, source: str, place: DestinationBucket, **rule: object) -> None:
         """Gives a bucket one rule, for all objects."""
         wanted = ReplicationRule(
             id="rule",
@@ -152,7 +152,7 @@ class UnreliableTarget(LocalTarget):
         super().__init__(world.gateway)
         self._world = world
 
-    async def put_version(self, source, place, rule):
+    async def put_version(self, source, destination, rule):
         """See `ReplicaTarget.put_version`."""
         while self._world.is_silent:
             await self._world.tasks.sleep(1)
@@ -160,5 +160,5 @@ class UnreliableTarget(LocalTarget):
             raise TargetUnavailableError("away")
         if source.key in self._world.refused:
             raise ReplicaRefusedError("refused")
-        await super().put_version(source, place, rule)
+        await super().put_version(source, destination, rule)
         self._world.arrived.append((source.key, source.metadata.hlc))

@@ -4,8 +4,8 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from rucket.model.errors import S3Error
-from rucket.model.replication import Place
-from rucket.service.bucket_replication.administration import try_again
+from rucket.model.replication import DestinationBucket
+from rucket.service.bucket_replication.administration import retry_replication
 from rucket.service.bucket_replication.targets import TargetUnavailableError
 from rucket.service.s3.objects import Deletion, delete_object
 from rucket.service.s3.versions import change_object
@@ -52,7 +52,7 @@ async def _happen(world, workers, event):
         case ("refuse", keys):
             world.refused = keys
         case ("retry", is_all):
-            await try_again(world.gateway, HERE, compares_all=is_all)
+            await retry_replication(world.gateway, HERE, compares_all=is_all)
         case ("lose the log",):
             world.first = len(world.commits.commands)
     return workers
@@ -73,7 +73,7 @@ def test_both_buckets_agree_in_the_end(events):
 
     async def scenario():
         await world.begin()
-        await world.replicate(HERE, Place("", THERE))
+        await world.replicate(HERE, DestinationBucket("", THERE))
         workers = world.follower_and_aside(large_size_bytes_min=5000)
         for event in events:
             try:
@@ -81,7 +81,7 @@ def test_both_buckets_agree_in_the_end(events):
             except (S3Error, TargetUnavailableError):
                 continue
         world.is_unreachable, world.refused = False, set()
-        await try_again(world.gateway, HERE, compares_all=False)
+        await retry_replication(world.gateway, HERE, compares_all=False)
         while await workers[0].step() or await workers[1].step():
             pass
         for key in "ab":

@@ -18,14 +18,17 @@ from rucket.model.records import (
     Restoration,
     Retention,
 )
-from rucket.model.replication import Place, SourceSelectionCriteria, Switch
+from rucket.model.replication import DestinationBucket, SourceSelectionCriteria, Switch
 from rucket.service.authorization.access_control_list import canned_acl
-from rucket.service.bucket_replication.administration import see_replication, try_again
+from rucket.service.bucket_replication.administration import (
+    get_replication_status,
+    retry_replication,
+)
 from rucket.service.bucket_replication.targets import TargetUnavailableError
 from rucket.service.s3.buckets import put_configuration
 from rucket.service.s3.objects import Deletion, delete_object
 from rucket.service.s3.versions import change_object
-from rucket.state.causality import IN_PLACE, IN_PLACE_HERE
+from rucket.state.causality import LOCAL_MUTABLE_ATTRIBUTES, REPLICATED_MUTABLE_ATTRIBUTES
 from rucket.state.commands import (
     EndStream,
     MergeBucket,
@@ -41,7 +44,7 @@ from tests.unit.jobs.bucket_replication.replicated_world import HERE, THERE, Rep
 from tests.unit.service.actions import put
 from tests.unit.service.world import OWNER_ID
 
-_BACK, _THERE = Place("", HERE), Place("", THERE)
+_BACK, _THERE = DestinationBucket("", HERE), DestinationBucket("", THERE)
 
 
 def _run(scenario):
@@ -257,20 +260,20 @@ def test_what_is_refused_holds_up_nobody_and_is_tried_again_when_asked():
         await world.catch_up(follower)
         assert world.status(HERE, "bad") == "FAILED"
         assert world.status(HERE, "good") == "COMPLETED"
-        (seen,) = see_replication(world.gateway, HERE)
+        (seen,) = get_replication_status(world.gateway, HERE)
         assert [(failure.key, failure.reason) for failure in seen.failures] == [("bad", "refused")]
 
         world.refused = set()
         await _put(world, "bad", b"second")
         await world.catch_up(follower)
-        await try_again(world.gateway, HERE, compares_all=False)
+        await retry_replication(world.gateway, HERE, compares_all=False)
         await world.catch_up(follower)
 
         etags = await _etags(world, HERE, "bad")
         there = await _etags(world, THERE, "bad")
         assert set(there) == set(etags)
         assert there[0] == etags[0]
-        assert see_replication(world.gateway, HERE)[0].failures == []
+        assert get_replication_status(world.gateway, HERE)[0].failures == []
 
     _run(scenario)
 
@@ -363,7 +366,7 @@ def test_a_version_that_was_refused_goes_before_the_next_one():
         await world.catch_up(follower)
 
         assert await _etags(world, THERE, "key") == await _etags(world, HERE, "key")
-        assert see_replication(world.gateway, HERE)[0].failures == []
+        assert get_replication_status(world.gateway, HERE)[0].failures == []
 
     _run(scenario)
 
@@ -605,7 +608,7 @@ def test_the_log_is_kept_for_no_target_that_nobody_knows():
     """Who has rules for one is told of."""
 
     async def scenario(world):
-        await world.replicate(HERE, Place("gone", "any"))
+        await world.replicate(HERE, DestinationBucket("gone", "any"))
         await world.replicate("late", _THERE)
 
         assert await end_unknown_streams(world.gateway) == [(HERE, "gone")]
@@ -628,12 +631,14 @@ _CHANGES = {
 
 def test_all_that_changes_in_place_is_replicated_or_stays_on_purpose():
     """A new field of `ObjectChanges` has to be in one of both lists."""
-    assert {*IN_PLACE, *IN_PLACE_HERE} == set(ObjectChanges.__struct_fields__)
-    assert not {*IN_PLACE} & {*IN_PLACE_HERE}
+    assert {*REPLICATED_MUTABLE_ATTRIBUTES, *LOCAL_MUTABLE_ATTRIBUTES} == set(
+        ObjectChanges.__struct_fields__
+    )
+    assert not {*REPLICATED_MUTABLE_ATTRIBUTES} & {*LOCAL_MUTABLE_ATTRIBUTES}
 
 
 @pytest.mark.parametrize("is_aside", [False, True], ids=["in order", "aside"])
-@pytest.mark.parametrize("name", IN_PLACE)
+@pytest.mark.parametrize("name", REPLICATED_MUTABLE_ATTRIBUTES)
 def test_what_is_changed_in_place_is_changed_at_the_replica(name, is_aside):
     """And back again, by whom may do so."""
 

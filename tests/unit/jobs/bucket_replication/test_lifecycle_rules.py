@@ -15,9 +15,9 @@ from rucket.model.configurations import (
     Transition,
     encode_configuration,
 )
-from rucket.model.replication import Place, Switch
-from rucket.service.bucket_replication.administration import try_again
-from rucket.service.bucket_replication.status import replicated_from_here
+from rucket.model.replication import DestinationBucket, Switch
+from rucket.service.bucket_replication.administration import retry_replication
+from rucket.service.bucket_replication.status import replication_watermarks
 from rucket.service.s3.buckets import put_configuration
 from rucket.service.s3.objects import Deletion, delete_object
 from rucket.state.object_versions import name_of
@@ -77,7 +77,7 @@ def test_a_rule_waits_until_the_target_has_a_version(rule):
 
     async def scenario(world):
         await _rule(world, **_RULES[rule])
-        await world.replicate(HERE, Place("", THERE), **_MARKERS)
+        await world.replicate(HERE, DestinationBucket("", THERE), **_MARKERS)
         follower = world.follower()
         world.bucket = world.named(HERE)
         await put(world, "key", b"first")
@@ -89,7 +89,7 @@ def test_a_rule_waits_until_the_target_has_a_version(rule):
         assert await _pass(world) == []
 
         world.refused = set()
-        await try_again(world.gateway, HERE, compares_all=False)
+        await retry_replication(world.gateway, HERE, compares_all=False)
         await world.catch_up(follower)
         assert len(await _pass(world)) == 1
         assert len(await world.versions(THERE, "key")) == 2
@@ -102,7 +102,7 @@ def test_a_delete_marker_stays_until_the_target_has_it():
 
     async def scenario(world):
         await _rule(world, expiration=LifecycleExpiration(expired_object_delete_marker=True))
-        await world.replicate(HERE, Place("", THERE), **_MARKERS)
+        await world.replicate(HERE, DestinationBucket("", THERE), **_MARKERS)
         follower = world.follower()
         world.bucket = world.named(HERE)
         await put(world, "key", b"data")
@@ -125,7 +125,7 @@ def test_a_rule_doesn_t_wait_for_what_is_replicated_nowhere():
 
     async def scenario(world):
         await _rule(world, **_RULES["noncurrent versions expire"])
-        await world.replicate(HERE, Place("", THERE), prefix="other/")
+        await world.replicate(HERE, DestinationBucket("", THERE), prefix="other/")
         world.bucket = world.named(HERE)
         await put(world, "key", b"first")
         await put(world, "key", b"second")
@@ -144,14 +144,14 @@ def test_a_rule_waits_for_what_another_region_replicates():
         here = dataclasses.replace(settings, other_regions=("zz",))
         world.gateway = dataclasses.replace(world.gateway, settings=elsewhere)
         await _rule(world, **_RULES["noncurrent versions expire"])
-        await world.replicate(HERE, Place("", THERE))
+        await world.replicate(HERE, DestinationBucket("", THERE))
         world.bucket, follower = world.named(HERE), world.follower()
         await put(world, "key", b"first")
         await put(world, "key", b"second")
 
         async def removed():
             with world.index.snapshot() as snapshot:
-                said = replicated_from_here(snapshot)
+                said = replication_watermarks(snapshot)
             actions = _Actions()
             await world.tasks.sleep(1)
             gateway = dataclasses.replace(world.gateway, settings=here)
@@ -163,7 +163,7 @@ def test_a_rule_waits_for_what_another_region_replicates():
         await world.catch_up(follower)
         assert await removed() == []
         world.refused = set()
-        await try_again(world.gateway, HERE, compares_all=False)
+        await retry_replication(world.gateway, HERE, compares_all=False)
         await world.catch_up(follower)
         assert await removed() == ["expired"]
 

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from rucket.net.http.request_body import SMALL_PIECE_BYTES
+from rucket.net.http.request_body import SMALL_BUFFER_BYTES
 from rucket.ports.asgi import ClientGoneError
 from rucket.service.upload_memory import UploadMemory
 from tests.unit.net.http.serving import HOST, MIB, WAIT_S_MAX, Peer, Served, put, reply, serve
@@ -51,7 +51,7 @@ class TestLargeBuffers:
             room = served.server.buffer_budget
             assert isinstance(room, UploadMemory)
             async with served.peer() as peer:
-                peer.send(put(b"/", bytes(3 * MIB))[: 3 * SMALL_PIECE_BYTES])
+                peer.send(put(b"/", bytes(3 * MIB))[: 3 * SMALL_BUFFER_BYTES])
                 async with asyncio.timeout(WAIT_S_MAX):
                     while not room.held_bytes:
                         await asyncio.sleep(0.001)

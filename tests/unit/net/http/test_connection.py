@@ -9,7 +9,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from rucket.net.http.connection import PARTIAL_PIECE_S
+from rucket.net.http.connection import PARTIAL_BUFFER_S
 from rucket.net.http.limits import HttpLimits
 from rucket.ports.asgi import ClientGoneError
 from tests.unit.net.http.serving import (
@@ -197,7 +197,7 @@ class TestRequests:
                 peer.send(put(b"/", b"")[:-5] + b"9\r\n\r\nabc")
                 async with asyncio.timeout(WAIT_S_MAX):
                     while not pieces:
-                        await asyncio.sleep(PARTIAL_PIECE_S / 4)
+                        await asyncio.sleep(PARTIAL_BUFFER_S / 4)
                 peer.send(b"defghi")
                 assert (await peer.answer())[0] == 200
 

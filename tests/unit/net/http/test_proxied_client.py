@@ -12,8 +12,8 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from rucket.net.http.proxied_client import ProxyHeaderResult, read_opening
-from rucket.ports.asgi import IS_ONE_TOO_MANY
+from rucket.net.http.proxied_client import ProxyHeaderResult, read_proxy_header
+from rucket.ports.asgi import IS_OVER_CONNECTION_LIMIT
 from tests.certificates import write_certificate
 from tests.unit.net.http.proxy_headers import binary, block, line
 from tests.unit.net.http.serving import HOST, LIMITS, Peer, reply, run_on_uvloop, serve
@@ -35,7 +35,9 @@ _REQUEST = b"PUT / HTTP/1.1\r\n" + HOST + b"\r\n"
 async def name_client(scope: Scope, receive: Receive, send: Send) -> None:
     """Answers with who the server thinks has asked."""
     del receive
-    await reply(send, b"too many" if scope[IS_ONE_TOO_MANY] else scope["client"][0].encode())
+    await reply(
+        send, b"too many" if scope[IS_OVER_CONNECTION_LIMIT] else scope["client"][0].encode()
+    )
 
 
 @dataclass(frozen=True, slots=True)
@@ -169,8 +171,8 @@ class _Trickling(socket.socket):
     [
         (line(CLIENT, 1) + b"\x16", ProxyHeaderResult((CLIENT, 1)), b"\x16"),
         (binary(CLIENT, 1, b"more") + b"\x16", ProxyHeaderResult((CLIENT, 1)), b"\x16"),
-        (b"PROP", ProxyHeaderResult(taken=b"PRO", is_from_proxy=True), b"P"),
-        (b"PRO", ProxyHeaderResult(taken=b"PRO", is_from_proxy=True), b""),
+        (b"PROP", ProxyHeaderResult(consumed=b"PRO", is_from_proxy=True), b"P"),
+        (b"PRO", ProxyHeaderResult(consumed=b"PRO", is_from_proxy=True), b""),
     ],
 )
 def test_no_byte_is_lost_of_what_comes_bit_by_bit(
@@ -179,7 +181,7 @@ def test_no_byte_is_lost_of_what_comes_bit_by_bit(
     """Each is the header's, handed on, or still in the socket."""
 
     async def read(accepted: socket.socket) -> None:
-        assert await read_opening(accepted, [ip_network("127.0.0.1")]) == opening
+        assert await read_proxy_header(accepted, [ip_network("127.0.0.1")]) == opening
 
     with socket.create_server(("127.0.0.1", 0)) as listening:
         with socket.create_connection(listening.getsockname()) as sender:

@@ -7,8 +7,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from rucket.net.http.request_body import (
-    LARGE_PIECE_BYTES,
-    SMALL_PIECE_BYTES,
+    LARGE_BUFFER_BYTES,
+    SMALL_BUFFER_BYTES,
     ChunkedBody,
     MalformedBodyError,
     SizedBody,
@@ -21,7 +21,7 @@ MIB = 1024 * 1024
 def fill(body: SizedBody, data: bytes, step: int) -> list[bytes]:
     """What `body` hands out of `data`, which the kernel writes `step` bytes at a time."""
     pieces, position = [], 0
-    while not body.has_ended or body.has_some:
+    while not body.has_ended or body.has_data:
         while not body.is_ready:
             space = body.space()
             size = min(len(space), step)
@@ -44,9 +44,9 @@ class TestSizedBody:
         pieces = fill(SizedBody(size, UploadMemory()), data, step)
 
         assert b"".join(pieces) == data[:size]
-        assert all(len(piece) == LARGE_PIECE_BYTES for piece in pieces[:-1])
+        assert all(len(piece) == LARGE_BUFFER_BYTES for piece in pieces[:-1])
 
-    @pytest.mark.parametrize("size", [SMALL_PIECE_BYTES + 175, LARGE_PIECE_BYTES + 1526])
+    @pytest.mark.parametrize("size", [SMALL_BUFFER_BYTES + 175, LARGE_BUFFER_BYTES + 1526])
     def test_chunk_signatures_need_no_extra_piece(self, size: int) -> None:
         assert len(fill(SizedBody(size, UploadMemory()), bytes(size), MIB)) == 1
 
@@ -54,7 +54,7 @@ class TestSizedBody:
         """A large buffer is for those who have sent something."""
         body = SizedBody(5 * 1024 * MIB, UploadMemory())
 
-        assert len(body.space()) == SMALL_PIECE_BYTES
+        assert len(body.space()) == SMALL_BUFFER_BYTES
 
     def test_large_buffers_are_counted(self) -> None:
         """Who comes too late gets small ones; each is given back."""
@@ -63,7 +63,7 @@ class TestSizedBody:
         for body in (first, second):
             body.advance(len(body.space()))
 
-        assert len(first.space()) == LARGE_PIECE_BYTES - SMALL_PIECE_BYTES
+        assert len(first.space()) == LARGE_BUFFER_BYTES - SMALL_BUFFER_BYTES
         assert second.is_ready
         first.discard()
         assert room.held_bytes == 0
@@ -85,7 +85,7 @@ class TestSizedBody:
         body.feed(bytearray(b"abc"))
 
         assert not body.is_ready
-        assert body.has_some
+        assert body.has_data
         assert body.take() == b"abc"
         assert fill(body, b"d" * 97, 10) == [b"d" * 97]
 

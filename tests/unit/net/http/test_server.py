@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 import pytest
 
 from rucket.net.http.limits import HttpLimits
-from rucket.ports.asgi import IS_ONE_TOO_MANY
+from rucket.ports.asgi import IS_OVER_CONNECTION_LIMIT
 from tests.unit.net.http.serving import (
     HOST,
     MIB,
@@ -33,7 +33,7 @@ class TestConnections:
 
         async def application(scope: Scope, receive: Receive, send: Send) -> None:
             del receive
-            await reply(send, b"too many" if scope[IS_ONE_TOO_MANY] else b"served")
+            await reply(send, b"too many" if scope[IS_OVER_CONNECTION_LIMIT] else b"served")
 
         async def ask(peer: Peer) -> bytes:
             peer.send(b"GET / HTTP/1.1\r\n" + HOST + b"\r\n")

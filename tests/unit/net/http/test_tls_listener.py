@@ -16,7 +16,7 @@ import uvloop
 
 from rucket.net.http.limits import HttpLimits
 from rucket.net.http.server import OVERFLOW_CONNECTIONS_MAX, HttpServer
-from rucket.ports.asgi import IS_ONE_TOO_MANY
+from rucket.ports.asgi import IS_OVER_CONNECTION_LIMIT
 from rucket.runtime.system import SystemClock
 from rucket.service.upload_memory import UploadMemory
 from tests.certificates import write_certificate
@@ -65,7 +65,7 @@ def contexts(tmp_path: Path) -> Contexts:
 async def whether_too_many(scope: Scope, receive: Receive, send: Send) -> None:
     """Answers with what the server thinks of the connection."""
     del receive
-    await reply(send, b"too many" if scope[IS_ONE_TOO_MANY] else b"served")
+    await reply(send, b"too many" if scope[IS_OVER_CONNECTION_LIMIT] else b"served")
 
 
 async def ask(peer: Peer) -> bytes:

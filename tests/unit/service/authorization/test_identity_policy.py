@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from rucket.model.errors import MalformedPolicy
-from rucket.service.authorization.decision import NOTHING_KNOWN
+from rucket.service.authorization.decision import EMPTY_CONTEXT
 from rucket.service.authorization.identity_policy import (
     DOCUMENT_SIZE_BYTES_MAX,
     check_identity_policy,
@@ -30,7 +30,7 @@ def test_a_stored_statement_about_a_formerly_unknown_action_may_have_any_key(act
         {**_READING, "Effect": "Deny", "Action": action, "Condition": _TYPO}, _READING
     )
 
-    found = decide_by_policies([NamedPolicy("p", stored)], "s3:GetObject", "arn:", NOTHING_KNOWN)
+    found = decide_by_policies([NamedPolicy("p", stored)], "s3:GetObject", "arn:", EMPTY_CONTEXT)
 
     assert found is not None
     assert found.statement.number == 2

@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from rucket.model.errors import MalformedPolicy
-from rucket.service.authorization.decision import NOTHING_KNOWN, Access
+from rucket.service.authorization.decision import EMPTY_CONTEXT, Access
 from rucket.service.authorization.requester import (
     ANONYMOUS,
     Identity,
@@ -36,7 +36,7 @@ def _document(*statements: dict[str, Any]) -> bytes:
 def _asking(account_id: str, own: str) -> Access:
     policies = (NamedPolicy("own", _document({"Effect": own, "Resource": _ROLE})),) if own else ()
     user = Requester("c", "u", "", account_id=account_id, identity=Identity("AIDA", "/", policies))
-    return Access(user, "sts:AssumeRole", None, NOTHING_KNOWN)
+    return Access(user, "sts:AssumeRole", None, EMPTY_CONTEXT)
 
 
 @pytest.mark.parametrize("own", ["", "Allow", "Deny"])
@@ -69,7 +69,7 @@ def test_a_trust_policy_can_require_an_external_id(external_id: str | None) -> N
 
 
 def test_an_anonymous_requester_cannot_assume_a_role_that_trusts_everyone() -> None:
-    access = Access(ANONYMOUS, "sts:AssumeRole", None, NOTHING_KNOWN)
+    access = Access(ANONYMOUS, "sts:AssumeRole", None, EMPTY_CONTEXT)
 
     assert not decide_assume_role(access, _ROLE, _document({"Principal": "*"})).is_allowed
 
@@ -94,7 +94,7 @@ _FEDERATED = {"Principal": {"Federated": _PROVIDER}}
 def test_a_token_needs_a_statement_that_names_its_provider(
     statements: list[dict[str, Any]], *, is_allowed: bool
 ) -> None:
-    access = Access(ANONYMOUS, "sts:AssumeRoleWithWebIdentity", None, NOTHING_KNOWN)
+    access = Access(ANONYMOUS, "sts:AssumeRoleWithWebIdentity", None, EMPTY_CONTEXT)
 
     decision = decide_web_identity(access, _TOKEN, _ROLE, _document(*statements))
 

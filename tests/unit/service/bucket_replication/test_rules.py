@@ -9,7 +9,7 @@ from rucket.model.configurations import Tag, encode_configuration
 from rucket.model.records import REPLICA, BucketInfo, ObjectMetadata, ReplicationStatus
 from rucket.model.replication import (
     REPLICATION,
-    Place,
+    DestinationBucket,
     ReplicationAnd,
     ReplicationDestination,
     ReplicationFilter,
@@ -91,7 +91,7 @@ def test_of_the_rules_for_a_place_the_greatest_priority_counts(spans, key, hlc, 
         bytes(16), hlc, 0, "", "", tags={} if is_marker else tags, is_delete_marker=is_marker
     )
 
-    assert rules_of(_bucket(spans)).about(key, metadata) == _naively(spans, key, metadata)
+    assert rules_of(_bucket(spans)).for_version(key, metadata) == _naively(spans, key, metadata)
 
 
 def test_a_replica_stays_where_it_is():
@@ -105,7 +105,7 @@ def test_a_replica_stays_where_it_is():
     marker = msgspec.structs.replace(metadata, is_delete_marker=True)
     replicated_marker = msgspec.structs.replace(marker, version_id=unreplicated_id(bytes(16)))
 
-    assert list(rules.about("key", metadata)) == [Place("", "one")]
-    assert list(rules.about("key", marker)) == [Place("", "one")]
-    assert not rules.about("key", replica)
-    assert not rules.about("key", replicated_marker)
+    assert list(rules.for_version("key", metadata)) == [DestinationBucket("", "one")]
+    assert list(rules.for_version("key", marker)) == [DestinationBucket("", "one")]
+    assert not rules.for_version("key", replica)
+    assert not rules.for_version("key", replicated_marker)

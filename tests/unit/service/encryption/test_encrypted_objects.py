@@ -37,7 +37,7 @@ if TYPE_CHECKING:
 
 MARKER = b"this text is nowhere below the gateway "
 SIZES = {"empty": 0, "inline": 500, "a blob": 1_500, "chunks": 200_000, "pieces": 3 * MIB + 17}
-ON = ObjectEncryption(ring(), is_on=True)
+ON = ObjectEncryption(ring(), is_enabled=True)
 WITH_KEY = ObjectEncryption(ring())
 
 
@@ -229,8 +229,8 @@ def test_a_copy_is_encrypted_as_it_was_asked_to_be(
     world.use(after)
     copy = _copy(world, "source", "copy")
 
-    assert (copy.encryption is not None) == after.is_on
-    assert (find(world, "copy").encryption is not None) == after.is_on
+    assert (copy.encryption is not None) == after.is_enabled
+    assert (find(world, "copy").encryption is not None) == after.is_enabled
     assert (copy.etag, copy.checksum) == (source.etag, source.checksum)
     assert world.run(read(world, "copy")) == world.run(read(world, "source")) == data
     assert world.is_at_rest()
@@ -316,7 +316,7 @@ def test_a_copied_part_is_encrypted_as_its_upload(
 
     wanted = data[span.offset : span.end]
     assert part.etag == hashlib.md5(wanted).hexdigest()
-    assert bool(part.encryption) == bool(completed.encryption) == upload_is.is_on
+    assert bool(part.encryption) == bool(completed.encryption) == upload_is.is_enabled
     assert world.run(read(world, "key")) == wanted
     assert world.is_at_rest()
 
@@ -348,12 +348,12 @@ def test_new_rows_are_under_the_active_key(world: World) -> None:
     world.run(put(world, "key", content(500)))
     name = _begin(world, "upload")
     part = _upload(world, name, 1, content(500))
-    world.use(ObjectEncryption(ring(2, 1), is_on=True))
+    world.use(ObjectEncryption(ring(2, 1), is_enabled=True))
 
     _copy(world, "key", "copy")
     _complete(world, name, [part])
 
-    world.use(ObjectEncryption(ring(2), is_on=True))
+    world.use(ObjectEncryption(ring(2), is_enabled=True))
     assert world.run(read(world, "copy")) == content(500)
     assert world.run(read(world, "upload")) == content(500)
 

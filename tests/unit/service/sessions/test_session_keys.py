@@ -38,7 +38,7 @@ class _Region:
     def report(self, batch: Batch) -> BatchResponse:
         if self.is_down:
             raise RegionUnreachableError("connection refused")
-        hearing = IncomingChanges(self._site.gateway).observe(batch)
+        hearing = IncomingChanges(self._site.gateway).apply(batch)
         return asyncio.run_coroutine_threadsafe(hearing, self._loop).result()
 
 
@@ -51,8 +51,8 @@ async def _two_regions(sites: Sites, version: int = 5) -> tuple[Site, Site, _Reg
     eu, us = await sites.add("eu"), await sites.add("us", version)
     _give_sealing_key(us, b"u" * 32)
     link = _Region(us)
-    eu.gateway = replace(eu.gateway, distant={"us": link})
-    us.gateway = replace(us.gateway, distant={"eu": _Region(eu)})
+    eu.gateway = replace(eu.gateway, peer_regions={"us": link})
+    us.gateway = replace(us.gateway, peer_regions={"eu": _Region(eu)})
     return eu, us, link
 
 

@@ -72,7 +72,7 @@ class ReplicaNode:
             DeviceFlags(OsDisk(), str(root / "marks")),
             SystemRandom(),
             SystemClock(),
-            are_moved=bool(draining),
+            has_relocated_blobs=bool(draining),
             has_replicas=True,
             cluster_version=lambda: version,
         )

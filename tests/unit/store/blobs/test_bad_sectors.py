@@ -36,7 +36,7 @@ def test_listings_continue_after_an_unreadable_header(
 ) -> None:
     node, copies = start(), segment_of([9000] * 3)
     if is_replica:
-        node.blobs.take_copies(copies)
+        node.blobs.store_replicas(copies)
         first, bad, last = (blob_id for blob_id, _ in copies)
     else:
         first, bad, last = node.blobs.store_all("STANDARD", [data for _, data in copies])
@@ -50,7 +50,7 @@ def test_a_listing_fails_if_the_whole_device_is_unreadable(
     start: Start, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     node = start()
-    node.blobs.take_copies(segment_of([300_000] * 3))
+    node.blobs.store_replicas(segment_of([300_000] * 3))
     _break_sectors(monkeypatch, 0, 1 << 40)
 
     with pytest.raises(DeviceError):
@@ -61,16 +61,16 @@ def test_repair_replaces_a_replica_with_an_unreadable_header(
     start: Start, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     node, copies = start(), segment_of([9000] * 3)
-    node.blobs.take_copies(copies)
+    node.blobs.store_replicas(copies)
     bad = copies[1][0]
     _break_sectors(monkeypatch, locate(bad)[1], locate(bad)[1] + 1)
     with pytest.raises(DeviceError):
         node.read(bad)
 
-    node.blobs.take_copies([copies[1]])
+    node.blobs.store_replicas([copies[1]])
 
     assert node.contents() == copies
-    assert node.blobs.accepts_copies()
+    assert node.blobs.accepts_replicas()
 
 
 @pytest.mark.parametrize("is_alone", [True, False])
@@ -78,7 +78,7 @@ def test_compaction_keeps_an_unreadable_record_and_frees_the_rest(
     start: Start, monkeypatch: pytest.MonkeyPatch, *, is_alone: bool
 ) -> None:
     node, copies = start(), segment_of([9000] * 3)
-    node.blobs.take_copies(copies)
+    node.blobs.store_replicas(copies)
     first, bad, last = (blob_id for blob_id, _ in copies)
     for blob_id in (first, last) if is_alone else (last,):
         node.blobs.delete(blob_id)

@@ -10,7 +10,7 @@ from rucket.store.blobs.blob_ids import (
     RECORD_ALIGNMENT_BYTES,
     FileOrigin,
     PackedOrigin,
-    birth_of,
+    blob_origin,
     new_file_blob_id,
     packed_blob_id,
 )
@@ -31,7 +31,7 @@ def test_an_id_says_where_a_record_was_first_written(birth: PackedOrigin) -> Non
     blob_id = packed_blob_id(birth)
 
     assert len(blob_id) == 16
-    assert birth_of(blob_id) == birth
+    assert blob_origin(blob_id) == birth
 
 
 @given(_DEVICES, st.integers(0, 1000))
@@ -41,7 +41,7 @@ def test_an_id_says_on_which_device_a_file_was_first_written(device: int, seed: 
     blob_id = new_file_blob_id(device, random)
 
     assert len(blob_id) == 16
-    assert birth_of(blob_id) == FileOrigin(device)
+    assert blob_origin(blob_id) == FileOrigin(device)
     assert new_file_blob_id(device, random) != blob_id
 
 
@@ -62,7 +62,7 @@ def test_the_id_of_a_new_blob_is_the_first_drawn_that_belongs_here(
 
 def test_a_node_that_should_keep_no_blobs_writes_them_all_the_same() -> None:
     """They are moved afterwards."""
-    assert birth_of(new_file_blob_id(0, FakeRandom(), lambda _: False)) == FileOrigin(0)
+    assert blob_origin(new_file_blob_id(0, FakeRandom(), lambda _: False)) == FileOrigin(0)
 
 
 @given(_BIRTHS, _BIRTHS)
@@ -84,4 +84,4 @@ def test_an_id_with_a_changed_bit_says_nothing(birth: PackedOrigin, bit: int) ->
     damaged = bytearray(packed_blob_id(birth))
     damaged[bit // 8] ^= 1 << bit % 8
 
-    assert birth_of(bytes(damaged)) is None
+    assert blob_origin(bytes(damaged)) is None

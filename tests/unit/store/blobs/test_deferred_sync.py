@@ -12,7 +12,7 @@ from rucket.model.errors import DeviceError, OperatingError
 from rucket.runtime.asyncio_tasks import AsyncioTasks
 from rucket.runtime.system_threads import SystemThreads
 from rucket.store.blobs import deferred_sync
-from rucket.store.blobs.deferred_sync import DeferredSync, sync_in_time
+from rucket.store.blobs.deferred_sync import DeferredSync, run_sync_timer
 from rucket.store.sync_strategy import SyncMode, SyncStrategy
 from tests.unit.fakes import FakeClock
 
@@ -94,7 +94,7 @@ class Process:
         self.told.append((blob_count, size_bytes))
 
     def write(self, directory: str = "directory") -> None:
-        self.late.take_file(self.device, directory, 10)  # type: ignore[arg-type]
+        self.late.add_file(self.device, directory, 10)  # type: ignore[arg-type]
 
 
 def test_files_and_then_each_of_their_directories_are_synced_once() -> None:
@@ -118,7 +118,7 @@ def test_a_segment_is_held_by_one_of_its_places_and_synced_once() -> None:
     process = Process(_NEVER)
     places = [Place(b"a"), Place(b"a"), Place(b"b")]
     for place in places:
-        process.late.take_place(place, 10)
+        process.late.add_reservation(place, 10)
     assert [place.release_count for place in places] == [0, 1, 0]
 
     process.late.sync()
@@ -213,7 +213,7 @@ def test_time_syncs_what_nobody_else_does(strategy: SyncStrategy) -> None:
 
     async def scenario() -> None:
         tasks = AsyncioTasks(2)
-        syncing = tasks.spawn(sync_in_time(tasks, 0, process.late), "late-sync")
+        syncing = tasks.spawn(run_sync_timer(tasks, 0, process.late), "late-sync")
         process.write()
         process.clock.now_ms += 20
         assert await tasks.run_blocking(lambda: process.device.began.acquire(timeout=20))
@@ -233,7 +233,7 @@ def test_never_has_no_timer() -> None:
 
     async def scenario() -> None:
         tasks = AsyncioTasks(1)
-        await sync_in_time(tasks, 0, process.late)
+        await run_sync_timer(tasks, 0, process.late)
         tasks.close()
 
     asyncio.run(scenario())

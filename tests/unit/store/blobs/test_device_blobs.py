@@ -9,7 +9,7 @@ import pytest
 from rucket.disk.os_disk import OsDisk
 from rucket.runtime.system import SystemClock, SystemRandom
 from rucket.runtime.system_threads import SystemThreads
-from rucket.store.blobs.blob_ids import FileOrigin, PackedOrigin, birth_of
+from rucket.store.blobs.blob_ids import FileOrigin, PackedOrigin, blob_origin
 from rucket.store.blobs.device_blobs import DeviceBlobs
 from rucket.store.blobs.file_blobs import FileBlobs, FileBlobWriter
 from rucket.store.blobs.packed.packed_blobs import PackedBlobs
@@ -44,9 +44,9 @@ def _put(blobs: DeviceBlobs, size_bytes: int, *, is_known: bool = True) -> BlobI
 def test_size_decides_and_an_unknown_one_makes_a_file(blobs: DeviceBlobs) -> None:
     """Up to the limit packed, above it a file."""
     births = [
-        birth_of(_put(blobs, PACKED_SIZE_BYTES_MAX)),
-        birth_of(_put(blobs, PACKED_SIZE_BYTES_MAX + 1)),
-        birth_of(_put(blobs, 10, is_known=False)),
+        blob_origin(_put(blobs, PACKED_SIZE_BYTES_MAX)),
+        blob_origin(_put(blobs, PACKED_SIZE_BYTES_MAX + 1)),
+        blob_origin(_put(blobs, 10, is_known=False)),
     ]
 
     assert list(map(type, births)) == [PackedOrigin, FileOrigin, FileOrigin]

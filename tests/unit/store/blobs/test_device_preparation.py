@@ -15,10 +15,10 @@ from rucket.store.blobs.device_flags import DeviceFlag, DeviceFlags
 from rucket.store.blobs.device_preparation import (
     DeviceOwner,
     DevicePaths,
-    note_drained,
-    note_forgotten,
     prepare_devices,
     read_registry,
+    record_drained,
+    record_forgotten,
 )
 from rucket.store.blobs.device_records import DeviceUse
 from rucket.store.blobs.file_blobs import FileBlobs
@@ -70,7 +70,7 @@ class Start:
 
     def marks(self) -> set[tuple[int, DeviceFlag]]:
         """What a process would see."""
-        marks = DeviceFlags(self.disk, self.places.marks)
+        marks = DeviceFlags(self.disk, self.places.flags)
         return {
             (number, mark) for number in range(5) for mark in DeviceFlag if marks.has(number, mark)
         }
@@ -262,7 +262,7 @@ def test_a_drained_device_that_is_left_out_is_forgotten_but_for_its_number(start
     assert start.drain("two", "one", "two") == {1: DeviceUse.IN_USE, 2: DeviceUse.DRAINING}
     start("one")
     assert start.uses() == {1: DeviceUse.IN_USE, 2: DeviceUse.DRAINING}
-    note_drained(start.disk, start.places, 2)
+    record_drained(start.disk, start.places, 2)
     assert start.drain("two", "one", "two") == {1: DeviceUse.IN_USE, 2: DeviceUse.DRAINED}
     shutil.rmtree(start.path("two"))
 
@@ -279,7 +279,7 @@ def test_the_device_in_the_data_directory_may_be_made_anew(start: Start) -> None
     """After it was drained and removed: under another number, as every other one."""
     start()
     start.drain("data/blobs", "data/blobs", "a")
-    note_drained(start.disk, start.places, 0)
+    record_drained(start.disk, start.places, 0)
     start("a")
     shutil.rmtree(start.path("data/blobs"))
 
@@ -293,7 +293,7 @@ def test_a_forgotten_device_is_no_longer_lost_until_it_returns(start: Start) -> 
     start("a", "b")
     (start.root / "b").rename(start.root / "away")
     start("a", "b")
-    note_forgotten(start.disk, start.places, 2)
+    record_forgotten(start.disk, start.places, 2)
 
     assert start("a") == {1: "a", 2: "b"}
     assert start.marks() == set()
@@ -320,7 +320,7 @@ def test_a_removed_device_may_come_back(start: Start) -> None:
     """It is the one it was, and used again; what was moved from it is looked for elsewhere."""
     start("one", "two")
     start.drain("two", "one", "two")
-    note_drained(start.disk, start.places, 2)
+    record_drained(start.disk, start.places, 2)
     start("one")
     assert start.uses()[2] is DeviceUse.REMOVED
 

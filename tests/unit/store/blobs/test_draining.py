@@ -81,7 +81,9 @@ class _Node:
             if number not in (removed or set())
         ]
         clock = FakeClock()
-        return NodeBlobs(devices, self.disk, self.marks, SystemRandom(), clock, are_moved=True)
+        return NodeBlobs(
+            devices, self.disk, self.marks, SystemRandom(), clock, has_relocated_blobs=True
+        )
 
     def put(self, size_bytes: int, number: int = 1) -> BlobId:
         """Writes a blob to a device."""
@@ -198,7 +200,7 @@ def test_another_device_that_takes_no_writes_is_no_obstacle(node: _Node, *, is_k
     node.end_writers()
     node.disk.faults[node.paths[2]] = Fault.READ_ONLY
     if is_known:
-        node.marks.put_up(2, DeviceFlag.FAILED, node.paths[2], "it is read-only")
+        node.marks.set_flag(2, DeviceFlag.FAILED, node.paths[2], "it is read-only")
     blobs = node.blobs()
     drain = node.drain(blobs)
 
@@ -264,14 +266,14 @@ class _Deleting:
         self._node = node
         self._victim = victim
         self.is_done = False
-        self.is_elsewhere = blobs.is_elsewhere
-        self.open_elsewhere = blobs.open_elsewhere
+        self.is_elsewhere = blobs.is_on_other_device
+        self.open_on_other_device = blobs.open_on_other_device
         self.adopt = blobs.adopt
         self.record_error = blobs.record_error
 
-    def delete_elsewhere(self, blob_id: BlobId, holder: int) -> None:
-        """See `NodeBlobs.delete_elsewhere`; called before a copy gets its name."""
-        self._blobs.delete_elsewhere(blob_id, holder)
+    def delete_from_other_devices(self, blob_id: BlobId, holder: int) -> None:
+        """See `NodeBlobs.delete_from_other_devices`; called before a copy gets its name."""
+        self._blobs.delete_from_other_devices(blob_id, holder)
         if blob_id == self._victim and not self.is_done:
             self.is_done = True
             self._blobs.delete(blob_id)
@@ -357,10 +359,10 @@ def test_without_room_elsewhere_nothing_is_lost(node: _Node) -> None:
     node.end_writers()
     blobs = node.blobs()
     for number in (0, 2, 3):
-        node.marks.put_up(number, DeviceFlag.FAILED, "x", "x")
+        node.marks.set_flag(number, DeviceFlag.FAILED, "x", "x")
     with pytest.raises(DeviceUnavailableError):
         _pass(node.drain(blobs))
-    node.marks.take_down_all()
+    node.marks.clear_all()
     node.check(node.blobs())
 
 
@@ -406,7 +408,7 @@ def test_a_copy_stands_in_for_what_goes_bad_after_a_rescue(
     blob_id = node.put(size_bytes)
     node.end_writers()
     blobs = node.blobs()
-    node.marks.put_up(1, DeviceFlag.FAILED, "x", "x")
+    node.marks.set_flag(1, DeviceFlag.FAILED, "x", "x")
     assert _rescue(node.rescue(blobs))
     reader = blobs.open(blob_id)
 

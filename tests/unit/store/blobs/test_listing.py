@@ -133,8 +133,8 @@ def test_a_run_ends_at_the_size_limit_and_marks_blobs_that_cannot_be_sent(node: 
     small, large, last = node.blobs.store_all("STANDARD", [b"abc", b"too large", b"def"])
     missing = new_file_blob_id(0, SystemRandom())
 
-    assert node.blobs.read_run([large, missing, small, last], 5) == [None, None, b"abc"]
-    assert node.blobs.read_run([small, last], 6) == [b"abc", b"def"]
+    assert node.blobs.read_bulk([large, missing, small, last], 5) == [None, None, b"abc"]
+    assert node.blobs.read_bulk([small, last], 6) == [b"abc", b"def"]
 
 
 def test_a_listing_skips_the_unwritten_part_of_a_segment(

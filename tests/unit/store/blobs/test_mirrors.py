@@ -54,7 +54,7 @@ def test_replicas_of_a_segment_share_a_mirror_in_any_order(start: Start) -> None
     node, copies = start(), segment_of([1, 4040, 4041, 70_000, 1024 * 1024, 9000, 9000])
 
     for copy in (copies[4], copies[1], copies[6], copies[0], copies[3], copies[2]):
-        node.blobs.take_copies([copy])
+        node.blobs.store_replicas([copy])
 
     assert (len(node.mirrors()), node.files()) == (1, [])
     never_sent = copies.pop(5)[0]
@@ -67,8 +67,8 @@ def test_replicas_of_a_segment_share_a_mirror_in_any_order(start: Start) -> None
 def test_replicas_are_files_until_the_upgrade_is_finalized(start: Start) -> None:
     old, copies = start(version=4), segment_of([5000] * 2)
 
-    old.blobs.take_copies(copies[:1])
-    writer = old.blobs.take_copy(copies[1][0], 5000)
+    old.blobs.store_replicas(copies[:1])
+    writer = old.blobs.create_replica(copies[1][0], 5000)
     writer.write(copies[1][1])
     writer.finish()
 
@@ -78,7 +78,7 @@ def test_replicas_are_files_until_the_upgrade_is_finalized(start: Start) -> None
 
 def test_a_streamed_replica_is_packed_unless_it_is_aborted(start: Start) -> None:
     node, copies = start(), segment_of([6000] * 2)
-    finished, aborted = (node.blobs.take_copy(blob_id, 6000) for blob_id, _ in copies)
+    finished, aborted = (node.blobs.create_replica(blob_id, 6000) for blob_id, _ in copies)
 
     for writer, (_, body) in zip((finished, aborted), copies, strict=True):
         writer.write(body[:100])
@@ -104,11 +104,11 @@ def test_a_mirror_in_the_documented_format_is_read(
 
 def test_a_run_needs_one_sync(start: Start, monkeypatch: pytest.MonkeyPatch) -> None:
     node, copies, synced = start(), segment_of([9000] * 50), []
-    node.blobs.take_copies(copies[:1])
+    node.blobs.store_replicas(copies[:1])
     monkeypatch.setattr(OsFile, "sync_data", lambda _: synced.append("file"))
     monkeypatch.setattr(OsDisk, "sync_directory", lambda _, path: synced.append(path))
 
-    node.blobs.take_copies(copies[1:20] + copies[30:])
+    node.blobs.store_replicas(copies[1:20] + copies[30:])
 
     assert len(synced) == 1
 
@@ -119,7 +119,7 @@ def test_several_processes_write_and_repeat_while_the_mirror_is_compacted(start:
     random.Random(0).shuffle(work)
 
     with ThreadPoolExecutor(6) as pool:
-        stores = [pool.submit(node.blobs.take_copies, [copy]) for node, copy in work]
+        stores = [pool.submit(node.blobs.store_replicas, [copy]) for node, copy in work]
         while not all(each.done() for each in stores):
             nodes[0].compact()
         for each in stores:
@@ -142,11 +142,11 @@ def test_a_range_that_another_process_is_writing_is_left_alone(
 
     monkeypatch.setattr(OsFile, "sync_data", first_sync_waits)
     with ThreadPoolExecutor(1) as pool:
-        storing = pool.submit(slow.blobs.take_copies, copies[:1])
+        storing = pool.submit(slow.blobs.store_replicas, copies[:1])
         assert is_syncing.wait(60)
         other.compact()
-        other.blobs.take_copies(copies[:1])
-        other.blobs.take_copies(copies[1:])
+        other.blobs.store_replicas(copies[:1])
+        other.blobs.store_replicas(copies[1:])
         may_continue.set()
         storing.result()
 
@@ -156,10 +156,10 @@ def test_a_range_that_another_process_is_writing_is_left_alone(
 
 def test_a_repeat_never_changes_a_stored_replica(start: Start) -> None:
     node, copies = start(), segment_of([5000] * 3)
-    node.blobs.take_copies(copies)
+    node.blobs.store_replicas(copies)
     before = node.mirrors()[0].read_bytes()
 
-    start().blobs.take_copies([(copies[0][0], b"other" * 3000), copies[2], copies[2]])
+    start().blobs.store_replicas([(copies[0][0], b"other" * 3000), copies[2], copies[2]])
 
     assert (node.mirrors()[0].read_bytes(), node.files()) == (before, [])
 
@@ -169,18 +169,18 @@ def test_a_replica_that_overlaps_another_becomes_a_file(start: Start, first: int
     node, copies = start(), segment_of([5000] * 2)
     copies[0] = (copies[0][0], bytes(20_000))
 
-    node.blobs.take_copies([copies[first]])
-    node.blobs.take_copies([copies[1 - first]])
+    node.blobs.store_replicas([copies[first]])
+    node.blobs.store_replicas([copies[1 - first]])
 
     assert (node.contents(), len(node.files())) == (copies, 1)
 
 
 def test_deleting_a_replica_that_never_arrived_changes_nothing(start: Start) -> None:
     node, copies = start(), segment_of([5000] * 3)
-    node.blobs.take_copies(copies[::2])
+    node.blobs.store_replicas(copies[::2])
 
     node.blobs.delete(copies[1][0])
-    node.blobs.take_copies([copies[1]])
+    node.blobs.store_replicas([copies[1]])
 
     assert (node.contents(), node.files()) == (copies, [])
 
@@ -191,7 +191,7 @@ def test_a_deleted_replica_can_return(
     start: Start, deleted_count: int, *, is_compacted: bool
 ) -> None:
     node, reader, copies = start(), start(), segment_of([5000] * 3)
-    node.blobs.take_copies(copies)
+    node.blobs.store_replicas(copies)
     assert reader.contents() == copies
     for blob_id, _ in copies[:deleted_count]:
         start().blobs.delete(blob_id)
@@ -200,7 +200,7 @@ def test_a_deleted_replica_can_return(
     if is_compacted:
         start().compact()
 
-    node.blobs.take_copies(copies[:deleted_count])
+    node.blobs.store_replicas(copies[:deleted_count])
     start().compact()
 
     assert reader.contents() == start().contents() == copies
@@ -212,7 +212,7 @@ def test_a_node_receives_its_own_blob_back(start: Start) -> None:
     removed, kept = node.blobs.store_all("STANDARD", [b"removed", b"kept"])
     node.blobs.delete(removed)
 
-    node.blobs.take_copies([(removed, b"removed"), (kept, b"kept")])
+    node.blobs.store_replicas([(removed, b"removed"), (kept, b"kept")])
 
     assert node.contents() == [(removed, b"removed"), (kept, b"kept")]
     node.blobs.delete(kept)
@@ -221,7 +221,7 @@ def test_a_node_receives_its_own_blob_back(start: Start) -> None:
 
 def test_compaction_frees_deleted_replicas_and_then_the_mirror(start: Start) -> None:
     node, copies = start(), segment_of([200_000] * 6)
-    node.blobs.take_copies(copies)
+    node.blobs.store_replicas(copies)
     (mirror,) = node.mirrors()
     for blob_id, _ in (*copies[:2], *copies[3:]):
         node.blobs.delete(blob_id)
@@ -237,7 +237,7 @@ def test_compaction_frees_deleted_replicas_and_then_the_mirror(start: Start) -> 
 
 def test_a_reader_does_not_report_a_freed_replica_as_corrupt_or_lost(start: Start) -> None:
     node, copies = start(), segment_of([9000] * 2)
-    node.blobs.take_copies(copies)
+    node.blobs.store_replicas(copies)
     with closing(node.blobs.open(copies[0][0])) as reader:
         node.blobs.delete(copies[0][0])
         assert reader.read(0, 9000) == copies[0][1]
@@ -249,7 +249,7 @@ def test_a_reader_does_not_report_a_freed_replica_as_corrupt_or_lost(start: Star
 
 def test_an_unsealed_record_counts_only_if_it_is_intact(start: Start) -> None:
     node, copies = start(), segment_of([9000] * 2)
-    node.blobs.take_copies(copies)
+    node.blobs.store_replicas(copies)
     for blob_id, _ in copies:
         node.overwrite(blob_id, STATE_OFFSET_BYTES, PENDING)
     node.overwrite(copies[1][0], _IN_DATA, b"torn")
@@ -257,7 +257,7 @@ def test_an_unsealed_record_counts_only_if_it_is_intact(start: Start) -> None:
     assert node.contents() == copies[:1]
     assert node.blobs.head_of(copies[1][0], 0) is None
     node.compact()
-    node.blobs.take_copies(copies[1:])
+    node.blobs.store_replicas(copies[1:])
     assert (node.contents(), node.files()) == (copies, [])
     assert node.mirrors()[0].read_bytes()[4096:4100] == b"RKTR"
 
@@ -266,7 +266,7 @@ def test_a_replica_whose_sync_failed_is_missing(
     start: Start, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     node, copies = start(), segment_of([9000] * 2)
-    node.blobs.take_copies(copies[:1])
+    node.blobs.store_replicas(copies[:1])
 
     def fail(_: OsFile) -> None:
         raise DeviceError("the sync failed")
@@ -274,7 +274,7 @@ def test_a_replica_whose_sync_failed_is_missing(
     with monkeypatch.context() as patch:
         patch.setattr(OsFile, "sync_data", fail)
         with pytest.raises(DeviceUnavailableError):
-            node.blobs.take_copies(copies)
+            node.blobs.store_replicas(copies)
 
     assert start().contents() == copies[:1]
 
@@ -282,12 +282,12 @@ def test_a_replica_whose_sync_failed_is_missing(
 @pytest.mark.parametrize("offset", [0, _IN_HEADER, _IN_DATA])
 def test_a_damaged_record_is_replaced(start: Start, offset: int) -> None:
     node, copies = start(), segment_of([9000] * 3)
-    node.blobs.take_copies(copies)
+    node.blobs.store_replicas(copies)
     node.overwrite(copies[1][0], offset, b"\xff")
     with pytest.raises((CorruptionError, FileNotFoundError)):
         node.read(copies[1][0])
 
-    node.blobs.take_copies([copies[1]])
+    node.blobs.store_replicas([copies[1]])
 
     assert node.contents() == copies
 
@@ -296,10 +296,10 @@ def test_a_damaged_record_is_replaced(start: Start, offset: int) -> None:
 def test_a_damaged_record_is_reported_and_quarantined(start: Start, offset: int) -> None:
     node, copies = start(), segment_of([9000] * 3)
     (blob_id, body), device = copies[1], node.devices[0]
-    node.blobs.take_copies(copies)
+    node.blobs.store_replicas(copies)
     node.overwrite(blob_id, offset, b"\xff")
-    assert not inspect_mirrored_blob(device.mirrors, blob_id).is_whole
-    assert inspect_mirrored_blob(device.mirrors, copies[2][0]).is_whole
+    assert not inspect_mirrored_blob(device.mirrors, blob_id).is_intact
+    assert inspect_mirrored_blob(device.mirrors, copies[2][0]).is_intact
 
     saved = FileQuarantine(OsDisk(), device, str(node.root / "q")).isolate(blob_id, b"{}")
 
@@ -315,7 +315,7 @@ def test_unreadable_bytes_are_kept_while_their_blob_is_referenced(
     start: Start, offset: int
 ) -> None:
     node, ((blob_id, body),) = start(), segment_of([9000])
-    node.blobs.take_copies([(blob_id, body)])
+    node.blobs.store_replicas([(blob_id, body)])
     node.overwrite(blob_id, offset, b"\xff")
 
     node.compact(referenced=[blob_id])
@@ -330,14 +330,14 @@ def test_replicas_are_files_if_the_file_system_has_no_holes(
     monkeypatch.setattr(OsFile, "punch_hole", lambda *_: False)
     node, copies = start(), segment_of([5000] * 2)
 
-    node.blobs.take_copies(copies)
+    node.blobs.store_replicas(copies)
 
     assert (node.contents(), node.mirrors()) == (copies, [])
 
 
 def test_draining_moves_the_replicas_and_removes_the_mirror(start: Start) -> None:
     copies = segment_of([9000] * 3)
-    start().blobs.take_copies(copies)
+    start().blobs.store_replicas(copies)
     node, counts = start({0: 1, 1: 1}, draining=[0]), _DrainCounts()
     node.blobs.delete(copies.pop()[0])
     drain = DeviceDrain(0, node.devices[0], node.blobs, lambda _: iter(()), counts)
@@ -353,7 +353,7 @@ def test_draining_moves_the_replicas_and_removes_the_mirror(start: Start) -> Non
 
 def test_a_rescue_copies_the_referenced_replicas_of_a_failed_device(start: Start) -> None:
     copies = segment_of([9000] * 3, device=7)
-    start().blobs.take_copies(copies)
+    start().blobs.store_replicas(copies)
     node = start({0: 1, 1: 1}, draining=[0])
     rescue = DeviceRescue(
         0,

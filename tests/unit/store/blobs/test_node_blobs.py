@@ -16,7 +16,7 @@ from rucket.store.blobs.blob_ids import new_file_blob_id
 from rucket.store.blobs.device_flags import DeviceFlag, DeviceFlags
 from rucket.store.blobs.device_preparation import DeviceOwner, DevicePaths, prepare_devices
 from rucket.store.blobs.file_blobs import FileBlobs
-from rucket.store.blobs.node_blobs import COPIES_LEAVE_BYTES, BlobDevice, NodeBlobs
+from rucket.store.blobs.node_blobs import REPLICA_HEADROOM_BYTES, BlobDevice, NodeBlobs
 from tests.simulator.breakable_disk import BreakableDisk, Fault
 from tests.unit.fakes import FakeClock, FakeRandom
 
@@ -68,7 +68,7 @@ class Devices:
             marks,
             FakeRandom(),
             self.clock,
-            silence_s=lambda number: self.silence_s.get(number, 0.0),
+            stalled_s=lambda number: self.silence_s.get(number, 0.0),
         )
 
     def break_(self, number: int, fault: Fault) -> None:
@@ -316,7 +316,7 @@ def test_a_blob_is_placed_for_the_classes_of_its_device(devices: Devices) -> Non
 
 
 def _take_copy(blobs: NodeBlobs, blob_id: BlobId, data: bytes) -> None:
-    writer = blobs.take_copy(blob_id, len(data))
+    writer = blobs.create_replica(blob_id, len(data))
     writer.write(data)
     assert writer.finish() == blob_id
 
@@ -379,19 +379,19 @@ def test_a_copy_is_refused_when_all_devices_have_failed(devices: Devices) -> Non
 
     with pytest.raises(DeviceUnavailableError, match="no device can store a replica"):
         _take_copy(blobs, new_file_blob_id(3, SystemRandom()), b"data")
-    assert not blobs.accepts_copies()
+    assert not blobs.accepts_replicas()
 
 
 def test_a_burst_of_replicas_leaves_the_margin_for_log_and_index(devices: Devices) -> None:
     """Replicas that arrive between two measurements of the free space count against it."""
-    size_bytes = 2 * COPIES_LEAVE_BYTES
+    size_bytes = 2 * REPLICA_HEADROOM_BYTES
     devices.disk.free = dict.fromkeys(devices.paths.values(), 0)
-    devices.disk.free[devices.paths[1]] = COPIES_LEAVE_BYTES + 2 * size_bytes
+    devices.disk.free[devices.paths[1]] = REPLICA_HEADROOM_BYTES + 2 * size_bytes
     blobs = devices.process()
     first, second, third = (new_file_blob_id(1, SystemRandom()) for _ in range(3))
 
-    blobs.take_copy(first, size_bytes).abort()
-    blobs.take_copy(second, size_bytes).abort()
+    blobs.create_replica(first, size_bytes).abort()
+    blobs.create_replica(second, size_bytes).abort()
 
     with pytest.raises(StorageFullError):
-        blobs.take_copy(third, size_bytes)
+        blobs.create_replica(third, size_bytes)

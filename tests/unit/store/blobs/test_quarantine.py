@@ -106,7 +106,7 @@ def test_a_packed_blob_becomes_the_file_it_would_have_been(
     assert quarantine.holds(blob_id)
     with pytest.raises(FileNotFoundError):
         blobs.open(blob_id)
-    assert inspect_blob(OsDisk(), place).is_whole
+    assert inspect_blob(OsDisk(), place).is_intact
     Path(place).rename(blobs.files.path(blob_id))
     assert blobs.open(blob_id).read(0, 5) == b"bytes"
     blobs.delete(blob_id)

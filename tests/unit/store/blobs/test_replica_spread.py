@@ -58,7 +58,7 @@ def test_each_device_gets_its_share(start: Start, capacities: dict[int, int]) ->
 def test_replicas_are_stored_on_the_announced_device(start: Start) -> None:
     node, copies = start({0: 1, 4: 1, 5: 1}), _of_every_kind(6)
 
-    node.blobs.take_copies(copies)
+    node.blobs.store_replicas(copies)
 
     for blob_id, _ in copies:
         node.devices[node.blobs.device_for_replica(blob_id)].open(blob_id).close()
@@ -80,7 +80,7 @@ def test_replicas_stay_where_older_releases_look_until_the_upgrade_is_finalized(
 ) -> None:
     old, copies = start({0: 1, 1: 1, 5: 1}, version=4), _of_every_kind(4)
 
-    old.blobs.take_copies(copies)
+    old.blobs.store_replicas(copies)
 
     for blob_id, _ in copies:
         old.devices[1 if blob_id[1] == 1 else 0].files.open(blob_id).close()
@@ -89,7 +89,7 @@ def test_replicas_stay_where_older_releases_look_until_the_upgrade_is_finalized(
 @pytest.mark.parametrize("version", [4, 5])
 def test_replicas_are_found_and_deleted_after_devices_change(start: Start, version: int) -> None:
     copies = _of_every_kind(4)
-    start({0: 1, 1: 1}, version=version).blobs.take_copies(copies)
+    start({0: 1, 1: 1}, version=version).blobs.store_replicas(copies)
     node = start({0: 1, 1: 1, 2: 50, 3: 50})
 
     assert node.contents() == copies
@@ -100,10 +100,10 @@ def test_replicas_are_found_and_deleted_after_devices_change(start: Start, versi
 
 def test_a_second_fragment_does_not_go_to_another_device(start: Start) -> None:
     blob_id = new_coded_blob_id(0, 2, 1, SystemRandom())
-    start(version=4).blobs.take_copies([(blob_id, b"fragment 1")])
+    start(version=4).blobs.store_replicas([(blob_id, b"fragment 1")])
     node = start({0: 1, 1: 1 << 60})
 
-    writer = node.blobs.take_copy(blob_id, None)
+    writer = node.blobs.create_replica(blob_id, None)
     writer.write(b"fragment 2")
     writer.finish()
 
@@ -114,7 +114,7 @@ def test_reading_a_segment_opens_no_file_after_its_first_replica(
     start: Start, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     capacities, copies = {0: 1, 1: 1, 2: 1, 3: 1 << 60}, segment_of([5000] * 5)
-    start(capacities).blobs.take_copies(copies)
+    start(capacities).blobs.store_replicas(copies)
     node, opened, open_file = start(capacities), [], OsDisk.open
 
     def counted(disk: OsDisk, path: str) -> File:
@@ -138,10 +138,10 @@ def test_a_replica_is_accepted_while_another_thread_first_measures_the_free_spac
 
     def interleaved(disk: OsDisk, path: str) -> int:
         if waiting:
-            node.blobs.take_copies([waiting.pop()])
+            node.blobs.store_replicas([waiting.pop()])
         return free_bytes(disk, path)
 
     monkeypatch.setattr(OsDisk, "free_bytes", interleaved)
-    node.blobs.take_copies(copies[:1])
+    node.blobs.store_replicas(copies[:1])
 
     assert node.contents() == copies

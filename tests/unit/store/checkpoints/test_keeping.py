@@ -22,7 +22,7 @@ from rucket.store.checkpoints.files import (
     verify_checkpoint,
     write_checkpoint,
 )
-from rucket.store.checkpoints.retention import CheckpointKeeper, CheckpointLogRetention
+from rucket.store.checkpoints.retention import CheckpointLogRetention, CheckpointManager
 from rucket.store.index.sqlite_index import SqliteIndex
 from rucket.store.rebuilding import load_checkpoint, replay_entries
 from tests.storage.checkpoints import all_rows_of
@@ -69,13 +69,13 @@ def test_a_checkpoint_holds_every_row(tmp_path: Path) -> None:
 
 def test_a_checkpoint_that_was_ended_leaves_nothing(tmp_path: Path) -> None:
     """The one that was there before still is."""
-    first = CheckpointKeeper(OsDisk(), str(tmp_path), _index(1)).take()
+    first = CheckpointManager(OsDisk(), str(tmp_path), _index(1)).take()
 
     def stop(size_bytes: int) -> None:
         raise Stop(size_bytes)
 
     with pytest.raises(Stop):
-        CheckpointKeeper(OsDisk(), str(tmp_path), _index(2, 30_000), stop).take()
+        CheckpointManager(OsDisk(), str(tmp_path), _index(2, 30_000), stop).take()
 
     assert [path.name for path in tmp_path.iterdir()] == [first.path.rpartition("/")[2]]
 
@@ -85,7 +85,7 @@ def test_two_checkpoints_are_kept_and_the_log_behind_the_older(tmp_path: Path) -
     needed = CheckpointLogRetention(OsDisk(), str(tmp_path))
     seen = [needed.first_needed()]
     for position in (10, 20, 30, 40):
-        CheckpointKeeper(OsDisk(), str(tmp_path), _index(position)).take()
+        CheckpointManager(OsDisk(), str(tmp_path), _index(position)).take()
         seen.append(needed.first_needed())
 
     assert seen == [1, 1, 11, 21, 31]
@@ -95,13 +95,13 @@ def test_two_checkpoints_are_kept_and_the_log_behind_the_older(tmp_path: Path) -
 def test_a_damaged_checkpoint_does_not_count_as_kept(tmp_path: Path) -> None:
     """It is put aside, and an older one that is whole stays in its place."""
     for position in (10, 20):
-        CheckpointKeeper(OsDisk(), str(tmp_path), _index(position)).take()
+        CheckpointManager(OsDisk(), str(tmp_path), _index(position)).take()
     damaged = tmp_path / f"{20:020}.ckpt"
     data = bytearray(damaged.read_bytes())
     data[100] ^= 1
     damaged.write_bytes(data)
 
-    CheckpointKeeper(OsDisk(), str(tmp_path), _index(30)).take()
+    CheckpointManager(OsDisk(), str(tmp_path), _index(30)).take()
 
     assert [each.position for each in list_checkpoints(OsDisk(), str(tmp_path))] == [10, 30]
     assert damaged.with_name(damaged.name + ".damaged").exists()
@@ -147,7 +147,7 @@ def test_a_rebuilt_index_shows_the_same_rows(
         with original.transaction() as transaction:
             apply_entries([entry], transaction, recent)
         if number == cut:
-            CheckpointKeeper(OsDisk(), directory, original).take()
+            CheckpointManager(OsDisk(), directory, original).take()
 
     rebuilt = SqliteIndex(f"{directory}/index.db", OsDisk())
     try:

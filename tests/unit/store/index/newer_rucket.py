@@ -22,7 +22,7 @@ _TABLES = {table.name: table.value for table in Table} | {"TABLE_OF_THE_FUTURE":
 
 def _print_rows(snapshot: Snapshot) -> None:
     for table in rucket.ports.index.Table:
-        for row in snapshot.scan_whole(table, b"", 100):
+        for row in snapshot.scan_with_attachments(table, b"", 100):
             print(table.name, row)
 
 
@@ -37,7 +37,7 @@ def main() -> None:
 
     path, mode = sys.argv[1:]
     if mode == "read":
-        reader = SqliteIndexReader(path, is_inspection=True)
+        reader = SqliteIndexReader(path, is_read_only=True)
         with reader.snapshot() as snapshot:
             _print_rows(snapshot)
         assert reader.structure_problems() == []

@@ -86,7 +86,7 @@ def test_rows_out_of_order_are_refused(path: str) -> None:
         data[page + 8 : page + 12] = second + first
         file.seek(0)
         file.write(data)
-    reader = SqliteIndexReader(path, is_inspection=True)
+    reader = SqliteIndexReader(path, is_read_only=True)
 
     with pytest.raises(CorruptionError, match="out of order"), reader.snapshot() as snapshot:
         snapshot.scan(Table.USERS, b"", None, 10)
@@ -102,7 +102,7 @@ def test_an_inspection_leaves_every_byte_as_it_was(tmp_path: Path, path: str) ->
     files = [tmp_path / "index.db", tmp_path / "index.db-wal"]
     before = [file.read_bytes() for file in files]
 
-    reader = SqliteIndexReader(path, is_inspection=True)
+    reader = SqliteIndexReader(path, is_read_only=True)
     with reader.snapshot() as snapshot:
         found = snapshot.get(Table.USERS, b"e")
     assert reader.structure_problems() == []
@@ -130,7 +130,7 @@ def test_what_is_no_index_of_ours_is_refused(
     with pytest.raises(error):
         SqliteIndex(path, OsDisk())
     with pytest.raises(error):
-        SqliteIndexReader(path, is_inspection=True)
+        SqliteIndexReader(path, is_read_only=True)
 
 
 def test_text_that_is_none_is_corruption(path: str) -> None:

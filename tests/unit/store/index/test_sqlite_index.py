@@ -15,7 +15,7 @@ from hypothesis import strategies as st
 
 from rucket.disk.os_disk import OsDisk
 from rucket.model.errors import CorruptionError, DataDirectoryError, DeviceError, UnknownFormatError
-from rucket.ports.index import GroupEnd, Table
+from rucket.ports.index import KeyGrouping, Table
 from rucket.state.rows import prefix_end
 from rucket.store.index.sqlite_index import SqliteIndex, SqliteIndexReader
 from tests.simulator.index import first_of_groups
@@ -112,7 +112,7 @@ def test_a_reader_can_not_write(index: SqliteIndex, tmp_path: Path) -> None:
 
 def test_its_wal_begins_anew_though_writes_never_pause(tmp_path: Path) -> None:
     """Under a load without a gap, SQLite alone would let it grow for ever."""
-    index = SqliteIndex(str(tmp_path / "index.db"), OsDisk(), wal_kept_bytes=256 * 1024)
+    index = SqliteIndex(str(tmp_path / "index.db"), OsDisk(), wal_reset_threshold_bytes=256 * 1024)
     wal = tmp_path / "index.db-wal"
     stopping = threading.Event()
     written_bytes = 0
@@ -245,7 +245,7 @@ def test_a_scan_of_groups_returns_the_first_row_of_each(
             transaction.put(Table.OBJECTS, b"\0\1" + key, value)
     start, stop = b"\0\1" + prefix + start, prefix_end(b"\0\1" + prefix)
     assert stop is not None
-    group_end = GroupEnd(mark, len(prefix) + 2)
+    group_end = KeyGrouping(mark, len(prefix) + 2)
     with index.snapshot() as snapshot:
         found = snapshot.scan_groups(Table.OBJECTS, start, stop, group_end, limit)
     index.close()

@@ -76,7 +76,9 @@ def test_long_attachments_lie_apart(
 
     with index.snapshot() as snapshot:
         assert snapshot.get_with_attachment(Table.OBJECTS, b"c") == (b"v", b"x" * size_bytes)
-        assert snapshot.scan_whole(Table.OBJECTS, b"b\0", 5) == [(b"c", b"v", b"x" * size_bytes)]
+        assert snapshot.scan_with_attachments(Table.OBJECTS, b"b\0", 5) == [
+            (b"c", b"v", b"x" * size_bytes)
+        ]
     assert _count_apart(path) == count
 
 
@@ -103,7 +105,7 @@ def test_rows_that_are_written_together_are_as_those_written_alone(
         transaction.put_all(Table.OUTCOMES, [(key, value, b"") for key, value, _ in rows])
 
     with index.snapshot() as snapshot:
-        assert snapshot.scan_whole(Table.OBJECTS, b"", 5) == rows
+        assert snapshot.scan_with_attachments(Table.OBJECTS, b"", 5) == rows
         assert snapshot.scan(Table.OUTCOMES, b"", None, 5) == [row[:2] for row in rows]
     assert _count_apart(path) == 2
     assert _problems(path) == []
@@ -143,7 +145,7 @@ def test_an_attachment_that_is_not_the_rows_own_is_never_served(
         snapshot.get_with_attachment(Table.OBJECTS, b"a")
     assert caught.value.key == b"a"
     with pytest.raises(CorruptRowError), index.snapshot() as snapshot:
-        snapshot.scan_whole(Table.OBJECTS, b"", 5)
+        snapshot.scan_with_attachments(Table.OBJECTS, b"", 5)
     with index.snapshot() as snapshot:
         assert snapshot.get(Table.OBJECTS, b"a") == b"value of a"
 
@@ -229,7 +231,7 @@ def test_rows_are_those_of_a_dictionary_whatever_lies_apart(
                         expected.pop(gone, None)
                     transaction.delete_range(table, b"b", b"d")
         with index.snapshot() as snapshot:
-            found = snapshot.scan_whole(table, b"", 10)
+            found = snapshot.scan_with_attachments(table, b"", 10)
         index.close()
         problems = _problems(path)
 

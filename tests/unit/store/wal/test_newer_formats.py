@@ -20,7 +20,7 @@ from rucket.store.wal import frame as wal_frame
 from rucket.store.wal import wal as wal_module
 from rucket.store.wal.frame import WAL_FORMAT_VERSION, SegmentHeader, encode_frame
 from rucket.store.wal.reader import read_segments
-from rucket.store.wal.repair import find_frames, newest_seen
+from rucket.store.wal.repair import find_frames, highest_readable_position
 from rucket.store.wal.tail import LogTail
 from rucket.store.wal.wal import Wal
 
@@ -78,7 +78,9 @@ def _add_record_of_another_type(directory: Path, monkeypatch: pytest.MonkeyPatch
     [
         pytest.param(_open, id="start"),
         pytest.param(lambda path: find_frames(OsDisk(), str(path)), id="repair log"),
-        pytest.param(lambda path: newest_seen(OsDisk(), str(path)), id="repair accept-index"),
+        pytest.param(
+            lambda path: highest_readable_position(OsDisk(), str(path)), id="repair accept-index"
+        ),
         pytest.param(lambda path: LogTail(OsDisk(), str(path)).read(0, 3, 1 << 20), id="events"),
     ],
 )

@@ -9,7 +9,7 @@ import pytest
 from rucket.model.errors import CorruptionError
 from rucket.ports.log import LogEntry
 from rucket.store.wal.frame import BLOCK_SIZE_BYTES, SegmentHeader, encode_frame
-from rucket.store.wal.recovery import check_succession, read_frames
+from rucket.store.wal.recovery import check_segment_sequence, read_frames
 
 _HEADER = SegmentHeader(1, 1, salt=5, previous_end=0, previous_chain=0)
 
@@ -126,7 +126,7 @@ def test_a_missing_segment_is_refused() -> None:
     headers = [SegmentHeader(1, 1, 5, 0, 0), SegmentHeader(3, 9, 5, 0, 0)]
 
     with pytest.raises(CorruptionError, match=r"segment \(number 2\) is missing"):
-        check_succession(["a", "b"], headers)
+        check_segment_sequence(["a", "b"], headers)
 
 
 @pytest.mark.parametrize("end", range(1, 6))

@@ -14,11 +14,11 @@ from rucket.store.wal.frame import BLOCK_SIZE_BYTES, SegmentHeader, encode_frame
 from rucket.store.wal.reader import read_segments
 from rucket.store.wal.repair import (
     FoundFrame,
-    Salvage,
+    SalvagePlan,
     find_frames,
     first_header,
     plan_salvage,
-    records_of,
+    reread_frames,
     write_log,
 )
 from rucket.store.wal.segment_files import segment_number_of
@@ -54,7 +54,7 @@ def test_every_combination_of_lost_records_and_index(
 
     salvage = plan_salvage([_frame(number) for number in sorted(there)], applied)
 
-    kept, given_up = _numbers(salvage.kept), _numbers(salvage.given_up)
+    kept, given_up = _numbers(salvage.kept), _numbers(salvage.discarded)
     lost = {number for first, last in salvage.lost for number in range(first, last + 1)}
     shown = applied if applied is not None else salvage.first_sequence_number - 1
     assert kept == list(range(salvage.first_sequence_number, salvage.last_sequence_number + 1))
@@ -151,7 +151,7 @@ def test_a_log_that_was_made_anew_reads_as_the_old_one(
     write_log(
         OsDisk(),
         str(new),
-        (frame.entries for frame in records_of(OsDisk(), str(old), salvage.kept)),
+        (frame.entries for frame in reread_frames(OsDisk(), str(old), salvage.kept)),
         first_header(salvage, 3, SystemRandom()),
         SystemRandom(),
         segment_size_bytes,
@@ -175,7 +175,7 @@ def test_an_empty_log_begins_behind_the_index(tmp_path: Path) -> None:
     wal = Wal(OsDisk(), str(tmp_path), None, SystemClock(), SystemRandom(), 1 << 20)  # type: ignore[arg-type]
     wal.open()
 
-    assert salvage == Salvage((), 42, (), ())
+    assert salvage == SalvagePlan((), 42, (), ())
     assert (wal.first_sequence_number(), wal.last_sequence_number()) == (42, 41)
     wal.close()
 

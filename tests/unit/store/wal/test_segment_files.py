@@ -42,7 +42,7 @@ def test_a_spare_segment_takes_a_small_part_of_a_small_disk(
     """Full-size spares filled the disk of a node again while it recovered from a full disk."""
     files = SegmentFiles(_EmptyDisk(capacity_mib * _MIB), str(tmp_path), segment_mib * _MIB)
 
-    spare = files.make_spare_in_advance()
+    spare = files.preallocate_spare()
     spare.file.close()
 
     assert spare.size_bytes == expected_mib * _MIB

@@ -12,7 +12,7 @@ from rucket.disk.os_disk import OsDisk
 from rucket.model.errors import CorruptionError, LogPositionLostError
 from rucket.runtime.asyncio_tasks import AsyncioTasks
 from rucket.runtime.system import SystemClock, SystemRandom
-from rucket.store.wal.repair import begin_log
+from rucket.store.wal.repair import create_empty_log
 from rucket.store.wal.tail import LogTail
 from rucket.store.wal.wal import Wal
 
@@ -170,7 +170,7 @@ def test_a_tail_that_is_open_goes_on_with_a_log_that_begins_anew(tmp_path: Path)
     names = sorted(tmp_path.glob("*.wal"))
     for name in names:
         name.unlink()
-    begin_log(OsDisk(), str(tmp_path), last + 10, len(names) + 1, SystemRandom())
+    create_empty_log(OsDisk(), str(tmp_path), last + 10, len(names) + 1, SystemRandom())
 
     for _ in range(2):  # for as long as nobody says where to go on
         with pytest.raises(LogPositionLostError) as lost:
@@ -187,7 +187,7 @@ def test_an_open_tail_follows_a_new_log_whose_segment_numbers_skip_ahead(tmp_pat
     names = sorted(tmp_path.glob("*.wal"))
     for name in names:
         name.unlink()
-    begin_log(OsDisk(), str(tmp_path), last + 1, len(names) + 5, SystemRandom())
+    create_empty_log(OsDisk(), str(tmp_path), last + 1, len(names) + 5, SystemRandom())
     asyncio.run(_write(tmp_path, [[b"new"]], None))
 
     assert [entry.payload for entry in tail.read(last, last + 1, _MUCH)] == [b"new"]

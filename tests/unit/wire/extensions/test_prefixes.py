@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Any
 import pytest
 
 from rucket.service.s3 import emptying, prefix_usage
-from rucket.state.cluster_version import NEWEST
+from rucket.state.cluster_version import NEWEST_CLUSTER_VERSION
 from tests.unit.service.sessions.store import policy
 from tests.unit.wire.extensions.requests import (
     AWKWARD_KEYS,
@@ -183,7 +183,7 @@ def test_the_requester_must_be_allowed_to_list_the_prefix(
 def test_emptying_waits_for_the_cluster_version_that_knows_revisions(
     store: Store, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(emptying, "REVISIONS_VERSION", NEWEST + 1)
+    monkeypatch.setattr(emptying, "REVISIONS_VERSION", NEWEST_CLUSTER_VERSION + 1)
     assert call(store.root, *_EMPTY) == "InvalidRequest"
     assert call(store.root, *_USAGE)["object_count"] == 2
 

@@ -76,10 +76,10 @@ def received(request: AWSRequest) -> SignedRequest:
 
 def verify(request: SignedRequest, bucket_of_host: str) -> None:
     """Both steps, at the moment that the signature names."""
-    assert authentication.is_claimed(request)
+    assert authentication.is_used_by(request)
     parsed = authentication.parse(request)
     assert parsed.access_key_id == ACCESS_KEY_ID
-    authentication.verify(request, parsed, SECRET_ACCESS_KEY, bucket_of_host, parsed.moment_ms)
+    authentication.verify(request, parsed, SECRET_ACCESS_KEY, bucket_of_host, parsed.timestamp_ms)
 
 
 @given(

@@ -64,7 +64,7 @@ def test_malformed_header_is_refused(authorization: str) -> None:
     """What isn't an access key, a colon and a signature is InvalidArgument."""
     request = request_with(authorization)
 
-    assert authentication.is_claimed(request)
+    assert authentication.is_used_by(request)
     error = refusal(request)
     assert error.code == "InvalidArgument"
     assert error.details["ArgumentValue"] == authorization
@@ -75,7 +75,7 @@ def test_malformed_header_is_refused(authorization: str) -> None:
 )
 def test_other_schemes_are_not_claims(authorization: str) -> None:
     """Whatever else stands in the header is for others to judge."""
-    assert not authentication.is_claimed(request_with(authorization))
+    assert not authentication.is_used_by(request_with(authorization))
 
 
 @pytest.mark.parametrize(
@@ -248,7 +248,7 @@ def test_header_of_version_4_goes_before_a_query_of_version_2() -> None:
     """It signs the whole query, so that nothing of it is left open."""
     request = request_with("AWS4-HMAC-SHA256 Credential=x", "AWSAccessKeyId=a&Signature=b")
 
-    assert not authentication.is_claimed(request)
+    assert not authentication.is_used_by(request)
 
 
 def test_security_token_is_handed_on() -> None:

@@ -66,7 +66,7 @@ def test_malformed_parameter_is_refused(old: bytes, new: bytes) -> None:
     """Each mistake in the parameters is AccessDenied, and not an anonymous request."""
     request = request_with(QUERY.replace(old, new))
 
-    assert authentication.is_claimed(request)
+    assert authentication.is_used_by(request)
     assert refusal(request).code == "AccessDenied"
 
 
@@ -136,7 +136,7 @@ def test_signature_of_a_header_is_none_of_a_url() -> None:
 @pytest.mark.parametrize("query", [b"", b"prefix=AWSAccessKeyId%3D", b"xAWSAccessKeyId=a", b"acl"])
 def test_other_queries_are_not_claims(query: bytes) -> None:
     """A name that only looks like it claims nothing."""
-    assert not authentication.is_claimed(request_with(query))
+    assert not authentication.is_used_by(request_with(query))
 
 
 def test_two_ways_of_signing_are_refused() -> None:

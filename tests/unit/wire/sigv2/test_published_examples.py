@@ -40,7 +40,7 @@ def test_published_signature_is_accepted(name: str) -> None:
     example = EXAMPLES[name]
     request, bucket = example.request, example.bucket_of_host
 
-    assert authentication.is_claimed(request)
+    assert authentication.is_used_by(request)
     parsed = authentication.parse(request)
     assert parsed.access_key_id == vectors.ACCESS_KEY_ID
     authentication.verify(request, parsed, vectors.SECRET_ACCESS_KEY, bucket, example.now_ms)
@@ -55,7 +55,7 @@ def test_published_url_is_accepted() -> None:
     """The guide's signed URL is good until the very moment that it names."""
     parsed = authentication.parse(vectors.URL)
 
-    assert authentication.is_claimed(vectors.URL)
+    assert authentication.is_used_by(vectors.URL)
     assert parsed.access_key_id == vectors.ACCESS_KEY_ID
     authentication.verify(
         vectors.URL, parsed, vectors.SECRET_ACCESS_KEY, "johnsmith", vectors.URL_EXPIRES_MS

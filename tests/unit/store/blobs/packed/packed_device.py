@@ -60,7 +60,7 @@ class PackedDevice:
         """What another process has of it."""
         ports = WriterPorts(self._disk, SystemRandom(), SystemThreads())
         return PackedBlobs(
-            ports, SystemClock(), str(self.directory), 3, SEGMENT_SIZE_BYTES, late=late
+            ports, SystemClock(), str(self.directory), 3, SEGMENT_SIZE_BYTES, deferred_sync=late
         )
 
     def restart(self) -> None:
@@ -131,7 +131,7 @@ class PackedDevice:
 
 def close(blobs: PackedBlobs) -> None:
     """Ends a process: also the thread that makes a spare segment."""
-    while blobs.writer._is_making_spare:
+    while blobs.writer._is_creating_spare:
         time.sleep(0.001)
     blobs.close()
 

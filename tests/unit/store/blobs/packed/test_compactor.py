@@ -156,7 +156,7 @@ def test_maps_are_mended_while_the_compactor_runs(
     paths = device.map_paths()
     assert len(paths) > 2
     if not is_known:
-        compactor._blobs.moved._kept.clear()
+        compactor._blobs.relocations._cache.clear()
     if is_missing:
         paths[1].unlink()
     else:
@@ -239,7 +239,7 @@ def test_a_moved_record_that_no_walk_sees_is_kept(device: PackedDevice) -> None:
             device.delete(blob_id)
     device.compact()
     damaged = min(device.bodies)
-    place_now = device.blobs.current_place(damaged)
+    place_now = device.blobs.current_location(damaged)
     path = Path(device.blobs.directory.segment_path(place_now.segment_id))
     flip(path, place_now.offset_bytes + 1)
     for blob_id in sorted(device.bodies)[1:]:

@@ -54,7 +54,7 @@ class _Waiters:
 
 
 def _joined(group: GroupSync) -> bool:
-    return group._gathering is not None
+    return group._open_group is not None
 
 
 def test_those_who_come_during_a_sync_share_the_next_one() -> None:

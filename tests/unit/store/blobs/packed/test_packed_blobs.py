@@ -18,7 +18,7 @@ from rucket.store.blobs.blob_file_format import BLOCK_SIZE_BYTES
 from rucket.store.blobs.blob_ids import (
     RECORD_ALIGNMENT_BYTES,
     PackedOrigin,
-    birth_of,
+    blob_origin,
     new_file_blob_id,
 )
 from rucket.store.blobs.deferred_sync import DeferredSync
@@ -52,7 +52,7 @@ def shared(tmp_path_factory: pytest.TempPathFactory) -> PackedDevice:
 
 
 def _birth(blob_id: BlobId) -> PackedOrigin:
-    birth = birth_of(blob_id)
+    birth = blob_origin(blob_id)
     assert isinstance(birth, PackedOrigin)
     return birth
 
@@ -364,7 +364,7 @@ def test_a_spare_segment_is_made_when_a_device_that_was_gone_is_back(tmp_path: P
 
 def _wait_for_spare(device: PackedDevice) -> None:
     for _ in range(10_000):
-        if not device.blobs.writer._is_making_spare:
+        if not device.blobs.writer._is_creating_spare:
             return
         time.sleep(0.001)
     raise AssertionError("the thread that makes a spare segment is gone")

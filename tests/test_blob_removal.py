@@ -27,7 +27,7 @@ _BLOB_METHODS = frozenset(
         "delete_local",
         "queue_delete",
         "delete_from_other_devices",
-        "bury",
+        "write_tombstone",
         "punch_hole",
         "Permit",
     }
@@ -202,3 +202,15 @@ def test_the_architecture_page_lists_every_reason() -> None:
     assert [
         name for name in names if "_" in name.removeprefix("is_") and f"`{name}`" not in page
     ] == []
+
+
+def test_every_guarded_name_is_defined():
+    """A renamed method would otherwise escape the check without failing it."""
+    defined = {
+        node.name
+        for module in _modules().values()
+        for node in ast.walk(module)
+        if isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef | ast.ClassDef)
+    }
+
+    assert _BLOB_METHODS - defined == set()

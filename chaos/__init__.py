@@ -15,8 +15,8 @@
     random_plan          generates a random fault schedule from a seed
     overlapping          runs several faults concurrently
     deployment_stage     starts replicating regions behind an optional load balancer
-    copies               checks that a cluster can lose any two nodes after a scenario
-    replicas             checks that regions converge, and measures unreplicated writes
+    spare_replicas       checks that a cluster can lose any two nodes after a scenario
+    convergence          checks that regions converge, and measures unreplicated writes
     workload             clients that send requests and record a history
     verdicts             checks the recorded history against each guarantee
     redundancy_verdicts  checks the redundancy samples

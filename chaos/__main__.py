@@ -27,8 +27,8 @@ from rucket_platform.command_line import ExitCode, run_command
 from rucket_platform.errors import PlatformError
 from rucket_platform.invocation import harness_command
 from rucket_platform.reports.folder import check_folder, write_folder
-from rucket_platform.targets.choice import add_options, endpoint_target
-from rucket_platform.targets.reach import check_reachable
+from rucket_platform.targets.reachability import check_reachable
+from rucket_platform.targets.selection import add_options, endpoint_target
 from rucket_platform.targets.stack import stack_hosts, stack_pods, stack_target
 from rucket_platform.tools.progress import Progress
 from rucket_platform.tools.toxiproxy import ensure_toxiproxy

@@ -10,13 +10,13 @@ from chaos.group import member_name
 from rucket_platform.clients.admin import AdminClient
 from rucket_platform.errors import AdminApiError, ServerUnreachable, WaitTimeout
 from rucket_platform.settings_file.cluster_section import CLUSTER, member_addresses
-from rucket_platform.targets.own_server import LocalServers
+from rucket_platform.targets.local_server import LocalServers
 from rucket_platform.wait import wait_until
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
 
-    from rucket_platform.targets.own_server import LocalServer
+    from rucket_platform.targets.local_server import LocalServer
 
 _STEP_TIMEOUT_S = 90.0
 

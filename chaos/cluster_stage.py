@@ -12,7 +12,7 @@ from chaos.stage import Stage
 from rucket_platform.faults.toxiproxy import run_toxiproxy
 from rucket_platform.settings_file.cluster_section import CLUSTER
 from rucket_platform.substrates.ports import find_free
-from rucket_platform.targets.own_cluster import combined_target, local_cluster
+from rucket_platform.targets.local_cluster import combined_target, local_cluster
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

@@ -16,8 +16,8 @@ from rucket_platform.clients.health import Health, probe
 from rucket_platform.errors import FaultError, WaitTimeout
 from rucket_platform.faults.toxiproxy import run_toxiproxy
 from rucket_platform.substrates.ports import find_free
-from rucket_platform.targets.own_cluster import combined_target
-from rucket_platform.targets.own_deployment import local_deployment
+from rucket_platform.targets.local_cluster import combined_target
+from rucket_platform.targets.local_deployment import local_deployment
 from rucket_platform.wait import wait_until
 
 if TYPE_CHECKING:

@@ -11,13 +11,13 @@ from typing import TYPE_CHECKING
 
 from botocore.exceptions import BotoCoreError, ClientError
 
-from chaos.copies import await_spare_replicas
+from chaos.convergence import await_bucket, await_convergence, count_differences, versions_of
 from chaos.errors import ChaosError
 from chaos.group import member_name
 from chaos.overlapping import run_overlapping
 from chaos.redundancy_verdicts import check_redundancy
-from chaos.replicas import await_bucket, await_convergence, count_differences, versions_of
 from chaos.scenario import Event, Requirement
+from chaos.spare_replicas import await_spare_replicas
 from chaos.verdicts import Verdict, evaluate
 from chaos.watched_objects import WatchedObjects
 from chaos.workload import Clients, connect, keys_of

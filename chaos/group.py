@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, Generic, Protocol, TypeVar
 from rucket_platform.clients.admin import AdminClient
 from rucket_platform.errors import AdminApiError, ServerUnreachable, TargetError, WaitTimeout
 from rucket_platform.faults.toxiproxy import Toxic
-from rucket_platform.targets.own_cluster import fetch_members
+from rucket_platform.targets.local_cluster import fetch_members
 from rucket_platform.wait import wait_until
 
 if TYPE_CHECKING:

@@ -21,9 +21,9 @@ from rucket_platform.faults.disks import can_mount, small_disk
 from rucket_platform.faults.loop_disks import can_throttle, can_use_loop_disk, loop_disk
 from rucket_platform.faults.processes import kill_group
 from rucket_platform.faults.toxiproxy import proxy_to
-from rucket_platform.targets.own_cluster import NodeLocation
-from rucket_platform.targets.own_server import local_server
-from rucket_platform.targets.reach import check_reachable
+from rucket_platform.targets.local_cluster import NodeLocation
+from rucket_platform.targets.local_server import local_server
+from rucket_platform.targets.reachability import check_reachable
 from rucket_platform.wait import wait_until
 
 if TYPE_CHECKING:

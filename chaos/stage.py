@@ -6,7 +6,7 @@ from contextlib import ExitStack
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Protocol
 
-from rucket_platform.targets.own_server import LocalServer
+from rucket_platform.targets.local_server import LocalServer
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -18,7 +18,7 @@ if TYPE_CHECKING:
     from rucket_platform.faults.loop_disks import LoopDisk
     from rucket_platform.faults.pods import BreakablePod
     from rucket_platform.faults.toxiproxy import Proxy
-    from rucket_platform.targets.own_cluster import NodeLocation
+    from rucket_platform.targets.local_cluster import NodeLocation
     from rucket_platform.targets.target import Target
 
 

@@ -21,9 +21,9 @@ from rucket_platform.histories.versions import version_problems
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping, Sequence
 
-    from chaos.copies import SpareReplicaResult
-    from chaos.replicas import Convergence
+    from chaos.convergence import Convergence
     from chaos.scenario import Event, Scenario
+    from chaos.spare_replicas import SpareReplicaResult
     from chaos.workload import ClientRecords
     from rucket_platform.histories.availability import Attempt
     from rucket_platform.histories.history import Operation

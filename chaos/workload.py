@@ -25,7 +25,7 @@ from botocore.exceptions import (
 
 from chaos.bodies import body_of, write_id_of
 from chaos.errors import ChaosError
-from rucket_platform.clients.authority import ca_file_for
+from rucket_platform.clients.ca_certificates import ca_file_for
 from rucket_platform.clients.listings import pages_of
 from rucket_platform.histories.availability import Attempt
 from rucket_platform.histories.history import History, Kind, OperationOutcome
@@ -37,9 +37,9 @@ if TYPE_CHECKING:
 
     from mypy_boto3_s3.client import S3Client
 
-    from chaos.copies import SpareReplicaResult
-    from chaos.replicas import Convergence
+    from chaos.convergence import Convergence
     from chaos.scenario import Load
+    from chaos.spare_replicas import SpareReplicaResult
     from rucket_platform.clients.connection import Connection
     from rucket_platform.histories.history import Operation
 

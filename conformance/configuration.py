@@ -12,7 +12,7 @@ from urllib.parse import urlsplit
 
 from rucket_platform.errors import TargetError
 from rucket_platform.invocation import command
-from rucket_platform.targets.own_server import UserSpec
+from rucket_platform.targets.local_server import UserSpec
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping

@@ -29,9 +29,9 @@ from conformance.recorder import PLAN_VARIABLE
 from conformance.results import Result, collect
 from conformance.selection import Selection
 from rucket_platform.child_process import child_process
-from rucket_platform.clients.authority import ca_file_for
+from rucket_platform.clients.ca_certificates import ca_file_for
 from rucket_platform.targets.cleanup import remove_buckets
-from rucket_platform.targets.reach import connection_problem
+from rucket_platform.targets.reachability import connection_problem
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Mapping, Sequence

@@ -35,9 +35,9 @@ from rucket_platform.command_line import ExitCode, positive_int, run_command
 from rucket_platform.invocation import harness_command
 from rucket_platform.reports.folder import check_folder, write_folder
 from rucket_platform.reports.page import html
-from rucket_platform.targets.choice import add_options, selected_target
 from rucket_platform.targets.cleanup import remove_bucket
-from rucket_platform.targets.reach import connection_problem
+from rucket_platform.targets.reachability import connection_problem
+from rucket_platform.targets.selection import add_options, selected_target
 from rucket_platform.tools.progress import Progress
 
 if TYPE_CHECKING:

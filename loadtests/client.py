@@ -21,7 +21,7 @@ from geventhttpclient.response import HTTPConnectionClosed
 
 from loadtests.bench.endpoints import Endpoint
 from loadtests.bench.signing import EMPTY_SHA256, Signer
-from rucket_platform.clients.authority import ca_file_for
+from rucket_platform.clients.ca_certificates import ca_file_for
 from rucket_platform.clients.listings import IncompleteListingError, ListingProgress
 
 if TYPE_CHECKING:

@@ -23,7 +23,7 @@ from loadtests.plan import Plan
 from loadtests.recording import Recording
 from loadtests.shapes import REPORT_LAG_S
 from loadtests.users import PROFILES
-from loadtests.work import MESSAGE_KEY
+from loadtests.worker_context import MESSAGE_KEY
 from rucket_platform.child_process import child_process
 from rucket_platform.substrates.ports import find_free
 

@@ -25,7 +25,7 @@ if TYPE_CHECKING:
 
     from locust.env import Environment
 
-    from loadtests.work import WorkerContext
+    from loadtests.worker_context import WorkerContext
 
 _T = TypeVar("_T")
 

@@ -14,7 +14,7 @@ from loadtests.client import S3Error
 from loadtests.plan import Plan
 from loadtests.shapes import REPORT_LAG_S
 from loadtests.users import PROFILES, S3User, WrongBytesError
-from loadtests.work import MESSAGE_KEY, WRONG_BYTES, WorkerContext
+from loadtests.worker_context import MESSAGE_KEY, WRONG_BYTES, WorkerContext
 
 OUTSIDE_REQUESTS = "(outside requests)"
 """The operation name for errors that a user raises between requests."""

@@ -58,7 +58,7 @@ _EXCEPTIONS = {
     # Probes the file system with an empty file that has no name yet.
     "store/blobs/mirrors/open_mirrors.py": {"_supports_mirrors"},
     # Relocation maps are replaced atomically.
-    "store/blobs/packed/moved_maps.py": {"save"},
+    "store/blobs/packed/relocation_maps.py": {"save"},
     # These delete from a backup, never from a node's devices.
     "backup/node_backup.py": {"copy_blob", "_remove_others"},
     "store/backups/directory_target.py": {"remove"},
@@ -87,7 +87,7 @@ _WITHOUT_BLOB_FILES = (
     "store/checkpoints/",
     "store/history/",
     "store/index/",
-    "store/lease_files.py",
+    "store/watermark_files.py",
     "store/log_cursors.py",
     "store/reserve.py",
     "store/small_documents.py",

@@ -19,7 +19,7 @@ from settings import AwsSettings, read_settings
 from rucket_platform.components.deployment import Deployment, DeploymentArgs
 from rucket_platform.errors import TopologyError
 from rucket_platform.hosts.release import RELEASE, release_name
-from rucket_platform.provider.host_secrets import HostSecretsKind
+from rucket_platform.provider.hosts.host_secrets import HostSecretsKind
 from rucket_platform.settings_file.stack_config import read_topology
 from rucket_platform.topology import DataRemoval, Topology
 

@@ -28,9 +28,9 @@ from loadtests.bench.gate import (
 from loadtests.bench.http_load import LoadError
 from loadtests.bench.limits import LimitSummary, measure_limits
 from loadtests.bench.machine import commit, describe_machine
-from loadtests.bench.peer_garage import running_garage
-from loadtests.bench.peer_minio import running_minio
-from loadtests.bench.peer_process import require_executable
+from loadtests.bench.peers.garage import running_garage
+from loadtests.bench.peers.minio import running_minio
+from loadtests.bench.peers.process import require_executable
 from loadtests.bench.processes import ProcessTree, local_rucket
 from loadtests.bench.report import Report, print_report, write_report
 from loadtests.bench.runner import StoreUnderTest, measure, workloads

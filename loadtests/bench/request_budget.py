@@ -19,10 +19,10 @@ from pathlib import Path
 
 from rich.console import Console
 
-from loadtests.bench.cluster_members import FOLLOWER, LEADER, BenchCluster
+from loadtests.bench.cluster.nodes import FOLLOWER, LEADER, BenchCluster
 from loadtests.bench.endpoints import Endpoint, EndpointError
 from loadtests.bench.http_load import LoadError, Request, Script, run_scripts
-from loadtests.bench.regions_minio import minio_server
+from loadtests.bench.regions.minio import minio_server
 from loadtests.bench.request_limits import Limits, find_violations, read_limits, write_limits
 from loadtests.bench.store import Store, body_of
 from loadtests.bench.system_calls import (
@@ -38,7 +38,7 @@ from rucket_platform.command_line import ExitCode, positive_int, run_command
 from rucket_platform.faults.processes import Role
 from rucket_platform.faults.processes import processes_with_role as processes_of
 from rucket_platform.reports.content import Table
-from rucket_platform.targets.own_cluster import NodeLocation, local_cluster
+from rucket_platform.targets.local_cluster import NodeLocation, local_cluster
 
 KIB = 1024
 SIZES_BYTES = {"1 KiB": KIB, "64 KiB": 64 * KIB, "1 MiB": KIB * KIB}

@@ -43,11 +43,11 @@ from rucket.store.backups.directory_target import DirectoryTarget
 from rucket.store.backups.expiry import expire_backups
 from rucket.store.backups.manifest import ClusterBackup, backup_name_at, backup_time_ms, read_backup
 from rucket.store.backups.row_chunks import read_chunk
-from rucket.store.backups.verifying import find_backup_damage
+from rucket.store.backups.verification import find_backup_damage
 from rucket.store.checkpoints.files import read_checkpoint, write_checkpoint
 from rucket.store.index.sqlite_index import SqliteIndex, SqliteIndexReader
-from rucket.store.lease_files import WatermarkFile
 from rucket.store.rebuilding import put_rows
+from rucket.store.watermark_files import WatermarkFile
 from rucket.wire.s3_client.backup_bucket import S3Location
 from rucket.wire.s3_client.backup_target import S3BackupTarget
 from rucket.wire.s3_client.peer import S3Peer
@@ -61,7 +61,7 @@ if TYPE_CHECKING:
     from rucket.ports.backup_target import BackupTarget
     from rucket.ports.tasks import Tasks
     from rucket.recovery.report import Progress
-    from rucket.service.gateway import ServiceContext
+    from rucket.service.context import ServiceContext
     from rucket.service.geo.restoring import RestoreReport
     from rucket.store.checkpoints.files import CheckpointFile
 

@@ -23,7 +23,7 @@ from rucket.jobs.event_delivery import STREAM as EVENTS
 from rucket.model.errors import ConfigurationError, CorruptionError, UnknownFormatError
 from rucket.recovery.report import Area, VerifyReport
 from rucket.runtime.system import SystemRandom
-from rucket.state.notification_streams import skip_pending_notifications
+from rucket.state.delivery.notification_streams import skip_pending_notifications
 from rucket.state.rows import applied_position
 from rucket.state.rules.stream_rules import delete_stream
 from rucket.store.backup_manifest import MANIFEST_NAME, BackupManifest, read_manifest

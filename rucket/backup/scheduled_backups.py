@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     from rucket.jobs.runner import Job
     from rucket.ports.backup_target import BackupTarget
     from rucket.ports.tasks import Tasks
-    from rucket.service.gateway import ServiceContext
+    from rucket.service.context import ServiceContext
 
 _THREAD_COUNT: Final = 10
 

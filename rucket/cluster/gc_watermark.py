@@ -47,7 +47,7 @@ def node_watermark(
     Args:
         index: An index reader for exclusive use by the function.
         lowest_watermark_hlc: Returns the lowest watermark of this node's processes
-            (`rucket.store.lease_files`).
+            (`rucket.store.watermark_files`).
     """
     lock = threads.lock()
 

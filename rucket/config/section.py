@@ -9,7 +9,7 @@ from pydantic import AfterValidator, BaseModel, ConfigDict, SecretStr, model_val
 
 from rucket.config.units import parse_quantity
 from rucket.model.bind_address import parse_bind_address
-from rucket.net.member_identity import NO_PEER_KEY
+from rucket.net.cluster.member_identity import NO_PEER_KEY
 
 _SECRET_LENGTH_MIN: Final = 32
 _PEER_KEY_COUNT_MAX: Final = 4

@@ -33,7 +33,7 @@ from rucket.config.storage import StorageSettings
 from rucket.config.tracing import TracingSettings
 from rucket.model.bind_address import BindAddress, parse_bind_address, parse_host
 from rucket.model.names import REGION_NAME
-from rucket.service.gateway import ConfiguredUser
+from rucket.service.context import ConfiguredUser
 from rucket.service.upload_memory import BODY_MEMORY_BYTES_MAX
 
 ENVIRONMENT_PREFIX: Final = "RUCKET__"

@@ -26,7 +26,7 @@ if TYPE_CHECKING:
     from rucket.daemon.child import NotifyReady, StopSignal
     from rucket.ports.asgi import Application
     from rucket.ports.clock import Clock
-    from rucket.service.gateway import ServiceContext
+    from rucket.service.context import ServiceContext
     from rucket.store.index.row_versions import RowVersions
 
 _NICENESS: Final = 5

@@ -42,7 +42,7 @@ if TYPE_CHECKING:
     from rucket.config.settings import ServerSettings, Settings
     from rucket.daemon.child import NotifyReady, StopSignal
     from rucket.ports.asgi import Application
-    from rucket.service.gateway import ServiceContext
+    from rucket.service.context import ServiceContext
     from rucket.store.index.row_versions import RowVersions
 
 _FINAL_FLUSH_TIMEOUT_S = 1.0

@@ -11,8 +11,8 @@ import logging
 from contextlib import suppress
 from typing import TYPE_CHECKING, Final
 
-from rucket.cluster.consensus.journal import RaftLog
 from rucket.cluster.consensus.messages import Handshake, decode_envelopes, encode_envelope
+from rucket.cluster.consensus.raft_log import RaftLog
 from rucket.cluster.log.consensus_state import ConsensusState
 from rucket.cluster.log.links import node_of
 from rucket.daemon.wiring.replicated_log import addresses_of, connect_members

@@ -15,8 +15,8 @@ from rucket.model.records import ObjectMetadata
 from rucket.model.version_ids import NULL_VERSION_ID, version_id_of
 from rucket.ports.devices import Devices, DeviceView, LostObject, LostObjectPage
 from rucket.ports.index import Table
-from rucket.state.recount import all_rows
-from rucket.state.row_contents import extents_of, read_full_row
+from rucket.state.inspection.recount import all_rows
+from rucket.state.inspection.row_contents import extents_of, read_full_row
 from rucket.state.rows import BUCKET
 from rucket.store.blobs.device_preparation import read_registry, record_forgotten
 from rucket.store.blobs.device_records import DeviceUse
@@ -27,7 +27,7 @@ if TYPE_CHECKING:
     from collections.abc import Mapping
 
     from rucket.datadir.data_directory import DataDirectory
-    from rucket.state.row_contents import DecodedRow
+    from rucket.state.inspection.row_contents import DecodedRow
 
 _TABLES: Final = (Table.OBJECTS, Table.OBJECT_VERSIONS, Table.PARTS)
 _ROWS_PER_SCAN: Final = 2000

@@ -52,7 +52,7 @@ if TYPE_CHECKING:
     from rucket.model.records import BucketInfo
     from rucket.observe.job_metrics import AccessLogMetrics
     from rucket.ports.index import Snapshot
-    from rucket.service.gateway import ServiceContext
+    from rucket.service.context import ServiceContext
 
 _INTERVAL_S: Final = 1.0
 _RETRY_S: Final = 10.0

@@ -1,8 +1,8 @@
 """Delivers the audit records that describe changes to a sink, in log order and at least once.
 
-The leader reads the records from the index (`rucket.state.audit_outbox`) and removes them with a
-command after the sink has accepted them. A crash or an election in between repeats a batch, and the
-receiver recognizes the repeated records by their IDs.
+The leader reads the records from the index (`rucket.state.delivery.audit_outbox`) and removes them
+with a command after the sink has accepted them. A crash or an election in between repeats a batch,
+and the receiver recognizes the repeated records by their IDs.
 """
 
 from __future__ import annotations
@@ -17,14 +17,14 @@ from rucket.model.names import ID_SIZE_BYTES
 from rucket.ports.jobs import JobName
 from rucket.service.audit.timestamps import audit_time
 from rucket.service.commits import committed
-from rucket.state.audit_outbox import acknowledge, pending_audit_records
+from rucket.state.delivery.audit_outbox import acknowledge, pending_audit_records
 
 if TYPE_CHECKING:
     from rucket.observe.audit_metrics import AuditMetrics
     from rucket.ports.audit import AuditSink
     from rucket.ports.tasks import Tasks
-    from rucket.service.gateway import ServiceContext
-    from rucket.state.audit_outbox import PendingAuditRecord
+    from rucket.service.context import ServiceContext
+    from rucket.state.delivery.audit_outbox import PendingAuditRecord
 
 _RECORDS_PER_DELIVERY_MAX: Final = 100
 _POLL_INTERVAL_S: Final = 0.5

@@ -17,7 +17,7 @@ from rucket.model.errors import (
 from rucket.model.names import ID_SIZE_BYTES, BlobId
 from rucket.model.scrub_cursor import ScrubCursor, ScrubStage
 from rucket.ports.index import Table
-from rucket.state.row_scan import read_rows
+from rucket.state.inspection.row_scan import read_rows
 from rucket.state.rows import prefix_end, reference_count
 
 if TYPE_CHECKING:

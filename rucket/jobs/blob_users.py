@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from rucket.state.blob_users import BlobUserSearch
+from rucket.state.inspection.blob_users import BlobUserSearch
 
 if TYPE_CHECKING:
     from collections.abc import Collection
@@ -12,7 +12,7 @@ if TYPE_CHECKING:
     from rucket.model.names import BlobId
     from rucket.ports.index import IndexReader
     from rucket.ports.tasks import Tasks
-    from rucket.state.blob_users import BlobUser
+    from rucket.state.inspection.blob_users import BlobUser
 
 
 async def find_blob_users(

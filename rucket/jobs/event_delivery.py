@@ -22,7 +22,7 @@ from rucket.jobs.log_follower import end_stream
 from rucket.jobs.runner import Job, every, until_idle
 from rucket.model.errors import DeliveryFailedError, LogPositionLostError
 from rucket.ports.jobs import JobName
-from rucket.state.events import event_of
+from rucket.state.delivery.events import event_of
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Sequence
@@ -30,8 +30,8 @@ if TYPE_CHECKING:
     from rucket.jobs.log_follower import LogFollower, RecordBatch
     from rucket.observe.job_metrics import EventMetrics
     from rucket.ports.tasks import Tasks
-    from rucket.service.gateway import ServiceContext
-    from rucket.state.events import Event
+    from rucket.service.context import ServiceContext
+    from rucket.state.delivery.events import Event
 
 STREAM: Final = "events"
 """The name of the stream that stores the delivery position."""

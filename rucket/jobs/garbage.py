@@ -27,17 +27,17 @@ from rucket.model.names import BlobId
 from rucket.ports.index import Table
 from rucket.ports.jobs import JobName
 from rucket.service.commits import committed, new_commit_id
-from rucket.state.blob_users import BlobUserSearch
 from rucket.state.cluster_version import cluster_version
 from rucket.state.commands import AbandonBlobs, ClearLeftovers, ForgetGarbage
-from rucket.state.row_contents import decode_row, row_problems
+from rucket.state.inspection.blob_users import BlobUserSearch
+from rucket.state.inspection.row_contents import decode_row, row_problems
 from rucket.state.rows import applied_position
 from rucket.state.rules.abandoned_blobs import ABANDON_BLOBS_VERSION
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Sequence
 
-    from rucket.service.gateway import ServiceContext
+    from rucket.service.context import ServiceContext
 
 _BATCH_SIZE = 500
 _LIST_BATCH_SIZE = 4000

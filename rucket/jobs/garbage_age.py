@@ -18,7 +18,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
     from rucket.observe.job_metrics import GarbageMetrics
-    from rucket.service.gateway import ServiceContext
+    from rucket.service.context import ServiceContext
 
 INTERVAL_S: Final = 5.0
 

@@ -23,7 +23,7 @@ from rucket.state.rows import (
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from rucket.service.gateway import ServiceContext
+    from rucket.service.context import ServiceContext
 
 TOMBSTONE_MS_MIN: Final = 24 * 60 * 60 * 1000
 """Minimum time for which a tombstone is kept.

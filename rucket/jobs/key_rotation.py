@@ -27,9 +27,9 @@ from rucket.ports.index import Table
 from rucket.ports.jobs import JobName
 from rucket.service.commits import new_commit_id
 from rucket.state.commands import RewrapDataKey
+from rucket.state.inspection.row_contents import decode_row
+from rucket.state.inspection.row_scan import read_rows
 from rucket.state.outcomes import Committed
-from rucket.state.row_contents import decode_row
-from rucket.state.row_scan import read_rows
 from rucket.state.rows import CONTENT
 
 if TYPE_CHECKING:
@@ -37,8 +37,8 @@ if TYPE_CHECKING:
 
     from rucket.model.records import Record
     from rucket.observe.job_metrics import RotationMetrics
+    from rucket.service.context import ServiceContext
     from rucket.service.encryption.key_ring import KeyRing
-    from rucket.service.gateway import ServiceContext
 
 ROWS_PER_STEP: Final = 500
 REWRAPS_IN_FLIGHT_MAX: Final = 32

@@ -59,7 +59,7 @@ if TYPE_CHECKING:
     from rucket.model.configurations import LifecycleRule
     from rucket.model.records import BucketInfo
     from rucket.observe.job_metrics import LifecycleMetrics
-    from rucket.service.gateway import ServiceContext
+    from rucket.service.context import ServiceContext
 
 ACTIONS_IN_FLIGHT_MAX = 32
 

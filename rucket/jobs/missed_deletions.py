@@ -24,7 +24,7 @@ if TYPE_CHECKING:
 
     from rucket.ports.log import LogEntry, LogReader
     from rucket.ports.replicas import BlobPeer
-    from rucket.service.gateway import ServiceContext
+    from rucket.service.context import ServiceContext
 
 INTERVAL_S: Final = 5.0
 

@@ -23,8 +23,8 @@ from rucket.model.notifications import NOTIFICATIONS_VERSION
 from rucket.ports.jobs import JobName
 from rucket.service.bucket_replication.target_users import is_listed_owner
 from rucket.state.cluster_version import cluster_version
-from rucket.state.notification_streams import STREAM_PREFIX, last_loss_ms, loss_note
-from rucket.state.notifications import notifications_for
+from rucket.state.delivery.notification_streams import STREAM_PREFIX, last_loss_ms, loss_note
+from rucket.state.delivery.notifications import notifications_for
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -34,8 +34,8 @@ if TYPE_CHECKING:
     from rucket.observe.notification_metrics import NotificationMetrics
     from rucket.ports.notifications import Message, MessageSink
     from rucket.ports.tasks import Tasks
-    from rucket.service.gateway import ServiceSettings
-    from rucket.state.notifications import Notification
+    from rucket.service.context import ServiceSettings
+    from rucket.state.delivery.notifications import Notification
 
 _RETRY_S_MIN: Final = 0.1
 _RETRY_S_MAX: Final = 10.0

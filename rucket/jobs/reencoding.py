@@ -37,9 +37,9 @@ from rucket.service.commits import new_commit_id
 from rucket.service.s3.content_moving import copy_extent
 from rucket.service.s3.ingest import commit_new_blobs, discard
 from rucket.state.commands import MoveExtent
+from rucket.state.inspection.row_contents import extents_of, read_full_row
+from rucket.state.inspection.row_scan import read_rows
 from rucket.state.outcomes import Committed
-from rucket.state.row_contents import extents_of, read_full_row
-from rucket.state.row_scan import read_rows
 from rucket.state.rows import UPLOAD, key_of_upload_row, parts_range, reference_count
 
 if TYPE_CHECKING:
@@ -48,8 +48,8 @@ if TYPE_CHECKING:
     from rucket.jobs.throttle import Throttle
     from rucket.observe.repair_metrics import RepairMetrics
     from rucket.ports.index import Snapshot
-    from rucket.service.gateway import ServiceContext
-    from rucket.state.row_contents import DecodedRow
+    from rucket.service.context import ServiceContext
+    from rucket.state.inspection.row_contents import DecodedRow
 
 SCAN_INTERVAL_S_MIN: Final = 30.0
 SCAN_INTERVAL_S_MAX: Final = 60 * 60.0

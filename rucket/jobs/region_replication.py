@@ -71,7 +71,7 @@ if TYPE_CHECKING:
     from rucket.ports.log import LogEntry, LogReader
     from rucket.ports.regions import PeerRegion
     from rucket.ports.tasks import Tasks
-    from rucket.service.gateway import ServiceContext
+    from rucket.service.context import ServiceContext
     from rucket.service.geo.outgoing import OutgoingChanges
     from rucket.state.changes import Change
 

@@ -18,9 +18,9 @@ from rucket.model.records import BucketStatistics
 from rucket.model.scrub_cursor import ScrubCursor, ScrubStage
 from rucket.ports.index import Table
 from rucket.service.s3.multipart import PART_SIZE_BYTES_MIN
-from rucket.state.recount import recount_bucket
-from rucket.state.row_contents import extents_of, read_full_row, row_problems
-from rucket.state.row_scan import read_rows
+from rucket.state.inspection.recount import recount_bucket
+from rucket.state.inspection.row_contents import extents_of, read_full_row, row_problems
+from rucket.state.inspection.row_scan import read_rows
 from rucket.state.rows import applied_position
 
 if TYPE_CHECKING:

@@ -19,7 +19,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple, NoReturn, TypeAlias
 
 from rucket.model.errors import CorruptionError, OperatingError, UnknownFormatError
 from rucket.ports.jobs import JobName, JobState, JobStatus
-from rucket.state.job_notes import JobControls, read_job_controls
+from rucket.state.job_controls import JobControls, read_job_controls
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Coroutine, Sequence

@@ -56,7 +56,7 @@ if TYPE_CHECKING:
     from rucket.ports.clock import Clock
     from rucket.ports.index import IndexReader
     from rucket.ports.tasks import Tasks
-    from rucket.state.blob_users import BlobUser
+    from rucket.state.inspection.blob_users import BlobUser
 
 QUARANTINE_REPORT_FORMAT_VERSION: Final = 1
 SEARCHES_PER_CYCLE_MAX: Final = 100

@@ -20,7 +20,7 @@ if TYPE_CHECKING:
     from rucket.ports.index import Snapshot
     from rucket.ports.log import LogEntry, LogReader
     from rucket.ports.tasks import Tasks
-    from rucket.service.gateway import ServiceContext
+    from rucket.service.context import ServiceContext
 
 REPORT_TIMEOUT_S: Final = 5.0
 """The watcher takes over after a stream has not reported for this long."""

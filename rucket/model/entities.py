@@ -45,7 +45,7 @@ class Entity(Record, frozen=True):
         inferred_hlc: 0 for an explicit write. If the value was instead inferred from a complete
             user record, this is the timestamp of that record. In that case, `hlc` is the timestamp
             of the newest explicit write that the value supersedes
-            (`rucket.state.users.whole_users`).
+            (`rucket.state.users.legacy_users`).
     """
 
     key: EntityKey

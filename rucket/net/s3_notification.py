@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Any
 from urllib.parse import quote_plus
 
 from rucket.model.hlc import HlcTimestamp
-from rucket.state.events import Event, EventKind
+from rucket.state.delivery.events import Event, EventKind
 
 if TYPE_CHECKING:
     from collections.abc import Sequence

@@ -21,7 +21,7 @@ if TYPE_CHECKING:
     import ssl
     from collections.abc import Sequence
 
-    from rucket.state.events import Event
+    from rucket.state.delivery.events import Event
 
 SIGNATURE_HEADER = "x-rucket-signature"
 _RESPONSE_SIZE_BYTES_MAX = 64 * 1024

@@ -15,7 +15,7 @@ if TYPE_CHECKING:
 
 
 class RefusedConnectionMetrics:
-    """Implements the `RefusalObserver` of `rucket.net.refused_connections`.
+    """Implements the `RefusalObserver` of `rucket.net.cluster.refused_connections`.
 
     Args:
         reasons: all possible refusal reasons. Each series starts at zero so that alerts can use it.

@@ -14,7 +14,7 @@ from contextlib import suppress
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
-from rucket.cluster.consensus.journal import RaftLog
+from rucket.cluster.consensus.raft_log import RaftLog
 from rucket.cluster.log.committed_commands import CommittedCommands
 from rucket.cluster.log.consensus_state import forget_cluster
 from rucket.cluster.placement import nodes_hold_subset

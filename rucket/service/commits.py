@@ -15,7 +15,7 @@ from rucket.state.outcomes import Committed, Conflicted, Rejected
 
 if TYPE_CHECKING:
     from rucket.model.records import Record
-    from rucket.service.gateway import ServiceContext
+    from rucket.service.context import ServiceContext
 
 
 def new_commit_id(context: ServiceContext, *, is_replicated: bool = True) -> bytes:

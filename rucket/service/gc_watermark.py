@@ -12,7 +12,7 @@ from rucket.model.errors import OperatingError
 from rucket.state.rows import applied_position
 
 if TYPE_CHECKING:
-    from rucket.service.gateway import ServiceContext
+    from rucket.service.context import ServiceContext
 
 PUBLISH_INTERVAL_S: Final = 1.0
 IDLE_THRESHOLD_S: Final = 3.0

@@ -19,7 +19,7 @@ if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
 
     from rucket.ports.devices import Devices
-    from rucket.service.gateway import ServiceContext
+    from rucket.service.context import ServiceContext
 
 _TIMEOUT_S: Final = 5.0
 _MAINTENANCE_TIMEOUT_S: Final = 60.0

@@ -9,7 +9,7 @@ from rucket.state.cluster_version import NEWEST_CLUSTER_VERSION, cluster_version
 
 if TYPE_CHECKING:
     from rucket.ports.index import Snapshot
-    from rucket.service.gateway import ServiceContext
+    from rucket.service.context import ServiceContext
 
 _STARTUP_MS: Final = 60_000
 _POLL_INTERVAL_S: Final = 0.1

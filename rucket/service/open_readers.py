@@ -7,7 +7,7 @@ that became garbage before the watermark. Maintenance removes only garbage that 
 every watermark and its own snapshot.
 
 A watermark that stops advancing, for example in a suspended process, only delays removal. The
-watermark of a dead process disappears (`rucket.store.lease_files`).
+watermark of a dead process disappears (`rucket.store.watermark_files`).
 
 A read holds back the watermark for a limited time. If a longer read then loses a blob, its response
 is aborted. A read never returns wrong data.

@@ -11,7 +11,7 @@ if TYPE_CHECKING:
     from collections.abc import Sequence
 
     from rucket.model.names import BlobId
-    from rucket.service.gateway import ServiceContext
+    from rucket.service.context import ServiceContext
 
 BARRIER_S_MAX: Final = 2.0
 

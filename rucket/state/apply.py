@@ -16,7 +16,6 @@ from typing import TYPE_CHECKING
 
 from rucket.ports.index import Table
 from rucket.state import tombstones
-from rucket.state.audit_outbox import store_record
 from rucket.state.authorization_epoch import WATCHED_TABLES, advance_epoch
 from rucket.state.batched_rows import BatchedRows
 from rucket.state.commands import (
@@ -69,8 +68,9 @@ from rucket.state.commands import (
     enclosed_command,
 )
 from rucket.state.deferred_deletions import REMOVAL_LIMITS, Removal
+from rucket.state.delivery.audit_outbox import store_record
+from rucket.state.delivery.notification_streams import activate_stored_rules, save_replaced_rules
 from rucket.state.entity_kinds import KINDS
-from rucket.state.notification_streams import activate_stored_rules, save_replaced_rules
 from rucket.state.outcomes import Committed, noop_row
 from rucket.state.rows import put_applied_position
 from rucket.state.rules import (

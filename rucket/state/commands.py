@@ -112,9 +112,9 @@ class PutObject(Record, frozen=True, tag=3):
     (CopyObject). If any such blob is no longer in use, the source has changed and the command is
     rejected.
 
-    `bucket_name` and `is_copy` are used for events (`rucket.state.events`). `versioning` is the
-    bucket's versioning state as seen by the gateway. If that state has changed, the command is
-    rejected and the gateway retries.
+    `bucket_name` and `is_copy` are used for events (`rucket.state.delivery.events`). `versioning`
+    is the bucket's versioning state as seen by the gateway. If that state has changed, the command
+    is rejected and the gateway retries.
 
     If `authorization_epoch` is not 0, the command is rejected unless that epoch is still current
     (`rucket.state.authorization_epoch`). The field requires cluster version 5.
@@ -714,7 +714,7 @@ class Audited(Record, frozen=True, tag=41):
 
     Attributes:
         command: The encoded command, which has the same commit ID and is not an envelope.
-        record: A JSON object (`rucket.state.audit_outbox`).
+        record: A JSON object (`rucket.state.delivery.audit_outbox`).
         sinks: The names of the destinations of the record.
     """
 
@@ -727,7 +727,8 @@ class Audited(Record, frozen=True, tag=41):
 class Attributed(Record, frozen=True, tag=44):
     """An envelope that records what caused a change to an object. Requires cluster version 5.
 
-    Only event notifications use the origin (`rucket.state.events`). See `Audited` for `command`.
+    Only event notifications use the origin (`rucket.state.delivery.events`). See `Audited` for
+    `command`.
     """
 
     commit_id: Id

@@ -39,7 +39,7 @@ expired, the result is reported as unknown (`rucket.store.store`).
 NOOP_COUNT_MIN = 4_194_304
 """Minimum number of recent commands for which the index records whether they had an effect.
 
-Consumers that read the log later need this information (`rucket.state.events`).
+Consumers that read the log later need this information (`rucket.state.delivery.events`).
 """
 
 _EXPIRY_BATCH_SIZE = 1024

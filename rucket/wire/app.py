@@ -92,7 +92,7 @@ if TYPE_CHECKING:
 
     from rucket.ports.asgi import Application, Receive, Scope, Send
     from rucket.service.authorization.requester import Requester
-    from rucket.service.gateway import ServiceContext
+    from rucket.service.context import ServiceContext
     from rucket.wire.http.request_target import QueryParameters
     from rucket.wire.s3.protocol.operation import Body
     from rucket.wire.s3.request_audit import RequestAudit

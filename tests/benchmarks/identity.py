@@ -23,7 +23,7 @@ from rucket.model.entities import EntityWrite
 from rucket.ports.index import Index
 from rucket.service.authorization.decision import EMPTY_CONTEXT, Access
 from rucket.service.commits import committed, new_commit_id
-from rucket.service.gateway import ServiceContext
+from rucket.service.context import ServiceContext
 from rucket.service.identity import iam
 from rucket.service.identity.users import find_credentials
 from rucket.service.s3.buckets import head_bucket

@@ -16,9 +16,9 @@ from typing import TYPE_CHECKING
 
 import uvloop
 
-from rucket.net.member_identity import MemberIdentity
-from rucket.net.member_sockets import MemberSockets
-from rucket.net.refused_connections import Refusal
+from rucket.net.cluster.member_identity import MemberIdentity
+from rucket.net.cluster.member_sockets import MemberSockets
+from rucket.net.cluster.refused_connections import Refusal
 from rucket.net.unix_sockets import UnixSockets
 from rucket.observe.cluster_metrics import RefusedConnectionMetrics
 from rucket.runtime.system import SystemClock

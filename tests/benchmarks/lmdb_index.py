@@ -15,7 +15,7 @@ import lmdb
 
 from rucket.ports.index import FullRow, Index, KeyGrouping, Row, Table, Transaction
 from rucket.state.rows import prefix_end
-from rucket.store.index.row_check import (
+from rucket.store.index.row_checksum import (
     attachment_with_checksum,
     value_with_checksum,
     verified_attachment,

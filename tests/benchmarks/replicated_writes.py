@@ -25,7 +25,7 @@ from tests.unit.cluster.loopback_cluster import HOST, Node, ServiceLoop, members
 if TYPE_CHECKING:
     from multiprocessing.connection import Connection
 
-    from rucket.net.replica_client import ReplicaClient
+    from rucket.net.cluster.replica_client import ReplicaClient
 
 MIB = 1024 * 1024
 

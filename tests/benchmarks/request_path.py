@@ -30,7 +30,7 @@ from rucket.daemon.wiring.build import build_bucket_logs, build_gateway, build_n
 from rucket.devices.node_devices import prepare_node_devices
 from rucket.ports.asgi import Application, Message, Scope
 from rucket.ports.index import Index
-from rucket.service.gateway import ServiceContext
+from rucket.service.context import ServiceContext
 from rucket.store.index.row_versions import SIZE_BYTES, RowVersions
 from rucket.wire.app import make_app
 from rucket.wire.sigv4.canonical_request import SignedRequest

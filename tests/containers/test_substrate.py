@@ -20,9 +20,9 @@ from rucket_platform.clients.connection import Connection
 from rucket_platform.clients.s3 import Buckets
 from rucket_platform.errors import EngineUnavailable, NodeStartFailed, PortInUse, SubstrateError
 from rucket_platform.settings_file.server_config import ServerSettings
-from rucket_platform.substrates.by_image import LocalSubstrate
 from rucket_platform.substrates.container_files import ContainerFiles
 from rucket_platform.substrates.containers import Containers
+from rucket_platform.substrates.local_substrate import LocalSubstrate
 from rucket_platform.substrates.node_files import NodeFiles
 from rucket_platform.substrates.substrate import ConfigStatus, NodePlan, NodeStatus, Observation
 from rucket_platform.wait import wait_until

@@ -10,7 +10,7 @@ import threading
 from contextlib import ExitStack
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
-from rucket.state.audit_outbox import AUDIT_VERSION
+from rucket.state.delivery.audit_outbox import AUDIT_VERSION
 from tests.functional.test_cluster import NAMES, WAIT_S_MAX, Cluster, await_that, client_of
 from tests.server_process import RucketProcess
 

@@ -8,11 +8,11 @@ import pytest
 from rucket_platform.clients.connection import Connection
 from rucket_platform.clients.iam import IamClient
 from rucket_platform.errors import ResourceRefused
-from rucket_platform.provider.iam_group import IamGroupKind
-from rucket_platform.provider.iam_policy import IamPolicyKind
-from rucket_platform.provider.iam_role import IamRoleKind
-from rucket_platform.provider.iam_user import IamUserKind
-from rucket_platform.provider.oidc_provider import OidcProviderKind
+from rucket_platform.provider.iam.group import IamGroupKind
+from rucket_platform.provider.iam.oidc_provider import OidcProviderKind
+from rucket_platform.provider.iam.policy import IamPolicyKind
+from rucket_platform.provider.iam.role import IamRoleKind
+from rucket_platform.provider.iam.user import IamUserKind
 from rucket_platform.provider.resource_kind import Effect
 
 BUILT_IN = "arn:aws:iam::aws:policy/AmazonS3ReadOnlyAccess"

@@ -7,7 +7,7 @@ import pytest
 from rucket_platform.clients.connection import Connection
 from rucket_platform.clients.iam import IamClient
 from rucket_platform.errors import ResourceRefused
-from rucket_platform.provider.iam_user import IamUserKind
+from rucket_platform.provider.iam.user import IamUserKind
 from rucket_platform.provider.resource_kind import Effect
 
 

@@ -15,7 +15,7 @@ from rucket.net.http.proxy_header import (
     MalformedProxyHeaderError,
     parse_proxy_header,
 )
-from rucket.service.gateway import HostNames
+from rucket.service.context import HostNames
 from rucket.service.s3.continuation_tokens import make_token, read_token
 from rucket.wire.admin import api as admin
 from rucket.wire.admin.documents import decode_document

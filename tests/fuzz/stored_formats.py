@@ -20,8 +20,8 @@ from rucket.model.encryption import decode_encryption_record, encode_encryption_
 from rucket.model.errors import CorruptionError, EncryptionKeyError, UnknownFormatError
 from rucket.model.records import AccessKey
 from rucket.net import commit_protocol
+from rucket.net.cluster.member_handshake import decode_member_hello, encode_member_hello
 from rucket.net.framed_connection import FramedConnection
-from rucket.net.member_handshake import decode_member_hello, encode_member_hello
 from rucket.ports.transport import ConnectionLostError
 from rucket.service.encryption.chunks import StreamOpener, StreamSealer
 from rucket.service.encryption.key_ring import KeyRing, MasterKey, new_data_key
@@ -48,7 +48,7 @@ from rucket.store.blobs.blob_file_format import (
     decode_footer,
     encode_tail,
 )
-from rucket.store.blobs.packed import moved_map_format, segment_format
+from rucket.store.blobs.packed import relocation_map_format, segment_format
 from rucket.store.checkpoints import checkpoint_format
 from rucket.store.log_cursors import LOG_CURSOR
 from rucket.store.wal import frame as wal_frame
@@ -266,9 +266,11 @@ def check_packed_record(data: bytes) -> None:
 def check_moved_map(data: bytes) -> None:
     """Where the blobs that were born in a segment are now."""
     with suppress(*_REFUSALS):
-        places = moved_map_format.decode_relocation_map(data, bytes(range(6)), "map")
-        encoded = moved_map_format.encode_relocation_map(bytes(range(6)), places)
-        assert moved_map_format.decode_relocation_map(encoded, bytes(range(6)), "map") == places
+        places = relocation_map_format.decode_relocation_map(data, bytes(range(6)), "map")
+        encoded = relocation_map_format.encode_relocation_map(bytes(range(6)), places)
+        assert (
+            relocation_map_format.decode_relocation_map(encoded, bytes(range(6)), "map") == places
+        )
 
 
 def check_hello(data: bytes) -> None:

@@ -126,8 +126,8 @@ from rucket.state.commands import (
     WriteCondition,
     encode_command,
 )
+from rucket.state.delivery.notification_streams import BUCKET_RULES, BucketRules
 from rucket.state.iam.user_facts import INLINE_POLICY
-from rucket.state.notification_streams import BUCKET_RULES, BucketRules
 from rucket.state.outcomes import (
     Committed,
     Conflicted,
@@ -150,7 +150,7 @@ from rucket.store.blobs.device_records import (
     DeviceUse,
     KnownDevice,
 )
-from rucket.store.blobs.packed.moved_map_format import RecordLocation, encode_relocation_map
+from rucket.store.blobs.packed.relocation_map_format import RecordLocation, encode_relocation_map
 from rucket.store.blobs.packed.segment_format import (
     TOMBSTONE,
     RecordHeader,

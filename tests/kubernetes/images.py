@@ -14,7 +14,7 @@ from typing import Final
 
 from rucket.state.cluster_version import NEWEST_CLUSTER_VERSION
 from rucket_platform.image.context import ContextPlan, prepare_context
-from rucket_platform.substrates.neighbours import locked
+from rucket_platform.substrates.peers import locked
 from tests.deploy.project import REPOSITORY
 from tests.hosts.machines import python_of_system
 from tests.hosts.python_image import architecture, save_image, write_layer, write_python_layer

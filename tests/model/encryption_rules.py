@@ -14,7 +14,7 @@ from rucket.service.encryption.key_ring import KeyRing, MasterKey
 from rucket.service.encryption.object_encryption import ObjectEncryption
 
 if TYPE_CHECKING:
-    from rucket.service.gateway import ServiceContext
+    from rucket.service.context import ServiceContext
     from tests.model.node import Node
     from tests.model.reference import Reference
     from tests.model.requests import Client

@@ -19,7 +19,7 @@ from typing import TYPE_CHECKING
 
 from rucket.model.errors import DeliveryFailedError
 from rucket.state.apply import apply_entries
-from rucket.state.events import Event, EventKind, event_of
+from rucket.state.delivery.events import Event, EventKind, event_of
 from rucket.state.outcomes import RecentOutcomes, noops_between
 from tests.simulator.errors import SimulationError
 from tests.unit.fakes import FakeIndex

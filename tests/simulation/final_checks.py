@@ -31,7 +31,7 @@ if TYPE_CHECKING:
     from rucket.model.records import BucketInfo, Content
     from rucket.ports.blobs import Blobs
     from rucket.ports.index import Snapshot
-    from rucket.service.gateway import ServiceContext
+    from rucket.service.context import ServiceContext
 
 _ROW_COUNT_MAX = 100_000
 _REMOVAL_TRY_COUNT = 5

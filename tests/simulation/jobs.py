@@ -12,7 +12,7 @@ if TYPE_CHECKING:
     from collections.abc import Sequence
 
     from rucket.jobs.runner import Job, StepResult
-    from rucket.service.gateway import ServiceContext
+    from rucket.service.context import ServiceContext
 
 
 class PausedJobRunsError(SimulationError):

@@ -16,7 +16,7 @@ from rucket.model.records import StreamPosition
 from rucket.ports.index import FullRow, Index, Row, Table
 from rucket.ports.log import LogEntry
 from rucket.service.open_readers import OpenReaders
-from rucket.state.events import event_of
+from rucket.state.delivery.events import event_of
 from rucket.state.rows import applied_position
 from rucket.store.index.row_versions import SIZE_BYTES, RowVersions
 from rucket.store.sync_strategy import ALWAYS, SyncMode, SyncStrategy
@@ -43,7 +43,7 @@ if TYPE_CHECKING:
     from rucket.ports.index import ReadSnapshot, Transaction
     from rucket.ports.log import ApplyEntries, Log, RefusePayloads
     from rucket.state.commands import NoteStream
-    from rucket.state.events import Event
+    from rucket.state.delivery.events import Event
     from tests.simulation.world import World
     from tests.simulation.world_settings import WorldSettings
     from tests.simulator.errors import SimulationError

@@ -27,7 +27,7 @@ from rucket.model.errors import CorruptionError, DeviceError, OperatingError
 from rucket.net.commit_server import CommitServer
 from rucket.net.remote_commits import RemoteCommits
 from rucket.ports.jobs import JobName
-from rucket.service.gateway import ConfiguredUser, ServiceContext, ServiceSettings
+from rucket.service.context import ConfiguredUser, ServiceContext, ServiceSettings
 from rucket.service.gc_watermark import publish_watermark, publish_watermark_periodically
 from rucket.state.rules.stream_rules import stream_position
 from rucket.store.blobs.blob_ids import packed_id_prefix
@@ -43,13 +43,13 @@ from rucket.store.blobs.packed.packed_blobs import PackedBlobs
 from rucket.store.blobs.packed.segment_writer import WriterPorts
 from rucket.store.index.caching_reader import CachingIndexReader
 from rucket.store.index.change_tracking import ChangeTrackingIndex
-from rucket.store.lease_files import WatermarkFile, WatermarkFiles
 from rucket.store.log_cursors import CursorLogRetention, LogCursors, StreamLogRetention
 from rucket.store.reserve import Reserve, watch_reserve
 from rucket.store.store import Store
 from rucket.store.sync_strategy import ALWAYS
 from rucket.store.wal.tail import LogTail
 from rucket.store.wal.wal import Wal
+from rucket.store.watermark_files import WatermarkFile, WatermarkFiles
 from rucket.wire.sigv4.signer import SigningCredentials
 from tests.simulation.event_witness import CollectingSink, EventWitness, WitnessedLog
 from tests.simulation.http_exchange import RunningGateway

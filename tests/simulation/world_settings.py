@@ -18,7 +18,7 @@ if TYPE_CHECKING:
     from rucket.ports.asgi import Application
     from rucket.ports.index import Index
     from rucket.ports.log import Log
-    from rucket.service.gateway import ServiceContext
+    from rucket.service.context import ServiceContext
     from rucket.wire.s3.protocol.request_observer import RequestObserver
 
     AppMaker = Callable[[ServiceContext, RequestObserver], Application]

@@ -33,7 +33,7 @@ if TYPE_CHECKING:
     from rucket.ports.commits import Commits
     from rucket.ports.disk import Buffer
     from rucket.ports.index import Index
-    from rucket.service.gateway import ServiceContext
+    from rucket.service.context import ServiceContext
     from rucket.state.outcomes import Outcome
     from rucket.store.blobs.packed.compactor import _RecordCopier
     from rucket.store.blobs.packed.segment_contents import SegmentContents

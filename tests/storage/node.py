@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING
 from rucket.jobs.compaction import referenced_blobs
 from rucket.model.names import BlobId
 from rucket.ports.index import Table
-from rucket.service.gateway import ServiceContext, ServiceSettings
+from rucket.service.context import ServiceContext, ServiceSettings
 from rucket.state.rows import CONTENT, find_bucket, find_object_with_content, part_row_key
 from rucket.store.blobs.blob_ids import packed_id_prefix
 from rucket.store.blobs.deferred_sync import DeferredSync

@@ -28,7 +28,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
 
     from rucket.model.names import BlobId
-    from rucket.store.blobs.packed.moved_map_format import RecordLocation
+    from rucket.store.blobs.packed.relocation_map_format import RecordLocation
     from tests.simulator.process import Process
 
 _DIRECTORY = "data"

@@ -24,7 +24,7 @@ if TYPE_CHECKING:
 
     from rucket.model.names import BlobId
     from rucket.model.records import ClusterNode
-    from rucket.service.gateway import ServiceContext
+    from rucket.service.context import ServiceContext
 
 MEMBERS = ("one", "two", "three")
 

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 from rucket.jobs.garbage import GarbageCollector
 
 if TYPE_CHECKING:
-    from rucket.service.gateway import ServiceContext
+    from rucket.service.context import ServiceContext
 
 
 async def collect_garbage(gateway: ServiceContext) -> int:

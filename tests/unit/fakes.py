@@ -16,7 +16,7 @@ from rucket.model.names import ID_SIZE_BYTES, BlobId
 from rucket.ports.index import FullRow, Index, KeyGrouping, Row, Table, Transaction
 from rucket.ports.log import LogEntry
 from rucket.runtime.asyncio_tasks import AsyncioTasks
-from rucket.service.gateway import ConfiguredUser, HostNames, ServiceContext, ServiceSettings
+from rucket.service.context import ConfiguredUser, HostNames, ServiceContext, ServiceSettings
 from rucket.state.apply import apply_entries
 from rucket.state.cluster_version import NEWEST_CLUSTER_VERSION, raise_cluster_version
 from rucket.state.commands import RaiseClusterVersion, encode_command

@@ -20,7 +20,7 @@ if TYPE_CHECKING:
     from xml.etree.ElementTree import Element
 
     from rucket.ports.asgi import Application, Message
-    from rucket.service.gateway import ConfiguredUser
+    from rucket.service.context import ConfiguredUser
 
 HOST = "127.0.0.1:9000"
 _NAMESPACE = "{http://s3.amazonaws.com/doc/2006-03-01/}"

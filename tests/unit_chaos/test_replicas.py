@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 import pytest
 
 from chaos.bodies import body_of
-from chaos.replicas import await_bucket, await_convergence, versions_of
+from chaos.convergence import await_bucket, await_convergence, versions_of
 from chaos.workload import connect
 from rucket_platform.clients.connection import Connection
 from tests.server_process import ROOT, RucketProcess

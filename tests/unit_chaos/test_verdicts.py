@@ -7,10 +7,10 @@ from dataclasses import replace
 import pytest
 
 from chaos.bodies import body_of, write_id_of
-from chaos.copies import SpareReplicaResult
+from chaos.convergence import Convergence
 from chaos.faults import Unreachable
-from chaos.replicas import Convergence
 from chaos.scenario import Event, Hypothesis, Load, PlannedFault, Requirement, Scenario
+from chaos.spare_replicas import SpareReplicaResult
 from chaos.verdicts import Verdict, evaluate
 from chaos.workload import ClientRecords
 from rucket_platform.histories.availability import Attempt

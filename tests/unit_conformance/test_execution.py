@@ -17,7 +17,7 @@ from conformance.suite import COMMIT, Suite, prepare_suite
 from rucket_platform.clients.s3 import Buckets
 from rucket_platform.errors import TargetError
 from rucket_platform.reports.content import Outcome
-from rucket_platform.targets.own_server import local_server
+from rucket_platform.targets.local_server import local_server
 from rucket_platform.targets.target import Target
 from rucket_platform.tools.progress import Progress
 

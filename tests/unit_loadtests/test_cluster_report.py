@@ -8,24 +8,24 @@ from pathlib import Path
 import pytest
 from rich.console import Console
 
-from loadtests.bench.cluster import main
-from loadtests.bench.cluster_figures import (
+from loadtests.bench.cluster.__main__ import main
+from loadtests.bench.cluster.clients import READ, WRITE, Request
+from loadtests.bench.cluster.figures import (
     FailoverResults,
     NodeLossResult,
     RecoveryAction,
     p99_by_second,
     p99_ms,
 )
-from loadtests.bench.cluster_members import (
+from loadtests.bench.cluster.nodes import (
     RepairTotals,
     WalTotals,
     parse_repair_totals,
     parse_wal_totals,
 )
-from loadtests.bench.cluster_repair import ObjectCounts, plan_objects
-from loadtests.bench.cluster_report import ClusterReport, print_report, write_report
-from loadtests.bench.cluster_throughput import summarize_samples, throughput_workloads
-from loadtests.bench.cluster_users import READ, WRITE, Request
+from loadtests.bench.cluster.repair import ObjectCounts, plan_objects
+from loadtests.bench.cluster.report import ClusterReport, print_report, write_report
+from loadtests.bench.cluster.throughput import summarize_samples, throughput_workloads
 from loadtests.bench.figures import Sample
 
 MIB = 1024 * 1024

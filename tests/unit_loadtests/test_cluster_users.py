@@ -5,7 +5,7 @@ from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
-from loadtests.bench.cluster_users import READ, WRITE, ClusterUsers
+from loadtests.bench.cluster.clients import READ, WRITE, ClusterUsers
 from loadtests.bench.endpoints import Endpoint
 from loadtests.bench.store import Store
 

@@ -10,8 +10,8 @@ from rich.console import Console
 
 from loadtests.bench.cpu_groups import CpuGroup, cpu_groups
 from loadtests.bench.endpoints import EndpointError
-from loadtests.bench.growth import main
-from loadtests.bench.growth_model import (
+from loadtests.bench.growth.__main__ import main
+from loadtests.bench.growth.model import (
     Cluster,
     Cost,
     Load,
@@ -24,7 +24,7 @@ from loadtests.bench.growth_model import (
     fit_to_requests,
     normalize_cpu_speed,
 )
-from loadtests.bench.growth_report import GrowthReport, print_report, write_report
+from loadtests.bench.growth.report import GrowthReport, print_report, write_report
 
 US = 1e-6
 IDLE = Usage(0.01, 0.0, 0.0)

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from loadtests.bench.cluster_throughput import BASELINE, summarize_samples
+from loadtests.bench.cluster.throughput import BASELINE, summarize_samples
 from loadtests.bench.distinct_bodies import BLOCK_BYTES, distinct_body
 from loadtests.bench.figures import Sample
 from loadtests.bench.page.__main__ import PAGE, main

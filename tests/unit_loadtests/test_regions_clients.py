@@ -9,7 +9,7 @@ import pytest
 
 from loadtests.bench.endpoints import Endpoint
 from loadtests.bench.http_load import LoadError
-from loadtests.bench.regions_clients import WRITER_COUNT, Readers, Writers, count_contiguous
+from loadtests.bench.regions.clients import WRITER_COUNT, Readers, Writers, count_contiguous
 from loadtests.bench.store import Store, object_key
 
 

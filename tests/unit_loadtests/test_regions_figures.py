@@ -6,9 +6,9 @@ from io import StringIO
 import pytest
 from rich.console import Console
 
-from loadtests.bench.regions import main
-from loadtests.bench.regions_clients import Acknowledgement
-from loadtests.bench.regions_figures import (
+from loadtests.bench.regions.__main__ import main
+from loadtests.bench.regions.clients import Acknowledgement
+from loadtests.bench.regions.figures import (
     CatchUp,
     Lag,
     RegionFailover,
@@ -19,8 +19,8 @@ from loadtests.bench.regions_figures import (
     lost_writes,
     rate,
 )
-from loadtests.bench.regions_pair import Backlog, read_backlog
-from loadtests.bench.regions_report import RegionsReport, print_report, report_files
+from loadtests.bench.regions.pair import Backlog, read_backlog
+from loadtests.bench.regions.report import RegionsReport, print_report, report_files
 
 ANSWERS = {
     0: Acknowledgement(1.0, 0, client=0),

@@ -14,7 +14,7 @@ gevent.monkey.patch_all()
 from locust import task
 from locust.env import Environment
 from loadtests.users import S3User
-from loadtests.work import Work
+from loadtests.worker_context import Work
 from loadtests.worker import listen
 from rucket_platform.clients.connection import Connection
 

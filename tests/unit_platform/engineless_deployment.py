@@ -17,7 +17,7 @@ from pulumi.runtime.mocks import MockCallArgs, MockResourceArgs, Mocks, set_mock
 from rucket_platform.components.deployment import Deployment, DeploymentArgs
 from rucket_platform.provider.certificates import CertificatesKind
 from rucket_platform.provider.credentials import CredentialsKind
-from rucket_platform.provider.host_secrets import HostSecretsKind
+from rucket_platform.provider.hosts.host_secrets import HostSecretsKind
 from rucket_platform.provider.node import NodeKind
 from rucket_platform.provider.properties import UNKNOWN
 from rucket_platform.provider.replication import ReplicationKind

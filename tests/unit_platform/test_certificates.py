@@ -17,7 +17,7 @@ from rucket_platform.hosts.agent import (
     system,
 )
 from rucket_platform.hosts.agent.messages import Refused
-from rucket_platform.provider import authority
+from rucket_platform.provider import certificate_authority
 from rucket_platform.provider.certificates import CertificatesKind
 from rucket_platform.provider.properties import UNKNOWN
 from rucket_platform.provider.resource_kind import Effect
@@ -88,8 +88,8 @@ def test_certificates_are_renewed_before_they_expire(
     """Clients that know the old authority accept what the renewed one issues."""
     soon = dt.timedelta(minutes=10)
     with monkeypatch.context() as patched:
-        patched.setattr(authority, "_CERTIFICATE_LIFETIME", soon)
-        patched.setattr(authority, "_CA_LIFETIME", soon)
+        patched.setattr(certificate_authority, "_CERTIFICATE_LIFETIME", soon)
+        patched.setattr(certificate_authority, "_CA_LIFETIME", soon)
         _, old = KIND.create(inputs())
 
     found = KIND.read("test", old, inputs())
@@ -131,7 +131,7 @@ def test_a_given_certificate_is_shown_by_all_nodes(tmp_path: Path) -> None:
     assert wrong == (
         "is not valid for 10.0.0.1, which clients use to reach a node. It is valid for 127.0.0.1"
     )
-    other_key = authority.create_ca("other").key
+    other_key = certificate_authority.create_ca("other").key
     assert "does not match" in KIND.check({**fit, "given_key": other_key})["given_certificate"]
 
 

@@ -19,10 +19,10 @@ from pulumi.provider.experimental.provider import (
 
 from rucket_platform.components.region_layouts import region_layouts
 from rucket_platform.errors import HostUnreachable, ResourceRefused
-from rucket_platform.hosts import neighbours
+from rucket_platform.hosts import peers
 from rucket_platform.provider import change_classes as rows
-from rucket_platform.provider.change_check import ChangeCheckKind
-from rucket_platform.provider.engine_operation import is_destroy_command
+from rucket_platform.provider.engine.operation import is_destroy_command
+from rucket_platform.provider.guards.change_check import ChangeCheckKind
 from rucket_platform.provider.helm_release import HelmReleaseKind
 from rucket_platform.provider.properties import UNKNOWN, to_engine
 from rucket_platform.provider.rucket_provider import RucketProvider
@@ -94,7 +94,7 @@ def _call_host(host: Host, *_: object) -> Stack:
 @pytest.fixture
 def deployed(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Deployed]:
     made = Deployed(tmp_path)
-    monkeypatch.setattr(neighbours, "call", _call_host)
+    monkeypatch.setattr(peers, "call", _call_host)
     monkeypatch.setattr(HelmReleases, "status", lambda *_: NodeStatus.RUNNING)
 
     class Server(BaseHTTPRequestHandler):

@@ -6,14 +6,14 @@ from pathlib import Path
 import pytest
 
 from rucket_platform.errors import SubstrateError
-from rucket_platform.substrates import cluster_checks, data_directories, obstacles
+from rucket_platform.substrates import blockers, cluster_checks, data_directories
 from rucket_platform.substrates.disk_changes import change_disks, finish_disk_change
 from tests.unit_platform.scripted_cluster import ScriptedCluster
 
 
 @pytest.fixture(autouse=True)
 def _without_pauses(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(obstacles, "_PAUSE_S", 0.0)
+    monkeypatch.setattr(blockers, "_PAUSE_S", 0.0)
 
 
 def _change(cluster: ScriptedCluster, disks: str) -> None:

@@ -13,7 +13,7 @@ from rucket_platform.errors import PortInUse, ResourceRefused
 from rucket_platform.provider.endpoint import EndpointKind
 from rucket_platform.provider.properties import UNKNOWN
 from rucket_platform.provider.resource_kind import Effect
-from rucket_platform.substrates.front_process import LoadBalancerProcesses
+from rucket_platform.substrates.load_balancer_process import LoadBalancerProcesses
 from rucket_platform.substrates.process_identity import identify, live_process
 from tests.server_process import free_ports
 from tests.unit_platform.fake_region import answering, status

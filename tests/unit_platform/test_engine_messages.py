@@ -8,7 +8,7 @@ import grpc  # type: ignore[import-untyped]
 import pytest
 from pulumi.runtime.proto import engine_pb2_grpc
 
-from rucket_platform.provider import engine_messages
+from rucket_platform.provider.engine import messages
 from tests.server_process import free_ports
 
 
@@ -26,14 +26,14 @@ class Engine(engine_pb2_grpc.EngineServicer):
 @pytest.fixture
 def engine(monkeypatch: pytest.MonkeyPatch) -> Iterator[Engine]:
     """An engine that the provider is connected to."""
-    monkeypatch.setattr(engine_messages._EngineConnection, "engine", None)
-    monkeypatch.setattr(engine_messages._EngineConnection, "last", "")
+    monkeypatch.setattr(messages._EngineConnection, "engine", None)
+    monkeypatch.setattr(messages._EngineConnection, "last", "")
     made = Engine()
     server = grpc.server(ThreadPoolExecutor(max_workers=1))
     engine_pb2_grpc.add_EngineServicer_to_server(made, server)
     port = server.add_insecure_port("127.0.0.1:0")
     server.start()
-    engine_messages.connect(f"127.0.0.1:{port}")
+    messages.connect(f"127.0.0.1:{port}")
     yield made
     server.stop(None).wait()
 
@@ -41,7 +41,7 @@ def engine(monkeypatch: pytest.MonkeyPatch) -> Iterator[Engine]:
 def test_the_engine_is_told_what_is_new(engine: Engine) -> None:
     """Each text takes the place of the one before, and isn't kept."""
     for text in ("us lacks 7 changes", "us lacks 7 changes", "us lacks 3 changes"):
-        engine_messages.report_progress(text)
+        messages.report_progress(text)
 
     assert [one.message for one in engine.told] == ["us lacks 7 changes", "us lacks 3 changes"]
     assert all(one.ephemeral for one in engine.told)
@@ -49,8 +49,8 @@ def test_the_engine_is_told_what_is_new(engine: Engine) -> None:
 
 def test_work_goes_on_where_no_engine_listens(engine: Engine) -> None:
     """It has ended, or there is none."""
-    engine_messages.connect(f"127.0.0.1:{free_ports(1)[0]}")
+    messages.connect(f"127.0.0.1:{free_ports(1)[0]}")
 
-    engine_messages.report_progress("us lacks 7 changes")
+    messages.report_progress("us lacks 7 changes")
 
     assert engine.told == []

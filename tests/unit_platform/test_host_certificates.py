@@ -24,8 +24,8 @@ from rucket_platform.hosts.agent import (
 )
 from rucket_platform.hosts.agent.messages import Refused
 from rucket_platform.hosts.nodes import HostNodes
-from rucket_platform.provider.authority import Identity, create_ca, issue
-from rucket_platform.provider.host_node import host_plan
+from rucket_platform.provider.certificate_authority import Identity, create_ca, issue
+from rucket_platform.provider.hosts.host_node import host_plan
 from tests.unit_platform.test_host_kinds import KNOWN, node
 from tests.unit_platform.test_hosts import ssh
 

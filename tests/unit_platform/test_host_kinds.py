@@ -19,14 +19,14 @@ from rucket_platform.hosts.agent import (
 )
 from rucket_platform.hosts.agent import node as agent_node
 from rucket_platform.hosts.agent.messages import Refused
-from rucket_platform.hosts.node_needs import directories_of
+from rucket_platform.hosts.node_requirements import directories_of
 from rucket_platform.hosts.nodes import HostNodes
 from rucket_platform.hosts.rebooting import reboot
 from rucket_platform.hosts.release import RELEASE
-from rucket_platform.provider import region_leaving
-from rucket_platform.provider.host_check import HostCheckKind
-from rucket_platform.provider.host_node import HostNodeKind, host_plan
-from rucket_platform.provider.host_secrets import HostSecretsKind
+from rucket_platform.provider import region_removal
+from rucket_platform.provider.hosts.host_check import HostCheckKind
+from rucket_platform.provider.hosts.host_node import HostNodeKind, host_plan
+from rucket_platform.provider.hosts.host_secrets import HostSecretsKind
 from rucket_platform.provider.resource_kind import Effect
 from rucket_platform.substrates.helm_releases import HelmReleases
 from tests.unit_platform.fake_region import answering, other, status, write_settings
@@ -129,7 +129,7 @@ def test_a_region_on_hosts_leaves_when_others_have_what_it_has(
         status(other(name="eu-central-1"), other(state="unreachable", waiting_records=1)),
     ]
     said: list[str] = []
-    monkeypatch.setattr(region_leaving, "report_progress", said.append)
+    monkeypatch.setattr(region_removal, "report_progress", said.append)
     with answering(*answers) as us, answering(status()) as eu:
         both = bring_up(monkeypatch, tmp_path, eu=eu, us=us)
 
@@ -168,7 +168,7 @@ def test_a_region_on_hosts_stays_while_others_lack_something(
     monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:
     """The error says who lacks what, and how to give it up; so it does where none answers."""
-    monkeypatch.setattr(region_leaving, "_BLOCKED_TIMEOUT_S", 0.0)
+    monkeypatch.setattr(region_removal, "_BLOCKED_TIMEOUT_S", 0.0)
     refusing = other(name="eu-central-1", state="refused", reason="no room", waiting_records=7)
     with answering(status(refusing)) as us, answering(status()) as eu:
         both = bring_up(monkeypatch, tmp_path, eu=eu, us=us)

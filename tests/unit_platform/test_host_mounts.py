@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from rucket_platform.hosts.agent import layout, mounts
-from rucket_platform.hosts.node_needs import directories_of
+from rucket_platform.hosts.node_requirements import directories_of
 
 
 @dataclass

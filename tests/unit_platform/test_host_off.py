@@ -5,10 +5,10 @@ from typing import Any
 import pytest
 
 from rucket_platform.errors import HostOff, ResourceRefused
-from rucket_platform.hosts import checks, neighbours
+from rucket_platform.hosts import checks, peers
 from rucket_platform.hosts.nodes import HostNodes
-from rucket_platform.provider.host_check import HostCheckKind
-from rucket_platform.provider.host_node import HostNodeKind
+from rucket_platform.provider.hosts.host_check import HostCheckKind
+from rucket_platform.provider.hosts.host_node import HostNodeKind
 from rucket_platform.topology import Host
 from tests.unit_platform.test_hosts import facts
 from tests.unit_platform.test_provider_kinds import inputs
@@ -27,7 +27,7 @@ def off(monkeypatch: pytest.MonkeyPatch) -> set[str]:
             raise HostOff(f"host {host.name} is off")
         return {**facts(host, releases=["1"]).facts, "settings": {}, "is_ready": True}
 
-    for module in (checks, neighbours):
+    for module in (checks, peers):
         monkeypatch.setattr(module, "call", call)
     return names
 

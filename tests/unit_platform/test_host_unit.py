@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from rucket_platform.hosts.agent.unit_syntax import quote_command
-from rucket_platform.hosts.node_needs import has_low_ports
+from rucket_platform.hosts.node_requirements import has_low_ports
 from rucket_platform.hosts.unit import render_unit
 from rucket_platform.settings_file.server_config import ServerSettings
 

@@ -11,9 +11,9 @@ import pytest
 from rucket.config.geo import GeoSettings
 from rucket_platform.components.kubernetes_region import deep_merge
 from rucket_platform.errors import ResourceRefused, SubstrateError, TopologyError
-from rucket_platform.provider import region_leaving
+from rucket_platform.provider import region_removal
 from rucket_platform.provider.credentials import CredentialsKind
-from rucket_platform.provider.host_secrets import HostSecretsKind
+from rucket_platform.provider.hosts.host_secrets import HostSecretsKind
 from rucket_platform.provider.node import NodeKind
 from rucket_platform.provider.replication import ReplicationKind
 from rucket_platform.provider.resource_kind import Effect
@@ -312,7 +312,7 @@ def test_a_region_in_kubernetes_stays_while_others_lack_something(
     helm: Path, leaving: Callable[[], dict[str, Any]], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Clients go on to use it; so they do while its pods don't answer, or Helm refuses."""
-    monkeypatch.setattr(region_leaving, "_BLOCKED_TIMEOUT_S", 0.0)
+    monkeypatch.setattr(region_removal, "_BLOCKED_TIMEOUT_S", 0.0)
     full = other(name="eu", state="refused", reason="no room", waiting_records=7)
     (helm / "answer").write_text("echo 'Error: forbidden' >&2; exit 1\n")
 
@@ -352,7 +352,7 @@ def test_a_region_on_hosts_waits_for_those_in_kubernetes(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Their names are noted, so that no pod is asked."""
-    monkeypatch.setattr(region_leaving, "_BLOCKED_TIMEOUT_S", 0.0)
+    monkeypatch.setattr(region_removal, "_BLOCKED_TIMEOUT_S", 0.0)
     place = {"namespace": "store", "context": "prod", "s3_region": "us", "start_timeout_s": 5}
     with answering(status(other(name="us", state="refused", waiting_records=3))) as eu:
         before = {**bring_up(monkeypatch, tmp_path, eu=eu), "pods": {"us": place}}

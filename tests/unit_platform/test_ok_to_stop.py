@@ -5,14 +5,14 @@ from pathlib import Path
 import pytest
 
 from rucket_platform.errors import SubstrateError
-from rucket_platform.substrates import obstacles
+from rucket_platform.substrates import blockers
 from rucket_platform.substrates.rolling_restarts import wait_to_restart
 from tests.unit_platform.scripted_cluster import ScriptedCluster
 
 
 @pytest.fixture(autouse=True)
 def _without_pauses(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(obstacles, "_PAUSE_S", 0.0)
+    monkeypatch.setattr(blockers, "_PAUSE_S", 0.0)
 
 
 def _restart(cluster: ScriptedCluster) -> None:
@@ -47,7 +47,7 @@ def test_a_restart_outwaits_its_timeout_while_repair_makes_progress(tmp_path: Pa
 def test_repair_that_has_stalled_ends_the_wait(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(obstacles, "_STALLED_REPAIR_S", 0.01)
+    monkeypatch.setattr(blockers, "_STALLED_REPAIR_S", 0.01)
     cluster = ScriptedCluster(tmp_path)
     cluster.verdicts, cluster.missing = [False], [9]
 

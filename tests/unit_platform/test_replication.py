@@ -8,18 +8,21 @@ import pytest
 from rich.console import Console
 
 from rucket_platform.errors import ResourceRefused, StackError
-from rucket_platform.provider import region_leaving
+from rucket_platform.provider import region_removal
 from rucket_platform.provider.credentials import CredentialsKind
-from rucket_platform.provider.end_of_replication import check_replication_shutdown
-from rucket_platform.provider.leaving_processes import RemovedLocalRegion
 from rucket_platform.provider.node import NodeKind
 from rucket_platform.provider.properties import UNKNOWN, to_engine
-from rucket_platform.provider.region_leaving import decommission_region
+from rucket_platform.provider.region_removal import decommission_region
+from rucket_platform.provider.region_removal_processes import RemovedLocalRegion
 from rucket_platform.provider.replication import ReplicationKind
+from rucket_platform.provider.replication_shutdown import check_replication_shutdown
 from rucket_platform.provider.resource_kind import Effect
-from rucket_platform.stacks.end_of_replication import require_remaining_region, unreplicated_regions
 from rucket_platform.stacks.outputs import DeploymentOutputs, RegionOutputs
 from rucket_platform.stacks.replication import join_hints, query_regions, replication_table
+from rucket_platform.stacks.replication_shutdown import (
+    require_remaining_region,
+    unreplicated_regions,
+)
 from rucket_platform.substrates.certificate_files import Certificate, write_certificate
 from rucket_platform.substrates.helm_releases import HelmReleases
 from rucket_platform.substrates.substrate import ConfigStatus, NodeStatus, Observation
@@ -168,7 +171,7 @@ def test_a_region_stays_while_others_lack_something(
 ) -> None:
     """The error says who lacks what and why, and how to give it up."""
     refusing = other(state="refused", reason="no room", waiting_records=7)
-    monkeypatch.setattr(region_leaving, "_BLOCKED_TIMEOUT_S", 0.0)
+    monkeypatch.setattr(region_removal, "_BLOCKED_TIMEOUT_S", 0.0)
     with answering(status(refusing)) as endpoint:
         write_settings(tmp_path / "eu", endpoint, **GEO)
         with pytest.raises(ResourceRefused, match=r"refused \(no room\) and lacks 7 changes"):

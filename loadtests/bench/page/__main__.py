@@ -19,7 +19,7 @@ from loadtests.bench.endpoints import EndpointError
 from loadtests.bench.page.markdown import MarkerError
 from loadtests.bench.page.run_record import RunRecord, begin_run, fill_page, read_run, result_path
 from loadtests.bench.page.sections import SECTIONS, Section
-from loadtests.bench.peer_process import require_executable
+from loadtests.bench.peers.process import require_executable
 from rucket_platform.command_line import ExitCode, interrupts_deferred, positive_int, run_command
 
 PAGE = Path("docs/performance.md")

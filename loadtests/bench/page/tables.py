@@ -7,14 +7,14 @@ from statistics import median
 import msgspec
 
 from loadtests.bench.arguments import format_size
-from loadtests.bench.cluster_figures import MB
-from loadtests.bench.cluster_report import ClusterReport
-from loadtests.bench.cluster_throughput import BASELINE
-from loadtests.bench.cluster_users import READ, WRITE
+from loadtests.bench.cluster.clients import READ, WRITE
+from loadtests.bench.cluster.figures import MB
+from loadtests.bench.cluster.report import ClusterReport
+from loadtests.bench.cluster.throughput import BASELINE
 from loadtests.bench.figures import Ratio, Summary
-from loadtests.bench.growth_report import LARGER_MACHINE
+from loadtests.bench.growth.report import LARGER_MACHINE
 from loadtests.bench.page.markdown import Cell, number, table
-from loadtests.bench.regions_report import RegionsReport
+from loadtests.bench.regions.report import RegionsReport
 from loadtests.bench.request_budget import ALL, CALLS, SYNCS, WRITTEN
 from loadtests.bench.system_calls import Destination
 

@@ -13,7 +13,7 @@ from botocore.auth import S3SigV4Auth
 from botocore.awsrequest import AWSRequest
 from botocore.credentials import Credentials
 
-from rucket_platform.clients.authority import ssl_context_for
+from rucket_platform.clients.ca_certificates import ssl_context_for
 from rucket_platform.errors import AdminApiError, ServerUnreachable, WaitTimeout
 from rucket_platform.wait import wait_until
 

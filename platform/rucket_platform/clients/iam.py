@@ -12,7 +12,7 @@ from botocore.config import Config
 from botocore.exceptions import BotoCoreError, ClientError
 
 from rucket_platform.clients.admin import AccessKeyPair
-from rucket_platform.clients.authority import ca_file_for
+from rucket_platform.clients.ca_certificates import ca_file_for
 from rucket_platform.errors import AdminApiError, ServerUnreachable
 
 if TYPE_CHECKING:

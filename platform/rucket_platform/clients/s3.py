@@ -10,8 +10,8 @@ import boto3
 from botocore.config import Config
 from botocore.exceptions import BotoCoreError, ClientError
 
-from rucket_platform.clients.authority import ca_file_for
 from rucket_platform.clients.bucket_settings import application_order, read_setting, write_setting
+from rucket_platform.clients.ca_certificates import ca_file_for
 from rucket_platform.clients.emptying import empty_bucket
 from rucket_platform.clients.listings import IncompleteListingError, pages_of
 from rucket_platform.errors import ResourceRefused, ServerUnreachable

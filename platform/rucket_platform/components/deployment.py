@@ -20,8 +20,8 @@ from rucket_platform.components.host_region import (
     create_check,
     create_shared_secrets,
 )
+from rucket_platform.components.kubernetes_locations import kubernetes_locations
 from rucket_platform.components.kubernetes_region import KubernetesRegion, KubernetesRegionArgs
-from rucket_platform.components.places_of_pods import kubernetes_locations
 from rucket_platform.components.region import Region, RegionArgs, SharedArgs
 from rucket_platform.components.region_layouts import region_layouts
 from rucket_platform.errors import TopologyError

@@ -14,7 +14,7 @@ from rucket_platform.components.host_address import (
     properties_of,
     with_addresses,
 )
-from rucket_platform.components.places_of_pods import kubernetes_locations
+from rucket_platform.components.kubernetes_locations import kubernetes_locations
 from rucket_platform.components.region import Region, RegionArgs, SharedArgs
 from rucket_platform.provider.resources import (
     HostCheck,

@@ -6,7 +6,7 @@ from dataclasses import fields, replace
 from typing import TYPE_CHECKING, Any
 
 from rucket_platform.components.host_address import properties_of
-from rucket_platform.provider.region_layout import RegionLayout, volume_values
+from rucket_platform.provider.guards.region_layout import RegionLayout, volume_values
 
 if TYPE_CHECKING:
     from collections.abc import Mapping

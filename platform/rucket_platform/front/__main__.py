@@ -21,8 +21,8 @@ import uvloop
 from rucket_platform.command_line import ExitCode, run_command
 from rucket_platform.errors import LoadBalancerError
 from rucket_platform.front.arguments import add_arguments, build_regions
+from rucket_platform.front.health_checks import HealthChecker
 from rucket_platform.front.listener import Listener
-from rucket_platform.front.watching import HealthChecker
 
 if TYPE_CHECKING:
     from collections.abc import Sequence

@@ -1,6 +1,6 @@
 """Deployment to other machines through SSH.
 
 ```
-nodes, front, monitoring, checks ──> connection (OpenSSH) ──> agent/, sent on standard input
+nodes, load_balancer, monitoring, checks ──> connection (OpenSSH) ──> agent/, sent on standard input
 ```
 """

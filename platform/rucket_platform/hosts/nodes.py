@@ -10,9 +10,9 @@ from rucket_platform.errors import HostUnreachable, SubstrateError, WaitTimeout
 from rucket_platform.hosts.agent import messages
 from rucket_platform.hosts.agent.server import health_url
 from rucket_platform.hosts.connection import call
-from rucket_platform.hosts.neighbours import HostPeers
-from rucket_platform.hosts.node_needs import directories_of, has_low_ports
-from rucket_platform.hosts.restart_turns import RestartLock
+from rucket_platform.hosts.node_requirements import directories_of, has_low_ports
+from rucket_platform.hosts.peers import HostPeers
+from rucket_platform.hosts.restart_lock import RestartLock
 from rucket_platform.hosts.unit import render_unit
 from rucket_platform.settings_file.cluster_section import member_addresses
 from rucket_platform.settings_file.server_config import join_address, render

@@ -29,7 +29,7 @@ from rucket_platform.image.packages import (
 )
 from rucket_platform.installation import user_cache
 from rucket_platform.resources import package_directory, product_version, resource
-from rucket_platform.substrates.neighbours import locked
+from rucket_platform.substrates.peers import locked
 
 RELEASE = "RUCKET_RELEASE"
 """The environment variable that selects a release that is already installed on the hosts.

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any
 from rucket_platform.hosts.agent.containers import LOW_PORTS_VARIABLE, container_lines
 from rucket_platform.hosts.agent.layout import MOUNT_CHECK_NAME, SERVICE, SETTINGS
 from rucket_platform.hosts.agent.unit_syntax import quote_path
-from rucket_platform.hosts.node_needs import HOMES, directories_of, is_below
+from rucket_platform.hosts.node_requirements import HOMES, directories_of, is_below
 from rucket_platform.resources import resource
 
 if TYPE_CHECKING:

@@ -17,7 +17,7 @@ def main() -> None:
     gc.disable()
     from rucket_platform.provider.plugin import serve  # noqa: PLC0415
     from rucket_platform.provider.rucket_provider import RucketProvider  # noqa: PLC0415
-    from rucket_platform.substrates.by_image import LocalSubstrate  # noqa: PLC0415
+    from rucket_platform.substrates.local_substrate import LocalSubstrate  # noqa: PLC0415
 
     gc.freeze()
     gc.enable()

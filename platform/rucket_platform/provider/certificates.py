@@ -11,7 +11,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any
 
 from rucket_platform.errors import ResourceRefused
-from rucket_platform.provider.authority import (
+from rucket_platform.provider.certificate_authority import (
     Identity,
     certificate_problem,
     create_ca,

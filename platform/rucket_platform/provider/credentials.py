@@ -22,9 +22,9 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from rucket_platform.errors import ResourceRefused
-from rucket_platform.provider.end_of_replication import REGIONS
 from rucket_platform.provider.properties import UNKNOWN, Properties, is_unknown
-from rucket_platform.provider.region_leaving import is_declared_lost
+from rucket_platform.provider.region_removal import is_declared_lost
+from rucket_platform.provider.replication_shutdown import REGIONS
 from rucket_platform.provider.resource_kind import Effect, ReadResult, changed
 from rucket_platform.substrates.node_files import NodeFiles, write_private
 from rucket_platform.topology import MEMBER_COUNT_MIN, DataRemoval

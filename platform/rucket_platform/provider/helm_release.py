@@ -16,7 +16,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from rucket_platform.errors import ResourceRefused, SubstrateError
-from rucket_platform.hosts.restart_turns import RestartLock
+from rucket_platform.hosts.restart_lock import RestartLock
 from rucket_platform.provider.resource_kind import Effect, PartialCreateError, ReadResult, changed
 from rucket_platform.substrates.helm_releases import HelmReleases, ReleasePlan
 from rucket_platform.substrates.substrate import NodeStatus

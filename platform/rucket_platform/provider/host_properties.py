@@ -6,7 +6,7 @@ import os
 from dataclasses import asdict
 from typing import TYPE_CHECKING, Any
 
-from rucket_platform.hosts.neighbours import LOST_HOSTS
+from rucket_platform.hosts.peers import LOST_HOSTS
 from rucket_platform.provider.resource_kind import changed
 from rucket_platform.topology import Host
 

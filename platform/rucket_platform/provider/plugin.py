@@ -22,7 +22,7 @@ from pulumi.runtime._grpc_settings import _GRPC_CHANNEL_OPTIONS
 from pulumi.runtime.proto import provider_pb2, provider_pb2_grpc, status_pb2
 
 from rucket_platform.errors import PlatformError
-from rucket_platform.provider import engine_messages
+from rucket_platform.provider.engine import messages
 from rucket_platform.provider.resource_kind import PartialCreateError
 from rucket_platform.provider.schema import VERSION
 
@@ -90,7 +90,7 @@ def serve(provider: Provider, arguments: list[str]) -> None:
         arguments: The arguments from the engine, starting with the engine's address.
     """
     _exit_with_parent()
-    engine_messages.connect(arguments[0])
+    messages.connect(arguments[0])
     asyncio.run(_serve(provider, arguments))
 
 

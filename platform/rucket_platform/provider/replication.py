@@ -18,14 +18,14 @@ from typing import TYPE_CHECKING, Any
 
 from rucket_platform.errors import ResourceRefused
 from rucket_platform.provider.credentials import generated_pair, given_pair, stored_pair
-from rucket_platform.provider.leaving_pods import RemovedKubernetesRegion, recorded_release
-from rucket_platform.provider.leaving_processes import RemovedLocalRegion
 from rucket_platform.provider.properties import UNKNOWN, Properties
-from rucket_platform.provider.region_leaving import (
+from rucket_platform.provider.region_removal import (
     RemovedRegion,
     decommission_region,
     lost_regions,
 )
+from rucket_platform.provider.region_removal_pods import RemovedKubernetesRegion, recorded_release
+from rucket_platform.provider.region_removal_processes import RemovedLocalRegion
 from rucket_platform.provider.resource_kind import Effect, ReadResult, changed
 from rucket_platform.substrates.node_files import write_private
 from rucket_platform.topology import DataRemoval

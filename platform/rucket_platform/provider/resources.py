@@ -72,7 +72,7 @@ class CredentialsArgs:
             generating a pair.
         in_kubernetes: Whether the nodes run in Kubernetes, so that `directory` holds only the
             credentials.
-        regions_of_deployment: The names of all regions. See `provider/end_of_replication.py`.
+        regions_of_deployment: The names of all regions. See `provider/replication_shutdown.py`.
     """
 
     directory: str
@@ -171,7 +171,7 @@ class HelmRelease(_Resource[HelmReleaseArgs]):
 
 @dataclass(frozen=True, slots=True)
 class ChangeCheckArgs:
-    """The data layout of each region. See `provider/change_check.py`."""
+    """The data layout of each region. See `provider/guards/change_check.py`."""
 
     layouts: list[dict[str, Any]]
 
@@ -182,7 +182,7 @@ class ChangeCheck(_Resource[ChangeCheckArgs]):
 
 @dataclass(frozen=True, slots=True)
 class RemovalGuardArgs:
-    """The names of a deployment's regions. See `provider/change_check.py`."""
+    """The names of a deployment's regions. See `provider/guards/change_check.py`."""
 
     regions: list[str]
 
@@ -193,7 +193,7 @@ class RemovalGuard(_Resource[RemovalGuardArgs]):
 
 @dataclass(frozen=True, slots=True)
 class HostCheckArgs:
-    """The inputs of a `HostCheck`. See `provider/host_check.py`."""
+    """The inputs of a `HostCheck`. See `provider/hosts/host_check.py`."""
 
     stack: str
     release: str
@@ -207,7 +207,7 @@ class HostCheck(_Resource[HostCheckArgs]):
 
 @dataclass(frozen=True, slots=True)
 class HostSecretsArgs:
-    """The inputs of `HostSecrets`. See `provider/host_secrets.py`."""
+    """The inputs of `HostSecrets`. See `provider/hosts/host_secrets.py`."""
 
     stack: str
     section: str
@@ -241,7 +241,7 @@ class HostSecrets(_Resource[HostSecretsArgs]):
 
 @dataclass(frozen=True, slots=True)
 class HostNodeArgs:
-    """The inputs of a `HostNode`. See `provider/host_node.py` for the effects of changes."""
+    """The inputs of a `HostNode`. See `provider/hosts/host_node.py` for the effects of changes."""
 
     stack: str
     region: str

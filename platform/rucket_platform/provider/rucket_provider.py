@@ -35,29 +35,33 @@ from pulumi.provider.experimental.provider import (
 from rucket_platform.clients.connection import Connection
 from rucket_platform.errors import ResourceRefused
 from rucket_platform.hosts.nodes import HostNodes
-from rucket_platform.hosts.restart_turns import RestartLock
+from rucket_platform.hosts.restart_lock import RestartLock
 from rucket_platform.provider.access_key import AccessKeyKind
 from rucket_platform.provider.bucket import BucketKind
 from rucket_platform.provider.certificates import CertificatesKind
-from rucket_platform.provider.change_check import ChangeCheckKind, RemovalGuardKind, layouts_of
 from rucket_platform.provider.credentials import CredentialsKind
-from rucket_platform.provider.data_guard import DataGuard
-from rucket_platform.provider.end_of_replication import check_replication_shutdown
 from rucket_platform.provider.endpoint import EndpointKind, LoadBalancers
+from rucket_platform.provider.guards.change_check import (
+    ChangeCheckKind,
+    RemovalGuardKind,
+    layouts_of,
+)
+from rucket_platform.provider.guards.data_guard import DataGuard
+from rucket_platform.provider.guards.region_layout import RegionLayout
 from rucket_platform.provider.helm_release import HelmReleaseKind
-from rucket_platform.provider.host_check import HostCheckKind
-from rucket_platform.provider.host_node import HostNodeKind
-from rucket_platform.provider.host_secrets import HostSecretsKind
-from rucket_platform.provider.iam_group import IamGroupKind
-from rucket_platform.provider.iam_policy import IamPolicyKind
-from rucket_platform.provider.iam_role import IamRoleKind
-from rucket_platform.provider.iam_user import IamUserKind
+from rucket_platform.provider.hosts.host_check import HostCheckKind
+from rucket_platform.provider.hosts.host_node import HostNodeKind
+from rucket_platform.provider.hosts.host_secrets import HostSecretsKind
+from rucket_platform.provider.iam.group import IamGroupKind
+from rucket_platform.provider.iam.oidc_provider import OidcProviderKind
+from rucket_platform.provider.iam.policy import IamPolicyKind
+from rucket_platform.provider.iam.role import IamRoleKind
+from rucket_platform.provider.iam.user import IamUserKind
 from rucket_platform.provider.monitoring import MonitoringKind, MonitoringServices
 from rucket_platform.provider.node import NodeKind
-from rucket_platform.provider.oidc_provider import OidcProviderKind
 from rucket_platform.provider.properties import UNKNOWN, from_engine, is_unknown, to_engine
-from rucket_platform.provider.region_layout import RegionLayout
 from rucket_platform.provider.replication import ReplicationKind
+from rucket_platform.provider.replication_shutdown import check_replication_shutdown
 from rucket_platform.provider.resource_kind import (
     Effect,
     PartialCreateError,

@@ -22,14 +22,17 @@ from rucket_platform.invocation import (
     uses_make,
 )
 from rucket_platform.provider.endpoint import LoadBalancers
-from rucket_platform.provider.host_node import HostNodeKind, host_plan
+from rucket_platform.provider.hosts.host_node import HostNodeKind, host_plan
 from rucket_platform.provider.monitoring import MonitoringServices
 from rucket_platform.stacks.automation import Engine
-from rucket_platform.stacks.end_of_replication import require_remaining_region, unreplicated_regions
 from rucket_platform.stacks.example_commands import deployment_lines, exports_for, region_lines
 from rucket_platform.stacks.login import without_secrets
 from rucket_platform.stacks.outputs import as_json, find_region, read_outputs, write_ca_file
 from rucket_platform.stacks.replication import join_hints, query_regions, replication_table
+from rucket_platform.stacks.replication_shutdown import (
+    require_remaining_region,
+    unreplicated_regions,
+)
 from rucket_platform.stacks.rollback import has_rollback, rollback_variables
 from rucket_platform.stacks.status import (
     certificates_due,
@@ -50,7 +53,7 @@ from rucket_platform.stacks.workspace import (
     open_workspace,
     overriding_variables,
 )
-from rucket_platform.substrates.by_image import LocalSubstrate
+from rucket_platform.substrates.local_substrate import LocalSubstrate
 from rucket_platform.substrates.substrate import NodeStatus
 from rucket_platform.tools.install import ensure_tools
 from rucket_platform.tools.progress import Progress

@@ -12,14 +12,14 @@ from typing import TYPE_CHECKING
 
 from rucket_platform.clients.admin import SafetyCheck
 from rucket_platform.errors import AdminApiError, ServerUnreachable
-from rucket_platform.substrates.obstacles import Blocker
+from rucket_platform.substrates.blockers import Blocker
 from rucket_platform.topology import MEMBER_COUNT_MIN
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
     from rucket_platform.clients.admin import NodeBacklog
-    from rucket_platform.substrates.neighbours import Peers
+    from rucket_platform.substrates.peers import Peers
 
 _SMALLEST_QUORUM = 2
 _STEADY_BACKLOG_S = 30.0

@@ -19,16 +19,16 @@ from typing import TYPE_CHECKING, Any, Protocol
 
 from rucket_platform.errors import AdminApiError, ServerUnreachable, SubstrateError
 from rucket_platform.settings_file.cluster_section import member_addresses
+from rucket_platform.substrates.blockers import Blocker, wait_until_unblocked, when_unblocked
 from rucket_platform.substrates.cluster_checks import RedundancyCheck
 from rucket_platform.substrates.data_directories import EMPTY, RETIRED, UNREADABLE, USED
-from rucket_platform.substrates.obstacles import Blocker, wait_until_unblocked, when_unblocked
 from rucket_platform.substrates.rolling_restarts import is_down
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
 
     from rucket_platform.clients.admin import DeviceRecord
-    from rucket_platform.substrates.neighbours import Peers
+    from rucket_platform.substrates.peers import Peers
     from rucket_platform.substrates.substrate import NodePlan
 
 MANUAL_MOVE_ADVICE = (

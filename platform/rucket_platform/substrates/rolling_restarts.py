@@ -22,16 +22,16 @@ from typing import TYPE_CHECKING
 from rucket_platform.errors import SubstrateError, WaitTimeout
 from rucket_platform.settings_file.cluster_section import CLUSTER, member_addresses
 from rucket_platform.settings_file.geo_section import GEO
+from rucket_platform.substrates.blockers import when_unblocked
 from rucket_platform.substrates.cluster_checks import stop_blocker
-from rucket_platform.substrates.neighbours import LocalPeers
-from rucket_platform.substrates.obstacles import when_unblocked
+from rucket_platform.substrates.peers import LocalPeers
 from rucket_platform.substrates.substrate import ConfigStatus, NodeStatus, Observation
 from rucket_platform.wait import wait_until
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
 
-    from rucket_platform.substrates.neighbours import Peers
+    from rucket_platform.substrates.peers import Peers
     from rucket_platform.substrates.substrate import NodePlan
 
 ALLOW_DOWNTIME = "RUCKET_ALLOW_DOWNTIME"

@@ -2,13 +2,13 @@
 
 Any S3 server can be a target. If none is specified, a local Rucket is started.
 
-    target          an endpoint and its accounts
-    users_file      reads the accounts of an external server
-    stack           uses a deployed stack as a target
-    own_server      runs a temporary local server
-    own_cluster     runs a temporary local cluster
-    own_deployment  runs temporary local regions that replicate
-    cleanup         deletes the buckets that a run created
-    reach           checks that a target responds and accepts its credentials
-    choice          the command-line options that select a target
+    target            an endpoint and its accounts
+    users_file        reads the accounts of an external server
+    stack             uses a deployed stack as a target
+    local_server      runs a temporary local server
+    local_cluster     runs a temporary local cluster
+    local_deployment  runs temporary local regions that replicate
+    cleanup           deletes the buckets that a run created
+    reachability      checks that a target responds and accepts its credentials
+    selection         the command-line options that select a target
 """

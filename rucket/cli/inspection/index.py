@@ -15,9 +15,9 @@ from rucket.config.sources import load_settings
 from rucket.disk.os_disk import OsDisk
 from rucket.model.errors import ConfigurationError, CorruptionError, UnknownFormatError
 from rucket.ports.index import Table
-from rucket.state.recount import all_rows
-from rucket.state.row_contents import read_full_row
-from rucket.state.row_scan import read_rows
+from rucket.state.inspection.recount import all_rows
+from rucket.state.inspection.row_contents import read_full_row
+from rucket.state.inspection.row_scan import read_rows
 from rucket.state.rows import applied_position, bucket_prefix, find_bucket, prefix_end
 from rucket.store.checkpoints.files import write_dump
 from rucket.store.index.sqlite_index import SqliteIndexReader

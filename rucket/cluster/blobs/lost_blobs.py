@@ -10,7 +10,7 @@ import logging
 from typing import TYPE_CHECKING, Final
 
 from rucket.cluster.blobs.census import BLOBS_PER_CENSUS, required_count, take_census
-from rucket.state.blob_users import BlobUserSearch
+from rucket.state.inspection.blob_users import BlobUserSearch
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator

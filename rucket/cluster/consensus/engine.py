@@ -33,7 +33,7 @@ if TYPE_CHECKING:
 
     from pysyncobj.transport import Transport
 
-    from rucket.cluster.consensus.journal import Entry, RaftLog
+    from rucket.cluster.consensus.raft_log import Entry, RaftLog
 
 # Importing pysyncobj replaces this function with a Windows version on every platform.
 socket.inet_ntop = _socket.inet_ntop

@@ -40,7 +40,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
     from rucket.cluster.consensus.engine import Timing
-    from rucket.cluster.consensus.journal import RaftLog
+    from rucket.cluster.consensus.raft_log import RaftLog
 
 UNACKNOWLEDGED_BYTES_MAX: Final = 32 * 1024 * 1024
 """Replication to a node is paused when more than this many bytes are unacknowledged."""

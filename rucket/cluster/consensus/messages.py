@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING
 
 import msgspec
 
-from rucket.cluster.consensus.journal import SnapshotMetadata  # noqa: TC001 -- msgspec reads annotations
+from rucket.cluster.consensus.raft_log import SnapshotMetadata  # noqa: TC001 -- msgspec reads annotations
 from rucket.model.records import UNDECODABLE
 from rucket.ports.transport import ConnectionLostError
 

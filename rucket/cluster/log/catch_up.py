@@ -34,7 +34,7 @@ from rucket.ports.log import LogEntry
 from rucket.store.wal.tail import LogTail
 
 if TYPE_CHECKING:
-    from rucket.cluster.consensus.journal import RaftLog, SnapshotMetadata
+    from rucket.cluster.consensus.raft_log import RaftLog, SnapshotMetadata
     from rucket.cluster.log.committed_commands import CommittedCommands
     from rucket.ports.clock import Clock
     from rucket.ports.disk import Disk

@@ -16,7 +16,7 @@ from rucket.model.errors import CorruptionError
 from rucket.ports.log import LogEntry
 
 if TYPE_CHECKING:
-    from rucket.cluster.consensus.journal import Entry, RaftLog
+    from rucket.cluster.consensus.raft_log import Entry, RaftLog
     from rucket.store.wal.wal import Wal
 
 

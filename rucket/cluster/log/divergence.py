@@ -33,9 +33,9 @@ from rucket.store.wal.tail import LogTail
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from rucket.cluster.consensus.journal import RaftLog
-    from rucket.cluster.consensus.member import RaftNode
     from rucket.cluster.consensus.messages import Handshake
+    from rucket.cluster.consensus.raft_log import RaftLog
+    from rucket.cluster.consensus.raft_node import RaftNode
     from rucket.cluster.log.committed_commands import CommittedCommands
     from rucket.ports.disk import Disk
     from rucket.ports.log import LogEntry

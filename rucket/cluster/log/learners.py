@@ -16,7 +16,7 @@ from rucket.ports.log import LogEntry
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping, Sequence
 
-    from rucket.cluster.consensus.journal import SnapshotMetadata
+    from rucket.cluster.consensus.raft_log import SnapshotMetadata
 
 LEARNER_HEARTBEAT_S: Final = 0.15
 """The interval at which an idle leader sends heartbeats to the learners."""

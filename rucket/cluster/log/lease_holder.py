@@ -11,7 +11,7 @@ from rucket.cluster.consensus.leases import LEASE_S
 from rucket.store.read_lease import ReadLease
 
 if TYPE_CHECKING:
-    from rucket.cluster.consensus.member import RaftNode
+    from rucket.cluster.consensus.raft_node import RaftNode
     from rucket.ports.clock import Clock
 
 IDLE_S_MIN: Final = 0.25

@@ -24,7 +24,7 @@ if TYPE_CHECKING:
 
 PROPOSAL_TIMEOUT_S: Final = 20.0
 """How long a proposal may wait to be committed. The value is shorter than the gateway's timeout
-(`rucket.service.gateway.ServiceSettings.commit_timeout_s`).
+(`rucket.service.context.ServiceSettings.commit_timeout_s`).
 """
 
 _FORWARDED_BYTES_MAX = 4 * 1024 * 1024

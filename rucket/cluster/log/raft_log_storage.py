@@ -11,7 +11,7 @@ import logging
 from contextlib import suppress
 from typing import TYPE_CHECKING, Final, NoReturn
 
-from rucket.cluster.consensus.journal import RaftLog
+from rucket.cluster.consensus.raft_log import RaftLog
 from rucket.cluster.log.consensus_state import ConsensusState, RolledBackStateError
 from rucket.cluster.log.full_disk import retry_while_disk_full
 from rucket.model.errors import CorruptionError, OperatingError

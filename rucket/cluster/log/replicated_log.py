@@ -32,8 +32,6 @@ from typing_extensions import override
 
 from rucket.cluster.consensus.engine import Timing
 from rucket.cluster.consensus.entries import encode_batch
-from rucket.cluster.consensus.journal import RaftLog, SnapshotMetadata
-from rucket.cluster.consensus.member import RaftNode
 from rucket.cluster.consensus.messages import (
     AppendEntries,
     Behind,
@@ -50,6 +48,8 @@ from rucket.cluster.consensus.messages import (
     Position,
     ReadIndexRequest,
 )
+from rucket.cluster.consensus.raft_log import RaftLog, SnapshotMetadata
+from rucket.cluster.consensus.raft_node import RaftNode
 from rucket.cluster.log.bootstrap import choose_bootstrap_node
 from rucket.cluster.log.catch_up import BACKFILL_ADVICE, CatchUp, CatchUpHost
 from rucket.cluster.log.clock_comparison import REQUEST_INTERVAL_S, ClusterClock

@@ -12,8 +12,8 @@ if TYPE_CHECKING:
     from collections.abc import Set as AbstractSet
 
     from rucket.cluster.consensus.engine import Timing
-    from rucket.cluster.consensus.member import RaftNode
     from rucket.cluster.consensus.messages import Handshake
+    from rucket.cluster.consensus.raft_node import RaftNode
     from rucket.cluster.log.committed_commands import CommittedCommands
     from rucket.model.records import ClusterNode
     from rucket.ports.clock import Clock

@@ -32,7 +32,7 @@ if TYPE_CHECKING:
     from rucket.model.records import AgreedPlacement
     from rucket.ports.index import IndexReader
     from rucket.ports.tasks import Tasks
-    from rucket.service.gateway import ServiceContext
+    from rucket.service.context import ServiceContext
 
 POLL_INTERVAL_S: Final = 1.0
 

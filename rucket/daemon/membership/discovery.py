@@ -34,7 +34,7 @@ from rucket.model.errors import (
     OperatingError,
 )
 from rucket.model.records import NodeState
-from rucket.net.ec2_members import Ec2MemberFinder
+from rucket.net.cluster.ec2_members import Ec2MemberFinder
 from rucket.observe.log import get_logger
 from rucket.state.rows import cluster_nodes
 
@@ -184,7 +184,7 @@ def build_finder(cluster: ClusterSettings) -> MemberFinder:
     if isinstance(source, Ec2Source):
         return Ec2MemberFinder(cluster.ec2.build_query(source.tag, source.value))
     # Import lazily, so that the DNS library does not take up memory in every process.
-    module = importlib.import_module("rucket.net.dns_members")
+    module = importlib.import_module("rucket.net.cluster.dns_members")
     server = cluster.dns_server_address
     finder: MemberFinder = module.DnsMembers(
         source.name, source.port, None if server is None else (server.host, server.port)

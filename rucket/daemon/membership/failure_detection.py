@@ -27,7 +27,7 @@ if TYPE_CHECKING:
     from rucket.ports.cluster import ClusterView, NodeReport
     from rucket.ports.index import IndexReader
     from rucket.ports.replicas import DiskUsage
-    from rucket.service.gateway import ServiceContext
+    from rucket.service.context import ServiceContext
 
 POLL_INTERVAL_S: Final = 1.0
 

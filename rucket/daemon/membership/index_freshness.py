@@ -14,7 +14,7 @@ from rucket.model.errors import OperatingError
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from rucket.service.gateway import ServiceContext
+    from rucket.service.context import ServiceContext
 
 POLL_INTERVAL_S: Final = 2.0
 WAIT_S_MAX: Final = 5.0

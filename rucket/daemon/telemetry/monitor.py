@@ -22,7 +22,7 @@ from rucket.observe.replication_metrics import LOCAL
 from rucket.ports.index import Table
 from rucket.ports.monitoring import BucketSize, NodeStatus, Traffic
 from rucket.service.admin.device_administration import UNRESPONSIVE, list_devices
-from rucket.state.recount import all_rows
+from rucket.state.inspection.recount import all_rows
 from rucket.state.rows import STATISTICS, TRANSFERS_ID
 
 if TYPE_CHECKING:
@@ -32,7 +32,7 @@ if TYPE_CHECKING:
 
     from rucket.datadir.monitoring_files import MonitoringFiles
     from rucket.ports.devices import DeviceView
-    from rucket.service.gateway import ServiceContext
+    from rucket.service.context import ServiceContext
 
 INTERVAL_S: Final = 10.0
 BUCKET_INTERVAL_S: Final = 300.0

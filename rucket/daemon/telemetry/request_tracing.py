@@ -35,7 +35,7 @@ if TYPE_CHECKING:
     from rucket.net.remote_commits import RemoteCommits
     from rucket.ports.asgi import Application, Message, Receive, Scope, Send
     from rucket.ports.cluster import ClusterView
-    from rucket.service.gateway import ServiceContext
+    from rucket.service.context import ServiceContext
     from rucket.wire.s3.protocol.request_observer import RequestReport
 
 _TRACE_PARENT: Final = TRACE_PARENT.encode()

@@ -17,7 +17,7 @@ if TYPE_CHECKING:
     from typing import NoReturn
 
     from rucket.config.settings import Settings
-    from rucket.service.gateway import ServiceContext
+    from rucket.service.context import ServiceContext
 
 SPANS_PER_MESSAGE_MAX: Final = 512
 SEND_INTERVAL_S: Final = 1.0

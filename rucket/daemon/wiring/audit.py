@@ -16,7 +16,7 @@ if TYPE_CHECKING:
     from rucket.config.settings import Settings
     from rucket.daemon.wiring.job_resources import JobResources
     from rucket.ports.audit import AuditSink
-    from rucket.service.gateway import ServiceContext
+    from rucket.service.context import ServiceContext
 
 
 def build_request_queues(settings: Settings) -> list[RequestQueue]:

@@ -5,10 +5,10 @@ from __future__ import annotations
 import math
 from typing import TYPE_CHECKING, Final
 
-from rucket.jobs.bucket_replication.following import Follower, replication_job, unknown_targets_job
+from rucket.jobs.bucket_replication.follower import Follower, replication_job, unknown_targets_job
 from rucket.jobs.bucket_replication.large_objects import LARGE_SIZE_BYTES_MIN, LargeObjects
 from rucket.jobs.bucket_replication.local_target import LocalTarget
-from rucket.jobs.bucket_replication.sending import Lanes, Sender
+from rucket.jobs.bucket_replication.sender import Lanes, Sender
 from rucket.jobs.stream_backlog import BacklogWatch
 from rucket.jobs.throttle import Throttle
 from rucket.net.http_client import HttpClient
@@ -24,7 +24,7 @@ if TYPE_CHECKING:
     from rucket.daemon.wiring.job_resources import JobResources
     from rucket.jobs.runner import Job
     from rucket.service.bucket_replication.targets import ReplicaTarget
-    from rucket.service.gateway import ServiceContext
+    from rucket.service.context import ServiceContext
 
 LARGE_OBJECT_CONCURRENCY: Final = 2
 """The number of large objects that are sent to a target concurrently with small objects."""

@@ -78,16 +78,16 @@ from rucket.runtime.asyncio_tasks import AsyncioTasks
 from rucket.runtime.system import SystemClock, SystemRandom, disk_read_count
 from rucket.runtime.system_threads import SystemThreads
 from rucket.service.audit.changes import AuditedCommits
+from rucket.service.context import HostNames, ServiceContext, ServiceSettings
 from rucket.service.encryption.object_encryption import ObjectEncryption
-from rucket.service.gateway import HostNames, ServiceContext, ServiceSettings
 from rucket.service.geo.coordination import RegionCoordinator
 from rucket.service.geo.global_writes import GlobalWrites
 from rucket.service.geo.outgoing import OutgoingChanges
-from rucket.service.geo.own_region import RegionCommits
+from rucket.service.geo.region_commits import RegionCommits
 from rucket.service.notifications.origins import AttributedCommits
 from rucket.service.open_readers import OpenReaders
 from rucket.service.upload_memory import UploadMemory
-from rucket.state.notification_streams import STREAM_PREFIX as NOTIFICATIONS
+from rucket.state.delivery.notification_streams import STREAM_PREFIX as NOTIFICATIONS
 from rucket.state.rows import applied_position
 from rucket.store.access_log_spool import AccessLogSpool, AccessLogWriter, SpoolLimits
 from rucket.store.blobs.blob_ids import is_packed, packed_id_prefix
@@ -100,7 +100,6 @@ from rucket.store.index.change_tracking import ChangeTrackingIndex
 from rucket.store.index.offloading_reader import OffloadingIndexReader
 from rucket.store.index.replacement import finish_replacement
 from rucket.store.index.sqlite_index import FreshIndexReader, SqliteIndex, SqliteIndexReader
-from rucket.store.lease_files import WatermarkFile, WatermarkFiles
 from rucket.store.log_cursors import CursorLogRetention, LogCursors, StreamLogRetention
 from rucket.store.read_lease import ReadLease
 from rucket.store.rebuilding import CheckpointSource
@@ -112,6 +111,7 @@ from rucket.store.wal.reader import log_extent
 from rucket.store.wal.segment_files import segment_names
 from rucket.store.wal.tail import LogTail
 from rucket.store.wal.wal import Wal
+from rucket.store.watermark_files import WatermarkFile, WatermarkFiles
 from rucket.wire.s3.server_access_log import ServerAccessLog
 
 if TYPE_CHECKING:

@@ -22,7 +22,7 @@ if TYPE_CHECKING:
 
     from rucket.config.settings import Settings
     from rucket.daemon.wiring.job_resources import JobResources
-    from rucket.service.gateway import ServiceContext
+    from rucket.service.context import ServiceContext
 
 _DEVICE_TIMEOUT_S: Final = 5.0
 _SECONDS_PER_DAY: Final = 24 * 60 * 60

@@ -8,8 +8,8 @@ from typing import TYPE_CHECKING, Final
 from rucket.cluster.log.history_reader import ClusterLogReader
 from rucket.daemon.notification_sinks import create_sink
 from rucket.jobs.log_follower import FollowerPorts
+from rucket.jobs.notification_cleanup import NotificationCleanup, UndefinedSink
 from rucket.jobs.notification_delivery import Destination, NotificationDelivery
-from rucket.jobs.notification_upkeep import NotificationCleanup, UndefinedSink
 from rucket.model.notifications import NotificationTarget
 from rucket.net.notifications.messages import encode_message
 from rucket.net.notifications.reopening_sink import ReopeningSink

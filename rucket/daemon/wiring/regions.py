@@ -14,8 +14,8 @@ from rucket.daemon.wiring.listeners import serve_nodes
 from rucket.jobs.region_replication import RegionStream, StreamPorts
 from rucket.jobs.stream_backlog import BacklogWatch
 from rucket.jobs.throttle import Throttle
+from rucket.net.cluster.member_identity import MemberIdentity, server_name
 from rucket.net.http_client import HttpClient
-from rucket.net.member_identity import MemberIdentity, server_name
 from rucket.net.region_client import CONNECT_TIMEOUT_S, RegionClient
 from rucket.observe.replication_metrics import RegionMetrics
 from rucket.runtime.system import SystemClock
@@ -33,7 +33,7 @@ if TYPE_CHECKING:
     from rucket.daemon.wiring.job_resources import JobResources
     from rucket.net.http.server import HttpServer
     from rucket.ports.asgi import Application
-    from rucket.service.gateway import ServiceContext
+    from rucket.service.context import ServiceContext
 
 _SEND_TIMEOUT_S: Final = 60.0
 _IDLE_S: Final = 120.0

@@ -34,10 +34,10 @@ from rucket.disk.os_disk import OsDisk
 from rucket.jobs.compaction import PacedCompaction
 from rucket.model.bind_address import parse_bind_address
 from rucket.model.link_messages import LINK_VERSION
+from rucket.net.cluster.member_identity import server_name
+from rucket.net.cluster.peer_watch import PeerMonitor
+from rucket.net.cluster.replica_client import RESPONSE_TIMEOUT_S, ReplicaClient
 from rucket.net.http_client import IDLE_S_MAX, HttpClient
-from rucket.net.member_identity import server_name
-from rucket.net.peer_watch import PeerMonitor
-from rucket.net.replica_client import RESPONSE_TIMEOUT_S, ReplicaClient
 from rucket.observe.repair_metrics import RepairMetrics
 from rucket.ports.jobs import JobName
 from rucket.ports.replicas import DiskUsage
@@ -64,14 +64,14 @@ if TYPE_CHECKING:
     from rucket.jobs.throttle import Throttle
     from rucket.model.health import Health
     from rucket.model.records import ClusterNode
+    from rucket.net.cluster.member_identity import MemberIdentity
     from rucket.net.http.server import HttpServer
-    from rucket.net.member_identity import MemberIdentity
     from rucket.ports.asgi import Application
     from rucket.ports.devices import DeviceView
     from rucket.ports.index import IndexReader
     from rucket.ports.replicas import ReplicaStore
-    from rucket.service.gateway import ServiceContext
-    from rucket.store.lease_files import WatermarkFiles
+    from rucket.service.context import ServiceContext
+    from rucket.store.watermark_files import WatermarkFiles
 
 _SPAN_NAME: Final = "answer node"
 _THREAD_COUNT: Final = 8

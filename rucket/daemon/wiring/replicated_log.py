@@ -11,9 +11,9 @@ from rucket.cluster.consensus.engine import patch_engine
 from rucket.cluster.log.replicated_log import ReplicatedLog, ReplicatedLogPorts
 from rucket.cluster.log.snapshot_install import SnapshotPaths
 from rucket.model.bind_address import parse_bind_address
-from rucket.net.member_identity import MemberIdentity, derive_key
-from rucket.net.member_sockets import Address, MemberSockets
-from rucket.net.refused_connections import Refusal
+from rucket.net.cluster.member_identity import MemberIdentity, derive_key
+from rucket.net.cluster.member_sockets import Address, MemberSockets
+from rucket.net.cluster.refused_connections import Refusal
 from rucket.observe.cluster_metrics import RefusedConnectionMetrics
 from rucket.state.cluster_version import NEWEST_CLUSTER_VERSION
 from rucket.store.sync_strategy import SyncMode, SyncStrategy

@@ -18,7 +18,7 @@ if TYPE_CHECKING:
     from collections.abc import AsyncIterator
 
     from rucket.config.settings import Settings
-    from rucket.service.gateway import ServiceContext
+    from rucket.service.context import ServiceContext
 
 _THREAD_COUNT: Final = 10
 

@@ -7,7 +7,7 @@ from collections import Counter, deque
 from typing import TYPE_CHECKING, Final
 
 from rucket.jobs.bucket_replication.comparison import Comparison, missing_earlier_versions
-from rucket.jobs.bucket_replication.sending import run_all
+from rucket.jobs.bucket_replication.sender import run_all
 from rucket.model.errors import CorruptionError
 from rucket.service.bucket_replication.notes import PendingComparison, defer_key
 from rucket.service.bucket_replication.rules import is_replica, rules_of
@@ -23,7 +23,7 @@ if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Sequence
 
     from rucket.jobs.bucket_replication.logged_changes import LoggedChange
-    from rucket.jobs.bucket_replication.sending import KeyName, Sender
+    from rucket.jobs.bucket_replication.sender import KeyName, Sender
     from rucket.state.commands import StreamNote
 
 _FAILURES_MAX: Final = 8

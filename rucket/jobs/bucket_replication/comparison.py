@@ -19,7 +19,7 @@ from typing import TYPE_CHECKING, NamedTuple
 
 import msgspec
 
-from rucket.jobs.bucket_replication.sending import key_versions, run_all
+from rucket.jobs.bucket_replication.sender import key_versions, run_all
 from rucket.service.bucket_replication.notes import (
     COMPARISON,
     comparisons_of,
@@ -42,7 +42,7 @@ from rucket.state.rows import find_bucket, prefix_end
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
 
-    from rucket.jobs.bucket_replication.sending import Sender
+    from rucket.jobs.bucket_replication.sender import Sender
     from rucket.model.records import BucketInfo, ObjectMetadata, VersionName
     from rucket.model.replication import DestinationBucket, ReplicationRule
     from rucket.service.bucket_replication.notes import PendingComparison

@@ -16,7 +16,7 @@ from rucket.state.rows import find_bucket
 from rucket.state.rules.stream_rules import stream_position
 
 if TYPE_CHECKING:
-    from rucket.jobs.bucket_replication.sending import KeyName, Sender
+    from rucket.jobs.bucket_replication.sender import KeyName, Sender
     from rucket.service.bucket_replication.notes import PendingComparison
 
 LARGE_SIZE_BYTES_MIN: Final = 64 * 1024**2

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING
 
 import msgspec
 
-from rucket.jobs.bucket_replication.sending import key_versions
+from rucket.jobs.bucket_replication.sender import key_versions
 from rucket.model.configurations import OBJECT_LOCK
 from rucket.model.errors import (
     ConditionalRequestConflict,
@@ -65,7 +65,7 @@ if TYPE_CHECKING:
     from rucket.model.replication import DestinationBucket, ReplicationRule
     from rucket.ports.index import Snapshot
     from rucket.service.bucket_replication.targets import SourceVersion
-    from rucket.service.gateway import ServiceContext
+    from rucket.service.context import ServiceContext
 
 _ATTEMPTS_MAX = 5
 

@@ -9,7 +9,7 @@ from rucket.net.s3_notification import event_record
 from rucket.ports.notifications import Message
 
 if TYPE_CHECKING:
-    from rucket.state.notifications import Notification
+    from rucket.state.delivery.notifications import Notification
 
 _EVENTS_OF_VERSION_2_3: Final = ("LifecycleExpiration:", "ObjectAcl:", "ObjectTagging:")
 

@@ -21,7 +21,7 @@ from rucket.state.rows import BUCKET, find_statistics
 if TYPE_CHECKING:
     from rucket.model.records import BucketInfo
     from rucket.ports.index import Snapshot
-    from rucket.service.gateway import ServiceContext
+    from rucket.service.context import ServiceContext
 
 BUCKETS_PER_PAGE: Final = 500
 BUCKET_TRANSFER_VERSION: Final = 3

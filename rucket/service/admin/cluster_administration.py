@@ -32,7 +32,7 @@ if TYPE_CHECKING:
 
     from rucket.model.bind_address import BindAddress
     from rucket.ports.cluster import Cluster, ClusterView, RepairBacklog
-    from rucket.service.gateway import ServiceContext
+    from rucket.service.context import ServiceContext
 
 ABSENCE_VERSION: Final = 3
 """The first cluster version that supports marking nodes out and announcing maintenance."""

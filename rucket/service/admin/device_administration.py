@@ -9,7 +9,7 @@ from rucket.ports.devices import DeviceView
 
 if TYPE_CHECKING:
     from rucket.ports.devices import Devices, LostObjectPage
-    from rucket.service.gateway import ServiceContext
+    from rucket.service.context import ServiceContext
 
 UNRESPONSIVE: Final = "hangs"
 LOST: Final = "lost"

@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 
     from rucket.model.records import BucketInfo
     from rucket.ports.monitoring import Sample, TimeRange, Usage
-    from rucket.service.gateway import ServiceContext
+    from rucket.service.context import ServiceContext
 
 DEFAULT_RANGE: Final = "24h"
 _MS_PER_S: Final = 1000

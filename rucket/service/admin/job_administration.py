@@ -11,10 +11,10 @@ from rucket.model.names import ID_SIZE_BYTES
 from rucket.ports.jobs import JobName, JobState, JobStatus
 from rucket.service.admin.cluster_administration import get_rebalance, pause_rebalance
 from rucket.service.commits import committed
-from rucket.state.job_notes import pause_job, read_job_controls, start_job
+from rucket.state.job_controls import pause_job, read_job_controls, start_job
 
 if TYPE_CHECKING:
-    from rucket.service.gateway import ServiceContext
+    from rucket.service.context import ServiceContext
 
 
 class JobsView(msgspec.Struct, frozen=True):

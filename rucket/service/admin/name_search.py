@@ -12,7 +12,7 @@ if TYPE_CHECKING:
 
     from rucket.model.records import BucketInfo, User
     from rucket.ports.index import Snapshot
-    from rucket.service.gateway import ServiceContext
+    from rucket.service.context import ServiceContext
 
 T = TypeVar("T")
 

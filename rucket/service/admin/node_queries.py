@@ -12,7 +12,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
 
     from rucket.ports.monitoring import Monitoring
-    from rucket.service.gateway import ServiceContext
+    from rucket.service.context import ServiceContext
 
 T = TypeVar("T")
 

@@ -25,7 +25,7 @@ if TYPE_CHECKING:
 
     from rucket.ports.cluster import BlobRedundancy, ClusterView, MemberView
     from rucket.ports.index import Snapshot
-    from rucket.service.gateway import ServiceContext
+    from rucket.service.context import ServiceContext
 
 EXAMPLE_COUNT_MAX: Final = 10
 _BARRIER_S_MAX: Final = 10.0

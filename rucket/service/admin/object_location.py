@@ -15,7 +15,7 @@ from rucket.state.rows import find_bucket
 
 if TYPE_CHECKING:
     from rucket.ports.cluster import LocatedBlob
-    from rucket.service.gateway import ServiceContext
+    from rucket.service.context import ServiceContext
 
 LOCATED_MAX: Final = 100
 """Maximum number of blobs to locate, because every node is queried for every blob."""

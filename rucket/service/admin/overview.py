@@ -27,7 +27,7 @@ if TYPE_CHECKING:
     from rucket.ports.cluster import ClusterView, MemberView
     from rucket.ports.devices import DeviceView
     from rucket.ports.monitoring import Problem
-    from rucket.service.gateway import ServiceContext
+    from rucket.service.context import ServiceContext
     from rucket.service.geo.status import OtherRegionView
 
 _VIEW_WAIT_S_MAX: Final = 3.0

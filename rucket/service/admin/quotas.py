@@ -22,7 +22,7 @@ from rucket.state.rows import BUCKET, find_statistics
 if TYPE_CHECKING:
     from rucket.model.records import BucketInfo
     from rucket.ports.index import Snapshot
-    from rucket.service.gateway import ServiceContext
+    from rucket.service.context import ServiceContext
 
 BUCKETS_PER_PAGE: Final = 1000
 """The number of buckets that one page of `list_quotas` examines. A page can therefore be empty."""

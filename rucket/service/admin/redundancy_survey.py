@@ -14,14 +14,14 @@ import msgspec
 from rucket.model.names import BlobId
 from rucket.model.records import NodeState
 from rucket.ports.index import Table
-from rucket.state.blob_users import BlobUser, BlobUserSearch
+from rucket.state.inspection.blob_users import BlobUser, BlobUserSearch
 from rucket.state.rows import cluster_nodes, reference_count
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Collection, Sequence
 
     from rucket.ports.cluster import BlobRedundancy
-    from rucket.service.gateway import ServiceContext
+    from rucket.service.context import ServiceContext
 
 LOST_BLOBS_PER_PAGE: Final = 1000
 RECHECK_DELAYS_S: Final = (0.25, 1.0)

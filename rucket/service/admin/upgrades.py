@@ -16,7 +16,7 @@ from rucket.state.rows import cluster_nodes
 
 if TYPE_CHECKING:
     from rucket.ports.cluster import ClusterView
-    from rucket.service.gateway import ServiceContext
+    from rucket.service.context import ServiceContext
 
 
 class Upgrade(msgspec.Struct, frozen=True):

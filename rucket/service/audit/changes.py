@@ -10,10 +10,10 @@ from typing_extensions import override
 
 from rucket.ports.commits import Commits
 from rucket.state import commands
-from rucket.state.audit_outbox import AUDIT_VERSION
 from rucket.state.cluster_version import cluster_version
+from rucket.state.delivery.audit_outbox import AUDIT_VERSION
 from rucket.state.entity_kinds import KINDS
-from rucket.state.job_notes import JOBS_STREAM
+from rucket.state.job_controls import JOBS_STREAM
 
 if TYPE_CHECKING:
     from collections.abc import Coroutine

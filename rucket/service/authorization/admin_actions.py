@@ -19,7 +19,7 @@ from rucket.service.authorization.identity_policy import ActionPatterns, read_id
 if TYPE_CHECKING:
     from rucket.service.authorization.decision import Access
     from rucket.service.authorization.requester import Requester
-    from rucket.service.gateway import ServiceSettings
+    from rucket.service.context import ServiceSettings
 
 GRANT_ADMIN_ACTIONS: Final = "admin:GrantAdminActions"
 ADMIN_RESOURCE: Final = "arn:aws:s3:::*"

@@ -28,7 +28,7 @@ if TYPE_CHECKING:
     from rucket.service.authorization.bucket_policy import BucketPolicy
     from rucket.service.authorization.policy_conditions import ConditionContext
     from rucket.service.authorization.requester import Requester
-    from rucket.service.gateway import ServiceSettings
+    from rucket.service.context import ServiceSettings
 
 _S3_ACTIONS: Final = {action.lower(): action for action in ACTIONS}
 _SESSION: Final = Session(SessionKind.ASSUMED_ROLE, "simulation")

@@ -24,7 +24,7 @@ from rucket.state.rules.stream_rules import stream_position
 
 if TYPE_CHECKING:
     from rucket.ports.index import Snapshot
-    from rucket.service.gateway import ServiceContext
+    from rucket.service.context import ServiceContext
 
 FAILURES_LISTED_MAX = 1000
 

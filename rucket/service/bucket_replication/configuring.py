@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 
     from rucket.model.records import BucketInfo
     from rucket.model.replication import ReplicationConfiguration, ReplicationRule
-    from rucket.service.gateway import ServiceContext
+    from rucket.service.context import ServiceContext
 
 PAST_RULES_MAX = 1000
 

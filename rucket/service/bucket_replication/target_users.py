@@ -11,7 +11,7 @@ from rucket.state.rows import find_user_name
 
 if TYPE_CHECKING:
     from rucket.ports.index import Snapshot
-    from rucket.service.gateway import ServiceSettings
+    from rucket.service.context import ServiceSettings
 
 EVERYBODY: Final = "*"
 

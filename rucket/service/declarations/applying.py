@@ -18,8 +18,8 @@ from rucket.service.identity.users import find_requester
 if TYPE_CHECKING:
     from collections.abc import Callable
 
+    from rucket.service.context import ServiceContext
     from rucket.service.declarations.plan import Declarations, Review
-    from rucket.service.gateway import ServiceContext
 
 _ROUNDS_MAX: Final = 8
 """The number of comparisons per item. Each step that another node wins takes another round."""

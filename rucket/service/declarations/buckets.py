@@ -31,8 +31,8 @@ from rucket.state.rows import find_bucket
 if TYPE_CHECKING:
     from rucket.model.records import BucketInfo
     from rucket.service.authorization.requester import Requester
+    from rucket.service.context import ServiceContext
     from rucket.service.declarations.plan import DeclaredBucket
-    from rucket.service.gateway import ServiceContext
 
 _ONLY_ACLS_BLOCKED: Final = PublicAccessBlock(block_public_acls=True, ignore_public_acls=True)
 

@@ -32,8 +32,8 @@ if TYPE_CHECKING:
     from rucket.model.records import AccessKey, User
     from rucket.ports.index import Snapshot
     from rucket.service.authorization.requester import Requester
+    from rucket.service.context import ServiceContext
     from rucket.service.declarations.plan import DeclaredGroup, DeclaredPolicy, DeclaredUser
-    from rucket.service.gateway import ServiceContext
     from rucket.service.identity.user_administration import NewAccessKey
 
 _ID_SIZE_BYTES: Final = 10

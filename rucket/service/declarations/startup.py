@@ -16,8 +16,8 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
 
     from rucket.ports.regions import PeerRegion
+    from rucket.service.context import ServiceContext
     from rucket.service.declarations.plan import Declarations
-    from rucket.service.gateway import ServiceContext
 
 _POLL_INTERVAL_S: Final = 0.25
 _SLOW_POLL_INTERVAL_S: Final = 1.0

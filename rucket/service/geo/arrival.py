@@ -19,7 +19,7 @@ from rucket.state.rules.stream_rules import stream_note, stream_position
 if TYPE_CHECKING:
     from rucket.model.records import BucketInfo, ObjectMetadata
     from rucket.ports.index import Snapshot
-    from rucket.service.gateway import ServiceSettings
+    from rucket.service.context import ServiceSettings
 
 
 def arrival_status(

@@ -8,7 +8,7 @@ import msgspec
 
 from rucket.model.configurations import PLACEMENT, encode_configuration
 from rucket.model.errors import InvalidArgument
-from rucket.service.gateway import ServiceContext  # noqa: TC001 -- msgspec reads annotations of this module
+from rucket.service.context import ServiceContext  # noqa: TC001 -- msgspec reads annotations of this module
 from rucket.service.geo.coordination import coordinator_of
 from rucket.service.geo.placement import home_of, placement_of
 from rucket.service.s3.buckets import existing_bucket, put_configuration

@@ -23,7 +23,7 @@ from rucket.state.registers import RegisterKind, registers_of
 from rucket.state.tombstones import conflicts_of, decode_history_key, find_conflict, history_key
 
 if TYPE_CHECKING:
-    from rucket.service.gateway import ServiceContext
+    from rucket.service.context import ServiceContext
 
 CONFLICTS_PER_PAGE: Final = 1000
 _ID_SIZE_BYTES: Final = 8 + ID_SIZE_BYTES

@@ -55,7 +55,7 @@ if TYPE_CHECKING:
     from collections.abc import Sequence
 
     from rucket.model.records import BucketInfo, Record
-    from rucket.service.gateway import ServiceContext
+    from rucket.service.context import ServiceContext
     from rucket.service.geo.outgoing import OutgoingChanges
     from rucket.service.geo.peers import Peer
 

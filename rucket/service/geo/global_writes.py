@@ -25,7 +25,7 @@ if TYPE_CHECKING:
     from rucket.model.records import Record
     from rucket.ports.index import IndexReader
     from rucket.ports.tasks import Tasks
-    from rucket.service.gateway import ServiceSettings
+    from rucket.service.context import ServiceSettings
     from rucket.service.geo.outgoing import OutgoingBatch, OutgoingChanges
 
 WAIT_S_MAX: Final = 20.0

@@ -60,7 +60,7 @@ if TYPE_CHECKING:
     from rucket.model.key_messages import ConditionalWrite
     from rucket.model.records import Record
     from rucket.model.region_messages import SentVersion
-    from rucket.service.gateway import ServiceContext
+    from rucket.service.context import ServiceContext
     from rucket.service.geo.key_sync import KeySync
     from rucket.service.geo.peers import Peer
 

@@ -50,10 +50,10 @@ from rucket.state.commands import (
 )
 from rucket.state.entities import find_entity
 from rucket.state.entity_kinds import is_storable
+from rucket.state.inspection.recount import all_rows
 from rucket.state.object_versions import find_version, name_of
 from rucket.state.outcomes import Committed
 from rucket.state.placement import placement_group
-from rucket.state.recount import all_rows
 from rucket.state.rows import (
     CONTENT,
     PART,
@@ -73,7 +73,7 @@ if TYPE_CHECKING:
     from rucket.model.records import BucketState, MultipartUpload, Record
     from rucket.model.region_messages import SentChange
     from rucket.ports.index import Snapshot
-    from rucket.service.gateway import ServiceContext
+    from rucket.service.context import ServiceContext
 
 RECEIVED_PREFIX: Final = REMOTE_LOG_PREFIX
 """The prefix of the stream names that record the progress of other regions."""

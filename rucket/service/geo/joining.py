@@ -14,14 +14,14 @@ from rucket.model.errors import InvalidRequest
 from rucket.ports.index import Table
 from rucket.service.commits import committed, new_commit_id
 from rucket.state.commands import JoinRegions
-from rucket.state.recount import all_rows
+from rucket.state.inspection.recount import all_rows
 from rucket.state.registers import RegisterKind, find_register
 from rucket.state.rows import BUCKET, USER
 from rucket.state.rules.bucket_merging import joined_region_name
 
 if TYPE_CHECKING:
     from rucket.ports.index import Snapshot
-    from rucket.service.gateway import ServiceContext
+    from rucket.service.context import ServiceContext
 
 
 class JoinResult(msgspec.Struct, frozen=True):

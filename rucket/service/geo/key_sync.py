@@ -42,7 +42,7 @@ if TYPE_CHECKING:
     from rucket.model.records import BucketInfo
     from rucket.model.region_messages import Batch, SentChange
     from rucket.ports.index import Snapshot
-    from rucket.service.gateway import ServiceContext
+    from rucket.service.context import ServiceContext
     from rucket.service.geo.outgoing import OutgoingChanges
     from rucket.service.geo.peers import Peer
     from rucket.state.changes import Change

@@ -8,7 +8,7 @@ from rucket.model.configurations import PLACEMENT, BucketPlacement, find_configu
 
 if TYPE_CHECKING:
     from rucket.model.records import BucketInfo
-    from rucket.service.gateway import ServiceSettings
+    from rucket.service.context import ServiceSettings
 
 DEFAULT_PLACEMENT: Final = BucketPlacement()
 

@@ -60,7 +60,7 @@ if TYPE_CHECKING:
     from rucket.model.region_messages import Batch, SentChange
     from rucket.ports.blobs import ReadableBlobs
     from rucket.ports.index import IndexReader
-    from rucket.service.gateway import ServiceContext
+    from rucket.service.context import ServiceContext
     from rucket.service.geo.outgoing import LargeVersion, OutgoingBatch
     from rucket.service.geo.sending import Piece
     from rucket.state.changes import Change

@@ -8,9 +8,9 @@ from rucket.model.region_messages import SentUser
 from rucket.state.iam.user_facts import DELETION, stored_facts
 from rucket.state.registers import RegisterKind, recorded_changes
 from rucket.state.rows import find_access_key, find_user, find_user_name
+from rucket.state.users.legacy_users import with_receipts
 from rucket.state.users.user_merging import user_changed_hlc
 from rucket.state.users.user_view import is_converted
-from rucket.state.users.whole_users import with_receipts
 
 if TYPE_CHECKING:
     from rucket.ports.index import Snapshot

@@ -31,7 +31,7 @@ if TYPE_CHECKING:
     from rucket.model.records import StreamPosition
     from rucket.ports.index import ReadSnapshot
     from rucket.ports.log import LogReader
-    from rucket.service.gateway import ServiceContext
+    from rucket.service.context import ServiceContext
 
 _COUNTED_MAX: Final = 10_000
 _READ_SIZE_BYTES_MAX: Final = 4 * 1024 * 1024

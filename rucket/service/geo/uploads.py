@@ -16,15 +16,15 @@ from rucket.service.commits import new_commit_id
 from rucket.service.geo.incoming import transfers_of, upload_name
 from rucket.service.s3.ingest import commit_new_blobs, ingest
 from rucket.state.commands import CreateMultipartUpload, PutPart
+from rucket.state.inspection.recount import all_rows
 from rucket.state.outcomes import Committed
-from rucket.state.recount import all_rows
 from rucket.state.rows import TRANSFERS_ID, find_upload, part_number_of_row
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
     from rucket.model.region_messages import UploadRequest
-    from rucket.service.gateway import ServiceContext
+    from rucket.service.context import ServiceContext
     from rucket.service.s3.ingest import Digest, Hasher
 
 

@@ -73,7 +73,7 @@ if TYPE_CHECKING:
 
     from rucket.model.entities import EntityKey, EntityWrite
     from rucket.service.authorization.requester import Requester
-    from rucket.service.gateway import ServiceContext
+    from rucket.service.context import ServiceContext
 
 _ATTEMPTS_MAX: Final = 10
 _USERS_PER_SLICE: Final = 250

@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 
     from rucket.model.entities import EntityWrite
     from rucket.ports.index import Snapshot
-    from rucket.service.gateway import ServiceContext
+    from rucket.service.context import ServiceContext
 
 _ID_RANDOM_BYTES: Final = 10
 _RESTRICTING_KINDS: Final = frozenset(

@@ -16,7 +16,7 @@ if TYPE_CHECKING:
     from rucket.model.entities import EntityWrite
     from rucket.ports.index import Snapshot
     from rucket.service.authorization.requester import Requester
-    from rucket.service.gateway import ServiceContext
+    from rucket.service.context import ServiceContext
     from rucket.state.iam.lookups import ResolvedRecord
 
 PAGE_SIZE_MAX: Final = 100

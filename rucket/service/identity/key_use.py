@@ -23,7 +23,7 @@ if TYPE_CHECKING:
     from rucket.ports.index import Snapshot
     from rucket.ports.tasks import Promise
     from rucket.service.authorization.requester import Requester
-    from rucket.service.gateway import ServiceContext
+    from rucket.service.context import ServiceContext
 
 _MINUTE_MS: Final = 60_000
 _KEYS_MAX: Final = 100_000

@@ -22,7 +22,7 @@ from rucket.state.rows import prefix_end
 if TYPE_CHECKING:
     from rucket.model.entities import EntityWrite
     from rucket.ports.index import Snapshot
-    from rucket.service.gateway import ServiceContext
+    from rucket.service.context import ServiceContext
 
 _NONCE_BYTES: Final = 4
 _ATTEMPTS_MAX: Final = 10

@@ -24,7 +24,7 @@ from rucket.service.authorization.decision import Decision, Reason, decide_actio
 if TYPE_CHECKING:
     from rucket.service.authorization.decision import Access
     from rucket.service.authorization.requester import Requester
-    from rucket.service.gateway import ServiceSettings
+    from rucket.service.context import ServiceSettings
 
 _GRANTING: Final = frozenset({"admin:CreateServiceKey", "admin:UpdateServiceKey"})
 _EXPLICIT_DENIALS: Final = frozenset({Reason.USER_POLICY_DENIES, Reason.BOUNDARY_DENIES})

@@ -41,7 +41,7 @@ if TYPE_CHECKING:
 
     from rucket.model.entities import EntityWrite
     from rucket.ports.index import Snapshot
-    from rucket.service.gateway import ServiceContext
+    from rucket.service.context import ServiceContext
     from rucket.service.identity.user_administration import NewAccessKey
 
 KEYS_PER_USER_MAX: Final = 1000

@@ -49,7 +49,7 @@ if TYPE_CHECKING:
 
     from rucket.model.entities import EntityKey
     from rucket.ports.index import Snapshot
-    from rucket.service.gateway import ConfiguredUser, ServiceContext
+    from rucket.service.context import ConfiguredUser, ServiceContext
 
 USERS_PER_SLICE = 500
 BUCKETS_LISTED_MAX = 10

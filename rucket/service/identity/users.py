@@ -24,7 +24,7 @@ from rucket.state.service_keys import ServiceKey, find_service_key
 
 if TYPE_CHECKING:
     from rucket.ports.index import Snapshot
-    from rucket.service.gateway import ConfiguredUser, ServiceContext, ServiceSettings
+    from rucket.service.context import ConfiguredUser, ServiceContext, ServiceSettings
 
 ACCOUNT_ID_LENGTH = 12
 _ACCOUNTS_PER_HALF = 10**12 // 2

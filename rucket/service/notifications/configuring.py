@@ -40,7 +40,7 @@ if TYPE_CHECKING:
 
     from rucket.model.notifications import NotificationTarget
     from rucket.model.records import BucketInfo
-    from rucket.service.gateway import ServiceContext
+    from rucket.service.context import ServiceContext
 
 R = TypeVar("R", bound=RequestedRule)
 

@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 
     from rucket.model.notifications import NotificationTarget
     from rucket.ports.index import Snapshot
-    from rucket.service.gateway import ServiceSettings
+    from rucket.service.context import ServiceSettings
 
 _MINIO_ARN: Final = re.compile(r"arn:minio:sqs:[^:]*:(?P<id>[^:]+:[^:]+)")
 _AWS_ARN: Final = re.compile(

@@ -28,8 +28,8 @@ if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
 
     from rucket.model.records import BucketInfo, ObjectMetadata
+    from rucket.service.context import ServiceContext
     from rucket.service.encryption.object_encryption import ObjectEncryption
-    from rucket.service.gateway import ServiceContext
     from rucket.state.commands import PutObject
 
 

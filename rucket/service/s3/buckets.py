@@ -49,7 +49,7 @@ if TYPE_CHECKING:
     from rucket.ports.index import Snapshot
     from rucket.service.authorization.decision import Access
     from rucket.service.authorization.requester import Requester
-    from rucket.service.gateway import ServiceContext, ServiceSettings
+    from rucket.service.context import ServiceContext, ServiceSettings
     from rucket.service.s3.new_objects import RequestedAcl
 
 BUCKETS_PER_SLICE = 500

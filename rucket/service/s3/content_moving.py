@@ -26,7 +26,7 @@ if TYPE_CHECKING:
 
     from rucket.model.records import BucketInfo, VersionName
     from rucket.ports.blobs import BlobReader, Blobs, BlobWriter
-    from rucket.service.gateway import ServiceContext
+    from rucket.service.context import ServiceContext
 
 UNCOMMITTED_S_MAX: Final = 10 * 60.0
 """The interval at which copied blobs are committed, so that they are not mistaken for orphans.

@@ -56,8 +56,8 @@ if TYPE_CHECKING:
     from rucket.model.records import BucketInfo, Record
     from rucket.ports.blobs import Blobs
     from rucket.ports.index import Snapshot
+    from rucket.service.context import ServiceContext
     from rucket.service.encryption.object_encryption import ObjectEncryption
-    from rucket.service.gateway import ServiceContext
     from rucket.service.s3.ingest import Hasher, Ingested
     from rucket.service.s3.multipart import UploadName
 

@@ -26,7 +26,7 @@ from rucket.state.revisions import REVISIONS_VERSION, revision_condition
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from rucket.service.gateway import ServiceContext
+    from rucket.service.context import ServiceContext
     from rucket.service.s3.prefix_scan import Selection
     from rucket.service.s3.version_listing import ListedVersion
 

@@ -49,8 +49,8 @@ if TYPE_CHECKING:
     from rucket.ports.blobs import Blobs, BlobWriter
     from rucket.ports.disk import Buffer
     from rucket.ports.random import Random
+    from rucket.service.context import ServiceContext
     from rucket.service.encryption.chunks import StreamSealer
-    from rucket.service.gateway import ServiceContext
     from rucket.service.upload_memory import UploadMemory
 
 C = TypeVar("C", bound="Record")

@@ -25,7 +25,7 @@ from rucket.state.rows import OBJECT_SUMMARY, bucket_prefix, prefix_end
 if TYPE_CHECKING:
     from rucket.model.records import ObjectSummary
     from rucket.ports.index import ReadSnapshot, Row
-    from rucket.service.gateway import ServiceContext
+    from rucket.service.context import ServiceContext
 
 ROWS_PER_SNAPSHOT_MAX = 1001  # A full page, plus a row to detect truncation.
 _INITIAL_SLICE_ROWS = 32

@@ -63,8 +63,8 @@ if TYPE_CHECKING:
 
     from rucket.model.records import BucketInfo, Checksum, ObjectMetadata
     from rucket.ports.index import Snapshot
+    from rucket.service.context import ServiceContext
     from rucket.service.encryption.object_encryption import ObjectEncryption
-    from rucket.service.gateway import ServiceContext
     from rucket.service.s3.ingest import ChecksummedPayload
 
 PART_NUMBER_MAX = 10_000

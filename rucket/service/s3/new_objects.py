@@ -46,7 +46,7 @@ from rucket.state.object_lock import RELEASED_HOLDS_VERSION
 if TYPE_CHECKING:
     from rucket.model.records import BucketInfo
     from rucket.service.authorization.requester import Requester
-    from rucket.service.gateway import ServiceContext
+    from rucket.service.context import ServiceContext
 
 BUCKET_OWNER_FULL_CONTROL = "bucket-owner-full-control"
 REPLICA_OF_UNKNOWN_ORIGIN = ReplicationStatus(REPLICA)

@@ -43,8 +43,8 @@ if TYPE_CHECKING:
 
     from rucket.model.records import BucketInfo, Checksum, ReplicationStatus
     from rucket.ports.index import Snapshot
+    from rucket.service.context import ServiceContext
     from rucket.service.encryption.object_encryption import ObjectEncryption
-    from rucket.service.gateway import ServiceContext
     from rucket.service.s3.admission import Admission
     from rucket.service.s3.ingest import ChecksummedPayload
 

@@ -17,7 +17,7 @@ from rucket.state.rows import OBJECT, bucket_prefix, prefix_end
 
 if TYPE_CHECKING:
     from rucket.model.records import BucketInfo
-    from rucket.service.gateway import ServiceContext
+    from rucket.service.context import ServiceContext
 
 
 class Selection(NamedTuple):

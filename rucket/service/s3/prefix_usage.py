@@ -10,7 +10,7 @@ from rucket.service.s3.prefix_scan import read_entries
 from rucket.state.rows import find_statistics
 
 if TYPE_CHECKING:
-    from rucket.service.gateway import ServiceContext
+    from rucket.service.context import ServiceContext
     from rucket.service.s3.prefix_scan import Cursor, Selection
 
 ENTRIES_PER_SLICE: Final = 1000

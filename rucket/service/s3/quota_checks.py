@@ -19,7 +19,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
 
     from rucket.model.records import BucketInfo, Checksum
-    from rucket.service.gateway import ServiceContext
+    from rucket.service.context import ServiceContext
     from rucket.service.s3.ingest import ChecksummedPayload, Digest, Hasher
     from rucket.state.commands import WriteCondition
 

@@ -23,7 +23,7 @@ from rucket.state.placement import placement_group
 if TYPE_CHECKING:
     from rucket.model.records import BucketInfo, ObjectMetadata
     from rucket.ports.index import Snapshot
-    from rucket.service.gateway import ServiceContext
+    from rucket.service.context import ServiceContext
 
 ATTEMPTS_MAX = 5
 

@@ -34,7 +34,7 @@ if TYPE_CHECKING:
     from rucket.model.records import BucketInfo, Content, ObjectMetadata, Retention
     from rucket.ports.index import Snapshot
     from rucket.service.authorization.requester import Requester
-    from rucket.service.gateway import ServiceContext
+    from rucket.service.context import ServiceContext
 
 
 class Rewrite(NamedTuple):

@@ -30,7 +30,7 @@ from rucket.state.rows import (
 if TYPE_CHECKING:
     from rucket.model.records import MultipartUpload, Part
     from rucket.ports.index import Row, Snapshot
-    from rucket.service.gateway import ServiceContext
+    from rucket.service.context import ServiceContext
 
 _ROWS_PER_SNAPSHOT_MAX = 1000
 _ROWS_PER_SLICE_WITH_DELIMITER = 32

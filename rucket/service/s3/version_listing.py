@@ -30,7 +30,7 @@ from rucket.state.rows import (
 if TYPE_CHECKING:
     from rucket.model.records import ObjectMetadata
     from rucket.ports.index import Snapshot
-    from rucket.service.gateway import ServiceContext
+    from rucket.service.context import ServiceContext
 
 _ROWS_PER_SLICE = 1000
 _ROWS_PER_SLICE_WITH_DELIMITER = 32

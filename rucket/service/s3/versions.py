@@ -36,7 +36,7 @@ if TYPE_CHECKING:
     from rucket.model.records import BucketInfo, Content, ObjectMetadata, Record, VersionName
     from rucket.ports.index import Snapshot
     from rucket.service.authorization.decision import Access
-    from rucket.service.gateway import ServiceContext
+    from rucket.service.context import ServiceContext
 
 ATTEMPTS_MAX = 5
 _NEWEST_VERSION_ACTIONS = frozenset(

@@ -17,7 +17,7 @@ from rucket.state.session_kinds import SESSION_KEY
 
 if TYPE_CHECKING:
     from rucket.ports.index import Snapshot
-    from rucket.service.gateway import ServiceContext
+    from rucket.service.context import ServiceContext
     from rucket.service.sessions.tokens import SessionClaims
 
 

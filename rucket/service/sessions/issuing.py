@@ -26,7 +26,7 @@ if TYPE_CHECKING:
     from rucket.ports.index import Snapshot
     from rucket.service.authorization.decision import Access
     from rucket.service.authorization.requester import Requester
-    from rucket.service.gateway import ServiceContext
+    from rucket.service.context import ServiceContext
     from rucket.service.sessions.session_requests import SessionRequest
     from rucket.service.sessions.tokens import SealedSession, SessionClaims
 

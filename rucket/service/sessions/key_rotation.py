@@ -32,7 +32,7 @@ from rucket.state.session_kinds import SESSION_KEY, SessionKey
 
 if TYPE_CHECKING:
     from rucket.model.entities import Entity, EntityWrite
-    from rucket.service.gateway import ServiceContext
+    from rucket.service.context import ServiceContext
 
 ROTATION_INTERVAL_MS: Final = 30 * 24 * 3600 * 1000
 RETENTION_MS: Final = (SHARE_LINK_S_MAX + 3600) * 1000

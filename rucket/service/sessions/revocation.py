@@ -34,7 +34,7 @@ if TYPE_CHECKING:
     from rucket.model.entities import EntityKey
     from rucket.ports.index import Snapshot
     from rucket.service.authorization.requester import Requester
-    from rucket.service.gateway import ServiceContext
+    from rucket.service.context import ServiceContext
     from rucket.service.sessions.tokens import Link, SessionClaims, WebOrigin
 
 _SESSION_ID: Final = re.compile(f"{ACCESS_KEY_PREFIX}[A-Z2-7]{{16}}")

@@ -21,7 +21,7 @@ from rucket.service.sessions.revocation import user_id_of
 from rucket.service.sessions.tokens import KeyOrigin
 
 if TYPE_CHECKING:
-    from rucket.service.gateway import ServiceContext
+    from rucket.service.context import ServiceContext
     from rucket.service.identity.users import Credentials
     from rucket.service.sessions.tokens import Link, SessionClaims, WebOrigin
 

@@ -19,7 +19,7 @@ from rucket.service.sessions.session_requesters import session_requester
 from rucket.service.sessions.tokens import Link, new_access_key_id
 
 if TYPE_CHECKING:
-    from rucket.service.gateway import ServiceContext
+    from rucket.service.context import ServiceContext
     from rucket.service.sessions.assume_role import Caller
     from rucket.service.sessions.issuing import IssuedSession
     from rucket.service.sessions.tokens import SessionClaims

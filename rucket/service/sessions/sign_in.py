@@ -13,7 +13,7 @@ from rucket.service.sessions.session_requesters import key_origin
 from rucket.service.sessions.tokens import Link, SessionClaims, new_access_key_id
 
 if TYPE_CHECKING:
-    from rucket.service.gateway import ServiceContext
+    from rucket.service.context import ServiceContext
     from rucket.service.sessions.assume_role import Caller
     from rucket.service.sessions.issuing import IssuedSession
 

@@ -42,7 +42,7 @@ if TYPE_CHECKING:
     from rucket.ports.index import Snapshot
     from rucket.ports.issuers import Issuer
     from rucket.service.authorization.decision import Access
-    from rucket.service.gateway import ServiceContext
+    from rucket.service.context import ServiceContext
     from rucket.service.sessions.issuing import IssuedSession
     from rucket.service.sessions.session_requests import SessionRequest
 

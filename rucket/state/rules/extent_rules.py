@@ -12,9 +12,9 @@ import msgspec
 
 from rucket.model.records import Content
 from rucket.ports.index import Table
+from rucket.state.inspection.row_contents import TABLES_WITH_ATTACHMENT
 from rucket.state.outcomes import Committed, Conflicted, Outcome
 from rucket.state.references import acquire, may_be_referenced
-from rucket.state.row_contents import TABLES_WITH_ATTACHMENT
 from rucket.state.rows import CONFLICT, CONTENT
 
 if TYPE_CHECKING:

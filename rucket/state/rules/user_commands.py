@@ -32,6 +32,7 @@ from rucket.state.registers import RegisterKind, find_register, put_register, re
 from rucket.state.rows import find_access_key, find_user
 from rucket.state.rules.entity_rules import UNSTORABLE, are_storable, merge_all
 from rucket.state.users import user_merging, user_rules
+from rucket.state.users.legacy_users import inferred_facts, without_receipts
 from rucket.state.users.user_names import index_user, with_fallback_name
 from rucket.state.users.user_view import (
     convert_user,
@@ -43,7 +44,6 @@ from rucket.state.users.user_view import (
     merge_facts,
     refresh_user,
 )
-from rucket.state.users.whole_users import inferred_facts, without_receipts
 
 if TYPE_CHECKING:
     from rucket.model.records import User

@@ -31,6 +31,7 @@ from rucket.state.iam.user_facts import (
 from rucket.state.outcomes import Rejected
 from rucket.state.registers import RegisterKind, find_register, put_register, record_change
 from rucket.state.rows import USER, find_access_key, find_user, find_user_name, prefix_end
+from rucket.state.users.legacy_users import inferred_facts
 from rucket.state.users.user_merging import (
     access_keys_of,
     delete_key_rows,
@@ -39,7 +40,6 @@ from rucket.state.users.user_merging import (
 )
 from rucket.state.users.user_names import index_user
 from rucket.state.users.user_rules import remove_user
-from rucket.state.users.whole_users import inferred_facts
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Sequence

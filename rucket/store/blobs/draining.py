@@ -51,7 +51,7 @@ if TYPE_CHECKING:
     from rucket.store.blobs.file_blobs import FileBlobs
     from rucket.store.blobs.mirrors.mirrored_blobs import MirroredBlobs
     from rucket.store.blobs.node_blobs import NodeBlobs
-    from rucket.store.blobs.packed.moved_map_format import RecordLocation
+    from rucket.store.blobs.packed.relocation_map_format import RecordLocation
 
     ReferencedBlobs = Callable[[bytes], Iterator[bytes]]
     """A function that returns the IDs of the referenced blobs that were first written to a given

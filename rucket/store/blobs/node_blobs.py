@@ -39,6 +39,7 @@ from rucket.ports.blobs import Blobs, BlobWriter, DeviceBlobStore
 from rucket.ports.replicas import BlobHead
 from rucket.store.blobs.blob_ids import PackedOrigin, blob_origin, coding_of
 from rucket.store.blobs.buffered_replica import BufferedReplica
+from rucket.store.blobs.bulk_reading import read_bulk
 from rucket.store.blobs.device_flags import DeviceFlag
 from rucket.store.blobs.device_records import IDENTITY_NAME
 from rucket.store.blobs.listing import Pager, merge_groups, merge_walks, read_ahead
@@ -46,7 +47,6 @@ from rucket.store.blobs.mirrors.mirror_format import PREFIX_SIZE_BYTES
 from rucket.store.blobs.packed.packed_blobs import BLOB_SIZE_BYTES_MAX
 from rucket.store.blobs.placement import Candidate, choose_device
 from rucket.store.blobs.replica_spread import DeviceShare, ReplicaSpread
-from rucket.store.blobs.run_reading import read_bulk
 from rucket.store.reserve import free_beyond_reserve
 
 if TYPE_CHECKING:

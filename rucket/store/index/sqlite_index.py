@@ -5,8 +5,8 @@ database is consistent as of some earlier commit. The applied position is stored
 and Rucket's WAL, which is synced before it is applied, replays the rest. See docs/decisions/.
 
 `rucket.store.index.sqlite_rows` describes the table layout. SQLite does not checksum its pages, so
-values and attachments end with a CRC32C (`rucket.store.index.row_check`). Every process has its own
-connection, and only the node process writes.
+values and attachments end with a CRC32C (`rucket.store.index.row_checksum`). Every process has its
+own connection, and only the node process writes.
 
 The node creates any missing tables when it opens the index. The original tables have fixed root
 pages, and `_root_pages_view_sql` records the root pages of later tables. Both allow a damaged
@@ -31,7 +31,7 @@ from rucket.model.errors import (
 )
 from rucket.model.formats import unknown_format
 from rucket.ports.index import Index, IndexReader, Table
-from rucket.state.row_contents import TABLES_WITH_ATTACHMENT
+from rucket.state.inspection.row_contents import TABLES_WITH_ATTACHMENT
 from rucket.store.index.sqlite_rows import SqliteRows
 
 if TYPE_CHECKING:

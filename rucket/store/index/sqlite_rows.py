@@ -22,9 +22,9 @@ from typing_extensions import override
 
 from rucket.model.errors import CorruptionError, CorruptRowError
 from rucket.ports.index import FullRow, KeyGrouping, ReadSnapshot, Row, Table, Transaction
-from rucket.state.row_contents import TABLES_WITH_ATTACHMENT
+from rucket.state.inspection.row_contents import TABLES_WITH_ATTACHMENT
 from rucket.state.rows import prefix_end
-from rucket.store.index.row_check import (
+from rucket.store.index.row_checksum import (
     CHECKSUM_SIZE_BYTES,
     attachment_with_checksum,
     missing_attachment,

@@ -40,7 +40,7 @@ if TYPE_CHECKING:
     from starlette.responses import Response
 
     from rucket.model.records import BucketInfo
-    from rucket.service.gateway import ServiceContext
+    from rucket.service.context import ServiceContext
 
 
 class AccountApi:

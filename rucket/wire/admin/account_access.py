@@ -15,7 +15,7 @@ if TYPE_CHECKING:
     from rucket.model.records import BucketInfo
     from rucket.service.authorization.decision import Access
     from rucket.service.authorization.requester import Requester
-    from rucket.service.gateway import ServiceContext
+    from rucket.service.context import ServiceContext
     from rucket.wire.s3.protocol.operation import S3Request
 
 

@@ -25,7 +25,7 @@ if TYPE_CHECKING:
     from starlette.responses import Response
 
     from rucket.service.authorization.bucket_policy import BucketPolicy
-    from rucket.service.gateway import ServiceContext
+    from rucket.service.context import ServiceContext
 
 _S3_ACTIONS: Final = frozenset(map(str.lower, {*ACTIONS, "s3:ListAllMyBuckets"}))
 _WARNINGS_MAX: Final = 20

@@ -60,7 +60,7 @@ if TYPE_CHECKING:
 
     from rucket.ports.asgi import Message, Scope
     from rucket.ports.cluster import NodeWork
-    from rucket.service.gateway import ServiceContext
+    from rucket.service.context import ServiceContext
     from rucket.wire.s3.protocol.operation import S3Request
 
 ADMIN_BUCKETS = frozenset({"_admin", "_cluster", "_geo"})

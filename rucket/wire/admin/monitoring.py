@@ -17,7 +17,7 @@ if TYPE_CHECKING:
     from starlette.requests import Request
     from starlette.responses import Response
 
-    from rucket.service.gateway import ServiceContext
+    from rucket.service.context import ServiceContext
 
 PATHS_WITHOUT_QUORUM: Final = frozenset(
     {b"/_admin/v1/overview", b"/_admin/v1/problems", b"/_admin/v1/history"}

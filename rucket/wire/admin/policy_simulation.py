@@ -31,7 +31,7 @@ from rucket.wire.s3.protocol.request_conditions import access_of
 if TYPE_CHECKING:
     from rucket.model.records import BucketInfo, ObjectMetadata
     from rucket.ports.index import Snapshot
-    from rucket.service.gateway import ServiceContext
+    from rucket.service.context import ServiceContext
 
 
 class Simulation(msgspec.Struct, forbid_unknown_fields=True):

@@ -16,7 +16,7 @@ from rucket.wire.admin.documents import decode_document, json_response
 if TYPE_CHECKING:
     from starlette.requests import Request
 
-    from rucket.service.gateway import ServiceContext
+    from rucket.service.context import ServiceContext
 
 
 class _Limits(msgspec.Struct, forbid_unknown_fields=True):

@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     from starlette.routing import BaseRoute
 
     from rucket.ports.asgi import Scope
-    from rucket.service.gateway import ServiceSettings
+    from rucket.service.context import ServiceSettings
     from rucket.wire.s3.protocol.operation import S3Request
 
 _TABLE: Final = """

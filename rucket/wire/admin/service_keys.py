@@ -32,7 +32,7 @@ if TYPE_CHECKING:
     from rucket.ports.index import Snapshot
     from rucket.service.authorization.decision import Access
     from rucket.service.authorization.requester import Requester
-    from rucket.service.gateway import ServiceContext
+    from rucket.service.context import ServiceContext
     from rucket.state.service_keys import ServiceKey
 
 _DEFAULT_LIMIT: Final = 100

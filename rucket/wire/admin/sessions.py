@@ -10,7 +10,7 @@ from rucket.model.errors import InvalidArgument
 from rucket.service.sessions import revocation
 
 if TYPE_CHECKING:
-    from rucket.service.gateway import ServiceContext
+    from rucket.service.context import ServiceContext
 
 
 class Revocation(msgspec.Struct, forbid_unknown_fields=True, omit_defaults=True):

@@ -25,7 +25,7 @@ from rucket.wire.http.percent_encoding import invalid_uri, percent_decode
 
 if TYPE_CHECKING:
     from rucket.model.names import ObjectKey
-    from rucket.service.gateway import HostNames
+    from rucket.service.context import HostNames
 
 PARAMETERS_MAX = 256
 _CACHED_HOSTS_MAX = 256

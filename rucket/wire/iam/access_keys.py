@@ -22,7 +22,7 @@ from rucket.wire.iam.users import authorized_user
 if TYPE_CHECKING:
     from rucket.model.records import IamUser, User
     from rucket.ports.index import Snapshot
-    from rucket.service.gateway import ServiceSettings
+    from rucket.service.context import ServiceSettings
     from rucket.wire.iam.call import Call, Value
 
 

@@ -49,7 +49,7 @@ from rucket.wire.xml.escaping import escape
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
-    from rucket.service.gateway import ServiceContext
+    from rucket.service.context import ServiceContext
     from rucket.wire.iam.call import Operation, Value
     from rucket.wire.s3.protocol.operation import S3Request
 

@@ -12,7 +12,7 @@ from rucket.wire.s3.protocol.request_conditions import access_of
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Mapping
 
-    from rucket.service.gateway import ServiceContext
+    from rucket.service.context import ServiceContext
     from rucket.wire.s3.protocol.operation import S3Request
 
 IAM: Final = "https://iam.amazonaws.com/doc/2010-05-08/"

@@ -1,4 +1,6 @@
-"""Serves the blob link (`rucket.model.link_messages`). `rucket.net.link_client` is the client.
+"""Serves the blob link (`rucket.model.link_messages`).
+
+`rucket.net.cluster.link_client` is the client.
 
 The requests of a connection run concurrently on the threads of their devices. Only the chunks of a
 single upload are written in order. The service never calls another node.

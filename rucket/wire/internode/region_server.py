@@ -52,7 +52,7 @@ from rucket.state.rules.stream_rules import stream_position
 
 if TYPE_CHECKING:
     from rucket.ports.asgi import Application, Receive, Scope, Send
-    from rucket.service.gateway import ServiceContext
+    from rucket.service.context import ServiceContext
 
 IN_MEMORY_BYTES_MAX: Final = 256 * 1024 * 1024
 IDLE_S_MAX: Final = 60.0

@@ -1,7 +1,7 @@
 """The HTTP service through which cluster nodes store and read each other's blob replicas.
 
 `rucket.model.replica_messages` and `rucket.model.group_messages` define the messages, and
-`rucket.net.replica_client` is the client.
+`rucket.net.cluster.replica_client` is the client.
 
 ::
 

@@ -40,7 +40,7 @@ from rucket.wire.minio import (
 from rucket.wire.minio.authentication import Signer, authenticate
 from rucket.wire.minio.call import AdminCall
 from rucket.wire.minio.errors import MinioError, error_response
-from rucket.wire.minio.refusals import unsupported_error
+from rucket.wire.minio.unsupported import unsupported_error
 from rucket.wire.s3.protocol.body import NO_BODY, read_small_body
 from rucket.wire.s3.protocol.operation import S3Response
 
@@ -48,7 +48,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
     from rucket.service.authorization.requester import Requester
-    from rucket.service.gateway import ServiceContext
+    from rucket.service.context import ServiceContext
     from rucket.wire.http.request_target import QueryParameters
     from rucket.wire.minio.call import Route
     from rucket.wire.s3.exchange import Exchange

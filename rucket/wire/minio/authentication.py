@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 import msgspec
 
 from rucket.model.errors import AccessDenied, SignatureDoesNotMatch
-from rucket.service.gateway import signing_regions
+from rucket.service.context import signing_regions
 from rucket.service.identity.key_use import record_authenticated
 from rucket.service.sessions.credentials import resolve_credentials
 from rucket.wire.sigv4 import header_auth
@@ -16,7 +16,7 @@ from rucket.wire.sigv4.canonical_request import SignedRequest, canonical_query
 
 if TYPE_CHECKING:
     from rucket.service.authorization.requester import Requester
-    from rucket.service.gateway import ServiceContext
+    from rucket.service.context import ServiceContext
     from rucket.wire.s3.exchange import Exchange
     from rucket.wire.sigv4.signature import SigningContext
 

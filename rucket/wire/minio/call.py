@@ -24,7 +24,7 @@ from rucket.wire.s3.protocol.request_conditions import access_of
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
 
-    from rucket.service.gateway import ServiceContext
+    from rucket.service.context import ServiceContext
     from rucket.wire.iam.subjects import Keys, Subject
     from rucket.wire.s3.protocol.operation import S3Request
 

@@ -25,7 +25,7 @@ from rucket.wire.http.timestamps import format_iso8601
 from rucket.wire.minio.call import Route
 from rucket.wire.minio.errors import MinioError, not_found
 from rucket.wire.minio.policies import to_iam_policy, to_minio_policy
-from rucket.wire.minio.refusals import unsupported_error
+from rucket.wire.minio.unsupported import unsupported_error
 from rucket.wire.s3.protocol.request_conditions import access_of
 
 if TYPE_CHECKING:

@@ -13,7 +13,7 @@ import msgspec
 
 from rucket.model.errors import AccessDenied
 from rucket.service.authorization.requester import ANONYMOUS, Requester
-from rucket.service.gateway import signing_regions
+from rucket.service.context import signing_regions
 from rucket.service.identity.key_use import record_authenticated
 from rucket.service.sessions.credentials import resolve_credentials
 from rucket.wire.http.url_headers import headers_from_query
@@ -26,7 +26,7 @@ from rucket.wire.sigv4.signature import SigningContext, headers_not_signed
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
-    from rucket.service.gateway import ServiceContext
+    from rucket.service.context import ServiceContext
     from rucket.wire.sigv4.canonical_request import SignedRequest
 
 

@@ -18,7 +18,7 @@ from rucket.wire.s3.protocol.copy_source import parse_copy_source
 from rucket.wire.s3.protocol.server_side_encryption import encryption_headers, encryption_of_write
 
 if TYPE_CHECKING:
-    from rucket.service.gateway import ServiceContext
+    from rucket.service.context import ServiceContext
     from rucket.wire.s3.protocol.operation import S3Request
 
 _KMS_TIMEOUT_S: Final = 2.0

@@ -21,7 +21,7 @@ if TYPE_CHECKING:
     from rucket.ports.asgi import HeaderPairs, Message, Receive, Scope, Send
     from rucket.ports.disk import Buffer
     from rucket.ports.tasks import Tasks
-    from rucket.service.gateway import ServiceContext
+    from rucket.service.context import ServiceContext
     from rucket.wire.s3.protocol.operation import S3Response
     from rucket.wire.s3.protocol.request_observer import DeletedKey
 

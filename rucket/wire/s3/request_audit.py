@@ -23,7 +23,7 @@ if TYPE_CHECKING:
 
     from rucket.service.audit.request_queue import RequestQueue
     from rucket.service.authorization.requester import Requester, Session
-    from rucket.service.gateway import ServiceContext
+    from rucket.service.context import ServiceContext
     from rucket.wire.s3.exchange import Exchange
 
 _QUERY_PARAMETERS: Final = frozenset("versionId uploadId partNumber prefix force dry_run".split())

@@ -34,7 +34,7 @@ if TYPE_CHECKING:
 
     from rucket.model.records import BucketInfo
     from rucket.ports.index import Snapshot
-    from rucket.service.gateway import ServiceContext
+    from rucket.service.context import ServiceContext
     from rucket.wire.s3.protocol.copy_source import CopySource
     from rucket.wire.s3.protocol.request_observer import DeletedKey, RequestReport
 

@@ -61,7 +61,7 @@ if TYPE_CHECKING:
     from rucket.ports.disk import Buffer
     from rucket.ports.index import Snapshot
     from rucket.service.bucket_replication.targets import SourceVersion
-    from rucket.service.gateway import ServiceContext
+    from rucket.service.context import ServiceContext
     from rucket.wire.s3_client.peer import S3Peer
 
 PUT_SIZE_BYTES_MAX: Final = 5 * 1024**3

@@ -10,9 +10,9 @@ from typing import TYPE_CHECKING
 from rucket.disk.os_disk import OsDisk
 from rucket.jobs.access_logs import AccessLogDelivery
 from rucket.jobs.audit_delivery import AuditDelivery
-from rucket.jobs.bucket_replication.following import Follower, end_unknown_streams
+from rucket.jobs.bucket_replication.follower import Follower, end_unknown_streams
 from rucket.jobs.bucket_replication.local_target import LocalTarget
-from rucket.jobs.bucket_replication.sending import Lanes, Sender
+from rucket.jobs.bucket_replication.sender import Lanes, Sender
 from rucket.jobs.event_delivery import STREAM, EventDelivery
 from rucket.jobs.history import expire_history
 from rucket.jobs.log_follower import FollowerPorts, LogFollower

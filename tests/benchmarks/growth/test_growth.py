@@ -8,7 +8,7 @@ from rucket.cluster.blobs import comparison, group_references, replica_repair
 from rucket.jobs import compaction, garbage, history, key_rotation
 from rucket.ports.jobs import JobName
 from rucket.service.geo import full_sync
-from rucket.state import blob_users
+from rucket.state.inspection import blob_users
 from rucket.store.backups import creation
 from rucket.store.blobs import draining
 from rucket.store.blobs.node_blobs import NodeBlobs

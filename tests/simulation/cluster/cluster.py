@@ -43,7 +43,7 @@ if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Collection, Iterable, Sequence
 
     from rucket.ports.log import LogEntry
-    from rucket.service.gateway import ServiceContext
+    from rucket.service.context import ServiceContext
     from rucket.wire.sigv4.signer import SigningCredentials
     from tests.simulation.cluster.plan import Plan
     from tests.simulation.http_exchange import RunningGateway

@@ -13,7 +13,7 @@ from rucket.cluster.blobs import (
     surplus_removal,
     surplus_replicas,
 )
-from rucket.cluster.consensus import journal
+from rucket.cluster.consensus import raft_log
 from rucket.cluster.log import catch_up, raft_log_storage
 from rucket.daemon.membership import index_freshness
 from rucket.jobs import compaction, garbage, missed_deletions, reencoding
@@ -59,7 +59,7 @@ def small_limits(*, has_short_journals: bool) -> Iterator[None]:
     if has_short_journals:
         limits += [
             (raft_log_storage, "RAFT_LOG_SIZE_BYTES_MAX", 4000),
-            (journal, "SUMMARY_INTERVAL_BYTES", 500),
+            (raft_log, "SUMMARY_INTERVAL_BYTES", 500),
             (catch_up, "CHUNK_SIZE_BYTES", 4000),
         ]
     with ExitStack() as stack, removing_at_most(2):

@@ -14,7 +14,7 @@ from tests.simulator.process import Process
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-    from rucket.service.gateway import ServiceContext
+    from rucket.service.context import ServiceContext
     from tests.simulation.cluster.cluster import Cluster
     from tests.simulation.role import Role
     from tests.simulator.machine import SimulatedMachine

@@ -37,13 +37,13 @@ from rucket.ports.replicas import DiskUsage
 from rucket.state.rows import applied_position
 from rucket.store.checkpoints.retention import CheckpointLogRetention, CheckpointManager
 from rucket.store.index.change_tracking import ChangeTrackingIndex
-from rucket.store.lease_files import WatermarkFiles
 from rucket.store.log_cursors import CursorLogRetention, StreamLogRetention
 from rucket.store.store import Store
 from rucket.store.sync_strategy import SyncMode, SyncStrategy
 from rucket.store.wal.reader import log_bytes_after
 from rucket.store.wal.tail import LogTail
 from rucket.store.wal.wal import Wal
+from rucket.store.watermark_files import WatermarkFiles
 from tests.simulation.cluster.limits import OUT_AFTER_S
 from tests.simulation.cluster.situations import Situation
 from tests.simulation.cluster.ways import Ways
@@ -63,7 +63,7 @@ if TYPE_CHECKING:
     from rucket.jobs.runner import Job
     from rucket.ports.blobs import Blobs
     from rucket.ports.log import LogEntry
-    from rucket.service.gateway import ServiceContext
+    from rucket.service.context import ServiceContext
     from tests.simulation.cluster.cluster import Cluster
     from tests.simulation.role import Role
 

@@ -20,7 +20,7 @@ from tests.simulator.errors import SimulationError
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-    from rucket.service.gateway import ServiceContext
+    from rucket.service.context import ServiceContext
     from tests.simulation.cluster.cluster import Cluster
     from tests.simulation.cluster.node import Node
 

@@ -29,7 +29,7 @@ from dataclasses import dataclass, field
 from types import SimpleNamespace
 from typing import TYPE_CHECKING, Any
 
-from rucket.cluster.consensus import journal
+from rucket.cluster.consensus import raft_log
 from rucket.cluster.consensus.engine import Timing, patch_engine
 from rucket.cluster.log import catch_up, lease_holder, raft_log_storage, replicated_log
 from rucket.cluster.log.consensus_state import RestartRequiredError
@@ -163,7 +163,7 @@ def short_journals() -> Iterator[None]:
     """Has members forget entries early, and send each other small pieces."""
     with (
         replaced(raft_log_storage, "RAFT_LOG_SIZE_BYTES_MAX", 1500),
-        replaced(journal, "SUMMARY_INTERVAL_BYTES", 200),
+        replaced(raft_log, "SUMMARY_INTERVAL_BYTES", 200),
         replaced(catch_up, "CHUNK_SIZE_BYTES", 1000),
         replaced(replicated_log, "_PIPELINED_COUNT_MIN", 1),
     ):

@@ -7,9 +7,9 @@ from contextlib import ExitStack, contextmanager
 from typing import TYPE_CHECKING, Any
 
 from rucket.cluster.consensus.guard import Guard
-from rucket.cluster.consensus.journal import RaftLog, SnapshotMetadata
 from rucket.cluster.consensus.leases import Leases
-from rucket.cluster.consensus.member import RaftNode
+from rucket.cluster.consensus.raft_log import RaftLog, SnapshotMetadata
+from rucket.cluster.consensus.raft_node import RaftNode
 from rucket.cluster.log import voter_changes, voters
 from rucket.cluster.log.divergence import DivergenceDetector
 from rucket.cluster.log.replicated_log import ReplicatedLog

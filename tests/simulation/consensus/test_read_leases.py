@@ -8,9 +8,7 @@ import pytest
 
 from rucket.cluster.consensus.engine import Timing, patch_engine
 from rucket.cluster.consensus.entries import encode_change
-from rucket.cluster.consensus.journal import RaftLog, SnapshotMetadata
 from rucket.cluster.consensus.leases import LEASE_S, PROMISE_S, Leases
-from rucket.cluster.consensus.member import RaftNode
 from rucket.cluster.consensus.messages import (
     Appended,
     AppendEntries,
@@ -21,6 +19,8 @@ from rucket.cluster.consensus.messages import (
     TimeoutNow,
     Vote,
 )
+from rucket.cluster.consensus.raft_log import RaftLog, SnapshotMetadata
+from rucket.cluster.consensus.raft_node import RaftNode
 from rucket.cluster.log.lease_holder import IDLE_S_MIN
 from tests.simulation.consensus.cluster import Sabotage, replaced, run_scenario
 from tests.simulation.consensus.sabotage import WAITS_FOR_NO_LEASE

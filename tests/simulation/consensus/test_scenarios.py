@@ -8,8 +8,8 @@ from typing import TYPE_CHECKING, Any
 import pytest
 
 from rucket.cluster.consensus import guard
-from rucket.cluster.consensus.journal import RaftLog, SnapshotMetadata
 from rucket.cluster.consensus.messages import AppendEntries, LearnerHeartbeat, LearnerProgress
+from rucket.cluster.consensus.raft_log import RaftLog, SnapshotMetadata
 from rucket.cluster.log import lease_holder, replicated_log
 from rucket.cluster.log.links import Links
 from rucket.cluster.log.outage_reports import report_outages

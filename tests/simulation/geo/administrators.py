@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     from collections.abc import Sequence
 
     from rucket.model.records import User
-    from rucket.service.gateway import ServiceContext
+    from rucket.service.context import ServiceContext
 
 _ACCOUNT = "team"
 """A root user of the admin API. It has the same canonical id each time it is created."""

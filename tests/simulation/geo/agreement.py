@@ -24,7 +24,7 @@ if TYPE_CHECKING:
     from rucket.model.records import Content, ObjectMetadata, VersionName
     from rucket.ports.blobs import Blobs
     from rucket.ports.index import Snapshot
-    from rucket.service.gateway import ServiceContext
+    from rucket.service.context import ServiceContext
     from tests.simulation.geo.region_world import RegionWorld
 
 _ROW_COUNT_MAX = 100_000

@@ -16,12 +16,12 @@ from rucket.model.errors import RegionRejectedError
 from rucket.model.key_messages import KeyReply, WriteDecision
 from rucket.model.region_messages import FORWARDED_HEADER, PATH, decode_message, encode_message
 from rucket.ports.asgi import IS_OVER_CONNECTION_LIMIT
-from rucket.service.gateway import HostNames
+from rucket.service.context import HostNames
 from rucket.service.geo.coordination import RegionCoordinator
 from rucket.service.geo.global_writes import GlobalWrites
 from rucket.service.geo.outgoing import OutgoingChanges
-from rucket.service.geo.own_region import RegionCommits
 from rucket.service.geo.peers import Peer
+from rucket.service.geo.region_commits import RegionCommits
 from rucket.wire.app import make_app
 from rucket.wire.internode.region_server import RegionsApp
 from rucket.wire.sigv4.canonical_request import SignedRequest
@@ -43,8 +43,8 @@ if TYPE_CHECKING:
     from rucket.model.key_messages import ConditionalWrite, KeyRequest
     from rucket.ports.asgi import Application, Receive, Scope, Send
     from rucket.ports.regions import ForwardedRequest
+    from rucket.service.context import ServiceContext, ServiceSettings
     from rucket.service.encryption.object_encryption import ObjectEncryption
-    from rucket.service.gateway import ServiceContext, ServiceSettings
     from rucket.wire.s3.protocol.request_observer import RequestObserver
 
 NAMES = ("ap", "eu", "us")

@@ -11,9 +11,9 @@ from rucket.jobs.history import history_job
 from rucket.jobs.region_replication import RegionStream, StreamPorts
 from rucket.model.commit_ids import rank_of
 from rucket.ports.asgi import IS_OVER_CONNECTION_LIMIT
-from rucket.service.gateway import ConfiguredUser
+from rucket.service.context import ConfiguredUser
 from rucket.service.geo.outgoing import OutgoingChanges
-from rucket.service.geo.own_region import RegionCommits
+from rucket.service.geo.region_commits import RegionCommits
 from rucket.store.wal.tail import LogTail
 from rucket.wire.app import make_app
 from rucket.wire.internode.region_server import RegionsApp
@@ -28,7 +28,7 @@ if TYPE_CHECKING:
 
     from rucket.jobs.runner import Job
     from rucket.ports.asgi import Application, Receive, Scope, Send
-    from rucket.service.gateway import ServiceContext, ServiceSettings
+    from rucket.service.context import ServiceContext, ServiceSettings
     from rucket.wire.s3.protocol.request_observer import RequestObserver
     from tests.simulation.world_settings import WorldSettings
     from tests.simulator.scheduler import Scheduler

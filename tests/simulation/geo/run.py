@@ -18,7 +18,7 @@ from typing import TYPE_CHECKING
 from rucket.jobs import history, region_replication
 from rucket.ports.transport import ConnectionLostError
 from rucket.service.geo import full_sync, outgoing, sending
-from rucket.state import recount
+from rucket.state.inspection import recount
 from tests.simulation.consensus.cluster import replaced
 from tests.simulation.final_checks import check_rows, check_that_nothing_is_left_over
 from tests.simulation.geo.administrators import Administrator

@@ -16,7 +16,7 @@ from rucket.jobs.row_scrubbing import scrub_rows
 from rucket.model.errors import CorruptionError, OperatingError, UnknownFormatError
 from rucket.model.scrub_cursor import ScrubCursor, ScrubStage
 from rucket.ports.index import Table
-from rucket.state.row_contents import decode_row
+from rucket.state.inspection.row_contents import decode_row
 from rucket.store.blobs.file_blobs import FileBlobs
 from rucket.store.index.sqlite_index import SqliteIndex, SqliteIndexReader
 from tests.storage.bitrot.image import Image, RowKey, Stored, flipped

@@ -27,7 +27,7 @@ from rucket.model.group_messages import (
     encode_digests,
 )
 from rucket.model.replica_messages import MalformedMessageError
-from rucket.net.replica_client import ReplicaClient
+from rucket.net.cluster.replica_client import ReplicaClient
 from rucket.ports.cluster import NodeReport
 from rucket.service.admin.node_safety import Check, is_at_risk
 from rucket.service.admin.redundancy_survey import survey

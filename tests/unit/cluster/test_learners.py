@@ -5,7 +5,7 @@ from __future__ import annotations
 from hypothesis import given
 from hypothesis import strategies as st
 
-from rucket.cluster.consensus.journal import SnapshotMetadata
+from rucket.cluster.consensus.raft_log import SnapshotMetadata
 from rucket.cluster.log.learners import (
     CACHE_COUNT_MAX,
     CACHE_SIZE_BYTES_MAX,

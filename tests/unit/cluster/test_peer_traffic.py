@@ -15,9 +15,9 @@ from rucket.cluster.blobs.replicated_blobs import Redundancy
 from rucket.cluster.blobs.write_quorum import WriteQuorum
 from rucket.cluster.members import holders_of
 from rucket.model.records import Content, Extent
-from rucket.net import link_client
-from rucket.net.link_client import PeerLink
-from rucket.net.replica_client import ReplicaClient
+from rucket.net.cluster import link_client
+from rucket.net.cluster.link_client import PeerLink
+from rucket.net.cluster.replica_client import ReplicaClient
 from rucket.runtime.asyncio_tasks import AsyncioTasks
 from rucket.runtime.system import SystemClock
 from rucket.runtime.system_threads import SystemThreads

@@ -11,7 +11,7 @@ from rucket.cluster.blobs.replica_readers import LocalBlobs
 from rucket.cluster.blobs.replica_repair import COMPARISON_INTERVAL_S, CURSOR_NAME, LOST_AFTER_S
 from rucket.model.errors import DeviceUnavailableError
 from rucket.model.records import ClusterNode
-from rucket.net.replica_client import ReplicaClient
+from rucket.net.cluster.replica_client import ReplicaClient
 from rucket.runtime.system import SystemRandom
 from rucket.store.blobs.blob_ids import new_file_blob_id
 from rucket.store.blobs.node_blobs import NodeBlobs

@@ -10,7 +10,7 @@ from rucket.datadir.data_directory import DataDirectory
 from rucket.devices.administration import DeviceAdministration
 from rucket.disk.os_disk import OsDisk
 from rucket.ports.index import Table
-from rucket.state.row_contents import decode_row, extents_of
+from rucket.state.inspection.row_contents import decode_row, extents_of
 from tests.storage.bitrot.image import Image, make_image
 
 if TYPE_CHECKING:

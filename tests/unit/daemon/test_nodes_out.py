@@ -26,7 +26,7 @@ from rucket.state.rows import cluster_nodes
 from tests.unit.cluster_fakes import FakeCluster, gateway_of
 
 if TYPE_CHECKING:
-    from rucket.service.gateway import ServiceContext
+    from rucket.service.context import ServiceContext
 
 NAMES = ("one", "two", "three", "four")
 

@@ -18,7 +18,7 @@ from rucket.runtime.system import SystemClock
 from rucket.store.index.row_versions import SIZE_BYTES, RowVersions
 from tests.unit.cluster.loopback_cluster import HOST, WAIT_S_MAX, write
 from tests.unit.cluster_fakes import FakeCluster, gateway_of
-from tests.unit.daemon.test_copies import _free_pairs, _prepared
+from tests.unit.daemon.test_replica_wiring import _free_pairs, _prepared
 
 if TYPE_CHECKING:
     from collections.abc import Callable

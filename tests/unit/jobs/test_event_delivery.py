@@ -34,7 +34,7 @@ if TYPE_CHECKING:
     from contextlib import AbstractContextManager
 
     from rucket.ports.log import LogEntry
-    from rucket.state.events import Event
+    from rucket.state.delivery.events import Event
 
 
 class _World:

@@ -13,8 +13,8 @@ from msgspec.structs import replace as replace_struct
 
 from rucket.jobs.lifecycle import LifecyclePass
 from rucket.jobs.log_follower import FollowerPorts
+from rucket.jobs.notification_cleanup import NotificationCleanup, UndefinedSink
 from rucket.jobs.notification_delivery import Destination, NotificationDelivery
-from rucket.jobs.notification_upkeep import NotificationCleanup, UndefinedSink
 from rucket.model.errors import DeliveryFailedError, LogPositionLostError
 from rucket.model.notifications import EVENT_NAMES, NOTIFICATION, NotificationTarget
 from rucket.model.records import Content
@@ -25,7 +25,7 @@ from rucket.service.notifications.origins import AttributedCommits
 from rucket.service.s3.buckets import put_configuration
 from rucket.state.cluster_version import CLUSTER_VERSION
 from rucket.state.commands import Attributed, MergeVersion, RaiseClusterVersion, encode_command
-from rucket.state.notification_streams import (
+from rucket.state.delivery.notification_streams import (
     saved_rules,
     skip_pending_notifications,
     target_positions,

@@ -26,9 +26,9 @@ from rucket.state.commands import (
     PutPart,
     RaiseClusterVersion,
 )
+from rucket.state.inspection.recount import all_rows
 from rucket.state.object_versions import name_of
 from rucket.state.outcomes import Committed
-from rucket.state.recount import all_rows
 from rucket.state.rules import abandoned_blobs
 from rucket.state.rules.abandoned_blobs import ABANDON_BLOBS_VERSION, UPLOAD_EXPIRED
 from tests.unit.service.world import World

@@ -23,7 +23,7 @@ from rucket.jobs.runner import (
 from rucket.model.errors import CorruptionError, OperatingError, StorageFullError
 from rucket.ports.cluster import ClusterView
 from rucket.ports.jobs import JobName, JobState
-from rucket.state.job_notes import pause_job, start_job
+from rucket.state.job_controls import pause_job, start_job
 from tests.simulator.errors import UnawaitedFailureError
 from tests.simulator.process import Process, SimulatedClock, SimulatedRandom, SimulatedTasks
 from tests.simulator.scheduler import Scheduler

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any
 
 from rucket.model.errors import DeviceUnavailableError, StorageFullError
 from rucket.model.names import BlobId
-from rucket.net.link_client import PeerLink
+from rucket.net.cluster.link_client import PeerLink
 from rucket.wire.internode.link_server import LinkService, ServedLink
 
 if TYPE_CHECKING:

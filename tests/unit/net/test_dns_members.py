@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from rucket.net import dns_members
-from rucket.net.dns_members import DnsMemberFinder
+from rucket.net.cluster import dns_members
+from rucket.net.cluster.dns_members import DnsMemberFinder
 from tests.dns_server import DnsServer, dns_server
 
 SERVICE = "_rucket._tcp.store.test"

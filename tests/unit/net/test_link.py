@@ -12,8 +12,8 @@ from rucket.model.errors import DeviceError, DeviceUnavailableError
 from rucket.model.link_frames import FrameWriter, Lane
 from rucket.model.link_messages import WINDOW_BYTES, Read, StorePiece, encode_header
 from rucket.model.replica_messages import encode_batch
-from rucket.net import link_session
-from rucket.net.link_client import LAG_S, READ_STALL_S_MAX
+from rucket.net.cluster import link_session
+from rucket.net.cluster.link_client import LAG_S, READ_STALL_S_MAX
 from rucket.ports.replicas import never_skip
 from rucket.wire.internode import link_server
 from tests.unit.net.link_world import LinkWorld, blob_id

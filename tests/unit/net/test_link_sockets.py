@@ -19,7 +19,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterator
     from pathlib import Path
 
-    from rucket.net.replica_client import ReplicaClient
+    from rucket.net.cluster.replica_client import ReplicaClient
 
 BLOB_ID = new_file_blob_id(0, SystemRandom())
 

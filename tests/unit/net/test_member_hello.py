@@ -1,6 +1,6 @@
 """What members of different releases understand of each other's first message."""
 
-from rucket.net.member_handshake import decode_member_hello, encode_member_hello
+from rucket.net.cluster.member_handshake import decode_member_hello, encode_member_hello
 from rucket.state.cluster_version import NEWEST_CLUSTER_VERSION, OLDEST_CLUSTER_VERSION
 
 SIZE_BEFORE_BYTES = 8

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from rucket.net.member_identity import (
+from rucket.net.cluster.member_identity import (
     CLOCK_SKEW_DAYS_MAX,
     NO_PEER_KEY,
     MemberIdentity,

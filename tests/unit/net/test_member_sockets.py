@@ -11,9 +11,9 @@ from typing import TYPE_CHECKING
 import pytest
 import uvloop
 
-from rucket.net.member_handshake import MEMBER_FEATURE_LEVEL, encode_member_hello
-from rucket.net.member_identity import MemberIdentity, server_name
-from rucket.net.member_sockets import (
+from rucket.net.cluster.member_handshake import MEMBER_FEATURE_LEVEL, encode_member_hello
+from rucket.net.cluster.member_identity import MemberIdentity, server_name
+from rucket.net.cluster.member_sockets import (
     CONNECTIONS_PER_MEMBER_MAX,
     HANDSHAKES_MAX,
     Address,

@@ -11,10 +11,10 @@ import pytest
 
 from rucket.model.health import Health
 from rucket.model.names import BlobId
-from rucket.net import peer_watch
+from rucket.net.cluster import peer_watch
+from rucket.net.cluster.peer_watch import PeerMonitor
+from rucket.net.cluster.replica_client import ReplicaClient
 from rucket.net.http_client import HttpClient
-from rucket.net.peer_watch import PeerMonitor
-from rucket.net.replica_client import ReplicaClient
 from rucket.runtime.system import SystemClock
 from tests.unit.cluster.loopback_cluster import HOST, WAIT_S_MAX, Node, ServiceLoop
 

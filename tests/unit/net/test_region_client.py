@@ -11,8 +11,12 @@ import pytest
 
 from rucket.model.errors import RegionRejectedError, RegionUnreachableError
 from rucket.net import http_client
+from rucket.net.cluster.member_identity import (
+    CERTIFICATE_LIFETIME_DAYS,
+    MemberIdentity,
+    server_name,
+)
 from rucket.net.http_client import HttpClient
-from rucket.net.member_identity import CERTIFICATE_LIFETIME_DAYS, MemberIdentity, server_name
 from rucket.net.region_client import CONNECT_TIMEOUT_S, RegionClient
 from rucket.ports.regions import ForwardedRequest
 from rucket.runtime.system import SystemClock

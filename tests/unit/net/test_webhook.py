@@ -17,7 +17,7 @@ from rucket.model.errors import DeliveryFailedError
 from rucket.net import http_client
 from rucket.net.s3_notification import encode_notification
 from rucket.net.webhook import SIGNATURE_HEADER, Webhook, WebhookTarget
-from rucket.state.events import Event, EventKind
+from rucket.state.delivery.events import Event, EventKind
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator

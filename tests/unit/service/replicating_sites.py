@@ -15,14 +15,14 @@ from rucket.service.encryption.object_encryption import NO_ENCRYPTION
 from rucket.service.geo.full_sync import FullSync
 from rucket.service.geo.incoming import IncomingChanges
 from rucket.service.geo.outgoing import OutgoingChanges
-from rucket.service.geo.own_region import RegionCommits
+from rucket.service.geo.region_commits import RegionCommits
 from rucket.service.geo.restoring import Restore, RestoreSource
 from rucket.state.apply import took_effect
 from rucket.state.changes import EntityChange, changes_of, should_replicate
 from rucket.state.cluster_version import CLUSTER_VERSION, NEWEST_CLUSTER_VERSION, cluster_version
 from rucket.state.commands import JoinRegions, RaiseClusterVersion
 from rucket.state.entity_kinds import KINDS
-from rucket.state.row_contents import read_full_row, row_problems
+from rucket.state.inspection.row_contents import read_full_row, row_problems
 from rucket.store.backups.row_chunks import split_into_chunks
 from tests.unit.fakes import SETTINGS, FakeClock, FakeCommits, FakeIndex, FakeRandom, Node
 

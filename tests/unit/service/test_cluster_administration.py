@@ -22,7 +22,7 @@ from rucket.state.commands import ChangeClusterNode
 from tests.unit.cluster_fakes import MEMBERS, FakeCluster, gateway_of
 
 if TYPE_CHECKING:
-    from rucket.service.gateway import ServiceContext
+    from rucket.service.context import ServiceContext
 
 
 async def _region() -> ServiceContext:

@@ -19,7 +19,7 @@ from tests.unit.service.payloads import content
 from tests.unit.service.world import World
 
 if TYPE_CHECKING:
-    from rucket.service.gateway import ServiceContext
+    from rucket.service.context import ServiceContext
 
 BODIES = [content(3 * 1024 * 1024), b"", b"rest"]
 HALF_AN_HOUR_S = 30 * 60

@@ -14,10 +14,10 @@ from rucket.model.errors import CommitUnknownError, ConfigurationError, RegionUn
 from rucket.model.records import StreamPosition
 from rucket.model.region_messages import RegionHandshake
 from rucket.service.admin.quotas import get_quota
+from rucket.service.context import ServiceContext
 from rucket.service.declarations import startup
 from rucket.service.declarations.applying import apply_declarations, is_anything_missing
 from rucket.service.declarations.plan import Declarations
-from rucket.service.gateway import ServiceContext
 from rucket.service.geo.incoming import RECEIVED_PREFIX
 from rucket.service.identity.users import find_credentials
 from rucket.state.commands import NoteStream

@@ -33,9 +33,9 @@ from rucket.state.iam.kinds import (
     TrustPolicy,
 )
 from rucket.state.iam.user_facts import INACTIVE_KEY, MEMBERSHIP
+from rucket.state.inspection.row_contents import decode_row
 from rucket.state.key_uses import KeyUse
 from rucket.state.outcomes import Committed, Conflicted, Rejected
-from rucket.state.row_contents import decode_row
 from rucket.state.rows import Codec
 from rucket.state.service_keys import ServiceKeyRecord
 from rucket.state.session_kinds import SessionKey

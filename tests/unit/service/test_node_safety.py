@@ -24,7 +24,7 @@ from tests.unit.cluster_fakes import FakeCluster, FakeRepairBacklog, gateway_of
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-    from rucket.service.gateway import ServiceContext
+    from rucket.service.context import ServiceContext
 
 SIX = ("a", "b", "c", "d", "e", "f")
 

@@ -8,8 +8,8 @@ from typing import TYPE_CHECKING, Any, TypeVar
 from rucket.model.errors import NoSuchKey
 from rucket.model.records import Content, Extent, ObjectMetadata
 from rucket.ports.log import LogEntry
+from rucket.service.context import ServiceContext, ServiceSettings
 from rucket.service.encryption.object_encryption import NO_ENCRYPTION, ObjectEncryption
-from rucket.service.gateway import ServiceContext, ServiceSettings
 from rucket.service.reading import ByteSpan, ContentStream
 from rucket.service.s3.objects import OpenObject, open_object
 from rucket.state.apply import apply_entries

@@ -19,7 +19,7 @@ from rucket.state.commands import (
     WriteCondition,
     encode_command,
 )
-from rucket.state.events import Event, EventKind, event_of
+from rucket.state.delivery.events import Event, EventKind, event_of
 from rucket.state.outcomes import (
     NOOP_COUNT_MIN,
     RecentOutcomes,

@@ -21,9 +21,9 @@ from rucket.state.commands import (
     PutObject,
     RenameObject,
 )
+from rucket.state.inspection.row_contents import read_full_row, row_problems
 from rucket.state.object_versions import find_version, name_of
 from rucket.state.outcomes import Committed, Conflicted, Rejected
-from rucket.state.row_contents import read_full_row, row_problems
 from rucket.state.rows import find_object
 from tests.unit.state.applied_log import AppliedLog, hlc_at, in_blobs, metadata, recount
 

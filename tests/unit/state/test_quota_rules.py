@@ -39,10 +39,10 @@ from rucket.state.commands import (
     RaiseClusterVersion,
     RenameObject,
 )
+from rucket.state.inspection.recount import recount_bucket
+from rucket.state.inspection.row_contents import read_full_row, row_problems
 from rucket.state.outcomes import Committed, Rejected
 from rucket.state.quotas import usage_of
-from rucket.state.recount import recount_bucket
-from rucket.state.row_contents import read_full_row, row_problems
 from rucket.state.rows import find_bucket, put_statistics
 from tests.unit.state.applied_log import OWNER_ID, AppliedLog, dump, keys_of, metadata, replay
 from tests.unit.state.joined_regions import Region

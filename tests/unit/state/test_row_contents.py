@@ -9,9 +9,9 @@ import pytest
 from rucket.model.errors import CorruptionError, CorruptRowError
 from rucket.model.records import BucketStatistics, Content, Extent, ObjectMetadata
 from rucket.ports.index import Table
-from rucket.state.recount import recount_bucket
-from rucket.state.row_contents import decode_row, read_full_row, row_problems
-from rucket.state.row_scan import read_rows
+from rucket.state.inspection.recount import recount_bucket
+from rucket.state.inspection.row_contents import decode_row, read_full_row, row_problems
+from rucket.state.inspection.row_scan import read_rows
 from rucket.state.rows import (
     CONTENT,
     NEXT_BUCKET_ID,

@@ -18,7 +18,7 @@ from rucket.store.backups.blob_pieces import PIECE_SIZE_BYTES, BackedUpBlobs
 from rucket.store.backups.creation import BackupPorts, complete_backups, create_cluster_backup
 from rucket.store.backups.expiry import Expiry, expire_backups
 from rucket.store.backups.manifest import ClusterBackup, backup_name_at, backup_time_ms, read_backup
-from rucket.store.backups.verifying import find_backup_damage
+from rucket.store.backups.verification import find_backup_damage
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator

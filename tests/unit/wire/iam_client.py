@@ -23,7 +23,7 @@ from tests.unit.wire.app_setting import Records
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
 
-    from rucket.service.gateway import ServiceContext
+    from rucket.service.context import ServiceContext
 
 S3_FULL = "arn:aws:iam::aws:policy/AmazonS3FullAccess"
 

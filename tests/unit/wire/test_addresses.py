@@ -7,7 +7,7 @@ from dataclasses import replace
 
 import pytest
 
-from rucket.service.gateway import HostNames
+from rucket.service.context import HostNames
 from rucket.wire.app import make_app
 from tests.unit.fakes import SETTINGS, Node
 from tests.unit.in_process_client import Client

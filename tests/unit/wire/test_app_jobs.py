@@ -18,7 +18,7 @@ from tests.unit.in_process_client import Client
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
 
-    from rucket.service.gateway import ServiceContext
+    from rucket.service.context import ServiceContext
 
 SCRUB = JobStatus("scrub", JobState.WAITING, progress=0.5, next_run_ms=7)
 

@@ -21,7 +21,7 @@ from tests.unit.in_process_client import HOST, Answer, Client
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Mapping
 
-    from rucket.service.gateway import ConfiguredUser
+    from rucket.service.context import ConfiguredUser
 
 DATE = format_http_date(NOW_MS)
 EXPIRES = str(NOW_MS // 1000 + 60)

@@ -9,7 +9,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from rucket.model.errors import InvalidArgument, InvalidURI, KeyTooLongError, S3Error
-from rucket.service.gateway import HostNames
+from rucket.service.context import HostNames
 from rucket.wire.http.percent_encoding import uri_encode
 from rucket.wire.http.request_target import (
     PARAMETERS_MAX,

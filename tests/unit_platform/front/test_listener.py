@@ -11,9 +11,9 @@ from typing import TYPE_CHECKING
 import pytest
 import uvloop
 
+from rucket_platform.front.health_checks import HealthChecker
 from rucket_platform.front.listener import Listener
 from rucket_platform.front.regions import Node, Region, Regions
-from rucket_platform.front.watching import HealthChecker
 from tests.server_process import free_ports
 
 if TYPE_CHECKING:

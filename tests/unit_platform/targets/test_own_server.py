@@ -8,8 +8,8 @@ import pytest
 
 from rucket_platform.clients.s3 import Buckets
 from rucket_platform.errors import TargetError
-from rucket_platform.targets.own_server import UserSpec, local_server
-from rucket_platform.targets.reach import check_reachable, connection_problem
+from rucket_platform.targets.local_server import UserSpec, local_server
+from rucket_platform.targets.reachability import check_reachable, connection_problem
 
 
 def test_a_run_s_server_has_its_users_and_keeps_its_data_until_the_run_ends(

@@ -5,7 +5,7 @@ from pathlib import Path
 import pytest
 
 from rucket_platform.errors import TargetError
-from rucket_platform.targets.choice import endpoint_target
+from rucket_platform.targets.selection import endpoint_target
 from rucket_platform.targets.users_file import read_users_file
 
 GOOD = """

@@ -17,8 +17,8 @@ from rucket.console.api import optional
 from rucket.console.downloads import untrusted_response
 from rucket.console.page import FormError
 from rucket.console.pages.objects.listings import list_objects
+from rucket.console.pages.objects.locations import ObjectLocation, folder_of, name_of
 from rucket.console.pages.objects.member_names import MemberNames
-from rucket.console.pages.objects.places import ObjectLocation, folder_of, name_of
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator

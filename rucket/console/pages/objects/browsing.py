@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Final
 from rucket.console.api import ApiError, optional
 from rucket.console.page import FormError
 from rucket.console.pages.objects.listings import list_objects, list_versions, versioning_of
-from rucket.console.pages.objects.places import ObjectLocation, folder_of
+from rucket.console.pages.objects.locations import ObjectLocation, folder_of
 
 if TYPE_CHECKING:
     from starlette.responses import Response

@@ -10,7 +10,7 @@ from rucket.console.api import ApiError
 from rucket.console.page import FormError
 from rucket.console.pages.objects.browsing import PAGE_SIZE, step_parameters
 from rucket.console.pages.objects.listings import versioning_of
-from rucket.console.pages.objects.places import ObjectLocation, folder_of
+from rucket.console.pages.objects.locations import ObjectLocation, folder_of
 from rucket.console.pages.objects.versions import delete_version
 
 if TYPE_CHECKING:

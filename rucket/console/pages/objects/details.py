@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any, Final
 from rucket.console.api import ApiError
 from rucket.console.pages.objects.editing import CONTENT_HEADERS
 from rucket.console.pages.objects.listings import versioning_of
-from rucket.console.pages.objects.places import (
+from rucket.console.pages.objects.locations import (
     ObjectLocation,
     folder_of,
     kind_of,

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any, Final
 import msgspec
 
 from rucket.console.page import FormError
-from rucket.console.pages.objects.places import ObjectLocation
+from rucket.console.pages.objects.locations import ObjectLocation
 from rucket.wire.xml.escaping import escape
 
 if TYPE_CHECKING:

@@ -6,7 +6,7 @@ import codecs
 from typing import TYPE_CHECKING, Final
 
 from rucket.console.downloads import untrusted_response
-from rucket.console.pages.objects.places import ObjectLocation, media_type, name_of
+from rucket.console.pages.objects.locations import ObjectLocation, media_type, name_of
 
 if TYPE_CHECKING:
     from starlette.responses import Response

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Final
 from urllib.parse import unquote
 
 from rucket.console.pages.objects.listings import list_objects
-from rucket.console.pages.objects.places import ObjectLocation
+from rucket.console.pages.objects.locations import ObjectLocation
 
 if TYPE_CHECKING:
     from starlette.responses import Response

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING
 import msgspec
 
 from rucket.console.page import FormError
-from rucket.console.pages.objects.places import ObjectLocation, media_type
+from rucket.console.pages.objects.locations import ObjectLocation, media_type
 from rucket.wire.xml.escaping import escape
 
 if TYPE_CHECKING:

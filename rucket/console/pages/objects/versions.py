@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Final
 
 from rucket.console.page import FormError
 from rucket.console.pages.objects import listings
-from rucket.console.pages.objects.places import ObjectLocation
+from rucket.console.pages.objects.locations import ObjectLocation
 
 if TYPE_CHECKING:
     from starlette.responses import Response

@@ -34,7 +34,7 @@ from rucket import removal
 from rucket.model.errors import CorruptionError
 from rucket.model.names import BlobId
 from rucket.store.blobs.blob_ids import PackedOrigin, blob_origin, packed_blob_id
-from rucket.store.blobs.packed.moved_map_format import RecordLocation
+from rucket.store.blobs.packed.relocation_map_format import RecordLocation
 from rucket.store.blobs.packed.segment_contents import SegmentContents, SegmentSurvey
 from rucket.store.blobs.packed.segment_format import decode_segment_header, encode_record_header
 from rucket.store.blobs.packed.segment_walk import read_record_header

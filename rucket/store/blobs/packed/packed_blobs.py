@@ -34,9 +34,9 @@ from rucket.store.blobs.blob_ids import (
 )
 from rucket.store.blobs.listing import Pager
 from rucket.store.blobs.packed.directory import PackedDirectory
-from rucket.store.blobs.packed.moved_map_format import RecordLocation
-from rucket.store.blobs.packed.moved_maps import RelocationMaps
 from rucket.store.blobs.packed.packed_reader import DeletedError, PackedBlobReader
+from rucket.store.blobs.packed.relocation_map_format import RecordLocation
+from rucket.store.blobs.packed.relocation_maps import RelocationMaps
 from rucket.store.blobs.packed.segment_files import SegmentFiles
 from rucket.store.blobs.packed.segment_format import (
     RECORD_MAGIC,

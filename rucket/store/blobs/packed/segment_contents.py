@@ -20,7 +20,7 @@ from typing import TYPE_CHECKING
 
 from rucket.model.names import BlobId
 from rucket.store.blobs.blob_ids import PackedOrigin, blob_origin
-from rucket.store.blobs.packed.moved_map_format import RecordLocation
+from rucket.store.blobs.packed.relocation_map_format import RecordLocation
 from rucket.store.blobs.packed.segment_walk import walk_segment
 from rucket.store.blobs.verified_blocks import VerifiedBlocks
 

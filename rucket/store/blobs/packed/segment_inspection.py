@@ -19,8 +19,8 @@ if TYPE_CHECKING:
 
     from rucket.model.names import BlobId
     from rucket.ports.disk import File
-    from rucket.store.blobs.packed.moved_map_format import RecordLocation
     from rucket.store.blobs.packed.packed_blobs import PackedBlobs
+    from rucket.store.blobs.packed.relocation_map_format import RecordLocation
     from rucket.store.blobs.packed.segment_format import RecordHeader
     from rucket.store.blobs.packed.segment_walk import FoundRecord
 

@@ -22,7 +22,7 @@ if TYPE_CHECKING:
 
     from rucket.ports.regions import ForwardedResponse
     from rucket.ports.tasks import Tasks
-    from rucket.service.gateway import ServiceContext
+    from rucket.service.context import ServiceContext
     from rucket.wire.s3.exchange import Exchange
     from rucket.wire.s3.protocol.operation import S3Request
 

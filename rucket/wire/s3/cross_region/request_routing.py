@@ -53,7 +53,7 @@ from rucket.wire.xml.reader import DELETE_SIZE_BYTES_MAX, read_delete
 
 if TYPE_CHECKING:
     from rucket.model.records import BucketInfo
-    from rucket.service.gateway import ServiceContext
+    from rucket.service.context import ServiceContext
     from rucket.wire.s3.exchange import Exchange
     from rucket.wire.s3.protocol.operation import Route, S3Request, S3Response
 

@@ -36,7 +36,7 @@ from rucket.wire.s3.protocol.copy_source import parse_copy_source
 from rucket.wire.xml.reader import COMPLETE_SIZE_BYTES_MAX
 
 if TYPE_CHECKING:
-    from rucket.service.gateway import ServiceContext
+    from rucket.service.context import ServiceContext
     from rucket.wire.s3.exchange import Exchange
     from rucket.wire.s3.protocol.operation import Route, S3Request, S3Response
 

@@ -50,7 +50,7 @@ if TYPE_CHECKING:
     from rucket.model.records import BucketInfo, ObjectMetadata
     from rucket.ports.index import Snapshot
     from rucket.service.authorization.access_control_list import AccessControlList
-    from rucket.service.gateway import ServiceContext
+    from rucket.service.context import ServiceContext
     from rucket.wire.s3.protocol.operation import S3Request, S3Response
 
 _METADATA_NAME: Final = re.compile(r"[a-z0-9!#$%&'*+.^_`|~-]+")

@@ -24,7 +24,7 @@ from rucket.wire.s3.protocol.request_conditions import access_of
 from rucket.wire.s3.protocol.request_observer import DeletedKey
 
 if TYPE_CHECKING:
-    from rucket.service.gateway import ServiceContext
+    from rucket.service.context import ServiceContext
     from rucket.service.s3.objects import Deletion
     from rucket.service.s3.version_listing import ListedVersion
     from rucket.wire.s3.protocol.operation import S3Request, S3Response

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Final
 from urllib.parse import quote
 
 from rucket.model.errors import AccessDenied, InvalidArgument
-from rucket.service.gateway import signing_regions
+from rucket.service.context import signing_regions
 from rucket.service.sessions.assume_role import Caller
 from rucket.service.sessions.share_links import issue_link_session
 from rucket.service.sessions.tokens import SHARE_LINK_S_MAX
@@ -23,7 +23,7 @@ from rucket.wire.sigv4.canonical_request import SignedRequest
 from rucket.wire.sigv4.signer import SigningCredentials, presign_query
 
 if TYPE_CHECKING:
-    from rucket.service.gateway import ServiceContext
+    from rucket.service.context import ServiceContext
     from rucket.wire.s3.protocol.operation import S3Request, S3Response
 
 _DEFAULT_S: Final = 24 * 3600

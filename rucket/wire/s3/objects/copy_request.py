@@ -28,7 +28,7 @@ from rucket.wire.s3.protocol.server_side_encryption import COPY_SOURCE_PREFIX, c
 if TYPE_CHECKING:
     from rucket.model.records import Content, ObjectMetadata
     from rucket.ports.index import Snapshot
-    from rucket.service.gateway import ServiceSettings
+    from rucket.service.context import ServiceSettings
     from rucket.wire.s3.protocol.operation import S3Request
 
 COPY_SIZE_BYTES_MAX = 5 * 1024**3

@@ -36,7 +36,7 @@ from rucket.wire.s3.protocol.user_metadata import PREFIX
 
 if TYPE_CHECKING:
     from rucket.model.records import BucketInfo, Checksum, ObjectMetadata
-    from rucket.service.gateway import ServiceContext, ServiceSettings
+    from rucket.service.context import ServiceContext, ServiceSettings
     from rucket.service.s3.objects import StoredObject
     from rucket.wire.s3.protocol.operation import S3Request
 

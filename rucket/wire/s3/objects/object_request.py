@@ -57,7 +57,7 @@ if TYPE_CHECKING:
     from rucket.model.records import BucketInfo, ObjectMetadata, VersionName
     from rucket.ports.index import Snapshot
     from rucket.service.authorization.decision import Access
-    from rucket.service.gateway import ServiceContext
+    from rucket.service.context import ServiceContext
     from rucket.wire.s3.protocol.operation import S3Request
 
 OBJECT_DOCUMENT_SIZE_BYTES_MAX = 128 * 1024

@@ -29,7 +29,7 @@ from rucket.wire.s3.objects.object_request import (
 if TYPE_CHECKING:
     from rucket.model.records import BucketInfo, ObjectMetadata
     from rucket.ports.index import Snapshot
-    from rucket.service.gateway import ServiceContext
+    from rucket.service.context import ServiceContext
     from rucket.wire.s3.protocol.operation import S3Request
 
 Headers = list[tuple[str, str]]

@@ -21,7 +21,7 @@ from rucket.model.errors import (
     SignatureDoesNotMatch,
 )
 from rucket.service.authorization.requester import ANONYMOUS
-from rucket.service.gateway import signing_regions
+from rucket.service.context import signing_regions
 from rucket.service.identity.key_use import record_authenticated
 from rucket.service.sessions.credentials import resolve_credentials
 from rucket.wire.sigv2.signature import sign as sign_by_version_2
@@ -31,7 +31,7 @@ if TYPE_CHECKING:
     from collections.abc import Mapping
 
     from rucket.service.authorization.requester import Requester
-    from rucket.service.gateway import ServiceContext
+    from rucket.service.context import ServiceContext
 
 _POLICY = "policy"
 _SIGNATURE_FIELDS = frozenset(

@@ -29,7 +29,7 @@ from rucket.wire.s3.protocol.body import read_small_body
 from rucket.wire.s3.protocol.operation import S3Request, S3Response, xml_response
 
 if TYPE_CHECKING:
-    from rucket.service.gateway import ServiceContext
+    from rucket.service.context import ServiceContext
     from rucket.service.s3.new_objects import RequestedAcl
 
 

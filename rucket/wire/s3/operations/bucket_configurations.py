@@ -33,7 +33,7 @@ from rucket.wire.xml.writer import document
 if TYPE_CHECKING:
     from rucket.model.errors import S3Error
     from rucket.model.records import BucketInfo
-    from rucket.service.gateway import ServiceContext
+    from rucket.service.context import ServiceContext
     from rucket.wire.xml.reader import Element
 
 T = TypeVar("T", bound=Configuration)

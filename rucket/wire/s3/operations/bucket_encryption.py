@@ -24,7 +24,7 @@ from rucket.wire.xml.writer import write_server_side_encryption_configuration
 
 if TYPE_CHECKING:
     from rucket.model.records import BucketInfo
-    from rucket.service.gateway import ServiceContext
+    from rucket.service.context import ServiceContext
 
 
 async def get_bucket_encryption(request: S3Request, context: ServiceContext) -> S3Response:

@@ -28,7 +28,7 @@ from rucket.wire.xml.configurations import (
 )
 
 if TYPE_CHECKING:
-    from rucket.service.gateway import ServiceContext
+    from rucket.service.context import ServiceContext
 
 _ROOT = "LifecycleConfiguration"
 _MINIMUM_SIZE = "x-amz-transition-default-minimum-object-size"

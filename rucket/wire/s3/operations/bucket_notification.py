@@ -27,7 +27,7 @@ from rucket.wire.xml.configurations import (
 from rucket.wire.xml.writer import document
 
 if TYPE_CHECKING:
-    from rucket.service.gateway import ServiceContext
+    from rucket.service.context import ServiceContext
 
 _ROOT = "NotificationConfiguration"
 

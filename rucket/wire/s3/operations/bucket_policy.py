@@ -32,7 +32,7 @@ from rucket.wire.s3.protocol.operation import S3Request, S3Response, xml_respons
 from rucket.wire.xml.writer import boolean_element, document
 
 if TYPE_CHECKING:
-    from rucket.service.gateway import ServiceContext
+    from rucket.service.context import ServiceContext
 
 _NO_CONTENT = 204
 

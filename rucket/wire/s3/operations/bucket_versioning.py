@@ -27,7 +27,7 @@ from rucket.wire.xml.configurations import (
 )
 
 if TYPE_CHECKING:
-    from rucket.service.gateway import ServiceContext
+    from rucket.service.context import ServiceContext
 
 _ROOT = "VersioningConfiguration"
 

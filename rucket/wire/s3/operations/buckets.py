@@ -33,7 +33,7 @@ from rucket.wire.xml.reader import CREATE_BUCKET_SIZE_BYTES_MAX, read_create_buc
 from rucket.wire.xml.writer import write_list_all_my_buckets, write_location_constraint
 
 if TYPE_CHECKING:
-    from rucket.service.gateway import ServiceContext
+    from rucket.service.context import ServiceContext
 
 _LOCK = "x-amz-bucket-object-lock-enabled"
 _OWNERSHIP = "x-amz-object-ownership"

@@ -39,7 +39,7 @@ if TYPE_CHECKING:
     from collections.abc import Mapping
 
     from rucket.model.records import BucketInfo, ObjectMetadata
-    from rucket.service.gateway import ServiceContext
+    from rucket.service.context import ServiceContext
     from rucket.wire.s3.protocol.operation import S3Request
 
 _METADATA_DIRECTIVE = "x-amz-metadata-directive"

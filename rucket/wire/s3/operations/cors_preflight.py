@@ -9,7 +9,7 @@ from rucket.wire.s3.protocol.cors import cors_headers, find_cors
 from rucket.wire.s3.protocol.operation import S3Request, S3Response
 
 if TYPE_CHECKING:
-    from rucket.service.gateway import ServiceContext
+    from rucket.service.context import ServiceContext
 
 
 async def cors_preflight(request: S3Request, context: ServiceContext) -> S3Response:

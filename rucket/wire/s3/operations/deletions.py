@@ -41,7 +41,7 @@ if TYPE_CHECKING:
 
     from rucket.model.records import BucketInfo
     from rucket.ports.index import Snapshot
-    from rucket.service.gateway import ServiceContext
+    from rucket.service.context import ServiceContext
     from rucket.wire.s3.protocol.operation import S3Request
 
 _NO_CONTENT = 204

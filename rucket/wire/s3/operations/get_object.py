@@ -16,7 +16,7 @@ from rucket.wire.s3.protocol.server_side_encryption import encryption_of_read
 if TYPE_CHECKING:
     from rucket.model.records import BucketInfo, Content, ObjectMetadata
     from rucket.ports.index import Snapshot
-    from rucket.service.gateway import ServiceContext
+    from rucket.service.context import ServiceContext
     from rucket.wire.s3.protocol.operation import S3Request, S3Response
 
 

@@ -21,7 +21,7 @@ from rucket.wire.xml.writer import boolean_element, document
 
 if TYPE_CHECKING:
     from rucket.model.records import Checksum, ObjectMetadata
-    from rucket.service.gateway import ServiceContext
+    from rucket.service.context import ServiceContext
 
 _HEADER: Final = "x-amz-object-attributes"
 _MAX_PARTS: Final = "x-amz-max-parts"

@@ -22,7 +22,7 @@ from rucket.wire.xml.writer import write_list_versions
 
 if TYPE_CHECKING:
     from rucket.model.records import BucketInfo, VersionName
-    from rucket.service.gateway import ServiceContext
+    from rucket.service.context import ServiceContext
 
 
 async def list_object_versions(request: S3Request, context: ServiceContext) -> S3Response:

@@ -22,7 +22,7 @@ from rucket.wire.xml.writer import write_list_bucket, write_list_bucket_v2
 
 if TYPE_CHECKING:
     from rucket.model.records import BucketInfo
-    from rucket.service.gateway import ServiceContext
+    from rucket.service.context import ServiceContext
 
 
 async def list_objects(request: S3Request, context: ServiceContext) -> S3Response:

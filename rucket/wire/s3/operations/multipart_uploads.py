@@ -62,7 +62,7 @@ from rucket.wire.xml.writer import (
 
 if TYPE_CHECKING:
     from rucket.model.records import ObjectMetadata
-    from rucket.service.gateway import ServiceContext
+    from rucket.service.context import ServiceContext
     from rucket.wire.s3.protocol.operation import S3Request
 
 _PARTS_MAX = 1000

@@ -38,7 +38,7 @@ from rucket.wire.xml.configurations import read_configuration, write_configurati
 
 if TYPE_CHECKING:
     from rucket.model.records import BucketInfo, ObjectMetadata
-    from rucket.service.gateway import ServiceContext
+    from rucket.service.context import ServiceContext
 
 
 class _Retention(Configuration, frozen=True):

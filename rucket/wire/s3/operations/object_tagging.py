@@ -27,7 +27,7 @@ from rucket.wire.xml.configurations import read_configuration, write_configurati
 
 if TYPE_CHECKING:
     from rucket.model.records import ObjectMetadata
-    from rucket.service.gateway import ServiceContext
+    from rucket.service.context import ServiceContext
 
 _ROOT = "Tagging"
 _NO_CONTENT = 204

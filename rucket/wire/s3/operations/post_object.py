@@ -36,7 +36,7 @@ from rucket.wire.xml.writer import DECLARATION
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
-    from rucket.service.gateway import ServiceContext
+    from rucket.service.context import ServiceContext
 
 _HEADERS = frozenset(
     {

@@ -27,7 +27,7 @@ from rucket.wire.s3.protocol.server_side_encryption import BUCKET_CONFIGURATION,
 
 if TYPE_CHECKING:
     from rucket.model.records import BucketInfo, ObjectMetadata
-    from rucket.service.gateway import ServiceContext
+    from rucket.service.context import ServiceContext
     from rucket.wire.s3.protocol.operation import S3Request
 
 

@@ -30,7 +30,7 @@ from rucket.wire.s3.protocol.request_contents import check_contents
 if TYPE_CHECKING:
     from rucket.model.records import ObjectMetadata
     from rucket.ports.index import Snapshot
-    from rucket.service.gateway import ServiceContext
+    from rucket.service.context import ServiceContext
     from rucket.wire.s3.protocol.operation import S3Request
     from rucket.wire.s3.protocol.preconditions import Preconditions
 

@@ -35,7 +35,7 @@ if TYPE_CHECKING:
     from collections.abc import Mapping
 
     from rucket.model.records import BucketInfo
-    from rucket.service.gateway import ServiceContext
+    from rucket.service.context import ServiceContext
 
 NAMESPACE = "http://awss3control.amazonaws.com/doc/2018-08-20/"
 _NO_CONTENT = 204

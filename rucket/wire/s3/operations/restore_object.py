@@ -21,7 +21,7 @@ from rucket.wire.s3.protocol.operation import S3Response
 from rucket.wire.xml.reader import parse_document
 
 if TYPE_CHECKING:
-    from rucket.service.gateway import ServiceContext
+    from rucket.service.context import ServiceContext
     from rucket.wire.s3.protocol.operation import S3Request
     from rucket.wire.xml.reader import Element
 

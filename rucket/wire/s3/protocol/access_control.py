@@ -29,7 +29,7 @@ if TYPE_CHECKING:
 
     from rucket.ports.index import Snapshot
     from rucket.service.authorization.access_control_list import AccessControlList
-    from rucket.service.gateway import ServiceContext
+    from rucket.service.context import ServiceContext
 
 ACL_SIZE_BYTES_MAX = 64 * 1024
 CANNED_HEADER = "x-amz-acl"

@@ -14,7 +14,7 @@ from rucket.model.names import BUCKET_ARN_PREFIX
 from rucket.wire.http.percent_encoding import uri_encode
 
 if TYPE_CHECKING:
-    from rucket.service.gateway import ServiceSettings
+    from rucket.service.context import ServiceSettings
     from rucket.wire.s3.protocol.operation import S3Request
 
 

@@ -53,7 +53,7 @@ if TYPE_CHECKING:
     from rucket.ports.asgi import Receive
     from rucket.ports.clock import Clock
     from rucket.ports.tasks import Tasks
-    from rucket.service.gateway import ServiceSettings
+    from rucket.service.context import ServiceSettings
     from rucket.wire.sigv4.signature import SigningContext
 
 DECODED_INLINE_BYTES_MAX = 128 * 1024

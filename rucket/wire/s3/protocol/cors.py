@@ -20,7 +20,7 @@ if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
 
     from rucket.model.configurations import CorsRule
-    from rucket.service.gateway import ServiceContext
+    from rucket.service.context import ServiceContext
 
 Headers = list[tuple[str, str]]
 

@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 
     from rucket.model.records import ObjectMetadata
     from rucket.service.authorization.requester import Requester
-    from rucket.service.gateway import ServiceContext
+    from rucket.service.context import ServiceContext
     from rucket.service.s3.listing import ListedObject
     from rucket.wire.http.request_target import QueryParameters
     from rucket.wire.s3.protocol.operation import S3Request

@@ -19,7 +19,7 @@ if TYPE_CHECKING:
     from rucket.ports.disk import Buffer
     from rucket.service.authorization.decision import DecisionTrail
     from rucket.service.authorization.requester import Requester
-    from rucket.service.gateway import ServiceContext
+    from rucket.service.context import ServiceContext
     from rucket.service.upload_memory import UploadMemory
     from rucket.wire.http.request_target import QueryParameters
     from rucket.wire.s3.protocol.checksums import DeclaredChecksum, Hasher

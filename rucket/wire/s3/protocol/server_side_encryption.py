@@ -40,8 +40,8 @@ if TYPE_CHECKING:
     from collections.abc import Mapping
 
     from rucket.model.records import BucketInfo
+    from rucket.service.context import ServiceContext, ServiceSettings
     from rucket.service.encryption.object_encryption import ObjectEncryption
-    from rucket.service.gateway import ServiceContext, ServiceSettings
     from rucket.wire.s3.protocol.operation import S3Request
 
 HEADER: Final = "x-amz-server-side-encryption"

@@ -55,7 +55,7 @@ if TYPE_CHECKING:
 
     from rucket.model.records import BucketInfo
     from rucket.ports.index import Snapshot
-    from rucket.service.gateway import ServiceContext
+    from rucket.service.context import ServiceContext
 
 CORS_RULES_MAX = 100
 LIFECYCLE_RULES_MAX = 1000

@@ -40,7 +40,7 @@ if TYPE_CHECKING:
         ReplicationRule,
     )
     from rucket.ports.index import Snapshot
-    from rucket.service.gateway import ServiceContext
+    from rucket.service.context import ServiceContext
 
 RULES_MAX = 1000
 _ID_SIZE_BYTES = 12

@@ -15,7 +15,7 @@ from rucket.model.errors import InvalidArgument, InvalidRequest, MalformedXML
 if TYPE_CHECKING:
     from rucket.model.configurations import RoutingRule, WebsiteConfiguration
     from rucket.model.records import BucketInfo
-    from rucket.service.gateway import ServiceContext
+    from rucket.service.context import ServiceContext
 
 ROUTING_RULES_MAX = 50
 _PROTOCOLS = (None, "http", "https")

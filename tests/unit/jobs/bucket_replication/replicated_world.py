@@ -6,10 +6,10 @@ import dataclasses
 import math
 from typing import TYPE_CHECKING
 
-from rucket.jobs.bucket_replication.following import Follower
+from rucket.jobs.bucket_replication.follower import Follower
 from rucket.jobs.bucket_replication.large_objects import LargeObjects
 from rucket.jobs.bucket_replication.local_target import LocalTarget
-from rucket.jobs.bucket_replication.sending import Lanes, Sender, key_versions
+from rucket.jobs.bucket_replication.sender import Lanes, Sender, key_versions
 from rucket.model.configurations import (
     OBJECT_LOCK,
     ObjectLockConfiguration,

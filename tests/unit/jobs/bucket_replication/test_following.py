@@ -6,7 +6,7 @@ from contextlib import suppress
 import msgspec
 import pytest
 
-from rucket.jobs.bucket_replication.following import end_unknown_streams
+from rucket.jobs.bucket_replication.follower import end_unknown_streams
 from rucket.jobs.stream_backlog import BacklogWatch
 from rucket.model.configurations import encode_configuration
 from rucket.model.errors import CommitUnknownError

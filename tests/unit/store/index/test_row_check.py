@@ -8,7 +8,7 @@ from hypothesis import strategies as st
 
 from rucket.model.errors import CorruptRowError
 from rucket.ports.index import Table
-from rucket.store.index.row_check import (
+from rucket.store.index.row_checksum import (
     attachment_with_checksum,
     value_with_checksum,
     verified_attachment,

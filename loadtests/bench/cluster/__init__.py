@@ -1,0 +1,1 @@
+"""The cluster benchmark: failover time, repair after a node loss, and throughput."""

@@ -1,0 +1,180 @@
+"""Measures how quickly a cluster detects a permanently lost node and restores redundancy."""
+
+import math
+import time
+from collections.abc import Sequence
+from typing import NamedTuple
+
+from loadtests.bench.cluster.clients import READ, WRITE, ClusterUsers
+from loadtests.bench.cluster.figures import NodeLossResult, RecoveryAction, p99_by_second, p99_ms
+from loadtests.bench.cluster.nodes import FOLLOWER, BenchCluster, RepairTotals
+from loadtests.bench.http_load import LoadError
+from loadtests.bench.store import Store
+from rucket_platform.wait import wait_until
+
+KIB = 1024
+MIB = 1024 * KIB
+SMALL_BYTES = 256 * KIB
+LARGE_BYTES = MIB
+UPLOAD_BATCH_SIZE = 512
+REPLICA_COUNT = 3
+DATA_FRAGMENT_COUNTS = {3: 1, 4: 2, 5: 3}
+"""The number of data fragments by cluster size. A three-node cluster replicates all objects."""
+
+WARM_UP_S = 1.0
+POLL_INTERVAL_S = 0.5
+SETTLED_S = 5.0
+FETCHED_SHARE_MIN = 0.5
+REPORT_TIMEOUT_S = 60.0
+REPAIR_TIMEOUT_S = 1_800.0
+
+
+class ObjectCounts(NamedTuple):
+    """The numbers of small and large objects to upload.
+
+    Both kinds use the same amount of space on each node.
+    """
+
+    small_count: int
+    large_count: int
+
+
+def plan_objects(member_count: int, node_bytes: int) -> ObjectCounts:
+    """Return the number of objects to upload so that each node stores about `node_bytes`."""
+    half = node_bytes / 2
+    return ObjectCounts(
+        small_count=math.ceil(half * member_count / REPLICA_COUNT / SMALL_BYTES),
+        large_count=math.ceil(half * DATA_FRAGMENT_COUNTS[member_count] / LARGE_BYTES),
+    )
+
+
+def fill(members: BenchCluster, store: Store, node_bytes: int) -> None:
+    """Upload objects until each node stores about `node_bytes`.
+
+    Raises:
+        LoadError: An upload failed or took too long.
+    """
+    counts = plan_objects(len(members.targets), node_bytes)
+    for count, size_bytes in (
+        (counts.small_count, SMALL_BYTES),
+        (counts.large_count, LARGE_BYTES),
+    ):
+        for first in range(0, count, UPLOAD_BATCH_SIZE):
+            store.seed(store.new_prefix("kept"), min(UPLOAD_BATCH_SIZE, count - first), size_bytes)
+    members.await_caught_up()
+
+
+def measure_loss(
+    members: BenchCluster,
+    store: Store,
+    remedy: RecoveryAction,
+    node_bytes: int,
+    user_count: int,
+    seconds: float,
+) -> NodeLossResult:
+    """Destroy a follower, apply a remedy and wait until redundancy is restored.
+
+    Args:
+        members: The nodes of a cluster that has been filled with data.
+        store: The store that the clients use.
+        remedy: Whether to replace or remove the lost node.
+        node_bytes: The amount of object data on each node.
+        user_count: The number of clients that write and read throughout.
+        seconds: The duration of the baseline measurement before the loss.
+
+    Raises:
+        LoadError: A client received an incorrect response, or the repair did not finish.
+    """
+    members.await_caught_up()
+    with ClusterUsers(store, user_count) as users:
+        users.await_each(READ, time.monotonic() + WARM_UP_S)
+        started_s = time.monotonic()
+        time.sleep(seconds)
+        before = users.between(started_s, time.monotonic())
+        number = members.find(FOLLOWER)
+        peers = members.peers(number)
+        unresponsive_s = time.monotonic()
+        members.freeze(number)
+        try:
+            members.await_failed(number)
+            failed_s = time.monotonic()
+        finally:
+            members.kill(number)
+        members.lose_data(number)
+        users.await_each(WRITE, time.monotonic())
+        repair_start_s = time.monotonic()
+        if remedy is RecoveryAction.REPLACED:
+            repairing: Sequence[int] = (number,)
+            expected_bytes, initial_bytes = node_bytes, 0
+            members.start(number)
+            users.spread(range(len(members.targets)))
+        else:
+            # No spare node can take the lost fragments, so their objects are re-encoded.
+            repairing, expected_bytes = peers, node_bytes // 2
+            initial_bytes = _fetched_bytes(members, peers)
+            members.remove(number)
+            users.spread(peers)
+        progress = _await_repair(members, repairing, repair_start_s, initial_bytes, expected_bytes)
+        repair_s, size_bytes = progress[-1]
+    during = users.between(repair_start_s, repair_start_s + repair_s)
+    return NodeLossResult(
+        remedy=remedy,
+        member_count=len(members.targets),
+        failed_after_s=failed_s - unresponsive_s,
+        whole_after_s=repair_s,
+        size_bytes=size_bytes,
+        before_p99_ms=p99_ms(before),
+        during_p99_ms=p99_ms(during),
+        course=progress,
+        waits=p99_by_second([*before, *during], repair_start_s),
+    )
+
+
+def _fetched_bytes(members: BenchCluster, numbers: Sequence[int]) -> int:
+    found: list[RepairTotals] = []
+
+    def is_reported() -> bool:
+        totals = members.repair_totals(numbers)
+        if totals is not None:
+            found.append(totals)
+        return totals is not None
+
+    wait_until(
+        is_reported,
+        timeout_s=REPORT_TIMEOUT_S,
+        description="the nodes to report their missing data",
+    )
+    return found[0].fetched_bytes
+
+
+def _await_repair(
+    members: BenchCluster,
+    numbers: Sequence[int],
+    since_s: float,
+    initial_bytes: int,
+    expected_bytes: int,
+) -> tuple[tuple[float, int], ...]:
+    """Poll the nodes until no blob has been missing for `SETTLED_S`, and return the progress.
+
+    The returned progress excludes the settling period. A node that has just started reports no
+    missing blobs, so a minimum amount of data must also have been fetched.
+    """
+    progress = [(0.0, 0)]
+    while True:
+        time.sleep(POLL_INTERVAL_S)
+        totals = members.repair_totals(numbers)
+        now_s = time.monotonic() - since_s
+        if totals is not None:
+            fetched_bytes = totals.fetched_bytes - initial_bytes
+            is_done = (
+                not totals.missing_count and fetched_bytes >= expected_bytes * FETCHED_SHARE_MIN
+            )
+            if not is_done or fetched_bytes > progress[-1][1]:
+                progress.append((now_s, fetched_bytes))
+            elif now_s - progress[-1][0] > SETTLED_S:
+                return tuple(progress)
+        if now_s > REPAIR_TIMEOUT_S:
+            raise LoadError(
+                f"{REPAIR_TIMEOUT_S:.0f} s after a node was lost, the remaining nodes are still "
+                f"missing data: {totals}"
+            )

@@ -1,0 +1,1 @@
+"""The benchmark of how throughput scales with the number of nodes."""

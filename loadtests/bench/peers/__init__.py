@@ -1,0 +1,1 @@
+"""Runs the other object stores that the benchmarks compare Rucket with."""

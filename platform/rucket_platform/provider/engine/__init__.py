@@ -1,0 +1,1 @@
+"""Sends messages to the Pulumi engine and detects which operation the engine is running."""

@@ -1,0 +1,103 @@
+"""Two resources that reject an unsafe change to a deployment before anything is modified.
+
+Every resource of a deployment waits for its `ChangeCheck`, whose inputs are the layouts of the
+regions. The engine passes the previous and the new inputs to the provider's `Check`.
+
+The `RemovalGuard` depends on resources such as the deployment's credentials, buckets and users. If
+the program no longer declares the deployment, the engine therefore tries to delete the guard first,
+and that deletion fails.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Any
+
+from rucket_platform.errors import ResourceRefused
+from rucket_platform.provider.engine.operation import is_destroying
+from rucket_platform.provider.guards.data_guard import discard_data_advice
+from rucket_platform.provider.guards.region_layout import RegionLayout
+from rucket_platform.provider.region_removal import lost_regions
+from rucket_platform.provider.resource_kind import Effect, ReadResult, changed
+
+if TYPE_CHECKING:
+    from collections.abc import Mapping
+
+    from rucket_platform.provider.properties import Properties
+
+
+class _RecordKind:
+    """A resource that exists only in the stack's state."""
+
+    secrets: frozenset[str] = frozenset()
+    desired: Mapping[str, Any] = {}
+
+    def check(self, inputs: Properties) -> dict[str, str]:
+        """Accept all inputs, which the topology has validated."""
+        del inputs
+        return {}
+
+    def preview(self, state: Properties, inputs: Properties) -> Properties:
+        """Predict the state, which equals the inputs."""
+        del state
+        return dict(inputs)
+
+    def create(self, inputs: Properties) -> tuple[str, Properties]:
+        """Record the inputs."""
+        return "record", dict(inputs)
+
+    def read(self, resource_id: str, state: Properties, inputs: Properties) -> ReadResult | None:
+        """Return the recorded state."""
+        del resource_id
+        return ReadResult(state, inputs) if state else None
+
+    def update(self, resource_id: str, state: Properties, inputs: Properties) -> Properties:
+        """Record the new inputs."""
+        del resource_id, state
+        return dict(inputs)
+
+
+class ChangeCheckKind(_RecordKind):
+    """`rucket:platform:ChangeCheck`. Each element of `layouts` is a `RegionLayout`."""
+
+    token = "rucket:platform:ChangeCheck"
+    inputs: Mapping[str, bool] = {"layouts": True}
+
+    def diff(self, state: Properties, inputs: Properties) -> dict[str, Effect]:
+        """Always report no change. The engine still records the new inputs."""
+        del state, inputs
+        return {}
+
+    def delete(self, resource_id: str, state: Properties) -> None:
+        """Do nothing, because the resource exists only in the state."""
+
+
+class RemovalGuardKind(_RecordKind):
+    """`rucket:platform:RemovalGuard`. `regions` holds the names of the deployment's regions."""
+
+    token = "rucket:platform:RemovalGuard"
+    inputs: Mapping[str, bool] = {"regions": True}
+
+    def diff(self, state: Properties, inputs: Properties) -> dict[str, Effect]:
+        """Update the resource when the region names change."""
+        return dict.fromkeys(changed(("regions",), state, inputs), Effect.UPDATE)
+
+    def delete(self, resource_id: str, state: Properties) -> None:
+        """Refuse the deletion unless the user intends to remove the deployment.
+
+        The deletion is allowed during `pulumi destroy`, or if `RUCKET_LOST_REGIONS` lists all
+        regions.
+        """
+        del resource_id
+        unconfirmed = sorted(set(state["regions"]) - lost_regions())
+        if unconfirmed and not is_destroying():
+            raise ResourceRefused(
+                "The Pulumi program no longer declares the deployment of "
+                f"{', '.join(unconfirmed)}, so `up` would remove all of its nodes. No data was "
+                "removed. Restore the deployment under its previous name, or run `pulumi "
+                f"destroy`. {discard_data_advice(unconfirmed)}"
+            )
+
+
+def layouts_of(inputs: Properties) -> list[RegionLayout]:
+    """Return the region layouts in a `ChangeCheck`'s inputs. Empty if it does not exist yet."""
+    return [RegionLayout(**layout) for layout in inputs.get("layouts", ())]

@@ -1,0 +1,227 @@
+"""Refuses the changes that would remove the last copy of a region's data.
+
+The guard is consulted three times. `ChangeCheck` checks the whole deployment before any resource
+changes. Each node and Helm release is checked again before an update and before a deletion, which
+covers state that has no `ChangeCheck` yet.
+
+A recorded layout only identifies the nodes to inspect. The guard refuses a change only if the nodes
+confirm that they are affected, so the operator can always undo an edit whose deployment failed.
+"""
+
+from __future__ import annotations
+
+import shlex
+import threading
+from dataclasses import replace
+from typing import TYPE_CHECKING
+
+from rucket_platform.errors import ResourceRefused
+from rucket_platform.hosts.peers import LOST_HOSTS
+from rucket_platform.invocation import command
+from rucket_platform.provider import change_classes as rows
+from rucket_platform.provider.engine.operation import is_destroying
+from rucket_platform.provider.guards.region_layout import DeployedRegion
+from rucket_platform.provider.host_properties import lost_hosts
+from rucket_platform.provider.properties import is_unknown
+from rucket_platform.provider.region_removal import LOST_REGIONS, lost_regions
+from rucket_platform.topology import MEMBER_COUNT_MIN
+
+if TYPE_CHECKING:
+    from collections.abc import Collection, Iterable, Sequence
+
+    from rucket_platform.provider.change_classes import Change
+    from rucket_platform.provider.guards.region_layout import RegionLayout
+    from rucket_platform.substrates.helm_releases import HelmReleases
+
+
+_HOST_IDENTITY_KEYS = ("name", "address", "port")
+
+
+class DataGuard:
+    """Checks the changes of a single engine run. A failed check raises `ResourceRefused`."""
+
+    def __init__(self, releases: HelmReleases) -> None:
+        self._releases = releases
+        self._lock = threading.Lock()
+        self._declared: dict[str, RegionLayout] = {}
+        # Cached, because a region can no longer be queried once its first nodes have stopped.
+        # After a refused change, two stores can have one region name, so each has its own entry.
+        self._empty: dict[str, set[tuple[object, ...]]] = {}
+
+    def may_start_empty(self, region: str) -> bool:
+        """Whether the region is empty, or the operator has accepted the loss of its data."""
+        return region in lost_regions() or region in self._empty
+
+    def check_deployment(
+        self, before: Sequence[RegionLayout], after: Sequence[RegionLayout]
+    ) -> None:
+        """Check every region, and report all refusals together."""
+        declared = {region.name: region for region in after}
+        self._declared |= declared
+        remaining = [declared[old.name] for old in before if old.name in declared]
+        refusals = []
+        for old in before:
+            deployed = DeployedRegion(old, self._releases)
+            try:
+                if old.name in declared:
+                    self._check_region(old, declared[old.name], deployed)
+                    _check_membership(old, declared[old.name], deployed)
+                    _check_buckets(old, declared[old.name], after)
+                    _check_identities(old, after)
+                else:
+                    self._check_removal(old, remaining, deployed)
+            except ResourceRefused as error:
+                refusals.append(str(error))
+        if refusals:
+            raise ResourceRefused("\n".join([*refusals, "Nothing was changed."]))
+
+    def check_resource(self, old: RegionLayout, new: RegionLayout) -> None:
+        """Check the change of a node or a Helm release."""
+        self._check_region(old, new, DeployedRegion(old, self._releases, was_deployed=True))
+
+    def check_deletion(self, region: RegionLayout, node: str | None) -> None:
+        """Check the deletion of a node, or of the region's Helm release if `node` is None."""
+        if is_destroying():
+            return
+        deployed = DeployedRegion(region, self._releases, was_deployed=True)
+        declared = self._declared.get(region.name)
+        if node is not None and declared is not None and node not in declared.nodes:
+            # The node is drained before it stops, if the declared nodes have taken over.
+            if DeployedRegion(declared, self._releases).continues_without(node):
+                return
+            self._require_expendable(region, deployed, rows.MEMBERSHIP)
+        else:
+            self._check_removal(region, list(self._declared.values()), deployed)
+
+    def _check_region(self, old: RegionLayout, new: RegionLayout, deployed: DeployedRegion) -> None:
+        if old.name != new.name:
+            self._require_expendable(old, deployed, rows.REGION_REMOVAL)
+        elif old.directory != new.directory or (old.hosts is None) != (new.hosts is None):
+            self._require_expendable(old, deployed, rows.SUBSTRATE)
+        elif self._changes_volumes(old, new, deployed):
+            self._require_expendable(old, deployed, rows.KUBERNETES_LOCATION)
+        else:
+            self._check_s3_region(old, new, deployed)
+            self._check_hosts(old, new, deployed)
+            self._check_data_directory(old, new, deployed)
+
+    def _check_removal(
+        self, old: RegionLayout, remaining: Iterable[RegionLayout], deployed: DeployedRegion
+    ) -> None:
+        successors = [one for one in remaining if one.replicas and one.s3_region in old.replicas]
+        # The replication resource waits for the data handover before any node changes.
+        if successors and old.name not in self._declared and not deployed.has_never_joined:
+            return
+        advice = ""
+        if old.replicas and not successors:
+            advice = (
+                "To transfer the region's data, leave `replicate: true` and one of the other "
+                "regions in the stack file."
+            )
+        self._require_expendable(old, deployed, rows.REGION_REMOVAL, advice)
+
+    def _changes_volumes(
+        self, old: RegionLayout, new: RegionLayout, deployed: DeployedRegion
+    ) -> bool:
+        if (old.namespace, old.volumes) != (new.namespace, new.volumes):
+            return True
+        if old.context == new.context or not deployed.exists:
+            return False
+        return not self._releases.is_same_release_in(old.release, new.context)
+
+    def _check_s3_region(
+        self, old: RegionLayout, new: RegionLayout, deployed: DeployedRegion
+    ) -> None:
+        if old.s3_region == new.s3_region or deployed.has_s3_region(new.s3_region):
+            return
+        if (old.replicas and deployed.exists) or self._holds_data(old, deployed):
+            raise _refusal(old, rows.S3_REGION, f"Restore `s3_region: {old.s3_region}`.")
+
+    def _check_hosts(self, old: RegionLayout, new: RegionLayout, deployed: DeployedRegion) -> None:
+        before, after = old.hosts or {}, new.hosts or {}
+        moved = [
+            node
+            for node in sorted(before.keys() & after.keys())
+            if not is_unknown([before[node], after[node]])
+            and any(before[node].get(key) != after[node].get(key) for key in _HOST_IDENTITY_KEYS)
+        ]
+        if not moved:
+            return
+        # The same machine under another address still has the node.
+        configured = DeployedRegion(replace(new, nodes=moved), self._releases).settings
+        empty = [node for node in moved if node not in configured]
+        if 2 * len(empty) >= len(before):
+            self._require_expendable(old, deployed, rows.HOST_MOVE)
+        for node in empty:
+            host = before[node]["name"]
+            if host not in (after[node]["name"], *lost_hosts()) and deployed.exists:
+                advice = (
+                    f"Node {node} has its data on host {host}. If that host is permanently lost, "
+                    f"run: {LOST_HOSTS}={host} {command('up')}"
+                )
+                raise _refusal(old, rows.HOST_MOVE, advice)
+
+    def _check_data_directory(
+        self, old: RegionLayout, new: RegionLayout, deployed: DeployedRegion
+    ) -> None:
+        for node in old.nodes if len(old.nodes) == 1 else ():
+            path = new.data_dirs.get(node)
+            if path not in (None, old.data_dirs[node]) and not deployed.has_data_dir(
+                node, str(path)
+            ):
+                self._require_expendable(old, deployed, rows.SINGLE_DATA_DIRECTORY)
+
+    def _require_expendable(
+        self, region: RegionLayout, deployed: DeployedRegion, row: Change, advice: str = ""
+    ) -> None:
+        if region.name not in lost_regions() and self._holds_data(region, deployed):
+            raise _refusal(region, row, f"{advice} {discard_data_advice([region.name])}".strip())
+
+    def _holds_data(self, region: RegionLayout, deployed: DeployedRegion) -> bool:
+        store = (region.directory, region.namespace, frozenset(region.nodes))
+        with self._lock:
+            if store in self._empty.get(region.name, ()):
+                return False
+            # A location where nothing is deployed proves nothing about the region's data.
+            if deployed.exists and not deployed.holds_data:
+                self._empty.setdefault(region.name, set()).add(store)
+            return deployed.holds_data
+
+
+def discard_data_advice(regions: Collection[str]) -> str:
+    """Return a message that explains how to accept the loss of the given regions' data."""
+    names = shlex.quote(" ".join(sorted({*regions, *lost_regions()})))
+    return f"To discard the data, run `up` with {LOST_REGIONS}={names} in the environment."
+
+
+def _check_membership(old: RegionLayout, new: RegionLayout, deployed: DeployedRegion) -> None:
+    after = set(new.nodes)
+    if not after or not old.nodes or set(old.nodes) == after or not deployed.exists:
+        return
+    before = deployed.members
+    if before <= after or len(before & after) >= MEMBER_COUNT_MIN:
+        return
+    if before & after:
+        raise _refusal(
+            old, rows.MEMBERSHIP, f"The region's current nodes are {', '.join(sorted(before))}."
+        )
+    if old.name not in lost_regions():
+        raise _refusal(old, rows.MEMBERSHIP, discard_data_advice([old.name]))
+
+
+def _check_buckets(old: RegionLayout, new: RegionLayout, regions: Sequence[RegionLayout]) -> None:
+    replicated_buckets = {name for region in regions if region.replicas for name in region.buckets}
+    for name, is_deleted in old.buckets.items():
+        if is_deleted and name not in new.buckets and name in replicated_buckets:
+            raise _refusal(old, rows.BUCKET_MOVE, f"The affected bucket is {name}.")
+
+
+def _check_identities(old: RegionLayout, regions: Sequence[RegionLayout]) -> None:
+    for region in regions:
+        moved = sorted({*old.identities} & {*region.identities})
+        if moved and region.name != old.name and old.replicas and region.replicas:
+            raise _refusal(old, rows.IDENTITY_MOVE, f"The change would move {', '.join(moved)}.")
+
+
+def _refusal(region: RegionLayout, row: Change, advice: str) -> ResourceRefused:
+    return ResourceRefused(f"Cannot apply this change to region {region.name}. {row.text} {advice}")

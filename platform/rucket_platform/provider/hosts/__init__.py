@@ -1,0 +1,1 @@
+"""The resource types for deployments to hosts that are managed over SSH."""

@@ -1,0 +1,1 @@
+"""The resource types for IAM users, groups, roles, policies and OIDC providers."""

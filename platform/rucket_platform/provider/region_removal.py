@@ -1,0 +1,161 @@
+"""Removes a region from a deployment after its data has replicated to the remaining regions."""
+
+from __future__ import annotations
+
+import os
+import time
+from typing import TYPE_CHECKING, Protocol
+
+from rucket_platform.errors import PlatformError, ResourceRefused
+from rucket_platform.invocation import command
+from rucket_platform.provider.engine.messages import report_progress
+
+if TYPE_CHECKING:
+    from rucket_platform.clients.admin import GeoStatus, PeerRegionStatus
+
+LEAVE_TIMEOUT_S = 60 * 60.0
+"""The maximum wait for the handover. After a timeout, the next `up` continues waiting."""
+
+LOST_REGIONS = "RUCKET_LOST_REGIONS"
+"""The environment variable that lists, separated by spaces, the regions whose data may be lost."""
+
+_BLOCKED_STATES = ("refused", "unreachable")
+# Tolerate the brief outage of a restarting region.
+_BLOCKED_TIMEOUT_S = 20.0
+_PAUSE_S = 0.5
+_PAUSE_S_MAX = 5.0
+
+
+def lost_regions() -> frozenset[str]:
+    """Return the regions for which the operator has accepted the loss of unreplicated data."""
+    return frozenset(os.environ.get(LOST_REGIONS, "").split())
+
+
+def is_declared_lost(region: str) -> bool:
+    """Whether the operator has accepted the loss of the region's data."""
+    return region in lost_regions()
+
+
+class RemovedRegion(Protocol):
+    """A region that is being removed, on any substrate."""
+
+    @property
+    def name(self) -> str:
+        """The region's name in the stack file."""
+        ...
+
+    def geo_status(self) -> GeoStatus | None:
+        """Return the replication status, or None if the region does not replicate.
+
+        Raises:
+            PlatformError: The region does not respond.
+        """
+        ...
+
+    def refuse_clients(self) -> None:
+        """Make the region unreachable for clients while it continues to replicate.
+
+        Raises:
+            PlatformError: The region could not be reconfigured.
+        """
+        ...
+
+
+def decommission_region(
+    region: RemovedRegion, remaining: frozenset[str], *, timeout_s: float = LEAVE_TIMEOUT_S
+) -> None:
+    """Wait until the remaining regions have received all data from `region`.
+
+    The region keeps serving clients until the backlog is empty, then refuses clients and drains the
+    backlog again, so that no acknowledged write is lost. Returns immediately if the region never
+    joined replication or the operator has accepted the loss of its data.
+
+    Args:
+        remaining: The S3 names of the remaining regions, excluding any that are being added.
+        timeout_s: The maximum duration of each wait.
+
+    Raises:
+        ResourceRefused: The region does not respond, no other region remains, replication is
+            blocked, or the wait timed out.
+    """
+    if region.name in lost_regions():
+        return
+    try:
+        status = region.geo_status()
+    except PlatformError as error:
+        raise _refusal(region.name, _unreadable_status(error)) from error
+    if status is None or not status.is_joined:
+        return
+    if not remaining:
+        raise _refusal(
+            region.name, "the stack has no other region that replicates this region's data"
+        )
+    _wait_for_peers(region, remaining, timeout_s)
+    report_progress(
+        f"region {region.name}: all data has been replicated, and the region now refuses clients"
+    )
+    try:
+        region.refuse_clients()
+    except PlatformError as error:
+        raise _refusal(
+            region.name, f"the region is still accepting client requests ({error})"
+        ) from error
+    _wait_for_peers(region, remaining, timeout_s)
+
+
+def _wait_for_peers(region: RemovedRegion, remaining: frozenset[str], timeout_s: float) -> None:
+    started_s = healthy_s = time.monotonic()
+    pause_s = _PAUSE_S
+    while True:
+        blocked, missing = _poll(region, remaining)
+        if not missing:
+            return
+        now_s = time.monotonic()
+        if not blocked:
+            healthy_s = now_s
+        if now_s - healthy_s > _BLOCKED_TIMEOUT_S:
+            raise _refusal(region.name, blocked)
+        if now_s - started_s > timeout_s:
+            raise _refusal(region.name, f"after {timeout_s / 60:.0f} minutes {missing}")
+        report_progress(f"region {region.name} is leaving: {missing}")
+        time.sleep(pause_s)
+        pause_s = min(pause_s * 1.5, _PAUSE_S_MAX)
+
+
+def _poll(region: RemovedRegion, remaining: frozenset[str]) -> tuple[str, str]:
+    """Check the replication to the remaining regions, and return two descriptions.
+
+    The first lists the regions to which replication is blocked. The second lists all regions that
+    have a backlog. A description is empty if there are no such regions.
+    """
+    try:
+        status = region.geo_status()
+    except PlatformError as error:
+        problem = _unreadable_status(error)
+        return problem, problem
+    peers = () if status is None else status.peers
+    missing = [peer for peer in peers if peer.name in remaining and not peer.is_caught_up]
+    return _describe_backlogs(
+        [peer for peer in missing if peer.state in _BLOCKED_STATES]
+    ), _describe_backlogs(missing)
+
+
+def _unreadable_status(error: PlatformError) -> str:
+    return f"its replication status cannot be read ({error})"
+
+
+def _describe_backlogs(peers: list[PeerRegionStatus]) -> str:
+    return "; ".join(
+        f"{peer.name} is {peer.state}{f' ({peer.reason})' if peer.reason else ''} and lacks "
+        f"{peer.waiting_records} changes"
+        for peer in peers
+    )
+
+
+def _refusal(name: str, reason: str) -> ResourceRefused:
+    return ResourceRefused(
+        f"region {name} cannot be removed until its data has been replicated. Replication did "
+        f"not finish: {reason}. Fix the problem and run `up` again. If {name} is down, first add "
+        "it back to the stack file and run `up`. To discard the region's unreplicated data "
+        f"instead, run: {LOST_REGIONS}={name} {command('up')}"
+    )

@@ -1,0 +1,54 @@
+"""Refuses a change that disables replication and removes regions at the same time.
+
+Such a change deletes the shared replication resource, which is responsible for waiting until the
+remaining regions have received the removed regions' data.
+"""
+
+from __future__ import annotations
+
+import shlex
+from typing import TYPE_CHECKING
+
+from rucket_platform.invocation import command
+from rucket_platform.provider.region_removal import LOST_REGIONS, lost_regions
+
+if TYPE_CHECKING:
+    from rucket_platform.provider.properties import Properties
+
+REGIONS = "regions_of_deployment"
+"""The input of the credentials resource that lists all regions of the deployment."""
+
+_SHARED = "shared_access_key_id"  # Set only in replicating regions.
+
+
+def check_replication_shutdown(before: Properties, inputs: Properties) -> dict[str, str]:
+    """Reject a change that disables replication while removing a replicating region.
+
+    The check runs on the credentials resource of a region that remains.
+
+    Args:
+        before: The previous inputs. Resources other than credentials always pass.
+        inputs: The new inputs.
+
+    Returns:
+        An error under the empty property name if a replicating peer is being removed, or else
+        an empty dict.
+    """
+    if before.get(_SHARED) is None or inputs.get(_SHARED) is not None:
+        return {}
+    previous_regions = before.get(REGIONS)
+    if previous_regions is None and not lost_regions():
+        return {
+            "": "an earlier release deployed this stack and did not record its regions. First "
+            "leave `replicate: true` in the stack file and run `up`, and then remove the "
+            "setting."
+        }
+    leaving = sorted({*(previous_regions or ())} - {*inputs[REGIONS]} - lost_regions())
+    if not leaving:
+        return {}
+    return {
+        "": f"without `replicate`, the data in {', '.join(leaving)} would not be handed over to "
+        "the remaining regions. First leave `replicate: true` in the stack file and run "
+        "`up`, and then remove the setting. To discard the unreplicated data instead, run: "
+        f"{LOST_REGIONS}={shlex.quote(' '.join(leaving))} {command('up')}"
+    }

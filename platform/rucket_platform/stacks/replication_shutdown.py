@@ -1,0 +1,61 @@
+"""Refuses an `up` that disables replication and replaces all regions at the same time.
+
+If any region remains, `rucket_platform.provider.replication_shutdown` performs this check, which
+also covers plain `pulumi` commands. If none remains, the provider has no resource to check.
+"""
+
+from __future__ import annotations
+
+import shlex
+from typing import TYPE_CHECKING
+
+import yaml
+
+from rucket_platform.errors import StackError
+from rucket_platform.invocation import command
+from rucket_platform.provider.region_removal import LOST_REGIONS, lost_regions
+from rucket_platform.settings_file.text_file import read_text
+
+if TYPE_CHECKING:
+    from pathlib import Path
+
+    from rucket_platform.stacks.outputs import DeploymentOutputs
+
+
+def unreplicated_regions(stack_file: Path) -> frozenset[str] | None:
+    """Return the region names in a stack file, or None if the regions replicate.
+
+    Also returns None for an invalid file, whose errors the engine reports later.
+    """
+    if not stack_file.exists():
+        return None
+    try:
+        topology = yaml.safe_load(read_text(stack_file))["config"]["rucket:topology"]
+        if topology.get("replicate"):
+            return None
+        return frozenset(str(region["name"]) for region in topology["regions"])
+    except (yaml.YAMLError, AttributeError, KeyError, TypeError, ValueError):
+        return None
+
+
+def require_remaining_region(deployment: DeploymentOutputs, declared: frozenset[str]) -> None:
+    """Require at least one of the replicating regions to remain in the stack.
+
+    The check is skipped if the operator has accepted the loss of all regions' data.
+
+    Args:
+        deployment: The current deployment.
+        declared: The names of the declared regions, which do not replicate.
+
+    Raises:
+        StackError: No region would remain. The message explains what to do.
+    """
+    names = [region.name for region in deployment.regions]
+    if deployment.replicates and not declared & {*names} and {*names} - lost_regions():
+        raise StackError(
+            f"this change would lose the data in {', '.join(names)}, because no region would "
+            "remain to receive it. Make the change in two steps. First, keep at least one of "
+            "these regions, keep `replicate: true`, and run `up`. Then make the rest of the "
+            "change. To discard the data instead, run: "
+            f"{LOST_REGIONS}={shlex.quote(' '.join(names))} {command('up')}"
+        )

@@ -1,0 +1,444 @@
+"""Follows the log for a replication target and sends its changes in order, at least once.
+
+The follower reads the applied records after its position and sends the changes that match a rule.
+It advances the position once every change is sent or recorded as rejected. Between batches, it runs
+comparisons for changes that are missing from the log (`rucket.jobs.bucket_replication.comparison`).
+
+Each target has its own stream, so an unavailable target does not delay other targets. A stream
+exists while any bucket has rules for the target. The first rule starts the stream, and the log is
+retained from that point. If the log has been truncated past the position, all versions are compared
+again.
+"""
+
+from __future__ import annotations
+
+import logging
+import math
+from collections import deque
+from typing import TYPE_CHECKING, Final
+
+from rucket.jobs.bucket_replication.batches import Batch
+from rucket.jobs.bucket_replication.comparison import scan_next
+from rucket.jobs.bucket_replication.logged_changes import (
+    ChangedRules,
+    LoggedChange,
+    PositionNote,
+    logged_change,
+)
+from rucket.jobs.runner import Job, every, until_idle
+from rucket.jobs.stream_backlog import lag_s
+from rucket.model.errors import LogPositionLostError, OperatingError, S3Error
+from rucket.model.records import StreamPosition
+from rucket.ports.jobs import JobName
+from rucket.service.bucket_replication.notes import (
+    STREAM_PREFIX,
+    PendingComparison,
+    comparisons_of,
+    comparisons_prefix,
+    deferred_keys_of,
+    deferred_prefix,
+    failures_prefix,
+    new_comparison,
+    stream_name,
+)
+from rucket.service.bucket_replication.rules import rules_of
+from rucket.service.bucket_replication.targets import TargetUnavailableError
+from rucket.service.commits import committed, new_commit_id
+from rucket.service.s3.buckets import iter_buckets
+from rucket.state.commands import EndStream, StreamNote
+from rucket.state.rows import applied_position, find_bucket
+from rucket.state.rules.stream_rules import stream_notes, stream_position, stream_positions
+
+if TYPE_CHECKING:
+    from collections.abc import Awaitable, Callable, Sequence
+
+    from rucket.jobs.bucket_replication.sender import KeyName, Sender
+    from rucket.model.records import BucketInfo
+    from rucket.observe.replication_metrics import TargetMetrics
+    from rucket.ports.index import Snapshot
+    from rucket.ports.log import LogEntry, LogReader
+    from rucket.ports.tasks import Tasks
+    from rucket.service.context import ServiceContext
+
+BATCH_CHANGES_MAX: Final = 64
+"""Maximum number of changes that are resent after a crash that occurs before progress is
+recorded.
+"""
+
+_READ_SIZE_BYTES_MAX: Final = 256 * 1024
+_SAVE_INTERVAL_S: Final = 10.0
+_BUCKET_SCAN_INTERVAL_S: Final = 10.0
+_NOTES_PER_COMMIT: Final = 500
+_DEFERRED_KEYS_MAX: Final = 100_000
+_LAG_SAMPLE_MAX: Final = 100
+_POLL_INTERVAL_S: Final = 0.2
+_UNKNOWN_TARGETS_INTERVAL_S: Final = 60 * 60.0
+_RETRY_S_MIN: Final = 0.5
+_RETRY_S_MAX: Final = 10.0
+_INITIAL_POSITION: Final = StreamPosition(0, 0)
+
+_logger = logging.getLogger(__name__)
+
+
+def replication_job(part: str, work: Callable[[], Awaitable[int]], observer: TargetMetrics) -> Job:
+    """Returns a replication job that runs `work`, either `Follower.step` or `LargeObjects.step`."""
+
+    async def replicate() -> int:
+        try:
+            return await work()
+        except TargetUnavailableError:
+            observer.is_unreachable()
+            raise
+        except S3Error as error:  # The error comes from a local bucket.
+            raise OperatingError(str(error)) from error
+
+    return Job(
+        name=JobName.BUCKET_REPLICATION,
+        part=part,
+        step=until_idle(_POLL_INTERVAL_S, replicate),
+        leader_only=True,
+        retry_s=_RETRY_S_MIN,
+        retry_s_max=_RETRY_S_MAX,
+    )
+
+
+class Follower:
+    """Replicates logged changes to a single target.
+
+    Args:
+        log: A dedicated log reader.
+        tasks: Runs the blocking log reads.
+
+    Attributes:
+        name, lag_reported_at_s: See `WatchedStream`.
+    """
+
+    def __init__(self, sender: Sender, log: LogReader, tasks: Tasks) -> None:
+        self._sender = sender
+        self._context = sender.context
+        self.name = stream_name(sender.name)
+        self.lag_reported_at_s = -math.inf
+        self._log = log
+        self._tasks = tasks
+        self._committed: StreamPosition | None = None
+        self._processed = _INITIAL_POSITION
+        self._entries: deque[LogEntry] = deque()
+        self._batch: Batch | None = None
+        self._batch_end = _INITIAL_POSITION
+        self._next_hlc = 0
+        self._has_taken_over = True  # The previous leader may have sent unrecorded changes.
+        self._replicated_buckets: set[int] = set()  # The buckets known to have rules.
+        self._removed_rules: list[ChangedRules] = []
+        self._has_changes = False
+        self._saved_at_s = 0.0
+        self._buckets_scanned_at_s: float | None = None
+
+    async def step(self) -> int:
+        """Performs a bounded amount of work. Returns 0 if there is nothing to do.
+
+        Raises:
+            TargetUnavailableError: The target is unreachable. The next step resumes at the same
+                point.
+            OperatingError: The log or the index cannot be read, or a commit failed.
+        """
+        with self._context.index.snapshot() as snapshot:
+            position = stream_position(snapshot, self.name)
+            applied = StreamPosition(*applied_position(snapshot))
+            pending_hlc = self.oldest_pending_hlc(snapshot, position)
+        if position is None:
+            self._committed = None
+            return await self._start_stream(applied)
+        if (
+            position != self._committed
+        ):  # This is the first step, or another node has been the leader.
+            self._committed = self._processed = position
+            self._entries.clear()
+            self._batch, self._has_changes = None, False
+            self._has_taken_over = True
+            self._removed_rules.clear()
+            self._sender.lanes.deferred = self._load_deferred_keys()
+            if not await self._scan_buckets():
+                await self._end_stream()
+                return 1
+        self._report_current_lag(applied, pending_hlc)
+        count = 0
+        if applied.sequence_number != self._processed.sequence_number:
+            await self._follow(applied)
+            count += 1
+        elif self._has_changes and self._is_commit_due():
+            await self._commit_progress(self._processed, [])
+        notes = await scan_next(self._sender, self._processed.hlc)
+        if notes:
+            await self._commit_progress(None, notes)
+            count += 1
+        return count
+
+    def _load_deferred_keys(self) -> set[KeyName]:
+        with self._context.index.snapshot() as snapshot:
+            notes = deferred_keys_of(
+                snapshot, self._sender.name, deferred_prefix(), _DEFERRED_KEYS_MAX
+            )
+        return {(bucket_id, pending.after) for _, bucket_id, pending in notes}
+
+    async def _start_stream(self, applied: StreamPosition) -> int:
+        """Starts the stream if buckets have rules for the target but no stream exists."""
+        now_s = self._context.clock.monotonic_s()
+        if self._buckets_scanned_at_s is not None and (
+            now_s - self._buckets_scanned_at_s < _BUCKET_SCAN_INTERVAL_S
+            or applied == self._processed
+        ):
+            return 0
+        self._processed = applied
+        buckets = await self._scan_buckets()
+        if not buckets:
+            return 0
+        await self._schedule_comparisons(buckets, applied, refreshes=False)
+        return 1
+
+    async def _follow(self, applied: StreamPosition) -> None:
+        """Sends the next batch of changes and records the progress."""
+        if self._batch is None:
+            try:
+                await self._next_batch(applied)
+            except LogPositionLostError as error:
+                _logger.warning(
+                    "replication to %s fell behind and exceeded the log retention limit "
+                    "(storage.wal.stream_backlog_bytes_max): %s. All versions will be scanned "
+                    "again",
+                    self._target,
+                    error,
+                )
+                await self._schedule_comparisons(
+                    await self._scan_buckets(), applied, refreshes=True
+                )
+                return
+        if self._removed_rules:
+            for changed in self._removed_rules:
+                await self._remove_progress(changed)
+            if not await self._scan_buckets():
+                await self._end_stream()
+                return
+            self._removed_rules.clear()
+        assert self._batch is not None, "a batch has been prepared"
+        await self._batch.send()
+        end, notes = self._batch_end, list(self._batch.notes.values())
+        if self._batch.is_relevant or (self._has_changes and self._is_commit_due()):
+            await self._commit_progress(end, notes)
+            self._has_taken_over = False
+        self._processed, self._batch = end, None
+
+    def _is_commit_due(self) -> bool:
+        """Returns whether the periodic commit of the position is due. That commit allows the log to
+        be truncated even if no changes are sent.
+        """
+        return self._context.clock.monotonic_s() - self._saved_at_s > _SAVE_INTERVAL_S
+
+    async def _next_batch(self, applied: StreamPosition) -> None:
+        """Collects the next changes, and the buckets whose rules have been removed."""
+        if not self._entries:
+            done = self._processed.sequence_number
+            if applied.sequence_number < done:  # The log has lost its tail and reuses the numbers.
+                raise LogPositionLostError(done, applied.sequence_number + 1)
+            self._entries.extend(
+                await self._tasks.run_blocking(
+                    self._log.read, done, applied.sequence_number, _READ_SIZE_BYTES_MAX
+                )
+            )
+        self._next_hlc = self._entries[0].hlc
+        changes: list[LoggedChange] = []
+        while self._entries and len(changes) < BATCH_CHANGES_MAX:
+            entry = self._entries.popleft()
+            self._batch_end = StreamPosition(entry.sequence_number, entry.hlc)
+            found = logged_change(entry)
+            self._has_changes = self._has_changes or not isinstance(found, PositionNote)
+            if isinstance(found, LoggedChange):
+                if found.bucket_id in self._replicated_buckets:
+                    changes.append(found)
+            elif isinstance(found, ChangedRules):
+                self._update_rules(found)
+        self._batch = Batch(self._sender, changes, may_be_delivered=self._has_taken_over)
+
+    def _update_rules(self, changed: ChangedRules) -> None:
+        """Updates the set of buckets that have rules."""
+        with self._context.index.snapshot() as snapshot:
+            bucket = find_bucket(snapshot, changed.bucket)
+        if bucket is not None and rules_of(bucket) is not None:
+            self._replicated_buckets.add(bucket.bucket_id)
+            if changed.bucket_id in (None, bucket.bucket_id):
+                return
+        if changed.bucket_id in self._replicated_buckets:
+            self._removed_rules.append(changed)
+
+    async def _schedule_comparisons(
+        self, buckets: Sequence[BucketInfo], applied: StreamPosition, *, refreshes: bool
+    ) -> None:
+        """Skips to the current log position and schedules comparisons for all earlier versions."""
+        since_hlc = self._processed.hlc
+        notes = [
+            new_comparison(
+                bucket.bucket_id,
+                PendingComparison(
+                    bucket.name,
+                    until_hlc=applied.hlc,
+                    refreshes=refreshes,
+                    since_hlc=since_hlc,
+                    sent_until_hlc=since_hlc if refreshes else 0,
+                ),
+                new_commit_id(self._context),
+            )
+            for bucket in buckets
+        ]
+        if notes:
+            await self._commit_progress(None, notes)
+        await self._commit_progress(applied, [])
+        self._processed = applied
+        self._entries.clear()
+        self._batch = None
+
+    async def _scan_buckets(self) -> list[BucketInfo]:
+        """Returns the buckets that have rules for the target."""
+        self._buckets_scanned_at_s = self._context.clock.monotonic_s()
+        found = [
+            bucket
+            for bucket in await buckets_with_rules(self._context)
+            if (rules := rules_of(bucket)) is not None and self._sender.name in rules.targets
+        ]
+        self._replicated_buckets = {bucket.bucket_id for bucket in found}
+        return found
+
+    async def _remove_progress(self, changed: ChangedRules) -> None:
+        """Removes a bucket's replication progress records, unless the bucket has rules again."""
+        bucket_id = changed.bucket_id
+        assert bucket_id is not None, "the bucket had replication rules"
+        for prefix in (
+            failures_prefix(bucket_id),
+            comparisons_prefix(bucket_id),
+            deferred_prefix(bucket_id),
+        ):
+            while True:
+                with self._context.index.snapshot() as snapshot:
+                    bucket = find_bucket(snapshot, changed.bucket)
+                    notes = stream_notes(snapshot, self.name, b"", _NOTES_PER_COMMIT, prefix)
+                is_same = bucket is not None and bucket.bucket_id == changed.bucket_id
+                if not notes or (is_same and bucket is not None and rules_of(bucket) is not None):
+                    break
+                await self._commit_progress(None, [StreamNote(key, None) for key, _ in notes])
+
+    async def _end_stream(self) -> None:
+        """Ends the stream, so that the log is no longer retained for this target.
+
+        The next step checks again for rules, which may have been added in the meantime.
+        """
+        command = EndStream(new_commit_id(self._context), self.name)
+        committed(await self._context.commits.commit(command))
+        self._committed = self._buckets_scanned_at_s = self._batch = None
+        self._removed_rules.clear()
+        self.report_lag(0, 0)
+
+    async def _commit_progress(
+        self, position: StreamPosition | None, notes: Sequence[StreamNote]
+    ) -> None:
+        """Commits progress records in batches. The log position is committed with the last
+        batch.
+        """
+        slices = [
+            notes[start : start + _NOTES_PER_COMMIT]
+            for start in range(0, len(notes), _NOTES_PER_COMMIT)
+        ]
+        for number, batch in enumerate(slices or [[]], 1):
+            is_last = number == max(1, len(slices))
+            await self._sender.commit_progress(position if is_last else None, batch)
+        if position is not None:
+            self._committed = position
+            self._has_changes = False
+            self._saved_at_s = self._context.clock.monotonic_s()
+
+    # --- Replication lag
+
+    def _report_current_lag(self, applied: StreamPosition, pending_hlc: int) -> None:
+        """Reports the lag, including the batch that is still in flight."""
+        found = [pending_hlc] if pending_hlc else []
+        if self._batch is not None:
+            found.append(self._next_hlc)
+        count = max(0, applied.sequence_number - self._processed.sequence_number)
+        self.report_lag(count, min(found, default=0))
+
+    def report_lag(self, record_count: int, since_hlc: int) -> None:
+        """See `WatchedStream.report_lag`."""
+        clock = self._context.clock
+        self.lag_reported_at_s = clock.monotonic_s()
+        self._sender.observer.is_behind(record_count, lag_s(clock.wall_ms(), since_hlc))
+
+    def needs_sending(self, snapshot: Snapshot, entry: LogEntry) -> bool:
+        """See `WatchedStream.needs_sending`."""
+        change = logged_change(entry)
+        return isinstance(change, LoggedChange) and (
+            self._sender.find_source(snapshot, change) is not None
+        )
+
+    def oldest_pending_hlc(self, snapshot: Snapshot, position: StreamPosition | None) -> int:
+        """See `WatchedStream.oldest_pending_hlc`. Covers deferred keys and pending comparisons."""
+        if position is None:
+            return 0
+        deferred = deferred_keys_of(snapshot, self._sender.name, deferred_prefix(), _LAG_SAMPLE_MAX)
+        comparisons = comparisons_of(snapshot, self._sender.name)
+        notes = [*deferred, *(each for each in comparisons if not each[2].is_of_failures)]
+        return min((pending.since_hlc or pending.until_hlc for _, _, pending in notes), default=0)
+
+    @property
+    def _target(self) -> str:
+        return self._sender.name or "this server"
+
+
+async def buckets_with_rules(context: ServiceContext) -> list[BucketInfo]:
+    """Returns the buckets that have replication rules for any target."""
+    return [each async for each in iter_buckets(context) if rules_of(each) is not None]
+
+
+def unknown_targets_job(context: ServiceContext) -> Job:
+    """Returns a job that warns about targets that appear in rules but not in the settings.
+
+    The job also ends the streams of such targets, so that the log is not retained for them.
+    """
+
+    async def warn() -> int:
+        unknown = await end_unknown_streams(context)
+        for bucket, target in unknown:
+            _logger.warning(
+                "bucket %s has replication rules for target %s, which is not in "
+                "replication.targets. Replication of the bucket's objects remains pending",
+                bucket,
+                target,
+            )
+        return len(unknown)
+
+    return Job(
+        name=JobName.REPLICATION_TARGETS,
+        step=every(_UNKNOWN_TARGETS_INTERVAL_S, warn),
+        leader_only=True,
+        retry_s=_UNKNOWN_TARGETS_INTERVAL_S,
+        leader_poll_s=_UNKNOWN_TARGETS_INTERVAL_S,
+    )
+
+
+async def end_unknown_streams(context: ServiceContext) -> list[tuple[str, str]]:
+    """Ends the streams of targets that are not configured.
+
+    If such a target is configured again, all versions are compared.
+
+    Returns:
+        Pairs of a bucket name and an unconfigured target that the bucket's rules refer to.
+    """
+    known = {"", *context.settings.replication_targets}
+    with context.index.snapshot() as snapshot:
+        streams = stream_positions(snapshot)
+    for stream in streams:
+        if stream.startswith(STREAM_PREFIX) and stream.removeprefix(STREAM_PREFIX) not in known:
+            command = EndStream(new_commit_id(context), stream)
+            committed(await context.commits.commit(command))
+    return [
+        (bucket.name, target)
+        for bucket in await buckets_with_rules(context)
+        if (rules := rules_of(bucket)) is not None
+        for target in sorted(rules.targets - known)
+    ]

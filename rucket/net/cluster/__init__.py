@@ -1,0 +1,1 @@
+"""Networking between the nodes of a cluster: discovery, mutual TLS and blob transfers."""

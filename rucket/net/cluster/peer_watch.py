@@ -1,0 +1,125 @@
+"""Watches all peers of a process from a single thread.
+
+Only one process per node sends heartbeats, and it publishes the health of each peer. The other
+processes read that report. They probe a peer themselves only if a request is stuck or if the report
+contradicts their own view, so an idle process sends nothing and an outdated report does no harm.
+"""
+
+from __future__ import annotations
+
+import logging
+import threading
+from functools import partial
+from typing import TYPE_CHECKING, Final, Protocol
+
+from rucket.model.health import Health
+from rucket.net.cluster.link_dialer import LinkLoop
+from rucket.net.elastic_threads import ElasticThreads
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+    from concurrent.futures import Future
+
+CHECK_S: Final = 0.5
+DOWN_CHECK_S: Final = 0.25
+"""The check interval while a peer is down. It is shorter than usual because two processes must each
+run a check before the peer's recovery is noticed everywhere.
+"""
+
+_REWRITE_AFTER_CHECKS: Final = 20
+"""An unchanged report is written again after this many checks, in case the last write failed."""
+
+_logger = logging.getLogger(__name__)
+
+
+class WatchedPeer(Protocol):
+    """A peer whose state is checked periodically."""
+
+    name: str
+
+    def check(self, reported: Health | None) -> Health:
+        """Enforces timeouts, starts any probe that is due, and returns the health. Does not block.
+
+        Args:
+            reported: the health that another process has published, or None if this process must
+                send the heartbeats itself.
+        """
+        ...
+
+
+class PeerMonitor:
+    """Owns the threads that monitor and communicate with a process's peers.
+
+    The number of threads does not depend on the number of peers.
+
+    Args:
+        read_report: returns the report of the process that sends the heartbeats. This is None if
+            the current process sends the heartbeats.
+        write_report: publishes the report of this process.
+
+    Attributes:
+        loop: serves the blob links.
+        uses_links: whether all nodes of the cluster accept the blob link.
+    """
+
+    def __init__(
+        self,
+        read_report: Callable[[], dict[str, Health]] | None = None,
+        write_report: Callable[[dict[str, Health]], None] | None = None,
+    ) -> None:
+        self.loop = LinkLoop()
+        self.uses_links = False
+        self._read_report = read_report
+        self._write_report = write_report
+        self._lock = threading.Lock()
+        self._peers: list[WatchedPeer] = []
+        self._report: dict[str, Health] | None = None
+        self._check_count = 0
+        self._is_closed = threading.Event()
+        self._writer = ElasticThreads(1, "peer-report")
+        self._writing: Future[None] | None = None
+        self._thread = threading.Thread(target=self._run, name="peer-watch", daemon=True)
+        self._thread.start()
+
+    def add(self, peer: WatchedPeer) -> None:
+        """Starts watching a peer."""
+        with self._lock:
+            self._peers.append(peer)
+
+    def remove(self, peer: WatchedPeer) -> None:
+        """Stops watching a peer."""
+        with self._lock:
+            self._peers = [each for each in self._peers if each is not peer]
+
+    def close(self) -> None:
+        """Stops the threads. The peers must be closed first."""
+        self._is_closed.set()
+        self._thread.join()
+        self.loop.close()
+
+    def _run(self) -> None:
+        interval_s = CHECK_S
+        while not self._is_closed.wait(interval_s):
+            try:
+                is_any_down = Health.FAILED in self.check().values()
+            except Exception:  # All timeouts depend on this thread.
+                _logger.exception("failed to check the other nodes")
+            else:
+                interval_s = DOWN_CHECK_S if is_any_down else CHECK_S
+
+    def check(self) -> dict[str, Health]:
+        """Checks all peers once, and returns their health."""
+        with self._lock:
+            peers = list(self._peers)
+        if self._read_report is not None:
+            report = self._read_report()
+            return {each.name: each.check(report.get(each.name, Health.HEALTHY)) for each in peers}
+        found = {each.name: each.check(None) for each in peers}
+        self._check_count += 1
+        is_due = found != self._report or self._check_count % _REWRITE_AFTER_CHECKS == 0
+        # The write has its own thread, because it blocks if the data directory's disk hangs.
+        is_writing = self._writing is not None and not self._writing.done()
+        if self._write_report is not None and is_due and not is_writing:
+            self._writing = self._writer.submit(partial(self._write_report, found))
+            self._report = found
+        return found

@@ -1,0 +1,837 @@
+"""Implements the `BlobPeer` port. `rucket.wire.internode` has the servers.
+
+::
+
+    writes, reads       use the blob link (`rucket.net.cluster.link_client`) from cluster version 5
+    on.
+                        Before that, they are HTTPS requests on up to `THREAD_COUNT` threads each.
+    queries             run in the caller's thread on a pooled HTTPS connection, within
+                        `RESPONSE_TIMEOUT_S`
+    deletions           run on a temporary thread, with a bounded queue
+    watchdog            probes the peer if a request has waited for `WAIT_S_MAX`
+                          └── no response ──> the peer is down: requests in progress are aborted,
+                                              and new requests fail until it responds again
+    heartbeat           every second, feeds the failure detector (`rucket.model.health`). Only one
+                        process per node sends heartbeats (`rucket.net.cluster.peer_watch`).
+
+A dead or hung peer therefore costs the first callers a short wait and later callers nothing. A peer
+that is slow on a single request but responds to the probe is not marked as down.
+"""
+
+from __future__ import annotations
+
+import logging
+import ssl
+import threading
+from collections import deque
+from concurrent.futures import Future
+from contextlib import closing, suppress
+from functools import partial
+from http import HTTPStatus
+from typing import TYPE_CHECKING, Any, Final, TypeVar
+
+import msgspec
+from typing_extensions import override
+
+from rucket.model.crc32c import crc32c
+from rucket.model.errors import DeviceError, DeviceUnavailableError
+from rucket.model.group_messages import decode_bulk_read, decode_confirmations, encode_digests
+from rucket.model.health import HEARTBEAT_S, FailureDetector, Health
+from rucket.model.records import UNDECODABLE
+from rucket.model.replica_messages import (
+    BACKLOG,
+    CRC,
+    CRC_HEADER,
+    DISK_USAGE,
+    HEAD_SIZE_BYTES,
+    IDS_PER_REQUEST_MAX,
+    NUMBER,
+    PATH,
+    READ_SIZE_BYTES_MAX,
+    MalformedMessageError,
+    decode_sizes,
+)
+from rucket.net.cluster.link_client import PeerLink
+from rucket.net.cluster.link_dialer import TlsDialer
+from rucket.net.cluster.peer_watch import PeerMonitor
+from rucket.net.cluster.refused_connections import explain_certificate_error
+from rucket.net.elastic_threads import ElasticThreads
+from rucket.net.http_client import IDLE_S_MAX, REQUEST_ERRORS
+from rucket.ports.cluster import NodeReport, NodeWork
+from rucket.ports.jobs import JobStatus
+from rucket.ports.log import LogEntry
+from rucket.ports.replicas import (
+    BlobHead,
+    BlobPeer,
+    DiskUsage,
+    PendingRead,
+    ReplicaUpload,
+    never_skip,
+)
+from rucket.ports.spans import NO_SPAN, begin_span
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Mapping, Sequence
+    from struct import Struct
+
+    from rucket.model.group_messages import BulkRead, GroupDigest
+    from rucket.model.names import BlobId
+    from rucket.net.http_client import Connection, HttpClient, HttpResponse
+    from rucket.ports.clock import Clock
+    from rucket.ports.spans import Span
+
+T = TypeVar("T")
+
+THREAD_COUNT: Final = 8
+CONNECT_TIMEOUT_S: Final = 2.0
+"""The connection timeout. It is long enough for an overloaded machine to complete a handshake."""
+
+RESPONSE_TIMEOUT_S: Final = 2.0
+SYNC_TIMEOUT_S: Final = 30.0
+"""The time that a peer has to sync a blob to disk. Large blobs get additional time. The watchdog
+detects unresponsive peers separately.
+"""
+
+SYNCED_BYTES_PER_S_MIN: Final = 10_000_000
+
+WAIT_S_MAX: Final = 1.0
+UPLOAD_WAITING_BYTES_MAX: Final = 4 * 1024 * 1024
+WAITING_BYTES_MAX: Final = 32 * 1024 * 1024
+PENDING_DELETES_MAX: Final = 100_000
+
+_REQUEST_ERRORS: Final = (*REQUEST_ERRORS, ValueError)
+"""The exceptions that indicate a failed request. They include ValueError, which is raised when
+another thread has shut down the connection.
+"""
+
+_logger = logging.getLogger(__name__)
+
+
+class ReplicaClient(BlobPeer):
+    """A process's client for the replicas on a peer node.
+
+    Args:
+        client: connects to the peer's replica server with this node's certificate.
+        clock: measures response times.
+        watch: shared by all clients of the process. By default, the client has its own.
+    """
+
+    def __init__(
+        self, name: str, client: HttpClient, clock: Clock, watch: PeerMonitor | None = None
+    ) -> None:
+        self.name = name
+        self.changed = threading.Condition()
+        self.waiting_bytes = 0
+        self._client = client
+        self._clock = clock
+        self._is_unreachable = False
+        self._busy: dict[Connection, float] = {}
+        self._pending_deletes: deque[BlobId] = deque()
+        self._is_deleting = False
+        self._threads = ElasticThreads(THREAD_COUNT, f"copies-{name}")
+        # Reads have their own pool, because they are latency-sensitive and uploads can wait on slow
+        # devices.
+        self._readers = ElasticThreads(THREAD_COUNT, f"fragments-{name}")
+        self._detector = FailureDetector(clock.monotonic_s())
+        self._last_heartbeat_s = clock.monotonic_s()
+        self._is_closed = threading.Event()
+        self._prober = ElasticThreads(1, f"probe-{name}")
+        self._probing: Future[None] | None = None
+        self._reported: Health | None = None
+        self._was_needed = False
+        self._owns_watch = watch is None
+        self._watch = watch or PeerMonitor()
+        self._link = PeerLink(self, TlsDialer(self._watch.loop, client), clock)
+        self._watch.add(self)
+
+    def close(self) -> None:
+        """Waits a bounded time for requests in progress, then closes all connections."""
+        self._link.close(SYNC_TIMEOUT_S)
+        self._threads.close()
+        self._readers.close()
+        self._is_closed.set()
+        self._watch.remove(self)
+        self._prober.close()
+        if self._owns_watch:
+            self._watch.close()
+        self._client.close()
+
+    # --- failure detection
+
+    @property
+    @override
+    def is_unreachable(self) -> bool:
+        self._was_needed = True
+        return self._is_unreachable
+
+    @property
+    @override
+    def backlog_s(self) -> float:
+        return self._link.backlog_s
+
+    @property
+    @override
+    def is_unhealthy(self) -> bool:
+        return self.health is not Health.HEALTHY
+
+    @property
+    def health(self) -> Health:
+        """The peer's current health."""
+        if self._is_unreachable:
+            return Health.FAILED
+        return self._reported or self._detector.health(self._clock.monotonic_s())
+
+    def check(self, reported: Health | None) -> Health:
+        """See `WatchedPeer.check`."""
+        now_s = self._clock.monotonic_s()
+        self._reported = reported
+        self._link.check()
+        self._client.close(IDLE_S_MAX)
+        with suppress(RuntimeError):  # this client is being closed
+            if self._needs_probe(now_s):
+                if self._probing is None or self._probing.done():
+                    self._was_needed = False
+                    self._probing = self._prober.submit(self._probe)
+            elif reported is None and now_s - self._last_heartbeat_s >= HEARTBEAT_S:
+                self._last_heartbeat_s = now_s
+                if self._watch.uses_links:
+                    self._link.ping(partial(self._record_heartbeat, now_s))
+                else:
+                    self._readers.submit(self._send_heartbeat)
+        return self.health
+
+    def _needs_probe(self, now_s: float) -> bool:
+        is_reported_down = self._reported is Health.FAILED
+        if self._is_unreachable:
+            return self._was_needed or not is_reported_down
+        with self.changed:
+            since_s = min(self._busy.values(), default=now_s)
+        return is_reported_down or max(now_s - since_s, self._link.stalled_s) > WAIT_S_MAX
+
+    def _send_heartbeat(self) -> None:
+        """Sends a heartbeat request over HTTP."""
+        started_s = self._clock.monotonic_s()
+        with suppress(DeviceError):
+            self._send_request("GET", "")
+            self._record_heartbeat(started_s)
+
+    def _record_heartbeat(self, started_s: float) -> None:
+        now_s = self._clock.monotonic_s()
+        self._detector.record_heartbeat(now_s, now_s - started_s)
+
+    def _probe(self) -> None:
+        """Probes the peer on a new connection."""
+        try:
+            with closing(self._client.connect()) as connection:
+                connection.send_request("GET", PATH, {}, b"", READ_SIZE_BYTES_MAX)
+        except _REQUEST_ERRORS as error:
+            self.mark_down(error)
+            return
+        if self._is_unreachable:
+            now_s = self._clock.monotonic_s()
+            self._detector.record_heartbeat(now_s, 0.0)
+            self._is_unreachable = False
+            _logger.warning("node %s is responding again", self.name)
+
+    def mark_down(self, error: Exception) -> None:
+        """Marks the peer as down. Requests fail immediately until it responds again."""
+        with self.changed:
+            was_unreachable, self._is_unreachable = self._is_unreachable, True
+            busy = list(self._busy)
+            self.changed.notify_all()
+        for connection in busy:
+            connection.interrupt()
+        self._link.reset()
+        self._client.close()
+        self._detector.mark_failed()
+        if not was_unreachable:
+            if isinstance(error, ssl.SSLCertVerificationError):
+                reason = explain_certificate_error(error)
+            else:
+                reason = f"{type(error).__name__} {error}"
+            address = f"{self._client.host}, port {self._client.port}"
+            _logger.warning("node %s at %s is not responding: %s", self.name, address, reason)
+
+    def _unavailable(self) -> DeviceUnavailableError:
+        return DeviceUnavailableError(f"node {self.name} is not responding")
+
+    # --- connections
+
+    def connect(self, timeout_s: float) -> Connection:
+        """Returns a pooled or new connection.
+
+        Raises:
+            DeviceUnavailableError: the peer is down.
+        """
+        if not self.is_unreachable:
+            try:
+                return self._client.acquire(timeout_s)
+            except _REQUEST_ERRORS as error:
+                self.mark_down(error)
+        raise self._unavailable()
+
+    def release(self, connection: Connection, *, is_reusable: bool = True) -> None:
+        """See `HttpClient.release`."""
+        self._client.release(connection, is_reusable=is_reusable)
+        if self._is_unreachable or self._is_closed.is_set():
+            self._client.close()  # the rest of the pool is already closed
+
+    def track_request(self, connection: Connection) -> None:
+        """Registers a request in progress with the watchdog."""
+        with self.changed:
+            self._busy[connection] = self._clock.monotonic_s()
+
+    def untrack_request(self, connection: Connection) -> None:
+        """Unregisters a request from the watchdog."""
+        with self.changed:
+            self._busy.pop(connection, None)
+
+    def _send_request(
+        self,
+        method: str,
+        path: str,
+        body: bytes = b"",
+        headers: dict[str, str] | None = None,
+        timeout_s: float = RESPONSE_TIMEOUT_S,
+    ) -> HttpResponse:
+        """Sends a request and returns the peer's response.
+
+        Raises:
+            DeviceUnavailableError: the peer did not respond.
+        """
+        connection = self.connect(timeout_s)
+        self.track_request(connection)
+        try:
+            response = connection.send_request(
+                method, PATH + path, headers or {}, body, READ_SIZE_BYTES_MAX + 1
+            )
+        except _REQUEST_ERRORS as error:
+            connection.close()
+            raise self._unavailable() from error
+        finally:
+            self.untrack_request(connection)
+        # A node that does not support a request closes the connection if the body is unread.
+        is_refused = response.status == HTTPStatus.METHOD_NOT_ALLOWED
+        self.release(connection, is_reusable=response.is_complete and not is_refused)
+        return response
+
+    def _peer_error(self, response: HttpResponse) -> DeviceError:
+        reason = response.body[:200].decode(errors="replace")
+        return DeviceError(f"node {self.name} responded with status {response.status}: {reason}")
+
+    # --- queries
+
+    @override
+    def read(self, blob_id: BlobId, offset: int, size_bytes: int) -> bytes:
+        span = self._begin_span("read replica")
+        if not self._watch.uses_links:
+            return self._read(span, blob_id, offset, size_bytes)
+        with span:
+            found = self._link.read(blob_id, offset, size_bytes, _trace_of(span)).result()
+            return _require_full_range(self.name, size_bytes, found)
+
+    @override
+    def read_first(self, blob_id: BlobId, offset: int, size_bytes: int) -> BlobHead | None:
+        if self._watch.uses_links:
+            try:
+                with self._begin_span("read replica") as span, suppress(FileNotFoundError):
+                    return self._link.read(blob_id, offset, size_bytes, _trace_of(span)).result()
+            except DeviceUnavailableError:
+                raise
+            except DeviceError:
+                pass  # The size request distinguishes a damaged range from an unusable replica.
+            else:
+                return None
+        (found,) = self.sizes([blob_id])
+        return None if found is None else BlobHead(found, b"")
+
+    def _begin_span(self, name: str) -> Span:
+        return begin_span(name, **{"rucket.node": self.name})
+
+    def _read(self, span: Span, blob_id: BlobId, offset: int, size_bytes: int) -> bytes:
+        with span:
+            headers = {**span.headers, "range": f"bytes={offset}-{offset + size_bytes - 1}"}
+            response = self._send_request("GET", f"/{blob_id.hex()}", headers=headers)
+            if response.status == HTTPStatus.NOT_FOUND:
+                raise FileNotFoundError(f"node {self.name} has no blob {blob_id.hex()}")
+            if response.status != HTTPStatus.PARTIAL_CONTENT:
+                raise self._peer_error(response)
+            data = response.body
+            if len(data) != size_bytes or response.headers[CRC_HEADER] != str(crc32c(data)):
+                raise DeviceError(f"a blob from node {self.name} was corrupted in transit")
+            return data
+
+    @override
+    def start_read(self, blob_id: BlobId, offset: int, size_bytes: int) -> PendingRead:
+        span = self._begin_span("read replica")
+        if self._watch.uses_links:
+            found = self._link.read(blob_id, offset, size_bytes, _trace_of(span))
+            found.add_done_callback(lambda future: span.end("failed" if future.exception() else ""))
+            return _PendingRead(
+                lambda s: _require_full_range(self.name, size_bytes, found.result(s))
+            )
+        try:
+            pending_read = self._readers.submit(
+                partial(self._read, span, blob_id, offset, size_bytes)
+            )
+        except RuntimeError:  # this client is being closed
+            span.end("closed")
+            pending_read = Future()
+            pending_read.set_exception(self._unavailable())
+        return _PendingRead(pending_read.result)
+
+    @override
+    def sizes(self, blob_ids: Sequence[BlobId]) -> list[int | None]:
+        found: list[int | None] = []
+        with self._begin_span("find replica") as span:
+            for start in range(0, len(blob_ids), IDS_PER_REQUEST_MAX):
+                batch = blob_ids[start : start + IDS_PER_REQUEST_MAX]
+                response = self._send_request("POST", "/sizes", b"".join(batch), {**span.headers})
+                if response.status != HTTPStatus.OK:
+                    raise self._peer_error(response)
+                try:
+                    found += decode_sizes(response.body, len(batch))
+                except MalformedMessageError as error:
+                    raise DeviceError(
+                        f"node {self.name} sent an invalid response: {error}"
+                    ) from error
+        return found
+
+    @override
+    def heads(self, blob_ids: Sequence[BlobId]) -> list[BlobHead | None]:
+        found: list[BlobHead | None] = []
+        for start in range(0, len(blob_ids), IDS_PER_REQUEST_MAX):
+            batch = blob_ids[start : start + IDS_PER_REQUEST_MAX]
+            response = self._send_request(
+                "POST", "/heads", b"".join(batch), timeout_s=SYNC_TIMEOUT_S
+            )
+            if response.status == HTTPStatus.METHOD_NOT_ALLOWED:  # an earlier release
+                found += map(self._read_head, batch, self.sizes(batch))
+                continue
+            if response.status != HTTPStatus.OK:
+                raise self._peer_error(response)
+            try:
+                heads = msgspec.msgpack.decode(response.body, type=list[BlobHead | None])
+            except UNDECODABLE as error:
+                raise DeviceError(f"node {self.name} sent invalid blob headers: {error}") from error
+            if len(heads) != len(batch):
+                raise DeviceError(
+                    f"node {self.name} sent {len(heads)} blob headers instead of {len(batch)}"
+                )
+            found += heads
+        return found
+
+    @override
+    def read_bulk(self, blob_ids: Sequence[BlobId]) -> BulkRead:
+        return self._request_bulk(
+            "/run", b"".join(blob_ids), lambda body: decode_bulk_read(body, blob_ids)
+        )
+
+    @override
+    def confirm_groups(self, digests: Sequence[GroupDigest]) -> list[int | None]:
+        request = encode_digests(digests)
+        return self._request_bulk(
+            "/groups", request, lambda body: decode_confirmations(body, digests)
+        )
+
+    def _request_bulk(self, path: str, request: bytes, decode: Callable[[bytes], T]) -> T:
+        """Sends a request for which the peer may have to read many blobs."""
+        response = self._send_request("POST", path, request, timeout_s=SYNC_TIMEOUT_S)
+        if response.status != HTTPStatus.OK:
+            raise self._peer_error(response)
+        try:
+            return decode(response.body)
+        except MalformedMessageError as error:
+            raise DeviceError(f"node {self.name} sent an invalid response: {error}") from error
+
+    def _read_head(self, blob_id: BlobId, size_bytes: int | None) -> BlobHead | None:
+        if size_bytes is None:
+            return None
+        head_size_bytes = min(size_bytes, HEAD_SIZE_BYTES)
+        try:
+            return BlobHead(
+                size_bytes, self.read(blob_id, 0, head_size_bytes) if size_bytes else b""
+            )
+        except DeviceUnavailableError:
+            raise
+        except (DeviceError, FileNotFoundError):
+            return None
+
+    @override
+    def report(self) -> NodeReport | None:
+        response = self._send_request("GET", "/report")
+        if response.status == HTTPStatus.NOT_FOUND:  # an earlier release
+            return None
+        if response.status != HTTPStatus.OK:
+            raise self._peer_error(response)
+        try:
+            return msgspec.json.decode(response.body, type=NodeReport)
+        except UNDECODABLE as error:
+            raise DeviceError(f"node {self.name} sent an invalid report: {error}") from error
+
+    @override
+    def watermark_hlc(self) -> int:
+        return int(self._get_struct("/floor", NUMBER)[0])
+
+    @override
+    def repair_backlog(self) -> NodeWork:
+        return NodeWork(*self._get_struct("/work", BACKLOG))
+
+    @override
+    def disk_usage(self) -> DiskUsage:
+        return DiskUsage(*self._get_struct("/room", DISK_USAGE))
+
+    def _get_struct(self, path: str, layout: Struct) -> tuple[Any, ...]:
+        response = self._send_request("GET", path)
+        if response.status != HTTPStatus.OK or len(response.body) != layout.size:
+            raise self._peer_error(response)
+        return layout.unpack(response.body)
+
+    @override
+    def read_log(self, after: int) -> Sequence[LogEntry]:
+        response = self._send_request("GET", f"/log/{after}", timeout_s=SYNC_TIMEOUT_S)
+        if response.status != HTTPStatus.OK:
+            raise self._peer_error(response)
+        try:
+            entries = msgspec.msgpack.decode(response.body, type=list[LogEntry])
+        except msgspec.DecodeError as error:
+            raise DeviceError(f"node {self.name} sent invalid log records: {error}") from error
+        if not entries or entries[0].sequence_number != after + 1:
+            raise DeviceError(f"node {self.name} did not send the requested log records")
+        return entries
+
+    @override
+    def jobs(self) -> tuple[JobStatus, ...]:
+        response = self._send_request("GET", "/jobs")
+        try:
+            if response.status == HTTPStatus.OK:
+                return msgspec.json.decode(response.body, type=tuple[JobStatus, ...])
+        except UNDECODABLE as error:
+            raise DeviceError(f"node {self.name} sent an invalid job status") from error
+        raise self._peer_error(response)
+
+    @override
+    def monitoring(self, query: str) -> bytes | None:
+        response = self._send_request("GET", f"/monitoring/{query}")
+        if response.status == HTTPStatus.NOT_FOUND:  # an earlier release
+            return None
+        if response.status != HTTPStatus.OK:
+            raise self._peer_error(response)
+        return bytes(response.body)
+
+    # --- background operations
+
+    def submit(self, work: Callable[[], None]) -> bool:
+        """Runs `work`, which must not raise, on a thread.
+
+        Returns False if the client is closing.
+        """
+        try:
+            self._threads.submit(work)
+        except RuntimeError:
+            return False
+        return True
+
+    @override
+    def queue_delete(self, blob_ids: Sequence[BlobId]) -> None:
+        """Queues blobs for deletion on the peer.
+
+        If the peer is unreachable, the request is dropped, and the peer later removes the blobs as
+        orphans.
+        """
+        with self.changed:
+            if self._is_unreachable or len(self._pending_deletes) > PENDING_DELETES_MAX:
+                return
+            self._pending_deletes.extend(blob_ids)
+            should_start, self._is_deleting = not self._is_deleting, True
+        if should_start:
+            self.submit(self._delete)
+
+    def _delete(self) -> None:
+        while True:
+            with self.changed:
+                count = min(len(self._pending_deletes), IDS_PER_REQUEST_MAX)
+                batch = [self._pending_deletes.popleft() for _ in range(count)]
+                if not batch:
+                    self._is_deleting = False
+                    return
+            try:
+                response = self._send_request(
+                    "POST", "/delete", b"".join(batch), timeout_s=SYNC_TIMEOUT_S
+                )
+                if response.status != HTTPStatus.OK:
+                    raise self._peer_error(response)
+            except DeviceError as error:
+                _logger.info(
+                    "failed to delete %d blobs, which will be removed later as orphans: %s",
+                    count,
+                    error,
+                )
+
+    @override
+    def send_batch(
+        self,
+        batch: bytes,
+        on_done: Callable[[bool], None],
+        may_skip: Callable[[], bool] = never_skip,
+    ) -> None:
+        span = self._begin_span("send replicas")
+        on_done = _with_span_end(span, on_done)
+        if self._watch.uses_links:
+            self._link.send_batch(batch, on_done, may_skip, _trace_of(span))
+            return
+        if not self.wait_for_space(lambda: False):
+            on_done(False)  # noqa: FBT003 - a port calls it
+            return
+        self.add_waiting_bytes(len(batch))
+
+        def send() -> None:
+            is_stored = False
+            try:
+                response = self._send_request(
+                    "POST", "/batch", batch, {**span.headers}, timeout_s=SYNC_TIMEOUT_S
+                )
+                is_stored = response.status == HTTPStatus.OK
+                if not is_stored:
+                    _logger.warning("failed to send replicas: %s", self._peer_error(response))
+            except DeviceUnavailableError as error:
+                _logger.debug("failed to send replicas: %s", error)
+            finally:
+                self.add_waiting_bytes(-len(batch))
+                on_done(is_stored)
+
+        if not self.submit(send):
+            self.add_waiting_bytes(-len(batch))
+            on_done(False)  # noqa: FBT003 - a port calls it
+
+    @override
+    def send(
+        self,
+        blob_id: BlobId,
+        size_bytes: int | None,
+        on_done: Callable[[bool], None],
+        may_skip: Callable[[], bool] = never_skip,
+    ) -> ReplicaUpload:
+        span = self._begin_span("send replica")
+        if self._watch.uses_links:
+            on_done = _with_span_end(span, on_done)
+            return self._link.send(blob_id, size_bytes, on_done, may_skip, _trace_of(span))
+        return _Upload(self, blob_id, size_bytes, _with_span_end(span, on_done), span.headers)
+
+    def wait_for_space(self, should_stop: Callable[[], bool]) -> bool:
+        """Waits until the send queue has space or the `should_stop` callback returns True.
+
+        Returns whether the peer is reachable.
+
+        The wait is bounded, because every queued item is sent or abandoned within a timeout.
+        """
+        with self.changed:
+            while (
+                not self._is_unreachable
+                and not should_stop()
+                and self.waiting_bytes >= WAITING_BYTES_MAX
+            ):
+                self.changed.wait()
+            return not self._is_unreachable
+
+    def add_waiting_bytes(self, size_bytes: int) -> None:
+        """Adjusts the number of bytes that are queued for sending."""
+        with self.changed:
+            self.waiting_bytes += size_bytes
+            if size_bytes < 0:
+                self.changed.notify_all()
+
+
+def _trace_of(span: Span) -> str:
+    return span.headers.get("traceparent", "")
+
+
+def _require_full_range(name: str, size_bytes: int, found: BlobHead) -> bytes:
+    if len(found.data) != size_bytes:
+        raise DeviceError(f"the blob on node {name} has only {found.size_bytes} bytes")
+    return found.data
+
+
+def _with_span_end(span: Span, on_done: Callable[[bool], None]) -> Callable[[bool], None]:
+    """Wraps a completion callback so that it also ends the tracing span."""
+    if span is NO_SPAN:
+        return on_done
+
+    def end(is_stored: bool) -> None:  # noqa: FBT001 - a port calls it
+        span.end("" if is_stored else "refused")
+        on_done(is_stored)
+
+    return end
+
+
+class _PendingRead(PendingRead):
+    """A read in progress. `result` raises TimeoutError if it has not ended in the given time."""
+
+    def __init__(self, result: Callable[[float], bytes]) -> None:
+        self._result = result
+
+    @override
+    def wait(self, seconds: float) -> bytes | None:
+        try:
+            return self._result(seconds)
+        except TimeoutError:
+            return None
+
+
+class _Upload(ReplicaUpload):
+    """A blob upload in progress.
+
+    The upload owns its connection until it ends. It occupies a thread only while it has data to
+    send, so slow S3 clients do not tie up threads.
+    """
+
+    def __init__(
+        self,
+        client: ReplicaClient,
+        blob_id: BlobId,
+        size_bytes: int | None,
+        on_done: Callable[[bool], None],
+        trace: Mapping[str, str],
+    ) -> None:
+        self._client = client
+        self._blob_id = blob_id
+        self._size_bytes = size_bytes
+        self._on_done = on_done
+        self._trace = trace
+        self._chunks: deque[bytes] = deque()
+        self._waiting_bytes = 0
+        self._is_running = False
+        self._is_finished = False
+        self._is_done = False
+        self._connection: Connection | None = None
+        self._crc = 0
+        self._sent_bytes = 0
+
+    @override
+    def write(self, chunk: bytes) -> None:
+        client = self._client
+        client.wait_for_space(lambda: self._is_done)
+        with client.changed:
+            while not self._is_done and self._waiting_bytes >= UPLOAD_WAITING_BYTES_MAX:
+                client.changed.wait()
+            if self._is_done:
+                return
+            self._chunks.append(chunk)
+            self._waiting_bytes += len(chunk)
+            client.waiting_bytes += len(chunk)
+        self._schedule_send()
+
+    @override
+    def finish(self) -> None:
+        with self._client.changed:
+            self._is_finished = True
+        self._schedule_send()
+
+    @override
+    def abort(self) -> None:
+        if not self._is_finished:
+            self._end(is_stored=False)
+
+    def _schedule_send(self) -> None:
+        with self._client.changed:
+            if self._is_running or self._is_done:
+                return
+            self._is_running = True
+        if not self._client.submit(self._send):
+            self._end(is_stored=False)
+
+    def _end(self, *, is_stored: bool) -> None:
+        """Ends the upload exactly once. May be called from any thread."""
+        client = self._client
+        with client.changed:
+            if self._is_done:
+                return
+            self._is_done = True
+            client.waiting_bytes -= self._waiting_bytes
+            self._waiting_bytes = 0
+            self._chunks.clear()
+            client.changed.notify_all()
+            connection = None if self._is_running else self._connection
+        if connection is not None:
+            connection.close()
+        self._on_done(is_stored)
+
+    def _send(self) -> None:
+        """Sends the queued chunks."""
+        try:
+            while self._send_next():
+                pass
+        except (*_REQUEST_ERRORS, DeviceError) as error:
+            _logger.debug("failed to send a replica to node %s: %s", self._client.name, error)
+            self._end(is_stored=False)
+        finally:
+            if self._is_done and self._connection is not None:
+                self._connection.close()
+
+    def _send_next(self) -> bool:
+        """Sends the next chunk or the end of the blob.
+
+        Returns False if there is nothing to send.
+        """
+        client = self._client
+        with client.changed:
+            chunk = self._chunks.popleft() if self._chunks else b""
+            if self._is_done or not (chunk or self._is_finished):
+                self._is_running = False
+                return False
+        connection = self._connection
+        if connection is None:
+            connection = self._connection = client.connect(SYNC_TIMEOUT_S)
+            self._send_headers(connection)
+        elif client.is_unreachable:  # the peer may have gone down while the upload was idle
+            raise DeviceError("the node is not responding")
+        client.track_request(connection)
+        try:
+            if chunk:
+                self._crc = crc32c(chunk, self._crc)
+                self._sent_bytes += len(chunk)
+                self._send_bytes(connection, chunk)
+            else:
+                self._send_end(connection)
+        finally:
+            client.untrack_request(connection)
+        if not chunk:
+            self._connection = None
+            client.release(connection)
+            self._end(is_stored=True)
+        with client.changed:
+            if not self._is_done:
+                self._waiting_bytes -= len(chunk)
+                client.waiting_bytes -= len(chunk)
+                client.changed.notify_all()
+        return True
+
+    def _send_headers(self, connection: Connection) -> None:
+        connection.putrequest("PUT", f"{PATH}/{self._blob_id.hex()}", skip_accept_encoding=True)
+        if self._size_bytes is None:
+            connection.putheader("transfer-encoding", "chunked")
+        else:
+            connection.putheader("content-length", str(self._size_bytes + CRC.size))
+        for name, value in self._trace.items():
+            connection.putheader(name, value)
+        connection.endheaders()
+
+    def _send_bytes(self, connection: Connection, data: bytes) -> None:
+        with connection.corked(len(data)):
+            if self._size_bytes is None:
+                connection.send(b"%x\r\n" % len(data))
+                connection.send(data)
+                connection.send(b"\r\n")
+            else:
+                connection.send(data)
+
+    def _send_end(self, connection: Connection) -> None:
+        self._send_bytes(connection, CRC.pack(self._crc))
+        if self._size_bytes is None:
+            connection.send(b"0\r\n\r\n")
+        connection.sock.settimeout(SYNC_TIMEOUT_S + self._sent_bytes / SYNCED_BYTES_PER_S_MIN)
+        response = connection.getresponse()
+        data = response.read(READ_SIZE_BYTES_MAX)
+        if response.status != HTTPStatus.OK:
+            reason = data[:200].decode(errors="replace")
+            raise DeviceError(f"the node responded with status {response.status}: {reason}")

@@ -1,0 +1,1 @@
+"""The state needed to deliver events, bucket notifications and audit records."""

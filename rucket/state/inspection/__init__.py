@@ -1,0 +1,1 @@
+"""Read-only scans that decode, verify and recount the rows of the index."""

@@ -59,7 +59,7 @@ class Permit:
 
 
 def remove(blobs: Blobs, permit: Permit) -> None:
-    """Deletes the blobs that a permit lists."""
+    """Deletes the blobs listed in a permit."""
     for blob_id in permit.blob_ids:
         if permit.is_cluster_wide:
             blobs.delete(blob_id)
@@ -84,7 +84,7 @@ def permit_garbage(snapshot: Snapshot, blob_ids: Iterable[BlobId], horizon_hlc: 
 
 
 def permit_collected(entries: Iterable[LogEntry]) -> Permit:
-    """Permits deleting the local data of the blobs that committed `ForgetGarbage` commands list.
+    """Permits deleting the local data of blobs listed in committed `ForgetGarbage` commands.
 
     This is safe because the leader commits such a command only after `permit_garbage` has approved
     the blobs. The check does not need a current index, so a node with a full disk can use it.
@@ -97,8 +97,8 @@ def permit_collected(entries: Iterable[LogEntry]) -> Permit:
 def permit_orphans(snapshot: Snapshot, blob_ids: Iterable[BlobId], abandoned_hlc: int) -> Permit:
     """Permits deleting the local data of orphaned blobs.
 
-    A blob qualifies if it does not appear in the index, and the `AbandonBlobs` command with the
-    timestamp `abandoned_hlc` lists it.
+    A blob qualifies if it does not appear in the index, and is listed in the `AbandonBlobs` command
+    with the timestamp `abandoned_hlc`.
 
     This is safe because a snapshot that includes the `AbandonBlobs` command also includes every
     earlier reference, and the log rejects every later one. No clock is involved.
@@ -191,10 +191,10 @@ class Mirrors(Protocol):
 
 
 class RelocationMaps(Protocol):
-    """The maps that give the new location of each blob that compaction has moved."""
+    """The relocation maps, which record the new location of each blob moved by compaction."""
 
     def make_durable(self) -> None:
-        """Syncs the maps."""
+        """Syncs the relocation maps to disk."""
         ...
 
 

@@ -188,8 +188,8 @@ async def back_up_cluster(
 def _dump_index(index_path: str, scratch: str, has_backups: bool) -> CheckpointFile:  # noqa: FBT001
     """Writes all index rows to a checkpoint in `scratch`.
 
-    Refuses if the store is being restored or may need a restore, because a new backup could cause
-    the older backups that the restore needs to be deleted.
+    Fails if the store is being restored or may need a restore, because a new backup could expire
+    the older backups needed for that restore.
     """
     # This runs on a worker thread, so it needs its own connection.
     with closing(SqliteIndexReader(index_path)) as index, index.snapshot() as snapshot:
@@ -220,7 +220,7 @@ async def _locked(tasks: Tasks, target: BackupTarget) -> AsyncIterator[None]:
 
 @asynccontextmanager
 async def _hold_gc_watermark(settings: Settings, context: ServiceContext) -> AsyncIterator[None]:
-    """Prevents all nodes from deleting currently referenced blobs while the context is open.
+    """Protects the currently referenced blobs from deletion on any node until the context exits.
 
     To do so, this process publishes a garbage collection watermark.
     """
@@ -261,7 +261,7 @@ def _scratch_directory(settings: Settings) -> Iterator[str]:
 
 
 def clear_scratch(settings: Settings) -> None:
-    """Removes the temporary files that a killed backup or restore has left on this node."""
+    """Removes the temporary files left on this node by a killed backup or restore."""
     directory = posixpath.join(str(settings.storage.data_dir), _SCRATCH)
     if Path(directory).is_dir():
         with (

@@ -88,8 +88,8 @@ class BackupReport:
 
     Attributes:
         copied_count: the number of blobs copied. The rest were already in the backup.
-        forgotten_count: the number of blobs that were lost with failed devices that an operator has
-            written off (`rucket admin device forget`).
+        forgotten_count: the number of blobs on devices that an operator has declared lost (`rucket
+            admin device forget`).
         problems: a message for each blob that could not be read.
     """
 
@@ -190,8 +190,8 @@ class BackupSource:
         devices: the device registry, if the node has one.
         index: the source of the rows.
         blobs: the source of the referenced blobs.
-        is_forgotten: returns whether a missing blob was on a failed device that an operator has
-            written off. Such blobs are skipped without an error.
+        is_forgotten: returns whether a missing blob was on a device that an operator has declared
+            lost. Such blobs are skipped without an error.
     """
 
     node_id: str
@@ -261,7 +261,7 @@ def _durable_blobs(disk: Disk, directory: str) -> Iterator[BlobId]:
 
 @dataclass(slots=True)
 class _BlobCopier:
-    """Copies the blobs that a checkpoint references and that are not yet in the backup."""
+    """Copies the blobs referenced by a checkpoint, skipping any that are already in the backup."""
 
     disk: Disk
     source: BackupSource
@@ -380,7 +380,7 @@ def _refuse_partial_node(snapshot: Snapshot) -> None:
 
 
 def _confirm_files(disk: Disk, directory: str, manifest: BackupManifest) -> References:
-    """Confirms that every file that a manifest references exists, and returns those files."""
+    """Returns the files referenced by a manifest, after checking that they all exist."""
     checkpoint = posixpath.join(CHECKPOINTS, manifest.checkpoint)
     references = References({checkpoint, *(f"{FILES}/{name}" for name in manifest.files)})
     blobs, missing = backup_blob_store(disk, directory), set(manifest.missing_blobs)

@@ -53,7 +53,7 @@ def write_devices(disk: Disk, directory: str, registry: bytes) -> None:
 
 
 def read_backup_file(disk: Disk, directory: str, name: str, checksum: int) -> bytes:
-    """Reads a small file from a backup and verifies it against the checksum `checksum`.
+    """Reads a small file from a backup and verifies it against `checksum`.
 
     Raises:
         CorruptionError: the file is missing or corrupt.

@@ -65,9 +65,9 @@ def restore(
     """Creates a data directory from a backup.
 
     Args:
-        devices: the configured devices. A device at the same path as in the backed-up node must be
-            empty, and gets its former number and blobs. All other blobs are restored to the data
-            directory.
+        devices: the configured devices. If the backed-up node had a device at the same path, that
+            device's number and blobs are restored there, and the directory must be empty. All other
+            blobs are restored to the data directory.
 
     Raises:
         ConfigurationError: the source is not a backup, or the data directory or a device is not

@@ -5,8 +5,8 @@ data directory, which is the last place searched for any blob. A blob ID contain
 device, so devices keep their numbers.
 
 The number of a device that is no longer configured stays reserved under a new device ID. The
-restored node therefore refuses to start with the old node's devices, on which it would treat blobs
-written after the backup as garbage.
+restored node therefore refuses to start with the old node's devices. Otherwise, it would treat any
+blobs written to them after the backup as garbage.
 
 A device has a ``restoring`` file while it is being restored. The file shows that the device's blobs
 come from an interrupted restore and may be overwritten.

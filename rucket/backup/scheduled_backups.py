@@ -30,7 +30,7 @@ _logger = logging.getLogger(__name__)
 
 
 class ConfiguredBackups(Backups):
-    """The backups at ``backup.target``.
+    """Manages the backups stored at ``backup.target``.
 
     Args:
         tasks: a dedicated thread pool, because the target may be slow.

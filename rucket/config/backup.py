@@ -83,7 +83,7 @@ class BackupSettings(Section):
         return self
 
     def missing_setting_message(self, location: str) -> str:
-        """Returns a message about a missing setting that `location` needs, or an empty string."""
+        """Returns an error message if `location` needs a missing setting, or an empty string."""
         if not location.startswith(S3_SCHEME):
             return ""
         given = {

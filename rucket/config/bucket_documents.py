@@ -31,13 +31,14 @@ _ANONYMOUS_ACTIONS: Final = {
     "upload": ((*_LOCATE, "s3:ListBucketMultipartUploads"), _WRITE),
     "public": ((*_LOCATE, "s3:ListBucket", "s3:ListBucketMultipartUploads"), (*_READ, *_WRITE)),
 }
-"""The actions on the bucket and on its objects. Except for ``read``, the names and actions are
-those of ``mc anonymous set``.
+"""The bucket actions and object actions allowed at each anonymous access level.
+
+All levels except ``read`` have the same names and actions as in ``mc anonymous set``.
 """
 
 
 def anonymous_policy(bucket: str, access: Anonymous) -> dict[str, Any]:
-    """Builds the bucket policy that grants a kind of access to everyone."""
+    """Builds the bucket policy that grants the given access level to anonymous users."""
     arn = f"arn:aws:s3:::{bucket}"
     statements = [
         {"Effect": "Allow", "Principal": {"AWS": ["*"]}, "Action": actions, "Resource": [resource]}
@@ -52,9 +53,9 @@ def json_bytes(document: Mapping[str, Any]) -> bytes:
 
 
 def from_cli_format(document: Mapping[str, Any], kind: type[T]) -> T:
-    """Converts a document in the JSON format of the AWS CLI.
+    """Parses a document written in the AWS CLI's JSON format.
 
-    That format has the element names of the XML format, with an ``s`` after each repeated element.
+    The keys are the XML element names, with an ``s`` appended for repeated elements.
 
     Raises:
         ValueError: A key is unknown, or a value has the wrong type.

@@ -36,7 +36,7 @@ from rucket.model.storage_classes import ARCHIVE_CLASSES, STORAGE_CLASSES
 from rucket.net.metadata_addresses import is_metadata_address
 
 NODE_COUNT_MIN: Final = 3
-"""A smaller cluster cannot tolerate the loss of a node."""
+"""The minimum cluster size. A smaller cluster cannot tolerate the loss of a node."""
 
 NODE_COUNT_MAX: Final = 100
 

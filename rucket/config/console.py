@@ -14,7 +14,7 @@ from rucket.config.section import Section
 from rucket.model.bind_address import PORT_MAX, BindAddress, parse_bind_address
 
 PORT_OFFSET: Final = 80
-"""The console's default port is this much higher than the S3 port."""
+"""The offset added to the S3 port to get the console's default port."""
 
 _PATH: Final = re.compile(r"(/[A-Za-z0-9_~-][A-Za-z0-9._~-]*)*")
 _URL_ADVICE: Final = (
@@ -33,7 +33,7 @@ class ConsoleOidcSettings(Section):
         client_secret_file: file with the client secret. Leave unset for a public client.
         scopes: scopes to request. Add the scope that your issuer requires for the groups claim.
         role_arn: role that every user assumes. Leave empty to give users the groups and policies
-            that their token's claims name.
+            listed in their token's claims.
         label: name of the issuer on the sign-in button.
     """
 
@@ -54,7 +54,7 @@ class ConsoleOidcSettings(Section):
         return self
 
     def audience_for(self, issuer_url: str) -> str:
-        """Returns the console's client ID at an issuer, or an empty string if it has none."""
+        """Returns the console's client ID for an issuer, or an empty string if there is none."""
         return self.client_id if issuer_url == self.issuer else ""
 
 

@@ -1,7 +1,7 @@
 """Validates the ``[declare]`` tables by the rules of the S3 and IAM APIs, and reads their files.
 
-This runs before the server starts, so a mistake stops the start and changes nothing. Other commands
-that load the settings do not need access to the files.
+This runs before the server starts, so an invalid declaration aborts startup before anything is
+changed. Other commands that load the settings do not need access to the files.
 """
 
 from __future__ import annotations
@@ -64,7 +64,7 @@ class _Location:
 
     @contextmanager
     def checking(self, key: str) -> Iterator[None]:
-        """Converts the errors of a check to a `ConfigurationError` that names the setting."""
+        """Converts a validation error to a `ConfigurationError` that names the setting."""
         try:
             yield
         except (ValueError, S3Error, ConfigurationError) as error:
@@ -323,7 +323,10 @@ def _user(
 
 
 def _key(location: _Location, user: UserDeclaration, used_keys: set[str]) -> NewAccessKey | None:
-    """Returns the user's key. Messages omit both values, because they are sometimes swapped."""
+    """Returns the user's access key and secret key.
+
+    Error messages omit both keys, because users sometimes swap them by mistake.
+    """
     with location.checking("secret_key_file" if user.secret_key_file else "secret_key"):
         if user.secret_key_file is not None:
             secret = read_text(user.secret_key_file).rstrip("\n")

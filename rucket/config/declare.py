@@ -1,6 +1,6 @@
 """The ``[declare]`` tables, which list the buckets, users, groups and policies to create.
 
-`rucket.config.declarations` reads the files that the tables name and validates the documents.
+`rucket.config.declarations` reads the referenced files and validates the documents.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ DOCUMENT_KEYS: Final = frozenset(
         "declare.policies.document",
     }
 )
-"""The settings whose tables contain a document instead of further settings."""
+"""The settings whose TOML tables hold a document rather than nested settings."""
 
 _QUOTA_MAX: Final = 1 << 60
 
@@ -83,8 +83,8 @@ class NotificationDeclaration(Section):
     """``[[declare.buckets.notifications]]``. Used by the maintenance process.
 
     Attributes:
-        target: name of a target in ``[notifications]``. If several types of target have the name,
-            use ``NAME:TYPE``.
+        target: name of a target in ``[notifications]``. If targets of different types share the
+            name, use ``NAME:TYPE``.
         events: events to send.
         prefix: send events only for keys with this prefix.
         suffix: send events only for keys with this suffix.

@@ -73,7 +73,7 @@ class Ec2Settings(Section):
         return self
 
     def build_query(self, tag: str, value: str) -> Ec2Query:
-        """Builds the query for the instances that have a tag.
+        """Builds the query that finds EC2 instances by tag.
 
         Raises:
             ConfigurationError: the CA file or the secret key file cannot be read.

@@ -42,8 +42,8 @@ class EncryptionSettings(Section):
         master_key: master key that encrypts the data keys of new objects, as 64 hexadecimal digits.
         previous_keys: earlier master keys, for objects that key rotation has not reached yet.
         key_file: file with the master keys, as an alternative to `master_key` and `previous_keys`.
-            It has a key per line, with the active key first. Only its owner and group may have read
-            access.
+            It has one key per line, with the active key first. Only its owner and group may have
+            read access.
         kms_keys: KMS keys that clients can select (``aws:kms``), each as a name, a colon and 64
             hexadecimal digits. The first key is the default. These keys are never rotated, so do
             not remove them.

@@ -91,7 +91,7 @@ class GeoSettings(Section):
         return parse_bind_address(self.bind) if self.bind else self.addresses[local_region][0]
 
     def problem(self, local_region: str) -> str:
-        """Returns why the settings are invalid in `local_region`, or an empty string."""
+        """Validates the settings for `local_region`. Returns the error or an empty string."""
         if not self.is_enabled:
             return ""
         local_addresses = self.addresses.get(local_region)

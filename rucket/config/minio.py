@@ -44,7 +44,7 @@ _RESERVED_DIRECTORY: Final = re.compile(
     r"blobs|checkpoints|index|keys|quarantine|run|seed|state|wal|wal-repaired|wal-replaced"
     r"|consensus|(consensus-)?damaged-.*"
 )
-"""The directories of `rucket.datadir.data_directory`, which do not stand for buckets."""
+"""Rucket's own subdirectories (`rucket.datadir.data_directory`), which never become buckets."""
 
 _DIRECTORY_COUNT_MAX: Final = 64
 _RANGE: Final = re.compile(r"\{([0-9]{1,9})\.\.\.([0-9]{1,9})\}")
@@ -57,14 +57,14 @@ _PLACEHOLDER_CREDENTIALS: Final = {
     "access_key": "minio-root",
     "secret_key": "replaced after loading",
 }
-"""Stands in for MinIO's root credentials, which may contain characters that `[auth]` refuses."""
+"""Placeholders for MinIO's root credentials, which may contain characters invalid in `[auth]`."""
 
 _WITHOUT_LISTENERS: Final = {
     "server": {"bind": f"127.0.0.1:{_API_PORT}"},
     "metrics": {"enabled": False},
     "console": {"enabled": False},
 }
-"""Lets the settings load although the credentials are missing or the ports conflict."""
+"""Overrides that allow the settings to load even if credentials are missing or ports conflict."""
 
 _WEBHOOK_SETTINGS: Final = {
     "url": "ENDPOINT",
@@ -85,7 +85,10 @@ _UNSUPPORTED_VARIABLES: Final = (
         "[[auth.issuers]] and IAM policies",
     ),
 )
-"""Ignoring these variables would leave data unencrypted or change who has access."""
+"""Unsupported MinIO variables that must not be ignored.
+
+Ignoring them would leave data unencrypted or change who has access.
+"""
 
 
 @dataclass(frozen=True, slots=True)
@@ -127,10 +130,11 @@ class _Variables:
 
 
 def translate(command: MinioCommand, environment: Mapping[str, str]) -> Translation:
-    """Builds the settings for a server that was started like MinIO. Writes nothing.
+    """Builds the settings from MinIO's command line and variables. Writes nothing.
 
     Raises:
-        ConfigurationError: A value is invalid, or asks for something that must not be ignored.
+        ConfigurationError: A value is invalid, or enables an unsupported feature that is unsafe to
+            ignore.
         DataDirectoryError: A directory contains MinIO's data or is not writable.
     """
     variables, warnings = _read_variables(environment), list[str]()
@@ -170,9 +174,10 @@ def client_variables(environment: Mapping[str, str]) -> dict[str, str]:
 
 
 def has_only_minio_credentials(environment: Mapping[str, str]) -> bool:
-    """Returns whether ``rucket serve`` would lack the credentials that MinIO's variables provide.
+    """Returns whether credentials are set only in MinIO's variables.
 
-    Bitnami's image needs no command, so its Compose files run the default command of the image.
+    ``rucket serve`` does not read those variables. It runs when a Compose file specifies no
+    command, as in files written for Bitnami's image.
     """
     names = [
         name + suffix for pair in _CREDENTIAL_NAMES for name in pair for suffix in ("", "_FILE")
@@ -327,7 +332,7 @@ def _credentials(variables: _Variables) -> tuple[str, str] | None:
 
 
 def _credential(variables: _Variables, name: str) -> str:
-    """Returns the content of the file that ``NAME_FILE`` names, or else the value of ``NAME``."""
+    """Reads the file given by ``NAME_FILE``, falling back to the value of ``NAME``."""
     value = variables.get(name)
     if not (file := variables.get(f"{name}_FILE")):
         return value
@@ -445,7 +450,7 @@ def _plain_settings(variables: _Variables) -> Iterator[tuple[str, Values]]:
 
 
 def _webhooks(variables: _Variables) -> Values:
-    """Returns the enabled webhook targets. MinIO calls the target without a name ``_``."""
+    """Returns the enabled webhook targets. As in MinIO, an unnamed target is called ``_``."""
     targets = []
     for variable in sorted(variables.values):
         found = re.fullmatch(r"MINIO_NOTIFY_WEBHOOK_ENABLE(_.+)?", variable)
@@ -468,7 +473,7 @@ def _webhooks(variables: _Variables) -> Values:
 
 
 def _load(sources: list[tuple[str, Values]]) -> Settings:
-    """Loads the settings, with the metrics on a port that MinIO's clients do not expect."""
+    """Loads the settings and picks a metrics port that avoids the S3 and console ports."""
     if load_settings(None, _WITHOUT_LISTENERS, sources).auth.has_default_credentials:
         raise ConfigurationError(
             "the root user has no credentials. Set MINIO_ROOT_USER and MINIO_ROOT_PASSWORD. Unlike "
@@ -488,7 +493,7 @@ def _load(sources: list[tuple[str, Values]]) -> Settings:
 
 # --- Buckets
 def _with_buckets(settings: Settings, variables: _Variables, warnings: list[str]) -> Settings:
-    """Declares the default buckets and the directories that stand for buckets."""
+    """Declares the default buckets and a bucket for each empty subdirectory."""
     _check_directories(settings)
     buckets = {bucket.name: bucket for bucket in settings.declare.buckets}
     for bucket in _default_buckets(variables.get("MINIO_DEFAULT_BUCKETS")):

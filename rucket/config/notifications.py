@@ -77,7 +77,7 @@ def _header_value(secret: SecretStr) -> SecretStr:
 
 
 class TargetSettings(Section):
-    """The settings that all types of targets share.
+    """Settings common to all notification target types.
 
     Attributes:
         name: name of the target in its ARN, ``arn:minio:sqs::NAME:TYPE``. Use 1 to 64 characters
@@ -116,7 +116,7 @@ class TargetSettings(Section):
 
     @property
     def target(self) -> NotificationTarget:
-        """The properties that are needed to validate rules."""
+        """The target properties needed to validate notification rules."""
         return NotificationTarget(self.name, self.TYPE, frozenset(self.users))
 
     @property
@@ -152,7 +152,7 @@ class TargetSettings(Section):
         return context
 
     def read_secret(self, setting: str) -> str:
-        """Returns the value of a secret setting, or the content of the file that replaces it.
+        """Returns the value of a secret setting, reading it from a file if one is configured.
 
         Raises:
             ConfigurationError: the file is unreadable or invalid.
@@ -307,5 +307,5 @@ class NotificationSettings(Section):
     def targets(
         self,
     ) -> tuple[WebhookTargetSettings | KafkaTargetSettings | AmqpTargetSettings, ...]:
-        """The targets of all types."""
+        """All configured notification targets, regardless of type."""
         return (*self.webhook, *self.kafka, *self.amqp)

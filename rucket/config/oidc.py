@@ -76,7 +76,7 @@ class IssuerSettings(Section):
         return audiences
 
     def to_issuer(self, console_audience: str = "") -> Issuer:
-        """Returns the issuer with a client for its keys. Nothing is fetched yet.
+        """Builds the issuer and a client for its public keys, without fetching the keys.
 
         Raises:
             ConfigurationError: the certificates in `ca_file` cannot be loaded.

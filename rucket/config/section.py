@@ -62,7 +62,7 @@ def _check_peer_keys(keys: tuple[SecretStr, ...]) -> tuple[SecretStr, ...]:
 
 
 PeerKeys = Annotated[tuple[SecretStr, ...], AfterValidator(_check_peer_keys)]
-"""The keys for peer authentication that can be rotated without downtime."""
+"""Peer authentication keys, which can be rotated without downtime."""
 
 NO_PEER_KEYS: Final = (SecretStr(NO_PEER_KEY),)
 

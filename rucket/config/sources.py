@@ -198,8 +198,9 @@ def _known_keys(model: type[BaseModel], prefix: str = "") -> Iterator[str]:
 
 _KNOWN_KEYS: Final = frozenset(_known_keys(Settings))
 _OPEN_TABLES: Final = frozenset({"cluster.levels", *DOCUMENT_KEYS})
-"""Tables whose keys are chosen by the user instead of being setting names. The settings models
-validate these keys.
+"""Tables with user-defined keys rather than fixed setting names.
+
+The settings models validate these keys.
 """
 
 
@@ -211,7 +212,7 @@ _LOCATIONS_MAX: Final = 2
 
 
 def _refuse_unknown(source: _Source, path: Sequence[str]) -> None:
-    """Refuses an unknown key."""
+    """Raises an error if the key is not a known setting."""
     key = ".".join(path)
     if key in _KNOWN_KEYS:
         return

@@ -240,7 +240,7 @@ class StorageSettings(Section):
 
     @property
     def directory(self) -> DataDirectory:
-        """The paths in `data_dir`."""
+        """The paths of the files and subdirectories in `data_dir`."""
         return DataDirectory(str(self.data_dir), OsDisk())
 
     @property
@@ -250,7 +250,7 @@ class StorageSettings(Section):
 
     @property
     def archive_classes(self) -> frozenset[str]:
-        """The available archive classes, which are the classes that have a writable device."""
+        """The archive storage classes for which a writable device is configured."""
         listed_classes = {
             name
             for device in self.devices

@@ -12,7 +12,7 @@ from collections.abc import Mapping, Sequence
 from typing import Any, Final
 
 LINES_MAX: Final = 2000
-"""Longer files get no line numbers, because the search takes quadratic time."""
+"""Line numbers are omitted for files above this limit, because the search takes quadratic time."""
 
 
 def line_of(text: str, path: Sequence[str]) -> int | None:

@@ -36,7 +36,7 @@ the supervisor to stop it.
 
 
 StopSignal: TypeAlias = asyncio.Event
-"""Set once, when the process should stop."""
+"""A signal that is set once to tell the process to stop."""
 
 NotifyReady: TypeAlias = Callable[[], None]
 ChildMain: TypeAlias = Callable[[Settings, RowVersions, StopSignal, NotifyReady], Awaitable[None]]
@@ -51,7 +51,7 @@ class ChildSpec:
         name: the name of the process slot, which a replacement process reuses. It is the role,
             followed by a number if the role has several processes.
         row_versions: the shared memory through which the node announces changed index rows.
-        metrics_directory: the directory for metric files. If empty, they stay in memory.
+        metrics_directory: the directory for metric files. If empty, metrics are kept in memory.
     """
 
     module: str

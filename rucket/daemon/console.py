@@ -30,7 +30,7 @@ if TYPE_CHECKING:
     from rucket.store.index.row_versions import RowVersions
 
 _NICENESS: Final = 5
-"""Gives S3 requests three times the console's share of a busy core."""
+"""The console's nice value. On a busy core, S3 requests get three times as much CPU time."""
 
 _logger = logging.getLogger(__name__)
 

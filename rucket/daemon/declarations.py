@@ -1,4 +1,4 @@
-"""Shares the ``[declare]`` settings, and whether they are applied, between server processes.
+"""Shares the ``[declare]`` settings and their status between the server's processes.
 
 The supervisor reads the declarations before it forks. The maintenance process applies them and
 sets a flag in shared memory, which the gateways report as part of their readiness. A process that
@@ -41,8 +41,9 @@ class StartupDeclarations:
         self._state[0] = _APPLIED if declarations == Declarations() else _PENDING
 
     def allows_readiness(self) -> bool:
-        """Returns whether the declarations have been applied, or must wait for an upgrade or for
-        another region.
+        """Returns True once the declarations have been either applied or deferred.
+
+        They are deferred if they must wait for an upgrade or for another region.
         """
         return self._state[0] != _PENDING
 
@@ -64,7 +65,7 @@ class StartupDeclarations:
     async def delay_listening(
         self, settings: Settings, context: ServiceContext, stop: StopSignal
     ) -> None:
-        """Keeps a single server from accepting connections until the declarations are applied.
+        """On a standalone server, delays listening until the declarations are applied.
 
         Most Compose files wait for liveness or for an open port, and not for readiness. A server
         with peers does not wait, because applying the declarations may require the peers.

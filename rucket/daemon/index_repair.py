@@ -48,8 +48,7 @@ STAGGER_S_MAX: Final = 5.0
 at the same time.
 """
 SOURCE_RETRY_S: Final = 600.0
-"""The interval between checks of whether a rebuild is possible. Each check reads the whole
-write-ahead log.
+"""How often to check whether a rebuild is possible. Each check reads the whole write-ahead log.
 """
 
 _MANUAL_HINT: Final = "See “Automatic repair of the index” in integrity.md"
@@ -168,7 +167,7 @@ class IndexRepair:
     def _can_restore_from_peers(self) -> bool:
         """Whether this node's metadata can be replaced with a copy from its peers.
 
-        The replacement sets metadata aside twice, and both times count toward `SET_ASIDE_MAX`.
+        Restoring from peers moves metadata aside twice, so it counts twice toward `SET_ASIDE_MAX`.
         """
         set_aside_count = len(list_set_aside(self._directory, self._disk))
         return self._is_member and set_aside_count + 2 <= SET_ASIDE_MAX

@@ -319,7 +319,7 @@ def _local_usage(settings: Settings) -> Callable[[], DiskUsage]:
 
 
 async def _watch_backlog(parts: GatewayParts, backlog: BacklogWatch) -> NoReturn:
-    """Keeps the metrics of a stream's backlog current, even while the stream waits."""
+    """Keeps a stream's backlog metrics up to date, even while the stream is waiting."""
     error_reporter = RateLimitedErrorReporter("backlog", parts.context.clock)
     while True:
         try:

@@ -1,4 +1,4 @@
-"""Builds the client of a notification target from its settings.
+"""Builds the client for a notification target from its settings.
 
 The client libraries are optional, so they are imported only if a target needs them.
 """
@@ -23,7 +23,7 @@ if TYPE_CHECKING:
     from rucket.ports.notifications import MessageSink
 
 LIBRARIES: Final = {"kafka": "kafka", "amqp": "pika"}
-"""The module that each type of target needs. The extra has the same name as the type."""
+"""The Python module required by each target type. The pip extra is named after the type."""
 
 _AMQP_PORTS: Final = {"amqp": 5672, "amqps": 5671}
 
@@ -32,7 +32,7 @@ def check_targets(settings: NotificationSettings) -> None:
     """Checks that the library, secrets and certificates of every target can be loaded.
 
     Raises:
-        ConfigurationError: a target could never connect.
+        ConfigurationError: a target's library, secret or certificate cannot be loaded.
     """
     for target in settings.targets:
         library = LIBRARIES.get(target.TYPE)

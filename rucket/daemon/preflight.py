@@ -1,4 +1,4 @@
-"""Preflight checks, before a server starts its processes."""
+"""Preflight checks that run before a server starts its processes."""
 
 from __future__ import annotations
 
@@ -50,7 +50,7 @@ def check_encryption_keys(settings: Settings) -> None:
 
 def register_master_key(settings: Settings) -> None:
     """Registers the active master key. Call this with the data directory locked and after all
-    checks, because every later start requires a registered key.
+    checks, because the server cannot start without a key once that key is registered.
 
     Raises:
         OperatingError: the key registry cannot be written.
@@ -80,7 +80,7 @@ def check_addresses(settings: Settings) -> None:
 
 
 def _region_address(settings: Settings) -> tuple[str, BindAddress]:
-    """Returns the setting and the address on which this node listens for other regions."""
+    """Returns the listen address for inter-region traffic, along with the name of its setting."""
     setting = "geo.bind" if settings.geo.bind else "geo.regions"
     return setting, settings.geo.bind_address(settings.server.region)
 

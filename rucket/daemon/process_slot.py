@@ -87,7 +87,7 @@ class ProcessSlot:
         return became_ready
 
     def signal(self, number: signal.Signals) -> None:
-        """Sends a signal to the slot's process, if it has a process."""
+        """Sends a signal to the slot's process, if there is one."""
         if self.process is not None:
             self.process.send_signal(number)
 

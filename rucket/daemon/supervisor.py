@@ -68,7 +68,7 @@ class Supervisor:
         role_modules: the module to run for each process role.
 
     Attributes:
-        was_signalled: whether SIGTERM or SIGINT has arrived. The server must not restart then.
+        was_signalled: whether SIGTERM or SIGINT has arrived. If so, the server must not restart.
     """
 
     def __init__(
@@ -244,7 +244,7 @@ class Supervisor:
 def _receive_signals(stack: ExitStack) -> socket.socket:
     """Routes signal numbers to a socket, using no-op handlers.
 
-    Afterwards the process is about to exit, so signals that are still pending are ignored.
+    Once `stack` is closed, further signals are ignored, because the process is about to exit.
     """
     receiver, sender = socket.socketpair()
     for end in (receiver, sender):

@@ -100,7 +100,7 @@ class ReloadingCertificate:
 async def wait_for_certificate(
     settings: ServerSettings, stop: StopSignal
 ) -> ReloadingCertificate | None:
-    """Waits for a gateway's initial certificate. Returns None without TLS or if `stop` is set.
+    """Waits for a gateway's initial certificate. Returns None if TLS is disabled or `stop` is set.
 
     The server started with a valid pair, so an invalid pair means that a renewal is in progress. If
     the gateway exited instead of waiting, repeated exits would stop the whole server.

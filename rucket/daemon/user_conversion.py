@@ -23,7 +23,7 @@ if TYPE_CHECKING:
 
 _POLL_INTERVAL_S: Final = 1.0
 _PAUSE_S: Final = 0.1
-"""The pause between batches, which leaves time to apply the commands of clients."""
+"""The pause between batches, which leaves time to apply client commands."""
 
 _logger = logging.getLogger(__name__)
 

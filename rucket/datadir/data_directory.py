@@ -60,7 +60,7 @@ if TYPE_CHECKING:
     from rucket.ports.random import Random
 
 DATA_DIRECTORY_FORMAT_VERSION = NEWEST_CLUSTER_VERSION
-"""The format of the newest cluster version. Version 1 is the first release.
+"""The data directory format for the newest cluster version. The first release used format 1.
 
 Startup upgrades the directory to this format unless upgrades are finalized manually. Earlier
 releases refuse an upgraded directory.
@@ -108,7 +108,7 @@ def _encode(identity: NodeIdentity) -> bytes:
 
 
 class DataDirectory:
-    """The paths under `root`, and access to the identity and sealing key files."""
+    """Defines the paths under `root` and manages the identity and sealing key files."""
 
     def __init__(self, root: str, disk: Disk) -> None:
         self._disk = disk
@@ -166,7 +166,7 @@ class DataDirectory:
     def prepare(
         self, clock: Clock, random: Random, *, finalizes_upgrades: bool = True
     ) -> NodeIdentity:
-        """Creates missing parts, upgrades the directory's format and returns its identity.
+        """Initializes the directory as needed, upgrades its format and returns its identity.
 
         Args:
             finalizes_upgrades: if false, the format is unchanged until `upgrade_format` is called.

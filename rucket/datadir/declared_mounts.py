@@ -39,7 +39,7 @@ _AUTOMOUNT: Final = "autofs"
 
 @dataclass(frozen=True, slots=True)
 class DeclaredMount:
-    """A mount that the system configuration declares.
+    """A mount declared in fstab or in a systemd unit.
 
     Attributes:
         bind_source: the source directory of a bind mount. Empty for other mounts.
@@ -80,7 +80,7 @@ def parse_mount_unit(file: str, text: str) -> DeclaredMount | None:
 
 
 def mount_points(text: str) -> set[str]:
-    """Returns the mount points in mountinfo that change the directory visible at their path.
+    """Parses mountinfo and returns the mount points that actually hide the underlying directory.
 
     This excludes pending automounts and directories that are bind-mounted onto themselves, which
     systemd does for the writable paths of a service.

@@ -74,7 +74,7 @@ class GcLock:
 
 @contextmanager
 def locked_for_backup(directory: str, busy_error: OperatingError) -> Iterator[None]:
-    """Locks a directory that only a single backup may use at a time.
+    """Locks a directory so that only one backup can use it at a time.
 
     Raises:
         OperatingError: the error `busy_error`, if another process holds the lock.

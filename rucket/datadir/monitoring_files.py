@@ -1,4 +1,4 @@
-"""Implements the `Monitoring` port with the files that each node's maintenance process writes."""
+"""Implements the `Monitoring` port using files written by each node's maintenance process."""
 
 from __future__ import annotations
 
@@ -44,7 +44,7 @@ class MonitoringFiles:
         self.bucket_sizes = BucketSizeFiles(OsDisk(), posixpath.join(history, "buckets"))
 
     def respond(self, query: str) -> bytes:
-        """Returns the JSON response to a query of `ClusterMonitoring`. Blocks.
+        """Returns the JSON response to a `ClusterMonitoring` query. Blocks.
 
         Raises:
             FileNotFoundError: this release does not know the query.

@@ -1,5 +1,7 @@
-"""Status files under ``run/``, which the maintenance process writes and the gateways serve to
-operators and peers. The files do not outlive the server.
+"""Status files under ``run/``.
+
+The maintenance process writes them, and the gateways serve them to operators and peers. The files
+do not outlive the server.
 """
 
 from __future__ import annotations

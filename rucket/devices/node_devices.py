@@ -116,7 +116,7 @@ def prepare_node_devices(storage: StorageSettings) -> None:
 def _paths_to_use(disk: OsDisk, directory: DataDirectory, storage: StorageSettings) -> list[str]:
     """Returns the directories of the configured devices that should be used.
 
-    After an operator has written off a failed device, its path is reused only if another disk is
+    After an operator has declared a device lost, its path is reused only if another disk is
     mounted there. Otherwise, a stale configuration entry would fill the system disk or the disk of
     the data directory.
 
@@ -195,7 +195,7 @@ class NodeDevices:
     """A process's handles to the node's devices.
 
     Attributes:
-        forgotten: identifies the blobs of lost devices that an operator has written off (`rucket
+        forgotten: identifies the blobs on devices that an operator has declared lost (`rucket
             admin device forget`).
     """
 
@@ -217,9 +217,7 @@ class NodeDevices:
         }
 
     def is_forgotten(self, blob_id: BlobId) -> bool:
-        """Whether a missing blob may have been on a lost device that an operator has written
-        off.
-        """
+        """Whether a missing blob may have been on a device that an operator has declared lost."""
         return any(each.may_have_stored(blob_id) for each in self.forgotten)
 
     def close(self) -> None:
@@ -337,8 +335,8 @@ def open_node_devices(
         storage: the settings that determine where data is written. None for read-only use.
         stalled_s: returns how long the device with a given number has been unresponsive.
         is_placed_locally: see `generate_token`.
-        has_peers: whether peers hold replicas. If so, the blobs of a device that an operator has
-            written off count as missing and are fetched from peers. Otherwise they are lost.
+        has_peers: whether peers hold replicas. If so, the blobs of a device that was declared lost
+            count as missing and are fetched from peers. Otherwise they are lost.
         cluster_version: see `NodeBlobs`. Only a process that stores replicas needs it.
 
     Raises:
@@ -449,8 +447,8 @@ def _capacity_bytes(disk: OsDisk, path: str) -> int:
 
 
 def has_spread_replicas(devices: Iterable[DeviceBlobs]) -> bool:
-    """Returns whether this node may have stored a replica on a device other than the device that
-    the blob ID specifies.
+    """Returns whether this node may have stored a replica on a device other than the one in its
+    blob ID.
 
     A node that does so also stores packed replicas in mirror files. The check therefore looks for
     an accessible device that has held a mirror file.

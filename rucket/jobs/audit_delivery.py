@@ -1,4 +1,4 @@
-"""Delivers the audit records that describe changes to a sink, in log order and at least once.
+"""Delivers audit change records to a sink, in log order and at least once.
 
 The leader reads the records from the index (`rucket.state.delivery.audit_outbox`) and removes them
 with a command after the sink has accepted them. A crash or an election in between repeats a batch,
@@ -67,7 +67,7 @@ class AuditDelivery:
         )
 
     async def step(self) -> int:
-        """Delivers the oldest records, and returns their number.
+        """Delivers the oldest records and returns how many were delivered.
 
         Raises:
             OperatingError: the sink or the commit failed. The next step sends the records again.

@@ -20,7 +20,7 @@ _BACKOFF_S: Final = 15 * 60.0
 
 
 class Backups(Protocol):
-    """The backups of this store."""
+    """An interface for finding and creating this store's backups."""
 
     async def newest_ms(self) -> int | None:
         """Returns the time of the newest complete backup, or None if there is none.

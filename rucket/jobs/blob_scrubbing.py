@@ -35,7 +35,7 @@ _CHUNK_SIZE_BYTES: Final = 1024 * 1024
 
 
 def key_at_fraction(index: IndexReader, fraction: float) -> bytes:
-    """Returns the key below which roughly the fraction `fraction` of all blob IDs falls. Blocks."""
+    """Returns the key that lies roughly `fraction` of the way through all blob IDs. Blocks."""
     prefixes: list[bytes] = []
     position: bytes | None = b""
     try:
@@ -54,7 +54,7 @@ def key_at_fraction(index: IndexReader, fraction: float) -> bytes:
 
 
 class BlobsToScrub(Protocol):
-    """Lists the blobs that a cycle verifies."""
+    """Lists the blobs to verify in a scrub cycle."""
 
     def page(self, start: bytes, stop: bytes | None) -> tuple[Sequence[bytes], bytes | None]:
         """Returns a page of blob IDs between `start` and `stop`, and the position of the next page.
@@ -65,7 +65,7 @@ class BlobsToScrub(Protocol):
 
 
 class ReferencedBlobs:
-    """All referenced blobs, which a single server must hold."""
+    """Lists every referenced blob, because a standalone server must store them all."""
 
     def __init__(self, index: IndexReader) -> None:
         self._index = index

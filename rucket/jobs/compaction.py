@@ -53,7 +53,7 @@ class OpenSegments(Protocol):
 
 
 async def close_removed_segments(tasks: Tasks, device: int, segments: OpenSegments) -> NoReturn:
-    """Runs forever, periodically closing the removed segments of a device."""
+    """Runs forever, periodically closing a device's deleted segment files."""
     while True:
         await tasks.sleep(CLOSE_REMOVED_INTERVAL_S)
         with suppress(DeviceHungError, OverloadedError):

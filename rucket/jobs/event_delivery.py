@@ -152,7 +152,7 @@ class EventDelivery:
 
 
 def end_event_stream_job(context: ServiceContext) -> Job:
-    """Returns a job that stops retaining the log for events after events are disabled.
+    """Returns a job that releases the retained log once event delivery has been disabled.
 
     In a cluster, the job first waits, because new settings reach the nodes in a rolling restart.
     """

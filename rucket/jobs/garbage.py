@@ -79,7 +79,7 @@ def orphans_job(context: ServiceContext) -> Job:
 
 
 class GarbageCollector:
-    """Removes garbage that no reader can need, in batches.
+    """Removes garbage blobs in batches, once no reader can still need them.
 
     Each pass scans the garbage list once and removes the blobs that became garbage at or before the
     *horizon*. The horizon is the index's HLC timestamp or the lowest reader watermark, whichever is

@@ -1,4 +1,4 @@
-"""Measures how long garbage has been waiting for its removal.
+"""Measures how long garbage has been waiting to be removed.
 
 Every node measures the age from its own index, so the metric also rises when the leader's
 maintenance process is stuck or the garbage job is paused.

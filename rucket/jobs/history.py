@@ -112,7 +112,7 @@ async def _expire_rows(
 
 
 async def abort_abandoned_transfers(context: ServiceContext) -> int:
-    """Aborts long-stalled transfers of large versions and returns their number."""
+    """Aborts long-stalled transfers of large versions and returns how many were aborted."""
     cutoff_ms = context.clock.wall_ms() - _ABANDONED_AFTER_MS
     prefix = bucket_prefix(TRANSFERS_ID)
     with context.index.snapshot() as snapshot:

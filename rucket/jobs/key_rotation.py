@@ -130,8 +130,8 @@ class KeyRotation:
         """Processes the next batch of rows. A failed step can safely be retried.
 
         Returns:
-            The duration of the step in seconds. Pausing for as long limits the job to a 50% duty
-                cycle.
+            The duration of the step in seconds. A pause of the same length limits the job to a 50%
+            duty cycle.
 
         Raises:
             OperatingError: A commit failed or has an unknown outcome.

@@ -64,7 +64,7 @@ if TYPE_CHECKING:
 ACTIONS_IN_FLIGHT_MAX = 32
 
 _EXPIRATION = EventOrigin(LIFECYCLE_EXPIRATION, "s3.amazonaws.com")
-"""The origin of an expiration, with the principal that S3 reports."""
+"""The event origin for lifecycle expirations. It uses the same principal as Amazon S3."""
 
 _logger = logging.getLogger(__name__)
 
@@ -103,10 +103,11 @@ class LifecyclePass:
         )
 
     async def run(self) -> int:
-        """Performs the actions that are due and returns their number.
+        """Performs the actions that are due and returns how many were performed.
 
         Raises:
-            OperatingError: An action could not be committed. The rest waits for the next pass.
+            OperatingError: An action could not be committed. The remaining actions wait for the
+                next pass.
         """
         count = 0
         buckets = iter_buckets(self._context)
@@ -225,8 +226,9 @@ class LifecyclePass:
         return any(each <= self._now_ms() for each in self._expiration_ms(rule, version))
 
     def _expiration_ms(self, rule: LifecycleRule, version: RankedVersion) -> Sequence[int]:
-        """Returns the time at which a rule expires a current version, or an empty sequence if
-        never.
+        """Returns the time at which a current version expires under a rule.
+
+        The result is empty if the rule never expires the version.
         """
         expiration, created_ms = rule.expiration, physical_ms_of(version.metadata.hlc)
         if expiration is None:
@@ -337,8 +339,9 @@ class LifecyclePass:
         storage_class: str | None,
         removal: Callable[[], Coroutine[Any, Any, str]] | None,
     ) -> str:
-        """Performs a version's storage class transition, if it is due, and then its removal, if
-        that is due.
+        """Performs the actions that are due for a version.
+
+        The storage class transition runs before the removal.
         """
         if storage_class is not None:
             action = await self._transition(bucket, version, storage_class)

@@ -34,7 +34,10 @@ if TYPE_CHECKING:
     from rucket.service.context import ServiceContext
 
 END_AFTER_S: Final = 60 * 60.0
-"""How long a cluster keeps an undefined target, because settings change in a rolling restart."""
+"""How long a cluster keeps a target that is missing from the settings.
+
+The delay allows a rolling restart to bring new settings to every node.
+"""
 
 _INTERVAL_S: Final = 10.0
 _NOTES_PER_STEP: Final = 256
@@ -43,7 +46,7 @@ _logger = logging.getLogger(__name__)
 
 
 class UndefinedSink:
-    """The `MessageSink` of a target that the settings do not define."""
+    """The `MessageSink` for a target that is missing from the settings."""
 
     def __init__(self, target: str) -> None:
         self._target = target
@@ -81,7 +84,7 @@ class NotificationCleanup:
         self._after = b""
 
     def job(self) -> Job:
-        """Returns the job."""
+        """Returns the notification cleanup job."""
         return Job(
             name=JobName.NOTIFICATIONS,
             step=self.step,
@@ -92,7 +95,7 @@ class NotificationCleanup:
         )
 
     async def step(self) -> StepResult:
-        """Removes a page of saved rules, and advances the undefined targets.
+        """Prunes a page of saved rules and runs a delivery step for each undefined target.
 
         Raises:
             DeliveryFailedError: Events are waiting for an undefined target.
@@ -135,7 +138,7 @@ class NotificationCleanup:
             committed(await context.commits.commit(command))
 
     async def _update_undefined(self) -> None:
-        """Follows new undefined targets, and removes those that no rule refers to."""
+        """Starts tracking newly undefined targets, and drops any that no rule refers to."""
         context = self._context
         found = context.index.read(target_positions).keys() - self._defined
         now_s = context.clock.monotonic_s()

@@ -50,7 +50,7 @@ _logger = logging.getLogger(__name__)
 
 @dataclass(frozen=True, slots=True)
 class Destination:
-    """A target and the means to send to it.
+    """A notification target and the components that send messages to it.
 
     Attributes:
         batch_size_max: The number of messages that may be unacknowledged at a time.
@@ -136,13 +136,19 @@ class NotificationDelivery:
         self._metrics.set_backlog(0, 0)
 
     def _poll(self) -> bool:
-        """Reports the last loss, and returns whether the cluster supports notifications. Blocks."""
+        """Returns whether the cluster supports notifications. Blocks.
+
+        Also updates the metric that shows when notifications were last lost.
+        """
         with self._ports.index.snapshot() as snapshot:
             self._metrics.set_last_loss(last_loss_ms(snapshot, self._id) / _MS_PER_S)
             return cluster_version(snapshot) >= NOTIFICATIONS_VERSION
 
     def _select(self, records: RecordBatch) -> deque[tuple[Notification, bool]]:
-        """Returns the unsent notifications, each with whether its bucket may send it. Blocks."""
+        """Returns the unsent notifications. Blocks.
+
+        Each is paired with a flag that shows whether the bucket's owner may use the target.
+        """
         users = self._destination.target.users
         with self._ports.index.snapshot() as snapshot:
             return deque(

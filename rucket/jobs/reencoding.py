@@ -81,7 +81,7 @@ class LayoutCheck(Protocol):
 
     @property
     def nodes(self) -> object:
-        """A value that compares equal as long as the cluster has the same nodes."""
+        """An opaque value that changes only when the cluster's nodes change."""
         ...
 
     def is_too_wide(self, blob_id: bytes) -> bool:

@@ -34,8 +34,10 @@ ROWS_PER_STEP: Final = 200
 ROW_COST_BYTES: Final = 8 * 1024
 OPEN_COST_BYTES: Final = 64 * 1024
 RECOUNTED_ROWS_MAX: Final = 500_000
-"""The scrubber does not recount buckets with more rows than this, because it would hold a snapshot
-for too long. `rucket verify` recounts buckets of any size.
+"""The scrubber does not recount buckets with more rows than this, because a recount would hold a
+snapshot for too long.
+
+`rucket verify` recounts buckets of any size.
 """
 
 
@@ -80,8 +82,9 @@ def scrub_rows(
 
 
 def _is_being_loaded(snapshot: Snapshot) -> bool:
-    """Returns whether the index may still be loading a snapshot from another node, which is the
-    case until it has an applied position.
+    """Returns whether the index may still be loading a snapshot from another node.
+
+    This is possible as long as the index has no applied log position.
     """
     try:
         return applied_position(snapshot)[0] == 0

@@ -40,8 +40,8 @@ YIELD_FACTOR: Final = 2.0
 YIELD_S_MAX: Final = 0.5
 """Maximum pause of a job that yields CPU time to requests.
 
-The pause is normally `YIELD_FACTOR` times the duration of the step. It is limited because a very
-long step was waiting for something other than the CPU.
+The pause is normally `YIELD_FACTOR` times the duration of the step. It is capped because a very
+long step must have been waiting for something other than the CPU.
 """
 
 _WAKEABLE_S_MIN: Final = 1.0
@@ -123,7 +123,8 @@ class Job:
         leader_poll_s: The interval at which a follower checks whether it has become the leader.
         prepare: Runs once on each node, before the first step.
         stand_by: Called while another node is the leader.
-        run_now: Makes all postponed work due. Called when an operator starts the job.
+        run_now: Schedules all postponed work to run immediately. Called when an operator starts the
+            job.
     """
 
     name: JobName

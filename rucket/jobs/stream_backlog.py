@@ -30,7 +30,7 @@ _MS_PER_S: Final = 1000
 
 
 class WatchedStream(Protocol):
-    """The interface of a log-following stream that is needed to measure its backlog.
+    """The interface that a log-following stream implements so that its backlog can be measured.
 
     Attributes:
         name: The name under which the stream's position is stored.

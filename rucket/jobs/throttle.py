@@ -1,7 +1,7 @@
 """Limits the I/O and network rate of background work, so that client requests take priority.
 
-Each job has its own rate limit, and all jobs of a node also share a common budget. Traffic to other
-regions, to other S3 servers and to backup targets each has a separate limit.
+Each job has its own rate limit, and all jobs of a node also share a common budget. Separate limits
+apply to traffic to other regions, other S3 servers and backup targets.
 """
 
 from __future__ import annotations

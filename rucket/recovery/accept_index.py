@@ -154,7 +154,7 @@ def _plan(disk: Disk, directory: DataDirectory, position: int, newest: int) -> A
 
 
 def _replaced_logs(disk: Disk, directory: str) -> list[str]:
-    """Returns the directories of logs that earlier repairs moved aside."""
+    """Returns the log directories that were moved aside by earlier repairs."""
     try:
         names = disk.list_directory(directory)
     except FileNotFoundError:

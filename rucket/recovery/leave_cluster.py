@@ -114,8 +114,10 @@ async def _leave(data_dir: Path, *, is_confirmed: bool) -> LeaveResult:
 
 
 def keep_only_blobs(data_dir: Path, *, is_confirmed: bool) -> str:
-    """Sets aside everything except the blobs of a surviving node, so that it can join a cluster
-    that was recovered from another node. After a crash, calling this again completes the operation.
+    """Prepares a surviving node to join a cluster that was recovered from another node.
+
+    Everything except the node's blobs is moved aside. After a crash, calling this again completes
+    the operation.
 
     Returns:
         The directory to which the metadata is moved.

@@ -1,4 +1,4 @@
-"""The report of `rucket verify`."""
+"""The report produced by `rucket verify`."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from typing import Protocol
 
 @enum.unique
 class Area(enum.StrEnum):
-    """The part of the data directory that a problem is in, which determines the repair."""
+    """The part of the data directory affected by a problem. It determines which repair applies."""
 
     DIRECTORY = "directory"
     LOG = "log"

@@ -203,7 +203,7 @@ def _check_index(
 
 
 def _check_master_keys(registry: KeyRegistry, index: IndexCheck, report: VerifyReport) -> None:
-    """Compares the master keys that objects need with the key registry. This decrypts nothing, so
+    """Checks the master keys used by objects against the key registry. This decrypts nothing, so
     it needs no master key.
     """
     try:

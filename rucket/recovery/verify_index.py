@@ -174,7 +174,10 @@ class IndexCheck:
                 self.garbage.add(blob_id)
 
     def _count_key(self, value: object) -> None:
-        """Counts the master key that a row needs. An unreadable record is reported elsewhere."""
+        """Increments the usage count of a row's master key.
+
+        An unreadable encryption record is reported elsewhere.
+        """
         metadata = value.template if isinstance(value, MultipartUpload) else value
         if isinstance(metadata, ObjectMetadata) and metadata.encryption is not None:
             with contextlib.suppress(CorruptionError, UnknownFormatError):
@@ -222,7 +225,7 @@ class IndexCheck:
 
 
 def check_position(index: SqliteIndexReader, log: LogCheck, report: VerifyReport) -> None:
-    """Compares the position of the index with the records of the log."""
+    """Checks the index's applied position against the records in the log."""
     try:
         with index.snapshot() as snapshot:
             position, _ = applied_position(snapshot)

@@ -77,7 +77,7 @@ def _has_address(node: ClusterNode) -> bool:
 
 
 class KnownCluster(NamedTuple):
-    """This node's knowledge of the cluster.
+    """The cluster state as seen by this node.
 
     Attributes:
         nodes: the result of `current_nodes`.
@@ -195,7 +195,7 @@ def _warn_of_placement_mismatch(choice: PlacementChoice, agreed: PlacementChoice
 
 
 async def _is_needed(context: ServiceContext, index: IndexReader) -> bool:
-    """Whether this node must stay in the cluster, because it is still a voter or is not leaving.
+    """Whether the cluster still needs this node. True if the node is a voter or is not leaving.
 
     A node that rejoins under its old name replays the log records of its earlier removal, so it can
     wrongly appear to be leaving.

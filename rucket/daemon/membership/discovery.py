@@ -175,7 +175,7 @@ def write_members(settings: Settings) -> None:
 
 
 def build_finder(cluster: ClusterSettings) -> MemberFinder:
-    """Builds the finder for `cluster.discover`.
+    """Builds the node discovery client for `cluster.discover`.
 
     Raises:
         ConfigurationError: a required file cannot be read.
@@ -199,8 +199,9 @@ def await_members(
     clock: Clock,
     sleep: Callable[[float], None],
 ) -> MemberAddresses:
-    """Polls until two consecutive queries return the same nodes in the expected number. Returns the
-    nodes in sorted order.
+    """Polls until the expected number of nodes is found and two consecutive queries agree.
+
+    Returns the nodes in sorted order.
 
     Raises:
         OperatingError: the timeout expired.

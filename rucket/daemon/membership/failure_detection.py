@@ -56,7 +56,7 @@ async def mark_nodes_out(
     local: LocalState,
 ) -> NoReturn:
     """Monitors the other nodes. While this node is the leader, it also marks unreachable nodes as
-    out, and marks them as in again when they return.
+    out, and puts them back in service when they return.
     """
     assert context.cluster is not None, "failure detection runs only in a cluster"
     while True:
@@ -131,7 +131,10 @@ def _fetch_reports(members: Members) -> dict[str, NodeReport | None]:
 
 
 def _fill_ratio(members: Members, local_usage: Callable[[], DiskUsage]) -> float | None:
-    """Returns the combined fill ratio of the reachable nodes, or None if it is unknown. Blocks."""
+    """Returns the fraction of disk space in use across all reachable nodes. Blocks.
+
+    The result is None if the usage is unknown.
+    """
     usages = [local_usage()]
     for member in members.peers:
         with suppress(DeviceError):

@@ -40,7 +40,7 @@ async def raise_standalone_version(
 
 @dataclass(frozen=True, slots=True)
 class KnownVersions:
-    """A node's knowledge of the cluster versions in use.
+    """The cluster versions announced by this node and its peers.
 
     Attributes:
         versions: the cluster version that each peer announced in its last handshake.

@@ -57,11 +57,11 @@ class _MonitorState(msgspec.Struct):
 
 
 class Monitor:
-    """The monitor of the node named `node`.
+    """Monitors the node named `node`.
 
     Args:
         context: has its own threads and index connection, so that busy jobs cannot delay it.
-        sources: the node's metrics, except those of the devices.
+        sources: the node's metrics, excluding device metrics.
         is_current: returns whether the index has caught up with the cluster.
     """
 
@@ -171,7 +171,10 @@ class Monitor:
 
     @contextmanager
     def _log_failures(self, action: str) -> Iterator[None]:
-        """Logs the first of consecutive failures. Monitoring must never stop the node's jobs."""
+        """Suppresses errors, because monitoring must never stop the node's jobs.
+
+        If an action fails repeatedly, only the first failure is logged.
+        """
         try:
             yield
         except Exception as error:  # noqa: BLE001 -- the metric files belong to other processes

@@ -98,7 +98,7 @@ def _loggable_key(client: _RejectedClient) -> str:
 
 
 def claimed_key(report: RequestReport) -> str:
-    """Returns the access key that a request claims, which may not belong to the sender."""
+    """Returns the unverified access key in a request. The key may not belong to the sender."""
     found = _CREDENTIAL.search(report.headers.get("authorization", ""))
     key = (found[1] or found[2]) if found else report.access_key_id
     if not key and (url_match := _CREDENTIAL_IN_URL.search(report.target)):

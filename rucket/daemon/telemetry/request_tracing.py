@@ -76,7 +76,7 @@ class RequestTracing:
         return traced_application
 
     def begin_node_span(self, name: str, parent: str) -> Span:
-        """Starts the span of a peer's request that does not arrive over HTTP."""
+        """Starts a span for a non-HTTP request from a peer."""
         return self._tracer.begin_request(name, parent, may_start_trace=False) or NO_SPAN
 
     def trace_nodes(self, application: Application, name: str) -> Application:

@@ -1,4 +1,4 @@
-"""Builds the audit log of the gateway processes and the maintenance process."""
+"""Builds the audit log for the gateway processes and the maintenance process."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 
 
 def build_request_queues(settings: Settings) -> list[RequestQueue]:
-    """Builds a gateway's queue for each sink. The queues last until the process exits."""
+    """Builds one request queue per audit sink. The queues last until the gateway process exits."""
     return [
         RequestQueue(sink, AuditMetrics(name), AsyncioTasks(1), settings.audit.queue_bytes_max)
         for name, sink in _sinks(settings).items()

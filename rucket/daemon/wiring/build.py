@@ -208,7 +208,7 @@ class NodeParts:
                 source.load_into(transaction, extent)
 
     def _refuse_missing_log(self) -> None:
-        """Refuses to treat a data directory that has lost its log as a new directory.
+        """Fails if the log has been lost, so that the data directory is not mistaken for a new one.
 
         A log that has been used always has at least one segment. Blobs also prove that a log
         existed, because no gateway writes a blob before a bucket has been created.
@@ -372,7 +372,7 @@ def build_watermark_reader(settings: Settings) -> WatermarkFiles:
 
 
 def build_bucket_logs(settings: Settings, context: ServiceContext) -> BucketAccessLogs:
-    """Builds the writer of bucket access logs for a gateway process."""
+    """Builds the bucket access log writer for a gateway process."""
     directory, logs = settings.storage.directory, settings.storage.access_logs
     limits = SpoolLimits(logs.interval_s, logs.object_size_bytes, logs.backlog_bytes_max)
     writer = AccessLogWriter(OsDisk(), directory.access_logs, context.clock, context.random, limits)
@@ -380,7 +380,7 @@ def build_bucket_logs(settings: Settings, context: ServiceContext) -> BucketAcce
 
 
 def build_log_delivery(settings: Settings, context: ServiceContext) -> AccessLogDelivery:
-    """Builds the access log delivery for the maintenance process."""
+    """Builds the component that delivers access logs in the maintenance process."""
     spool = AccessLogSpool(OsDisk(), settings.storage.directory.access_logs)
     return AccessLogDelivery(context, spool, AccessLogMetrics())
 

@@ -58,7 +58,7 @@ class CheckpointThrottle:
         self._cancelled.set()
 
     def __call__(self, size_bytes: int) -> None:
-        """Sleeps for the time that `size_bytes` take at the permitted rate.
+        """Sleeps for as long as it takes to transfer `size_bytes` at the rate limit.
 
         Raises:
             CheckpointCancelledError: `cancel` was called.

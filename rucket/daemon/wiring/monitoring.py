@@ -29,7 +29,7 @@ _SECONDS_PER_DAY: Final = 24 * 60 * 60
 
 
 def build_metric_sources(settings: Settings) -> list[Collector]:
-    """Builds the sources of all metrics except those of the devices, for use by one thread."""
+    """Builds the metric sources for use by a single thread. Device metrics are not included."""
     data_dir = settings.storage.data_dir
     return [
         process_metrics(data_dir / DIRECTORY),

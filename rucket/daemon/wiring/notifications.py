@@ -30,7 +30,7 @@ _MS_PER_S: Final = 1000
 def build_notification_jobs(
     settings: Settings, parts: GatewayParts, resources: JobResources
 ) -> list[Job]:
-    """Builds a delivery job for each target, and the job that cleans up after them."""
+    """Builds a delivery job for each notification target, plus the cleanup job."""
     gateway = parts.context
     encode = partial(
         encode_message, region=settings.server.region, node_id=gateway.settings.node_id

@@ -293,8 +293,9 @@ def build_missing_replica_counter(
     metrics: RepairMetrics,
     resources: JobResources,
 ) -> Job:
-    """Builds the job that counts the replicas and fragments that are unavailable because their
-    nodes are down. The job runs concurrently with repair.
+    """Builds the job that counts unavailable replicas and fragments on nodes that are down.
+
+    The job runs concurrently with repair.
     """
     needs_reencoding = FitOfBlobs(local, members).is_too_wide
     counter = MissingReplicaCounter(

@@ -1,4 +1,4 @@
-"""Gives a command the same access to a running store that a server process has."""
+"""Lets a CLI command access a running store as if it were a server process."""
 
 from __future__ import annotations
 

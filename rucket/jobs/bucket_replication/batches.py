@@ -131,7 +131,7 @@ class Batch:
         return send
 
     async def _skip_delivered(self, name: KeyName, changes: deque[LoggedChange]) -> None:
-        """Skips the changes to a key that the target has already received.
+        """Skips any of a key's changes that have already reached the target.
 
         Changes are sent in order, so these are the changes up to the newest version at the target.
         """

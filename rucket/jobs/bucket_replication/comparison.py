@@ -53,7 +53,7 @@ _VERSIONS_PER_PAGE = 100
 _FAILURES_PER_PAGE = 100
 _FAILURES_PER_KEY_MAX = 10_000
 _INLINE_RETRIES_MAX = 50
-"""Maximum number of failed versions of a key that are retried before a new version is sent.
+"""Maximum number of failed versions to retry per key before sending a new version.
 
 If the key has more failed versions, none of them is retried at that point.
 """

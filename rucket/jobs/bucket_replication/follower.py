@@ -61,8 +61,7 @@ if TYPE_CHECKING:
     from rucket.service.context import ServiceContext
 
 BATCH_CHANGES_MAX: Final = 64
-"""Maximum number of changes that are resent after a crash that occurs before progress is
-recorded.
+"""Maximum number of changes to resend if the process crashes before recording its progress.
 """
 
 _READ_SIZE_BYTES_MAX: Final = 256 * 1024

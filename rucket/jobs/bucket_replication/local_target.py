@@ -240,7 +240,7 @@ def _origin(source: SourceVersion) -> ReplicationStatus:
 
 @contextmanager
 def _translate_errors() -> Iterator[None]:
-    """Translates errors into the errors that `ReplicaTarget` specifies."""
+    """Converts errors to the exception types documented by `ReplicaTarget`."""
     try:
         yield
     except S3Error as error:

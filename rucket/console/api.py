@@ -1,7 +1,7 @@
-"""The client of the S3, IAM, STS and admin APIs.
+"""The console's client for the S3, IAM, STS and admin APIs.
 
 Each call is a signed request that passes through authentication, authorization and the audit log.
-It has the address, the scheme and the TLS parameters of the browser's request.
+The call inherits the client address, scheme and TLS parameters of the browser's request.
 """
 
 from __future__ import annotations
@@ -37,11 +37,14 @@ _T = TypeVar("_T")
 _VERSIONS: Final = {"iam": "2010-05-08", "sts": "2011-06-15"}
 _SESSION_ENDED: Final = frozenset({"ExpiredToken", "InvalidToken", "InvalidClientTokenId"})
 _HOST: Final = "127.0.0.1"
-"""The default Host header. An IP address never selects a bucket or a website."""
+"""The default Host header.
+
+It is an IP address, so it is never mistaken for the host name of a bucket or a website.
+"""
 
 
 class ApiError(Exception):
-    """An error response of an API.
+    """An error response from an API.
 
     Attributes:
         explanation: names the policy that denied the request, or is empty.
@@ -104,7 +107,7 @@ async def optional(call: Awaitable[_T], *codes: str) -> _T | None:
 
 
 class Api:
-    """Sends the API requests for one request of a browser. Each call may raise `ApiError`.
+    """Makes API calls on behalf of one browser request. Each call may raise `ApiError`.
 
     Args:
         scope: the browser's request.
@@ -180,7 +183,7 @@ class Api:
         query: Mapping[str, object] | None = None,
         json: object = None,
     ) -> Any:
-        """Sends an admin request and returns the decoded response. `path` is not encoded yet."""
+        """Sends an admin request and returns the decoded response. Pass `path` unencoded."""
         body = b"" if json is None else msgspec.json.encode(json)
         headers = {"content-type": "application/json"} if body else {}
         return (await _read(await self._send("s3", method, path, query, headers, body))).json
@@ -268,7 +271,8 @@ async def _read(stream: Stream) -> ApiResponse:
 def _header_value(name: str, text: str) -> str:
     """Returns the value as the HTTP server would pass it on: UTF-8 bytes, decoded as latin-1.
 
-    The server's parser never sees these requests, so its check of control characters is repeated.
+    The server's parser never sees these requests, so this function repeats the parser's check for
+    control characters.
     """
     is_token = name.isascii() and name.isprintable() and set(name).isdisjoint(' "(),/:;<=>?@[\\]{}')
     if not name or not is_token or any(each < " " or each == "\x7f" for each in text.expandtabs()):
@@ -281,7 +285,7 @@ def _header_value(name: str, text: str) -> str:
 
 
 def _flatten_parameters(name: str, value: object) -> Iterator[tuple[str, str]]:
-    """Yields the parameters of the AWS query protocol for a value. None yields nothing."""
+    """Encodes a value as AWS query protocol parameters. Yields nothing if the value is None."""
     if isinstance(value, Mapping):
         for key, item in value.items():
             yield from _flatten_parameters(f"{name}.{key}" if name else key, item)

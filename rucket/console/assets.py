@@ -30,7 +30,7 @@ class _Asset(NamedTuple):
 
 
 class Assets:
-    """Serves the files of ``static``.
+    """Serves the files in the ``static`` directory.
 
     Attributes:
         version: a hash of all files. It is part of their URLs, so browsers may cache them forever.

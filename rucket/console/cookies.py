@@ -4,8 +4,9 @@
 
     base64url( nonce, 12 bytes | AES-256-GCM( MessagePack([expires_ms, value]) ) )
 
-The purpose of a cookie is authenticated with it, so one kind cannot be used as another. A value
-that exceeds the size limit of browsers is split across several cookies.
+Each cookie's purpose is authenticated along with its value, so one kind of cookie cannot be
+substituted for another. A value that exceeds the browser size limit is split across several
+cookies.
 """
 
 from __future__ import annotations

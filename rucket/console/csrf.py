@@ -1,4 +1,4 @@
-"""Rejects requests that another site has made the browser send.
+"""Protects against cross-site request forgery (CSRF).
 
 SameSite cookies are not enough, because the S3 endpoint is usually the same site and serves HTML
 that users have uploaded. A request therefore needs a token that only the console's pages contain.

@@ -1,4 +1,4 @@
-"""Serves the content of objects, which must never run with the viewer's permissions."""
+"""Serves object content so that scripts in it can never run with the viewer's permissions."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ _SANDBOX: Final = (
     "sandbox; default-src 'none'; style-src 'unsafe-inline'; img-src data:; media-src 'self'; "
     "frame-ancestors 'none'"
 )
-"""Gives a document an origin of its own, and forbids its scripts and forms."""
+"""The policy that isolates a document in its own origin and disables its scripts and forms."""
 
 _MEDIA: Final = re.compile(
     r"image/(png|jpeg|gif|webp|avif|bmp|x-icon|svg\+xml)|(video|audio)/[a-z0-9.-]+"

@@ -1,4 +1,4 @@
-"""Presents an error in the form that the sender of the request expects."""
+"""Presents an error in the format that the client expects."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ if TYPE_CHECKING:
 
 
 def error_response(page: Page, error: ApiError) -> Response:
-    """Responds with JSON to a script, with an alert to htmx, and with a page otherwise."""
+    """Renders an error as JSON for scripts, as an alert for htmx, or otherwise as a full page."""
     if _is_script(page):
         message = error.explanation or error.message
         return page.json_response({"error": {"code": error.code, "message": message}}, error.status)

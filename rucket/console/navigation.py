@@ -1,4 +1,4 @@
-"""The entries of the sidebar."""
+"""The console's sidebar navigation."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ _GROUPS: Final = ("Storage", "Identity", "Operations")
 
 @dataclass(frozen=True, slots=True)
 class NavItem:
-    """An entry of the sidebar.
+    """A sidebar entry.
 
     Attributes:
         order: the position within the group.
@@ -29,7 +29,7 @@ class NavItem:
 
 
 def group_items(items: Sequence[NavItem], *, is_operator: bool) -> dict[str, list[NavItem]]:
-    """Returns the entries that a user sees, by their headings."""
+    """Returns the entries that a user can see, grouped by heading."""
     groups: dict[str, list[NavItem]] = {}
     for item in sorted(items, key=lambda item: (_GROUPS.index(item.group), item.order)):
         if is_operator or not item.for_operators:

@@ -27,7 +27,7 @@ class IdentityProvider(Protocol):
 
 @dataclass(frozen=True, slots=True)
 class SingleSignOn:
-    """The OpenID Connect client of the console. See ``[console.oidc]`` for the attributes."""
+    """The console's OpenID Connect client. See ``[console.oidc]`` for the attributes."""
 
     provider: IdentityProvider
     issuer: str

@@ -36,7 +36,11 @@ BODY_SIZE_BYTES_MAX: Final = 1024 * 1024
 SESSION_COOKIE: Final = "session"
 
 _SIGNED_OUT_BODY_SIZE_BYTES_MAX: Final = 16 * 1024
-"""Anyone can send a sign-in form on every connection, and each form is held in memory."""
+"""The body size limit for users who are not signed in.
+
+It is low because anyone can send a sign-in form on every connection, and each form is held in
+memory.
+"""
 
 _BODY_TIMEOUT_S: Final = 60.0
 _FIELDS_MAX: Final = 10_000
@@ -55,7 +59,7 @@ class Page:
 
     Attributes:
         session: None if the user is not signed in.
-        toast: the confirmation of the previous request, which the layout shows.
+        toast: the confirmation message from the previous request, shown by the page layout.
     """
 
     def __init__(self, site: Site, request: Request) -> None:
@@ -109,12 +113,12 @@ class Page:
 
     @property
     def navigation(self) -> dict[str, list[NavItem]]:
-        """The entries of the sidebar, by their headings."""
+        """The sidebar entries, grouped by heading."""
         return group_items(self.site.navigation, is_operator=self.user.is_operator)
 
     @property
     def current_item(self) -> NavItem | None:
-        """The entry of the sidebar to which this page belongs."""
+        """The sidebar entry that this page belongs to."""
         return current_item(self.site.navigation, self.request.scope["path"])
 
     @property
@@ -205,7 +209,7 @@ class Page:
         return self._respond(msgspec.json.encode(value), status, "application/json")
 
     def redirect(self, url: str, toast: str = "") -> Response:
-        """Sends the browser to a URL from `url`, and shows `toast` on that page."""
+        """Redirects to a URL built by `Page.url`, and shows `toast` on the destination page."""
         if self.is_htmx:
             response = Response(status_code=HTTPStatus.NO_CONTENT, headers={"hx-redirect": url})
         else:

@@ -25,7 +25,7 @@ def compact(text: str) -> str:
 
 
 def submitted_policy(text: str) -> str:
-    """Returns the text of a policy editor, which is a valid JSON object.
+    """Checks that the text submitted from a policy editor is a JSON object, and returns the text.
 
     Raises:
         FormError: The text is not a JSON object. The message gives the position of the error.

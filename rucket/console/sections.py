@@ -21,7 +21,7 @@ __all__ = ["NavItem", "PageRoute", "Section", "delete", "get", "post", "put"]
 
 @dataclass(frozen=True, slots=True)
 class PageRoute:
-    """A route of the console.
+    """A console route.
 
     Attributes:
         path: a Starlette path template.

@@ -10,7 +10,9 @@ LIFETIME_S_MAX: Final = 12 * 3600
 
 
 class User(msgspec.Struct, frozen=True, array_like=True):
-    """The signed-in user. These fields only shape the pages. The APIs decide what is allowed.
+    """The signed-in user.
+
+    These fields affect only what the pages display. The APIs decide what is allowed.
 
     Attributes:
         is_root: whether the user is the root user of an account.

@@ -1,4 +1,4 @@
-"""The objects that all requests to the console share."""
+"""The objects shared by all console requests."""
 
 from __future__ import annotations
 

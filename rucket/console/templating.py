@@ -26,7 +26,7 @@ class _CurrentPage:
 
 
 class Templates:
-    """Renders the files of ``templates``."""
+    """Renders the files in the ``templates`` directory."""
 
     def __init__(self) -> None:
         environment = self._environment = jinja2.Environment(

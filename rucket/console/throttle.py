@@ -15,7 +15,7 @@ if TYPE_CHECKING:
     from rucket.ports.clock import Clock
 
 COUNTERS_MAX: Final = 10_000
-"""The limit for each kind of counter. The counter that was used least recently is dropped first."""
+"""The maximum number of counters of each kind. The least recently used one is evicted first."""
 
 _IPV6_SUBSCRIBER_BITS: Final = 64
 
@@ -40,7 +40,7 @@ class _Limit:
 
 
 class SignInThrottle:
-    """Limits failures per client and key, per client, and per key.
+    """Limits failed sign-ins for each client, each access key, and each combination of the two.
 
     The limit per key is the loosest, because strangers could otherwise lock a user out.
     """
@@ -55,7 +55,10 @@ class SignInThrottle:
         return sum(len(limit.clear_at_s) for limit in self._limits)
 
     def admit(self, host: str, access_key_id: str) -> int:
-        """Counts an attempt and returns 0, or returns the seconds until an attempt is allowed."""
+        """Returns the seconds to wait before an attempt is allowed.
+
+        If no wait is needed, counts the attempt and returns 0.
+        """
         now_s, counters = self._clock.monotonic_s(), self._counters(host, access_key_id)
         wait_s = max(limit.wait_s(name, now_s) for limit, name in counters)
         if not wait_s:
@@ -64,7 +67,7 @@ class SignInThrottle:
         return math.ceil(wait_s)
 
     def refund(self, host: str, access_key_id: str) -> None:
-        """Refunds a counted attempt that did not use wrong credentials."""
+        """Removes an attempt from the failure counts, because its credentials were not rejected."""
         for limit, name in self._counters(host, access_key_id):
             limit.count(name, self._clock.monotonic_s(), -1)
 

@@ -1,4 +1,4 @@
-"""Validates and simulates policies for users who have no admin actions."""
+"""Validates and simulates policies for users who have no admin permissions."""
 
 from __future__ import annotations
 

@@ -1,7 +1,7 @@
 """The ``admin:`` action that each route of the admin API requires.
 
-The built-in policies rely on the verbs. An action that changes nothing and reveals no secret starts
-with Get, List, Check or Simulate, and no other action does.
+The built-in policies rely on the verb at the start of each action name. An action that changes
+nothing and reveals no secret starts with Get, List, Check or Simulate, and no other action does.
 """
 
 from __future__ import annotations
@@ -89,7 +89,7 @@ _ACCOUNT_TABLE: Final = """
     POST    /_admin/v1/account/policy/check                       none
     POST    /_admin/v1/account/policy/simulate                    s3:GetBucketPolicy
 """
-"""The routes for all signed-in users. Their handlers authorize these actions."""
+"""The routes open to all signed-in users. Each handler authorizes the action listed here."""
 
 REQUIRED_ACTIONS: Final = {
     f"{method} {path}": prefix + action

@@ -68,7 +68,7 @@ def is_unreserved(text: str) -> bool:
 
 
 def percent_decode(raw: bytes) -> str:
-    """Decode percent-encoded UTF-8. A ``+`` is left unchanged.
+    """Decodes percent-encoded UTF-8. A ``+`` is left unchanged.
 
     Raises:
         InvalidURI: an escape sequence is malformed, or the result is not valid UTF-8.

@@ -116,7 +116,9 @@ def _parse_basic(text: str) -> int | None:
 
 
 def parse_http_date(text: str) -> int | None:
-    """Parses a date header into milliseconds, or returns None so that the condition is ignored.
+    """Parses a date header into milliseconds, or returns None if the date is invalid.
+
+    A condition with an invalid date is ignored.
 
     The standard format has a fast path. The obsolete RFC 9110 formats, numeric zones and ISO 8601
     use a slower parser.

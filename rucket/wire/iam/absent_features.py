@@ -1,4 +1,4 @@
-"""The IAM operations that report on features that Rucket lacks, such as passwords and MFA.
+"""The IAM operations that query unsupported features, such as passwords and MFA.
 
 Clients such as OpenTofu make these calls before they delete a user or a role.
 """

@@ -1,4 +1,4 @@
-"""The IAM operations on the access keys of users."""
+"""The IAM operations for managing users' access keys."""
 
 from __future__ import annotations
 
@@ -58,8 +58,10 @@ def _keys_of_user(call: Call, user: User, iam_user: IamUser) -> dict[str, dict[s
 
 
 def authorize_new_key(call: Call, user: User) -> None:
-    """Checks that a new access key of an IAM user would not extend the requester's admin actions,
-    or free the requester from the limits of a session.
+    """Checks that creating an access key for an IAM user would not escalate privileges.
+
+    The key must not give the requester additional admin actions, or let the requester bypass the
+    restrictions of a session.
     """
     if user.canonical_id != call.requester.user_id:
         authorize_grants_of(call, subject_of_user(user))

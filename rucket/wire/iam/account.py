@@ -107,9 +107,7 @@ async def _get_details(call: Call) -> Value:
 def _subjects(
     snapshot: Snapshot, account_id: str, subject_type: str, after: str, limit: int
 ) -> list[tuple[str, Subject]]:
-    """Returns the next users, groups, roles or policies of the given type, each with its position
-    in the listing.
-    """
+    """Returns the next batch of users, groups, roles or policies, with their listing positions."""
     if subject_type == _BUILT_IN:
         return [(each.arn, each) for each in built_in_policies(snapshot) if each.arn > after]
     subjects = []

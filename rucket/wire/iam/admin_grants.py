@@ -35,21 +35,20 @@ if TYPE_CHECKING:
 
 
 def authorize_grant(call: Call, documents: Iterable[bytes]) -> None:
-    """Checks that the requester may grant the admin actions that the given policies allow."""
+    """Checks that the requester may grant the admin actions allowed by the given policies."""
     access = access_of(call.request, f"iam:{call.action}")
     for document in documents:
         authorize_policy_grant(call.context.settings, access, document)
 
 
 def authorize_grants_of(call: Call, subject: Subject) -> None:
-    """Checks that the requester may grant the admin actions that a user, group or role has."""
+    """Checks that the requester may grant the admin actions held by a user, group or role."""
     if is_in_root_account(call.context.settings, call.requester):
         authorize_grant(call, documents_of(call, subject))
 
 
 def authorize_removal(call: Call, subject: Subject, documents: Iterable[bytes]) -> None:
-    """Checks that the requester may remove the given policies from a user, group or role if they
-    contain Deny statements.
+    """Authorizes the removal of policies with Deny statements from a user, group or role.
 
     Removing a Deny statement that names admin actions always requires the permission to grant admin
     actions. Removing a general Deny statement, such as ``"Action": "*"``, requires that permission

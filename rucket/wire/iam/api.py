@@ -1,4 +1,4 @@
-"""Dispatches the requests of the IAM and STS APIs, and encodes their responses.
+"""Dispatches IAM and STS requests, and encodes their responses.
 
 ::
 
@@ -54,7 +54,10 @@ if TYPE_CHECKING:
     from rucket.wire.s3.protocol.operation import S3Request
 
 BODY_SIZE_BYTES_MAX: Final = 512 * 1024
-"""Large enough for the longest policy that AWS accepts, with every character percent-encoded."""
+"""The request body size limit.
+
+It fits the longest policy that AWS accepts, even with every character percent-encoded.
+"""
 
 _PARAMETERS_MAX: Final = 4096
 _COMMON_PARAMETERS: Final = ("Action", "Version")
@@ -89,7 +92,7 @@ def operation_of(form: Mapping[str, str]) -> str:
 
 
 def read_form(body: bytes, raw_query: bytes = b"") -> dict[str, str]:
-    """Parses the parameters of a request. Clients of MinIO send them in the query.
+    """Parses the parameters of a request. MinIO clients send them in the query.
 
     Raises:
         ValidationError: the body is not a valid form, or repeats a parameter of the query.
@@ -134,7 +137,10 @@ async def handle(
 
 
 async def run(call: Call) -> Value:
-    """Authorizes and executes an operation for another API, and returns the unencoded result."""
+    """Authorizes and executes an operation on behalf of another API.
+
+    Returns the unencoded result.
+    """
     return await _OPERATIONS[call.action].run(call)
 
 

@@ -26,7 +26,7 @@ if TYPE_CHECKING:
 _PROVIDER: Final = RecordType.OIDC_PROVIDER
 _ARN: Final = "OpenIDConnectProviderArn"
 _URL: Final = re.compile(r"https?://([A-Za-z0-9._:\[\]-]+(/[!\"$->@-~]*)?)")
-"""An issuer, which has no user information, query or fragment."""
+"""Matches an issuer URL, which must not contain user information, a query or a fragment."""
 
 
 def _thumbprints(call: Call) -> list[str]:

@@ -85,7 +85,7 @@ def policy_element(snapshot: Snapshot, account_id: str, policy: Subject) -> dict
 def version_element(
     snapshot: Snapshot, policy_id: str, version: PolicyVersion, *, with_document: bool
 ) -> Value:
-    """Returns a version of a policy."""
+    """Returns the response element that describes a policy version."""
     return {
         **({"Document": encode_policy(version.document)} if with_document else {}),
         "VersionId": version_id_of(snapshot, policy_id, version),

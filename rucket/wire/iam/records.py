@@ -38,7 +38,7 @@ def record_element(found: ResolvedRecord) -> dict[str, Value]:
 
 
 async def delete_record(record_type: RecordType, call: Call) -> Value:
-    """Deletes the record that a request names."""
+    """Deletes the record specified in the request."""
     await iam_records.delete_record(call.context, authorized_subject(call, record_type).record)
     return {}
 

@@ -75,13 +75,13 @@ async def create_key(call: Call) -> NewAccessKey:
 
 
 async def set_key_status(call: Call, *, is_active: bool) -> None:
-    """Activates or deactivates the key that the request names."""
+    """Activates or deactivates the key specified in the request."""
     properties = KeyProperties(is_disabled=not is_active)
     await service_keys.update_service_key(call.context, _requested_key(call), properties, None)
 
 
 async def delete_key(call: Call) -> None:
-    """Deletes the key that the request names."""
+    """Deletes the key specified in the request."""
     await service_keys.delete_service_key(call.context, _requested_key(call))
 
 

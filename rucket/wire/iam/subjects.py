@@ -1,4 +1,4 @@
-"""Finds the user, group, role, policy or provider that a request names, and authorizes the request.
+"""Finds the user, group, role, policy or provider named in a request, and authorizes the request.
 
 Authorization uses the stored ARN instead of the spelling in the request, because names are
 case-insensitive but policies are case-sensitive. A request for something that does not exist is
@@ -164,7 +164,7 @@ def find_subject(call: Call, subject_type: str, name: str) -> Subject | None:
 
 
 def authorized_subject(call: Call, subject_type: str, keys: Keys | None = None) -> Subject:
-    """Finds the subject that the request names, and authorizes the request for that subject. If a
+    """Finds the subject specified in the request, and authorizes the request for that subject. If a
     request for a user has no UserName, the subject is the requester.
 
     Args:

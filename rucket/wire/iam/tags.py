@@ -1,4 +1,4 @@
-"""The IAM operations on the tags of users, roles, managed policies and OIDC providers."""
+"""The IAM operations for tagging users, roles, managed policies and OIDC providers."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ _CASE_INSENSITIVE_TYPES: Final = (USER, RecordType.ROLE)
 
 
 def requested_tags(call: Call, subject_type: str) -> list[Tag]:
-    """Returns the valid tags in the Tags parameter."""
+    """Validates and returns the tags in the Tags parameter."""
     members = call.structures("Tags")
     if any(member.keys() != {"Key", "Value"} for member in members):
         raise ValidationError("Each member of Tags must have a Key and a Value.")

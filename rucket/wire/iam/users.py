@@ -29,7 +29,7 @@ if TYPE_CHECKING:
 
 
 def authorized_user(call: Call) -> tuple[User, IamUser]:
-    """Authorizes and returns the user that the request names, which defaults to the requester.
+    """Authorizes and returns the user specified in the request, or the requester by default.
 
     Raises:
         AccessDenied: No policy allows the request.

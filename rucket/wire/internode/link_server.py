@@ -81,7 +81,7 @@ _logger = logging.getLogger(__name__)
 
 
 class LinkService:
-    """The state that all links of a process share.
+    """The state shared by all links in a process.
 
     Args:
         tasks: a dedicated thread pool. See `ReplicaApp` for the reason.

@@ -59,7 +59,7 @@ BUCKET: Final = "minio"
 """The first path segment of MinIO's own APIs. It is reserved as a bucket name."""
 
 OPERATION: Final = "MinioAdmin"
-"""The name of all these requests in logs and metrics."""
+"""The operation name for all MinIO admin requests in logs and metrics."""
 
 ROUTES: Final[dict[str, Route]] = {
     **attachments.ROUTES,

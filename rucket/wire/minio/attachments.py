@@ -56,7 +56,7 @@ class _Change:
             return attached_policies_of(snapshot, holder)
 
     def attach(self, name: str) -> None:
-        """Plans to attach a policy, unless it is already attached."""
+        """Queues a policy to be attached, unless it is already attached."""
         policy = self._call.find(RecordType.POLICY, name)
         action, _ = self._authorize("Attach", name, policy)
         if policy is None or policy.name != name:
@@ -67,7 +67,7 @@ class _Change:
             self._steps[action, policy.arn] = name
 
     def detach(self, name: str) -> None:
-        """Plans to detach a policy, if it is attached."""
+        """Queues a policy to be detached, if it is attached."""
         policies = [each for each in self.attached() if each.name == name]
         if not policies:
             policy = self._call.find(RecordType.POLICY, name)
@@ -86,7 +86,7 @@ class _Change:
         return action, self._call.subject(self._type, self._name, action, {POLICY_KEY: (arn,)})
 
     async def apply(self) -> list[str]:
-        """Makes the planned changes, and returns the names of the affected policies."""
+        """Applies the queued changes, and returns the names of the affected policies."""
         for action, arn in self._steps:
             holder = {identifying_parameter(self._type): self._name}
             await self._call.iam(action, PolicyArn=arn, **holder)

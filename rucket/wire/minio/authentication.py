@@ -1,4 +1,4 @@
-"""Authenticates the requests of MinIO's admin clients."""
+"""Authenticates requests from MinIO's admin clients."""
 
 from __future__ import annotations
 

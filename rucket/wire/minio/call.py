@@ -1,4 +1,4 @@
-"""A request to MinIO's admin API in progress.
+"""The context of a MinIO admin API request.
 
 The handlers have no permissions of their own. They run the operations of the IAM API, or make the
 same checks as those operations and as the admin API.
@@ -35,7 +35,7 @@ LIST_ITEMS_MAX = 50_000
 
 
 class Route(NamedTuple):
-    """An operation of the API.
+    """A MinIO admin API operation.
 
     Attributes:
         run: Returns the value to send as JSON, or None for an empty response.
@@ -87,7 +87,7 @@ class AdminCall:
         return decode_document(self.body, document_type)
 
     def as_iam(self, action: str, **parameters: str) -> Call:
-        """Returns this request as a request for an IAM action."""
+        """Converts this request to a call of the given IAM action."""
         return Call(self.request, self.context, {"Action": action, **parameters})
 
     async def iam(self, action: str, **parameters: str) -> Any:
@@ -95,7 +95,7 @@ class AdminCall:
         return await iam.run(self.as_iam(action, **parameters))
 
     async def iam_list(self, action: str, element: str, **parameters: str) -> list[Any]:
-        """Runs an IAM operation for each page, and returns all items of a list element."""
+        """Runs a paginated IAM operation, and returns the items of `element` from all pages."""
         items: list[Any] = []
         marker = ""
         while True:
@@ -139,7 +139,7 @@ class AdminCall:
         authorize_for(self.as_iam(action), subject, keys)
 
     def is_allowed(self, action: str, subject: Subject) -> bool:
-        """Returns whether an IAM action is allowed, for a part of a response that is optional."""
+        """Returns whether an IAM action is allowed. Used for optional parts of a response."""
         unaudited = msgspec.structs.replace(self.request, trail=None)
         try:
             authorize_for(Call(unaudited, self.context, {"Action": action}), subject)

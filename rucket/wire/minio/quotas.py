@@ -15,7 +15,10 @@ if TYPE_CHECKING:
 
 
 class _Quota(msgspec.Struct):
-    """Depending on its version, a client sets `quota`, `size` or both. 0 means no limit."""
+    """A bucket quota in MinIO's format.
+
+    Clients set `quota`, `size` or both, depending on their version. A value of 0 means no limit.
+    """
 
     quota: int = 0
     size: int = 0

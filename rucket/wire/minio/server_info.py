@@ -31,8 +31,10 @@ _WORKING_STATES: Final = frozenset({"ok", "draining"})
 
 
 async def _statistics(call: AdminCall) -> dict[str, BucketStatistics]:
-    """Returns the statistics of all buckets, or of the account's buckets that the requester may
-    list.
+    """Returns the statistics of the buckets visible to the requester.
+
+    With ``admin:ListBuckets``, all buckets are visible. Otherwise, a bucket must belong to the
+    requester's account, and the requester must be allowed to list it.
     """
     can_list_all = call.is_admin_allowed("admin:ListBuckets")
 

@@ -102,7 +102,7 @@ def _owner(call: AdminCall, name: str, action: str, *, needs_admin: bool = False
 
 
 def _key(call: AdminCall, action: str, *, needs_admin: bool = False) -> ServiceKey:
-    """Authorizes an action on the key that the request names."""
+    """Authorizes an action on the key specified in the request."""
     gateway = call.context
     call.audit_parameters["AccessKeyId"] = key_id = call.parameter("accessKey")
     with gateway.index.snapshot() as snapshot:

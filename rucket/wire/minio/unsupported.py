@@ -87,7 +87,7 @@ _REPLACEMENTS: Final = (
         "Use `rucket cluster status`, `rucket verify` and `rucket inspect`",
     ),
 )
-"""The start of a path, the feature that it belongs to, and what to do instead."""
+"""The unsupported features. Each entry has a path prefix, a feature name and an alternative."""
 
 
 def unsupported_error(name: str) -> MinioError:

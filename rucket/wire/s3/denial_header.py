@@ -17,7 +17,7 @@ if TYPE_CHECKING:
 
 _FIELD_LENGTH_MAX: Final = 256
 _HEADER_SIZE_BYTES_MAX: Final = 3072
-"""By default, nginx rejects a response whose headers exceed 4 KiB."""
+"""The size limit for the header. By default, nginx rejects response headers over 4 KiB in total."""
 
 
 def denial_header(

@@ -26,7 +26,10 @@ if TYPE_CHECKING:
     from rucket.wire.s3.protocol.request_observer import DeletedKey
 
 DISCARDED_BYTES_MAX = 16 * 1024 * 1024
-"""How much of a body is drained before an early response, so that the client reads the response."""
+"""The maximum number of request body bytes to drain before sending an early response.
+
+Draining the body ensures that the client reads the response.
+"""
 
 DISCARD_TIMEOUT_S = 5.0
 
@@ -208,7 +211,10 @@ def _decode_headers(pairs: HeaderPairs) -> dict[str, str]:
 
 
 def _encode_headers(headers: Sequence[tuple[str, str]]) -> list[tuple[bytes, bytes]]:
-    """Encodes headers as latin-1, like incoming headers. Other values fall back to UTF-8."""
+    """Encodes headers as latin-1, like incoming headers.
+
+    A value that latin-1 cannot represent is encoded as UTF-8 instead.
+    """
     try:
         return [(name.encode(), value.encode("latin-1")) for name, value in headers]
     except UnicodeEncodeError:

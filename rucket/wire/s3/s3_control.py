@@ -28,8 +28,9 @@ if TYPE_CHECKING:
     from rucket.model.errors import S3Error
 
 ACCOUNT_ID: Final = "x-amz-account-id"
-"""The header with the resource's account. Every S3 Control request has it, and no S3 request
-does.
+"""The header that identifies the resource's account.
+
+It is present in every S3 Control request, but never in a regular S3 request.
 """
 
 _PREFIX: Final = b"/v20180820/"

@@ -27,7 +27,7 @@ if TYPE_CHECKING:
 
 KEEPALIVE_INTERVAL_S: Final = 10.0
 SIZE_BYTES: Final = 64 * 1024
-"""The fixed size of a slow response, which must be announced before the document is known."""
+"""The fixed size of a slow response. The size must be sent before the content is known."""
 
 _DOCUMENT_SIZE_BYTES_MAX: Final = 32 * 1024
 _DECLARATION: Final = DECLARATION.encode()

@@ -63,7 +63,7 @@ class _Stored(NamedTuple):
 
 
 class S3BackupLock:
-    """The lock of one prefix. All calls block."""
+    """A lock on the backups under one key prefix. All calls block."""
 
     def __init__(
         self,
@@ -130,7 +130,7 @@ class S3BackupLock:
             self.raise_if_lost()
 
     def check_unless_recent(self) -> None:
-        """Like `check`, but sends no request if the last check was moments ago."""
+        """Like `check`, but sends no request if the last check was very recent."""
         self.raise_if_lost()
         if not self._is_held or self._age_s() >= self._period_s / _STEPS_PER_PERIOD:
             self.check()
@@ -190,7 +190,7 @@ class S3BackupLock:
             raise self._bucket.error(_BUSY)
 
     def _renew(self) -> str:
-        """Extends the lease. Returns why the lock is lost, or an empty string."""
+        """Extends the lease. Returns the reason if the lock was lost, or else an empty string."""
         started_s = self._clock.monotonic_s()
         claim = self._read(_CLAIM).content
         found = self._read(_LOCK)

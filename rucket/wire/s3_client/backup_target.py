@@ -34,7 +34,7 @@ class S3BackupTarget:
 
     Args:
         threads: provides the thread that watches the lock.
-        random: provides the tokens of the lock.
+        random: generates the lock tokens.
         period_s: how often the lock is checked.
     """
 

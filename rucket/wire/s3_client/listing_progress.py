@@ -1,4 +1,4 @@
-"""Detects paginated listings of another S3 server that can never be completed."""
+"""Detects when a paginated listing from another S3 server can never finish."""
 
 from __future__ import annotations
 

@@ -1,5 +1,6 @@
-"""A client for another S3 server, which signs requests and classifies errors as permanent or
-transient.
+"""A client for another S3 server.
+
+The client signs requests and classifies errors as permanent or transient.
 """
 
 from __future__ import annotations

@@ -76,7 +76,7 @@ _PORTABLE_ALGORITHMS: Final = frozenset({"CRC32", "CRC32C", "CRC64NVME", "SHA1",
 _REPLICA_HEADERS: Final = {REPLICATION_STATUS: "REPLICA"}
 _BYPASS_HEADERS: Final = {**_REPLICA_HEADERS, "x-amz-bypass-governance-retention": "true"}
 _NO_OBJECT_LOCK_CODE: Final = InvalidRequest.code
-"""The error code that a bucket without Object Lock returns."""
+"""The error code returned for a bucket without Object Lock."""
 
 REPLICATED_CHANGES: Final = frozenset({"tags", "retention", "legal_hold"})
 """The in-place changes that are replicated. ACLs are excluded because they refer to local users."""

@@ -98,7 +98,9 @@ def _amz_headers(headers: Mapping[str, str]) -> str:
 
 
 def _paths(path: str, bucket_of_host: str) -> list[str]:
-    """Returns the path, and for a bucket also the variant with or without a trailing slash.
+    """Returns the paths that a client may have signed.
+
+    For a bucket, the path is returned both with and without a trailing slash.
 
     botocore signs ``/bucket/`` but sends ``/bucket``. Other clients sign the path that they send.
     """

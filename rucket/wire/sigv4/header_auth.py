@@ -132,7 +132,7 @@ def verify(
 
 
 def _split_signature(value: str) -> tuple[str, str]:
-    """Splits the header into the other fields and the signature, which is empty if missing."""
+    """Separates the signature from the rest of the header. A missing signature is empty."""
     text, _, signature = value.rpartition("Signature=")
     # bytes.isalnum is several times faster than str.isalnum, which consults Unicode tables.
     if signature.encode().isalnum() and text.endswith((" ", ",")):  # SDKs put the signature last

@@ -137,7 +137,7 @@ def verify(
 
 
 def _split_signature(raw_query: bytes) -> tuple[bytes, str]:
-    """Splits the query into the other parameters and the signature, which is empty if missing."""
+    """Separates the signature from the rest of the query. A missing signature is empty."""
     raw_fields, _, signature = raw_query.rpartition(b"&X-Amz-Signature=")
     if signature.isalnum() and raw_fields:  # SDKs put the signature last
         return raw_fields, signature.decode()
@@ -214,7 +214,10 @@ def _parameter(raw: bytes) -> tuple[str, str]:
 
 
 def _expires(text: str) -> int:
-    """Parses the lifetime in seconds. As in S3, 0 is accepted here and fails later as expired."""
+    """Parses the lifetime in seconds.
+
+    As in S3, a lifetime of 0 is accepted here, and the URL is later rejected as expired.
+    """
     digits = text.removeprefix("-")
     if not (digits.isascii() and digits.isdigit()):
         raise AuthorizationQueryParametersError("X-Amz-Expires should be a number")

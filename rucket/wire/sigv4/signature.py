@@ -203,7 +203,7 @@ def headers_not_signed(names: Iterable[str]) -> AccessDenied:
 
 @lru_cache(maxsize=_CACHED_KEYS_MAX)
 def signing_key(secret_access_key: str, day: str, region: str, service: str) -> bytes:
-    """Derive the 32-byte signing key."""
+    """Derives the 32-byte signing key."""
     key = f"AWS4{secret_access_key}".encode()
     for step in (day, region, service, "aws4_request"):
         key = hmac.digest(key, step.encode(), "sha256")

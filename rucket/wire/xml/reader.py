@@ -35,8 +35,9 @@ _DECLARED_ENCODING = re.compile(
     rb"""<\?xml\s[^>]{1,64}?\sencoding\s{0,8}=\s{0,8}["']([A-Za-z0-9-]{1,16})["']"""
 )
 _ENCODINGS = frozenset({b"iso-8859-1", b"iso-8859-15", b"windows-1252"})
-"""The single-byte encodings that editors commonly use. A declaration cannot load any other
-codec.
+"""The single-byte encodings that editors commonly use.
+
+An XML declaration cannot select any other codec.
 """
 
 _CHARACTER_SIZE_BYTES_MAX = 3  # the UTF-8 size of a character from those encodings

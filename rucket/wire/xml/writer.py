@@ -358,8 +358,9 @@ def _contents(
 
 
 def _encoded_keys(keys: Sequence[str], encode: Encode) -> Sequence[str]:
-    """Encodes the keys for a listing. Usually no key needs encoding, which a single check of all
-    keys detects.
+    """Encodes the keys for a listing.
+
+    All keys are first checked at once, because usually none of them needs encoding.
     """
     if is_unreserved("".join(keys)):
         return keys
@@ -387,7 +388,7 @@ def _common_prefixes(prefixes: Sequence[str], encode: Encode) -> list[str]:
 
 
 def _next_markers(last: ListedVersion | str, encode: Encode) -> str:
-    """Renders the next markers. A common prefix has no version ID marker."""
+    """Renders the markers for the next page. A common prefix has no version ID marker."""
     if isinstance(last, str):
         return f"<NextKeyMarker>{encode(last)}</NextKeyMarker>"
     return (

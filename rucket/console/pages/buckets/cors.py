@@ -1,4 +1,4 @@
-"""Converts CORS rules to and from their form."""
+"""Converts between CORS rules and HTML form fields."""
 
 from __future__ import annotations
 

@@ -30,7 +30,8 @@ class DocumentEditor:
 
     Attributes:
         example: The content of an example document's root element.
-        has_form: Whether the document is an alternative to a form, which has the main path.
+        has_form: Whether the setting also has a form. If so, the form is served at the setting's
+            main path and the XML editor at ``/xml`` below it.
     """
 
     setting: str
@@ -81,7 +82,7 @@ class DocumentEditor:
 
 
 def _check_syntax(text: str, root: str) -> None:
-    """Reports the position of a syntax error, which the S3 API does not."""
+    """Checks the XML syntax here, because the S3 API does not report the position of an error."""
     if not text:
         raise FormError("The document is empty. Enter a configuration, or start from the example.")
     if "<!DOCTYPE" in text:

@@ -1,4 +1,4 @@
-"""The navigation and error handling that all settings pages of a bucket share."""
+"""The navigation and error handling shared by all bucket settings pages."""
 
 from __future__ import annotations
 
@@ -65,7 +65,7 @@ def render_setting(
 
 
 def with_settings_layout(setting: str, handler: Handler) -> Handler:
-    """Keeps the navigation visible if the user may not read one setting."""
+    """Keeps the navigation visible when the user is not allowed to read a setting."""
 
     @wraps(handler)
     async def show(page: Page) -> Response:

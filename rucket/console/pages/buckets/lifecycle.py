@@ -1,4 +1,4 @@
-"""Converts lifecycle rules to and from their form."""
+"""Converts between lifecycle rules and HTML form fields."""
 
 from __future__ import annotations
 
@@ -116,7 +116,7 @@ def _transition(fields: Fields, name: str, tag: str, days_tag: str) -> Element |
 
 
 def _normalize(parts: Iterable[tuple[str, str]]) -> Iterator[tuple[str, str]]:
-    """Removes the differences between the three ways to write a filter."""
+    """Normalizes a filter, which can be written in three equivalent ways."""
     for path, text in parts:
         plain = re.sub("^Filter/(And/)?", "", path)
         if text or plain not in ("Prefix", "Filter"):

@@ -64,7 +64,7 @@ async def _list_through_s3(page: Page, prefix: str) -> dict[str, Any]:
 
 
 async def open_bucket(page: Page) -> Response:
-    """Opens a bucket by name, such as one that another account shares."""
+    """Opens a bucket by name, for example a bucket shared by another account."""
     name = _valid_name((await page.form()).get("name", ""))
     return page.redirect(page.url(f"/buckets/{name}/objects"))
 

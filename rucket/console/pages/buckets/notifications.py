@@ -1,4 +1,4 @@
-"""Converts notification rules to and from their form."""
+"""Converts between notification rules and HTML form fields."""
 
 from __future__ import annotations
 
@@ -51,7 +51,7 @@ def _from_fields(fields: Fields) -> Element:
 
 
 def _normalize(parts: Iterable[tuple[str, str]]) -> Iterator[tuple[str, str]]:
-    """Ignores the case of filter names, and the empty filter that mc sends."""
+    """Normalizes the case of filter names, and ignores the empty filter that `mc` sends."""
     for path, text in parts:
         if text or path not in ("Filter", "Filter/S3Key"):
             yield path, text.lower() if path.endswith("FilterRule/Name") else text

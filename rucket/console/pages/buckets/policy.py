@@ -30,7 +30,7 @@ async def show_policy(page: Page) -> Response:
 
 
 def _compact_if_too_large(text: str) -> str:
-    """Removes the editor's indentation if the policy would otherwise be too large."""
+    """Strips the indentation from a policy that would otherwise be too large."""
     return text if len(text.encode()) <= _SIZE_BYTES_MAX else compact(text)
 
 

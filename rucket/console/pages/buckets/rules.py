@@ -35,7 +35,7 @@ _PAGE_SIZE: Final = 50
 
 
 class Row(NamedTuple):
-    """A rule as the list shows it."""
+    """A rule as displayed in the rule list."""
 
     position: int
     rule: Element
@@ -44,7 +44,7 @@ class Row(NamedTuple):
 
 
 def lines(text: str) -> list[str]:
-    """Returns the values of a field with several values."""
+    """Splits a multi-value field into its values."""
     return [line.strip() for line in text.split("\n") if line.strip()]
 
 
@@ -62,7 +62,7 @@ class RuleEditor:
         multiline: The fields that have several values.
         defaults: The form values of a new rule.
         normalize: Maps equivalent spellings of a rule's paths and texts to one spelling.
-        choices: Loads what the form offers, such as storage classes.
+        choices: Loads the options for the form, such as storage classes.
     """
 
     setting: str

@@ -68,7 +68,7 @@ class StoredConfiguration:
 
     @property
     def revision(self) -> str:
-        """A digest that forms send back, so that they do not overwrite a later change."""
+        """A digest of the configuration. Forms submit it to avoid overwriting a newer change."""
         return revision_of(self.text)
 
     @property

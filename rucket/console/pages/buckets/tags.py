@@ -25,7 +25,7 @@ def tags_in(element: Element) -> list[tuple[str, str]]:
 
 
 def tag_node(key: str, value: str) -> Element:
-    """Builds the element of one tag."""
+    """Builds the XML element for a tag."""
     return node("Tag", leaf("Key", key), leaf("Value", value))
 
 

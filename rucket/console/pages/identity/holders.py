@@ -32,7 +32,11 @@ if TYPE_CHECKING:
 
 
 async def show_holder(kind: EntityKind, page: Page) -> Response:
-    """Shows a user, group or role. Each card that the user may not read shows its own error."""
+    """Shows a user, group or role.
+
+    If the signed-in user is not allowed to read the content of a card, that card shows an error
+    instead.
+    """
     name = entity_name(page)
     selector = kind.selector(name)
     paging: dict[str, Any] = {}
@@ -115,7 +119,7 @@ async def create_group(page: Page) -> Response:
 
 
 async def show_role_form(page: Page) -> Response:
-    """Shows the form that creates a role, or that changes the role named in the query."""
+    """Shows the form for creating a role, or for editing the role named in the query."""
     name, record = page.query.get("name", ""), {}
     if name:
         record = record_of((await page.api.iam("GetRole", RoleName=name))[0])
@@ -131,7 +135,7 @@ async def show_role_form(page: Page) -> Response:
 
 
 async def save_role(page: Page) -> Response:
-    """Creates a role, or changes those parts of a role that differ from the form."""
+    """Creates a role, or updates only the changed fields of an existing role."""
     form = await page.form()
     trust = submitted_policy(form.get("policy", ""))
     settings = {
@@ -155,9 +159,10 @@ async def save_role(page: Page) -> Response:
 
 
 async def delete_holder(kind: EntityKind, page: Page) -> Response:
-    """Deletes a user, group or role together with everything that IAM requires to be removed.
+    """Deletes a user, group or role along with any dependent resources that block the deletion.
 
-    The deletion is attempted first, so that nothing is removed if it is not allowed.
+    The deletion itself is attempted first, so that no dependent resources are removed if the
+    requester is not allowed to delete the entity.
     """
     name = entity_name(page)
     if (

@@ -23,10 +23,10 @@ _PAGES_MAX: Final = 100
 
 @dataclass(frozen=True, slots=True)
 class EntityKind:
-    """Users, groups, roles or policies.
+    """A kind of IAM entity: user, group, role or policy.
 
     Attributes:
-        title: The word for one entity in IAM's action and parameter names.
+        title: The singular name used in IAM's action and parameter names.
     """
 
     title: str
@@ -36,12 +36,15 @@ class EntityKind:
 
     @property
     def noun(self) -> str:
-        """The word for one entity in a sentence."""
+        """The singular name of this kind, for use in messages."""
         return self.title.lower()
 
     @property
     def path(self) -> str:
-        """The path of the list. Names are query parameters, because ``..`` is a valid name."""
+        """The URL path of the list page.
+
+        Entity names are passed in the query instead of the path, because ``..`` is a valid name.
+        """
         return f"/identity/{self.plural.lower()}"
 
     def selector(self, name: str) -> dict[str, Any]:
@@ -73,7 +76,7 @@ class Outcome(NamedTuple):
 
 
 async def attempt(request: Awaitable[T]) -> Outcome:
-    """Awaits a request that may be denied without failing the whole page."""
+    """Awaits a request and captures a denial, so that the rest of the page can still be shown."""
     try:
         return Outcome(await request, None)
     except ApiError as error:
@@ -107,7 +110,7 @@ def records_in(result: Element, name: str) -> list[Record]:
 
 
 async def all_records(page: Page, action: str, name: str, **parameters: Any) -> list[Record]:
-    """Returns the members of a list from up to 100 pages."""
+    """Returns the members of a paginated list, reading at most 100 pages."""
     records: list[Record] = []
     marker = None
     for _ in range(_PAGES_MAX):

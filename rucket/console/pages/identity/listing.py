@@ -14,7 +14,10 @@ if TYPE_CHECKING:
 
 PAGE_SIZE: Final = 50
 _REQUESTS_MAX: Final = 20
-"""IAM cannot search by name. A search reads this many pages and then offers to continue."""
+"""The number of pages that a search scans before it offers to continue.
+
+Scanning is necessary because IAM cannot search by name.
+"""
 
 
 class SearchResult(NamedTuple):
@@ -25,7 +28,7 @@ class SearchResult(NamedTuple):
 
 
 async def search(page: Page, kind: EntityKind) -> SearchResult:
-    """Returns the page of entities that the request's query selects."""
+    """Returns the page of entities selected by the query parameters."""
     text = page.query.get("search", "").strip().lower()
     if kind is USER and "marker" not in page.query:
         query = {"search": text, "after": page.query.get("after"), "limit": PAGE_SIZE}
@@ -58,7 +61,7 @@ async def search(page: Page, kind: EntityKind) -> SearchResult:
 
 
 async def show_list(kind: EntityKind, page: Page) -> Response:
-    """Shows a page of entities, or only the results while the user types."""
+    """Shows a page of entities, or updates only the results while the user types a search."""
     found, error = await attempt(search(page, kind))
     records, next_query = found or SearchResult([], {})
     text = page.query.get("search", "").strip()
@@ -76,7 +79,7 @@ async def show_list(kind: EntityKind, page: Page) -> Response:
 
 
 async def show_choices(kind: EntityKind, page: Page) -> Response:
-    """Shows the entities that a dialog offers."""
+    """Shows the entities that the user can choose from in a dialog."""
     found, error = await attempt(search(page, kind))
     records, next_query = found or SearchResult([], {})
     return page.render(

@@ -76,7 +76,7 @@ async def show_policy(page: Page) -> Response:
 
 
 async def show_policy_form(page: Page) -> Response:
-    """Shows the form that creates a policy, or that adds a version to the policy in the query."""
+    """Shows the form for a new policy, or for a new version of the policy named in the query."""
     arn, record, text, oldest = page.query.get("name", ""), {}, "", ""
     if arn:
         record = await _get_policy(page, arn)

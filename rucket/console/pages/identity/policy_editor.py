@@ -1,4 +1,4 @@
-"""The requests of the policy editor, which all pages with a policy share."""
+"""The request handlers for the policy editor, shared by all pages that edit a policy."""
 
 from __future__ import annotations
 
@@ -45,7 +45,7 @@ async def check(page: Page) -> Response:
 
 
 async def add_statement(page: Page) -> Response:
-    """Adds a statement from a template to the policy in the editor, and keeps the rest."""
+    """Adds a statement from a template to the policy in the editor, keeping existing statements."""
     addition = await page.json(_Addition)
     text = addition.policy.strip()
     policy = json.loads(submitted_policy(text)) if text else {"Version": "2012-10-17"}

@@ -121,7 +121,7 @@ async def _members(
 
 
 async def _data_of(stream: Stream | None) -> AsyncIterator[bytes]:
-    """Yields an object's bytes. A thread waits for each chunk, so that wait has a time limit."""
+    """Yields an object's bytes. Each read has a timeout, because a thread is waiting for it."""
     if stream is None:
         return
     chunks, remaining = aiter(stream), int(stream.headers["content-length"])

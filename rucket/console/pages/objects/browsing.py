@@ -63,13 +63,13 @@ async def create_folder(page: Page) -> Response:
 
 
 async def usage_step(page: Page) -> Response:
-    """Counts the next objects under a prefix."""
+    """Counts the next batch of objects under a prefix."""
     query = {"x-rucket-usage": "", **step_parameters(page)}
     return page.json_response((await page.api.s3("GET", page.params["bucket"], query=query)).json)
 
 
 def step_parameters(page: Page) -> dict[str, str | None]:
-    """Returns the parameters of a counting or emptying step."""
+    """Returns the parameters for one step of counting or deleting the objects under a prefix."""
     return {
         "prefix": page.query.get("prefix", ""),
         "all-versions": "true" if page.query.get("versions") == "1" else "false",

@@ -70,7 +70,10 @@ async def empty_page(page: Page) -> Response:
 
 
 async def empty_step(page: Page) -> Response:
-    """Deletes the next objects. The token from the count protects everything written since."""
+    """Deletes the next batch of objects.
+
+    The token from the counting step ensures that objects written after the count are kept.
+    """
     if not page.query.get("token"):
         raise FormError("The objects have not been counted yet. Reload the page.")
     query = {"x-rucket-empty": "", **step_parameters(page)}

@@ -31,7 +31,10 @@ _ARCHIVE_CLASSES: Final = frozenset({"GLACIER", "DEEP_ARCHIVE"})
 
 
 async def show_object(page: Page) -> Response:
-    """Shows an object's preview and attributes. Each part fails separately."""
+    """Shows an object's preview and attributes.
+
+    If the tags or a lock cannot be read, the rest of the page is still shown.
+    """
     location = ObjectLocation(page)
     common: dict[str, Any] = {
         "place": location,

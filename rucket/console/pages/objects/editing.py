@@ -26,7 +26,7 @@ CONTENT_HEADERS: Final = {
     "x-amz-website-redirect-location": "Website redirect",
 }
 _INPUT_FIELD_TRANSLATION: Final = str.maketrans("\0", "\ufffd", "\r\n")
-"""An input field replaces null characters and drops line breaks."""
+"""Mimics an HTML input field, which replaces null characters and drops line breaks."""
 
 
 async def save_tags(page: Page) -> Response:
@@ -100,7 +100,10 @@ async def _stored_metadata(page: Page, location: ObjectLocation) -> Any:
 
 
 def _origin(page: Page, location: ObjectLocation) -> str:
-    """Returns the page that sent a lock request, which always names a version."""
+    """Returns the URL of the page from which a lock was changed.
+
+    A lock request always specifies a version, even if that page showed the current object.
+    """
     return location.object_url(version=None if page.query.get("current") else location.version)
 
 

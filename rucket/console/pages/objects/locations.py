@@ -76,7 +76,7 @@ class ObjectLocation:
 
 
 def folder_of(key: str) -> str:
-    """Returns the prefix of the folder that lists a key."""
+    """Returns the prefix of the folder that contains a key."""
     return key[: key.rfind("/") + 1]
 
 
@@ -86,7 +86,10 @@ def name_of(path: str) -> str:
 
 
 def media_type(key: str, stored: str = "") -> str:
-    """Returns an object's media type. If the stored type is generic, the key's suffix decides."""
+    """Returns an object's media type.
+
+    If the stored type is generic, the type is inferred from the key's file extension.
+    """
     stored = stored.partition(";")[0].strip().lower()
     if stored not in _GENERIC_TYPES:
         return stored

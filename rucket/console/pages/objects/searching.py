@@ -29,7 +29,7 @@ async def search_page(page: Page) -> Response:
 
 
 async def search_step(page: Page) -> Response:
-    """Returns the next keys that contain every word of the search text, ignoring case."""
+    """Returns the next batch of keys that contain every word of the search text, ignoring case."""
     location, token = ObjectLocation(page), page.query.get("token")
     words = _folded(page.query.get("q", "")).split()
     matches: list[dict[str, object]] = []

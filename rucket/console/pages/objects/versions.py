@@ -45,7 +45,7 @@ async def list_versions(page: Page) -> Response:
 
 
 async def restore(page: Page) -> Response:
-    """Makes a copy of a version current, unless a newer version has appeared in the meantime."""
+    """Restores a version by copying it, unless a newer version has appeared in the meantime."""
     location = ObjectLocation(page)
     query = {
         "x-rucket-revert": "",

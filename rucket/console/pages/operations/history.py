@@ -16,14 +16,17 @@ _YOUNG_BUCKET_POINTS: Final = 12
 
 
 async def show_metrics(page: Page) -> Response:
-    """Renders the frame of the metrics page."""
+    """Renders the layout of the metrics page. The charts are loaded separately."""
     return page.render(
         "operations/metrics.html", range=_range_of(page, "1h"), node=page.query.get("node", "")
     )
 
 
 async def show_charts(page: Page) -> Response:
-    """Renders the charts of all nodes or of one node. A brief set omits the less important ones."""
+    """Renders the charts of all nodes or of one node.
+
+    The ``brief`` query parameter omits the less important charts.
+    """
     node = page.query.get("node", "")
     query = {"range": _range_of(page, "1h"), "node": node}
     history = await page.api.admin("GET", "/_admin/v1/history", query=query)
@@ -33,7 +36,10 @@ async def show_charts(page: Page) -> Response:
 
 
 async def show_bucket_size(page: Page) -> Response:
-    """Renders a bucket's size. By default, a new bucket gets a range that its history can fill."""
+    """Renders the chart of a bucket's size.
+
+    The default time range is shorter for a new bucket that has little history.
+    """
     path = f"/_admin/v1/account/buckets/{page.params['bucket']}/history"
     history = None
     for range_name in [_range_of(page, "")] if "range" in page.query else ["7d", "24h", "1h"]:

@@ -13,7 +13,7 @@ class JobText(NamedTuple):
 
 
 UNKNOWN_JOB: Final = JobText("", "The job does no work while it is paused.")
-"""Describes a job that only a node with a newer release runs."""
+"""The fallback description for an unknown job, reported by a node that runs a newer release."""
 
 JOB_TEXTS: Final = {
     "garbage": JobText(

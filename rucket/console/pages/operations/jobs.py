@@ -27,7 +27,8 @@ class JobRow:
     """A job, summarized over the nodes that run it.
 
     Attributes:
-        last_success_ms: the oldest of the nodes' last successes, so that no stuck node is hidden.
+        last_success_ms: the time of the last successful run. The oldest value across all nodes is
+            used, so that a stuck node is not hidden.
         failures: the node and the status of each instance whose last run failed.
     """
 
@@ -44,7 +45,7 @@ class JobRow:
 
 
 async def show_jobs(page: Page) -> Response:
-    """Renders the frame of the job list."""
+    """Renders the layout of the jobs page. The list is loaded separately."""
     return page.render("operations/jobs.html")
 
 
@@ -83,7 +84,7 @@ def _render(page: Page, jobs: Mapping[str, Any], toast: str = "") -> Response:
 
 
 def job_rows(jobs: Mapping[str, Any]) -> list[JobRow]:
-    """Summarizes a response of the jobs API. The order is stable, so rows do not move."""
+    """Summarizes a jobs API response. The order is stable, so rows do not move."""
     instances: dict[str, list[tuple[str, JobStatus]]] = {name: [] for name in jobs["paused"]}
     for node, found in jobs["nodes"].items():
         for status in msgspec.convert(found or [], list[JobStatus]):

@@ -1,4 +1,4 @@
-"""The nodes and their disks, and the check of whether a node is safe to stop."""
+"""The pages that show nodes and their disks, and check whether a node is safe to stop."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ if TYPE_CHECKING:
 
 
 async def show_nodes(page: Page) -> Response:
-    """Renders the frame of the node list."""
+    """Renders the layout of the nodes page. The tables are loaded separately."""
     return page.render("operations/nodes.html")
 
 

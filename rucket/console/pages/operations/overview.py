@@ -11,7 +11,7 @@ if TYPE_CHECKING:
 
 
 async def show_overview(page: Page) -> Response:
-    """Renders the frame of the overview."""
+    """Renders the layout of the overview page. The content is loaded separately."""
     return page.render("operations/overview.html")
 
 
@@ -25,7 +25,7 @@ async def show_status(page: Page) -> Response:
 
 
 async def show_problems(page: Page) -> Response:
-    """Renders the frame of the problem list."""
+    """Renders the layout of the problems page. The list is loaded separately."""
     return page.render("operations/problems.html")
 
 

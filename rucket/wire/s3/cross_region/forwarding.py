@@ -44,7 +44,7 @@ class BufferedBody(NamedTuple):
 async def buffer_body(
     exchange: Exchange, request: S3Request, size_bytes_max: int = _BODY_SIZE_BYTES_MAX
 ) -> BufferedBody:
-    """Read and verify the body of a request that will be forwarded."""
+    """Reads and verifies the body of a request that will be forwarded."""
     raw = exchange.incoming.recording = bytearray()
     document = await read_small_body(request.body, size_bytes_max)
     return BufferedBody(bytes(raw), document)
@@ -60,7 +60,7 @@ def region_unreachable_error(region: str) -> ServiceUnavailable:
 async def forward(
     exchange: Exchange, context: ServiceContext, region: str, body: bytes
 ) -> S3Response:
-    """Forward a request with a buffered body. The body of the response is streamed.
+    """Forwards a request with a buffered body. The body of the response is streamed.
 
     Raises:
         ServiceUnavailable: the region did not respond. It may have executed the request.
@@ -76,7 +76,9 @@ async def forward(
 
 
 async def forward_stream(exchange: Exchange, context: ServiceContext, region: str) -> S3Response:
-    """Forward a request and stream its body, which is read only if the region accepts the headers.
+    """Forwards a request and streams its body.
+
+    The body is read only if the other region accepts the headers.
 
     Raises:
         ServiceUnavailable: the region did not respond. It may have executed the request.
@@ -99,7 +101,7 @@ async def forward_stream(exchange: Exchange, context: ServiceContext, region: st
 
 
 async def buffer_response(response: S3Response) -> S3Response:
-    """Read a forwarded response to its end, which frees its connection for the next request.
+    """Reads a forwarded response to its end, which frees its connection for the next request.
 
     Raises:
         RegionUnreachableError: the response is incomplete or too long.
@@ -160,5 +162,5 @@ class _ForwardedBody:
         return chunk
 
     async def aclose(self) -> None:
-        """Release the connection, even if the client has disconnected."""
+        """Releases the connection, even if the client has disconnected."""
         self._tasks.spawn(self._tasks.run_blocking(self._upstream.close), "close answer")

@@ -71,7 +71,7 @@ _CHANGES: Final = frozenset(
 async def execute_in_responsible_region(
     exchange: Exchange, request: S3Request, context: ServiceContext, route: Route
 ) -> S3Response:
-    """Execute an operation in the responsible region, which is usually this region."""
+    """Executes an operation in the responsible region, which is usually this region."""
     may_forward = not exchange.scope.get(IS_FORWARDED)
     if may_forward and route.name in UPLOAD_OPERATIONS:
         if regions := regions_of_upload(request, context, route):
@@ -103,7 +103,7 @@ def _requested_object(request: S3Request) -> ObjectRef:
 
 
 def _needed_object(request: S3Request, route: Route) -> tuple[str, ObjectRef] | None:
-    """Return the bucket name and the existing object that a write depends on, if there is one."""
+    """Returns the bucket name and the existing object that a write depends on, if there is one."""
     if route.name in _COPIES:
         return copy_source_of(request)
     with suppress(S3Error):  # The operation reports invalid requests.
@@ -154,7 +154,7 @@ async def _read(
 async def _read_from_other_regions(
     exchange: Exchange, request: S3Request, context: ServiceContext, regions: list[str]
 ) -> S3Response | None:
-    """Return the response of the first reachable region that has the object, or None."""
+    """Returns the response from the first reachable region that has the object, or None."""
     body = await buffer_body(exchange, request)
     for name in regions:
         if name not in context.peer_regions:

@@ -46,7 +46,7 @@ UPLOAD_OPERATIONS: Final = frozenset(
 )
 
 _UPLOAD_MISSING_STATUSES: Final = frozenset({HTTPStatus.FORBIDDEN, HTTPStatus.NOT_FOUND})
-"""The status codes that may mean that a region does not have the upload. Such a region responds
+"""The status codes that a region may return if it does not have the upload. Such a region responds
 with 403 if the user has access only as the upload's initiator.
 """
 
@@ -79,7 +79,7 @@ def regions_of_upload(request: S3Request, context: ServiceContext, route: Route)
 
 
 def copy_source_of(request: S3Request) -> tuple[str, ObjectRef] | None:
-    """Return the bucket name and the object that a request copies, if it names a valid source."""
+    """Returns the source bucket name and object of a copy request, if the source is valid."""
     with suppress(S3Error):
         source = parse_copy_source(request.headers.get("x-amz-copy-source", ""))
         version = None if source.version_id is None else parse_version_id(source.version_id)
@@ -94,7 +94,7 @@ async def respond_from_upload_region(
     route: Route,
     regions: list[str],
 ) -> S3Response:
-    """Return the response of the first of `regions` that has the upload.
+    """Returns the response from the first region in `regions` that has the upload.
 
     Raises:
         ServiceUnavailable: a region that may have the upload is unreachable.

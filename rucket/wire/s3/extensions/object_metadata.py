@@ -105,7 +105,7 @@ async def put_metadata(request: S3Request, context: ServiceContext) -> S3Respons
 
 
 async def revert_object(request: S3Request, context: ServiceContext) -> S3Response:
-    """Makes a copy of an earlier version the current version."""
+    """Copies an earlier version, so that the copy becomes the current version."""
     if "versionId" not in request.query:
         raise InvalidArgument("Specify the version to restore.", ArgumentName="versionId")
     expected, key = request.query.single("if-latest"), key_of(request)
@@ -131,7 +131,7 @@ def _readable_source(snapshot: Snapshot, request: S3Request) -> Rewrite:
 def _authorize_write(
     snapshot: Snapshot, request: S3Request, bucket: BucketInfo, metadata: ObjectMetadata
 ) -> None:
-    """Checks a new version against the policies and the bucket's blocks on ACLs and SSE-C."""
+    """Checks a new version against the policies and the bucket's ACL and SSE-C restrictions."""
     acl = None
     if metadata.acl is not None and object_ownership(bucket) != OWNER_ENFORCED:
         acl = stored_acl(metadata.acl, metadata.owner_id)

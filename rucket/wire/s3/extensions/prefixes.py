@@ -36,7 +36,7 @@ _PARAMETERS: Final = frozenset(
 
 
 async def get_prefix_usage(request: S3Request, context: ServiceContext) -> S3Response:
-    """Counts the next objects under a prefix."""
+    """Counts the next batch of objects under a prefix."""
     selection, cursor = _selection(request, context), _cursor(request, context)
     usage, next_cursor = await count_step(context, selection, cursor)
     return json_response(
@@ -49,7 +49,7 @@ async def get_prefix_usage(request: S3Request, context: ServiceContext) -> S3Res
 
 
 async def empty_prefix(request: S3Request, context: ServiceContext) -> S3Response:
-    """Deletes the next objects under a prefix. Each deletion is authorized separately."""
+    """Deletes the next batch of objects under a prefix. Each deletion is authorized separately."""
     selection, cursor = _selection(request, context), _cursor(request, context)
     bucket = selection.bucket
     deletes_versions = selection.all_versions and bool(bucket.versioning)

@@ -1,1 +1,1 @@
-"""Request parsing and response headers that several object operations share."""
+"""Request parsing and response headers shared by several object operations."""

@@ -197,7 +197,7 @@ class ObjectSelection:
 
 
 def _state_headers(metadata: ObjectMetadata) -> Headers:
-    """Returns the headers about the lock and the tags of a version."""
+    """Returns the Object Lock and tagging headers for a version."""
     headers: Headers = []
     if metadata.retention is not None:
         until = format_exact_iso8601(metadata.retention.retain_until_ms)
@@ -226,7 +226,7 @@ def select_object(request: S3Request, context: ServiceContext, operation: str) -
 
 
 def checksum_headers(checksum: Checksum | None) -> Headers:
-    """Returns the response headers for a checksum, which may be None."""
+    """Returns the response headers for a checksum, or an empty list if `checksum` is None."""
     if checksum is None:
         return []
     return [

@@ -72,7 +72,11 @@ LOCK_UNTIL = "x-amz-object-lock-retain-until-date"
 LEGAL_HOLD = "x-amz-object-lock-legal-hold"
 _TAG_FIELDS_MAX = 100
 REPLICATION_STATUS = "x-amz-replication-status"
-"""A response header. Requests that deliver a replica from another server set it to ``REPLICA``."""
+"""The response header that reports the replication status.
+
+Another server also sends it as a request header, with the value ``REPLICA``, when it uploads a
+replica.
+"""
 
 ORIGINAL_VERSION_HEADER = "x-rucket-original"
 """The ID of a replica's original version. It prevents a duplicate when a server resends a
@@ -127,7 +131,7 @@ def key_of(request: S3Request) -> str:
 
 
 def describe_object(request: S3Request, context: ServiceContext) -> ObjectDescription:
-    """Extracts the attributes of a new object, which `bucket_in` has authorized.
+    """Extracts the attributes of a new object from a request that `bucket_in` has authorized.
 
     Raises:
         MetadataTooLarge: the user metadata exceeds 2 KiB.
@@ -172,8 +176,9 @@ def authorize_copied_tags(
 
 
 def is_replica_request(headers: Mapping[str, str]) -> bool:
-    """Whether the request delivers a replica from another server, which is not replicated
-    further.
+    """Whether the request delivers a replica from another server.
+
+    Such replicas are not replicated further.
     """
     return headers.get(REPLICATION_STATUS, "").upper() == "REPLICA"
 

@@ -27,14 +27,13 @@ if TYPE_CHECKING:
     from rucket.wire.s3.protocol.operation import S3Request
 
 _NOT_GRANTED: Final = (Reason.NOTHING, Reason.PUBLIC_POLICY_RESTRICTED)
-"""The denial reasons that mean only that the bucket does not grant access, as opposed to an
-explicit denial.
+"""The reasons for an implicit denial: the bucket neither grants nor explicitly denies access.
 """
 
 
 def operation_access(request: S3Request, operation: str, *, prefix: str | None = None) -> Access:
     """Returns the `Access` that the operation always requires, regardless of the request's headers.
-    `access_of` describes the `prefix` argument.
+    See `access_of` for the `prefix` argument.
     """
     requirement = OPERATIONS[operation]
     action = requirement.version_action if "versionId" in request.query else requirement.action
@@ -49,7 +48,7 @@ def authorize_headers(
     headers: Mapping[str, str],
     version: VersionName | None = None,
 ) -> None:
-    """Authorizes the additional actions that the headers of a request require.
+    """Authorizes the additional actions required by a request's headers.
 
     Args:
         access: The access for the operation itself, which is already authorized.

@@ -1,5 +1,6 @@
-"""The operations on ACLs. Source: S3 API Reference, "GetBucketAcl", "PutBucketAcl", "GetObjectAcl",
-"PutObjectAcl".
+"""The S3 operations that get and set ACLs.
+
+Source: S3 API Reference, "GetBucketAcl", "PutBucketAcl", "GetObjectAcl", "PutObjectAcl".
 """
 
 from __future__ import annotations
@@ -57,7 +58,7 @@ async def get_object_acl(request: S3Request, context: ServiceContext) -> S3Respo
 
 
 async def put_object_acl(request: S3Request, context: ServiceContext) -> S3Response:
-    """Replaces the ACL of a version of an object."""
+    """Replaces the ACL of an object version."""
     metadata, bucket = accessible_version(request, context, "PutObjectAcl")
     requested = await _requested_acl(request, context, metadata.owner_id)
     acl = make_acl(bucket, metadata.owner_id, requested)

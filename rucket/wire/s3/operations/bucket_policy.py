@@ -46,7 +46,7 @@ async def get_bucket_policy(request: S3Request, context: ServiceContext) -> S3Re
 
 
 async def put_bucket_policy(request: S3Request, context: ServiceContext) -> S3Response:
-    """Replaces the policy. The new policy applies from the next request."""
+    """Replaces the policy. The new policy takes effect with the next request."""
     bucket = bucket_of(context, request, "PutBucketPolicy")
     try:
         document = await read_small_body(request.body, POLICY_SIZE_BYTES_MAX)

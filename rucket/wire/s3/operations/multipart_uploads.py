@@ -151,7 +151,7 @@ async def upload_part_copy(request: S3Request, context: ServiceContext) -> S3Res
 
 
 async def list_parts(request: S3Request, context: ServiceContext) -> S3Response:
-    """Lists the parts that an upload has so far."""
+    """Lists the parts that have been uploaded so far."""
     with context.index.snapshot() as snapshot:
         bucket = upload_bucket(snapshot, request, "ListParts")
         name = requested_upload(request, bucket)
@@ -168,7 +168,7 @@ async def list_parts(request: S3Request, context: ServiceContext) -> S3Response:
 
 
 async def list_multipart_uploads(request: S3Request, context: ServiceContext) -> S3Response:
-    """Lists the uploads of a bucket that are still pending."""
+    """Lists a bucket's pending multipart uploads."""
     bucket = bucket_of(context, request, "ListMultipartUploads")
     query = UploadQuery(
         bucket_id=bucket.bucket_id,

@@ -1,5 +1,7 @@
-"""The operations on retention and legal hold of objects. Source: S3 API Reference,
-"GetObjectRetention", "PutObjectRetention", "GetObjectLegalHold", "PutObjectLegalHold".
+"""The S3 operations that get and set an object's retention and legal hold.
+
+Source: S3 API Reference, "GetObjectRetention", "PutObjectRetention", "GetObjectLegalHold",
+"PutObjectLegalHold".
 """
 
 from __future__ import annotations
@@ -112,8 +114,9 @@ async def put_object_legal_hold(request: S3Request, context: ServiceContext) -> 
 
 
 def _with_retention(request: S3Request, document: bytes) -> S3Request:
-    """Exposes the retention in the body to policy conditions as headers. Parse errors are deferred,
-    so that only an authorized requester sees them.
+    """Converts the retention in the request body to headers, for policy conditions to test.
+
+    Parse errors are deferred, so that only an authorized requester sees them.
     """
     try:
         requested = read_configuration(document, "Retention", _Retention)

@@ -1,5 +1,6 @@
-"""The operations on the tags of objects. Source: S3 API Reference, "GetObjectTagging",
-"PutObjectTagging", "DeleteObjectTagging".
+"""The S3 object tagging operations.
+
+Source: S3 API Reference, "GetObjectTagging", "PutObjectTagging", "DeleteObjectTagging".
 """
 
 from __future__ import annotations
@@ -64,8 +65,9 @@ async def delete_object_tagging(request: S3Request, context: ServiceContext) -> 
 
 
 def _with_tags(request: S3Request, document: bytes) -> S3Request:
-    """Exposes the tags in the body to policy conditions as a header. Parse errors are deferred, so
-    that only an authorized requester sees them.
+    """Converts the tags in the request body to a header, for policy conditions to test.
+
+    Parse errors are deferred, so that only an authorized requester sees them.
     """
     try:
         tags = read_configuration(document, _ROOT, Tagging).tag_set.tag

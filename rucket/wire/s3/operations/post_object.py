@@ -58,8 +58,9 @@ _SEE_OTHER = 303
 
 
 async def post_object(request: S3Request, context: ServiceContext) -> S3Response:
-    """Stores the file in a form as an object. The form's fields take the place of request
-    headers.
+    """Stores a form's file as an object.
+
+    The form's fields take the place of request headers.
     """
     form = FormUpload(request.body, request.headers.get("content-type", ""))
     await form.read_fields()
@@ -119,7 +120,7 @@ def _response_for(
     redirect: str,
     stored: objects.StoredObject,
 ) -> S3Response:
-    """Builds the response or redirect that the form requests."""
+    """Builds the response or redirect requested by the form."""
     bucket, key = request.bucket or "", request.key or ""
     path = f"{request.raw_path.rstrip('/')}/{uri_encode(key.encode(), keep_slash=True)}"
     location = address_of(msgspec.structs.replace(request, raw_path=path), context.settings)

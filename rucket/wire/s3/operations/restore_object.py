@@ -32,7 +32,7 @@ _SELECT_ELEMENTS = ("OutputLocation", "SelectParameters", "Type")
 
 
 async def restore_object(request: S3Request, context: ServiceContext) -> S3Response:
-    """Makes an archived object readable for some days, or extends an existing restore."""
+    """Makes an archived object temporarily readable, or extends an existing restore."""
     _, bucket = accessible_version(request, context, "RestoreObject")
     document = await read_small_body(request.body, OBJECT_DOCUMENT_SIZE_BYTES_MAX)
     days = _days(parse_document(document, "RestoreRequest", OBJECT_DOCUMENT_SIZE_BYTES_MAX))

@@ -114,7 +114,10 @@ def acl_of_document(body: bytes, context: ServiceContext, owner_id: str) -> Requ
 
 
 def _grantee(element: Element) -> tuple[str, str]:
-    """Returns the grantee's kind and name. The child element decides, not the type attribute."""
+    """Returns the grantee's kind and name.
+
+    The kind is taken from the child element, not from the type attribute.
+    """
     for name, kind in (("ID", "id"), ("URI", "uri"), ("EmailAddress", "emailaddress")):
         if text := element.optional_text(name):
             return kind, text.strip()
@@ -124,7 +127,7 @@ def _grantee(element: Element) -> tuple[str, str]:
 def read_grant(
     context: ServiceContext, snapshot: Snapshot, permission: str, kind: str, grantee: str
 ) -> Grant:
-    """Resolves a grant to a grantee that is identified by ``id``, ``emailaddress`` or ``uri``.
+    """Builds a grant for a grantee that is identified by ``id``, ``emailaddress`` or ``uri``.
 
     Raises:
         InvalidArgument, UnresolvableGrantByEmailAddress: the user or group does not exist.

@@ -319,7 +319,7 @@ class RequestBody(Body):
 
 
 class NoBody(Body):
-    """The body of a request that has no body, such as almost every GET."""
+    """An empty request body, used for almost every GET and other requests without content."""
 
     size_bytes: int | None = 0
     memory = UploadMemory()
@@ -395,7 +395,7 @@ class ChecksummedBody:
         return full_object_checksum(self._algorithm, self._hasher.digest())
 
     def response_checksum(self) -> Checksum:
-        """Returns the checksum for the response, in the client's algorithm if it declared any."""
+        """Returns the checksum for the response, using the client's declared algorithm, if any."""
         declared = self._body.declared_checksum
         if declared is None:
             return self.checksum()

@@ -32,7 +32,11 @@ _EXPOSED_BY_DEFAULT = (
     "Accept-Ranges, Content-Disposition, Content-Encoding, Content-Range, Date, ETag, Location, "
     "x-amz-bucket-region, x-amz-delete-marker, x-amz-request-id, x-amz-version-id, *"
 )
-"""Browsers ignore the ``*`` if a request has credentials, so the important headers are named."""
+"""The response headers that are exposed by default.
+
+The important headers are listed explicitly, because browsers ignore ``*`` if a request has
+credentials.
+"""
 
 
 def cors_headers(

@@ -83,7 +83,7 @@ def wants_restore_status(request: S3Request) -> bool:
     """Whether the listing should include the restore status.
 
     Raises:
-        InvalidArgument: a different optional attribute is requested.
+        InvalidArgument: an optional attribute other than RestoreStatus is requested.
     """
     requested = request.headers.get(_ATTRIBUTES)
     if requested is None:

@@ -1,4 +1,4 @@
-"""The checksums of the parts of a multipart upload and of the completed object.
+"""Checksums for multipart uploads, both for each part and for the completed object.
 
 An upload that requests no algorithm stores CRC64NVME, regardless of what its parts declare. The
 declared checksums are still verified and echoed, and the object gets a full-object checksum.

@@ -93,8 +93,9 @@ class Preconditions:
         return Verdict.FAILED if verdict is Verdict.NOT_MODIFIED else verdict
 
     def failed_condition(self, etag: str, last_modified_ms: int) -> str:
-        """Returns the name of the failed condition for an error document. A condition must have
-        failed.
+        """Returns the name of the failed condition for an error document.
+
+        Call this only after a condition has failed.
         """
         if not self._passes_match_conditions(etag, last_modified_ms):
             return "If-Match" if self.if_match is not None else "If-Unmodified-Since"

@@ -163,8 +163,10 @@ def _retention_days(request: S3Request) -> str | None:
 
 
 def _creates_object(request: S3Request) -> str | None:
-    """Returns whether the request creates an object. Creating an upload or a part does not. Returns
-    None for requests that write no object data, such as tagging.
+    """Returns whether the request creates an object.
+
+    Starting a multipart upload or uploading a part does not create an object. Returns None for
+    requests that write no object data, such as tagging.
     """
     query = request.query
     if (

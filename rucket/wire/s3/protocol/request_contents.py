@@ -36,7 +36,7 @@ _DECODED_LENGTH: Final = "x-amz-decoded-content-length"
 
 
 _UPLOAD_OPERATIONS: Final = {"PutObject": "Put Object", "UploadPart": "Put Part"}
-"""The operations that have a body, with their names in S3's messages."""
+"""The operations that have a body, mapped to the names that S3 uses in error messages."""
 
 
 async def check_contents(

@@ -99,8 +99,10 @@ def check_tags(tags: Sequence[Tag], count_max: int) -> dict[str, str]:
 
 
 def _is_tag_text(text: str) -> bool:
-    """Whether S3 allows these characters in a tag: Unicode letters, marks, digits, spaces and some
-    punctuation. Commas are rejected, because they suggest a wrongly formatted tag list.
+    """Whether `text` contains only characters that S3 allows in a tag.
+
+    These are Unicode letters, marks, digits, spaces and some punctuation. Commas are rejected,
+    because they suggest a wrongly formatted tag list.
     """
     return text.isalnum() or all(
         character in _TAG_PUNCTUATION or unicodedata.category(character)[0] in "LMNZ"

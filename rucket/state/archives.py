@@ -22,7 +22,7 @@ if TYPE_CHECKING:
 
 
 def restoration_at(metadata: ObjectMetadata, now_ms: int) -> Restoration | None:
-    """Returns the restoration of an object, or None if there is none or it has expired."""
+    """Returns an archived object's restore state, or None if there is none or it has expired."""
     found = metadata.restoration
     return None if found is None or found.expires_ms <= now_ms else found
 

@@ -1,9 +1,9 @@
 """The authorization epoch, which tells whether a permission check is still current. No I/O.
 
-The epoch is the timestamp of the last log entry that changed anything that can affect whether a
-write is accepted: a user, an access key, an entity, a bucket, the cluster's membership or the
-cluster version. A gateway reads the epoch before it authorizes a PUT, and `apply` rejects the PUT
-if the epoch has changed since. The gateway therefore needs no read barrier before the PUT.
+Whether a write is accepted can depend on users, access keys, entities, buckets, the cluster's
+membership and the cluster version. The epoch is the timestamp of the last log entry that changed
+any of these. A gateway reads the epoch before it authorizes a PUT, and `apply` rejects the PUT if
+the epoch has changed since. The gateway therefore needs no read barrier before the PUT.
 
 ::
 
@@ -75,7 +75,7 @@ def advance_epoch(
 
     Args:
         written: The rows of `WATCHED_TABLES` that one log entry has written or deleted.
-        kinds: The kinds of entity, by number.
+        kinds: The entity kinds, by number.
     """
     changes_membership = any(_describes_membership(table, key) for table, key in written)
     if not changes_membership and not any(_affects_authorization(*row, kinds) for row in written):

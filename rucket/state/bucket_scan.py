@@ -17,7 +17,10 @@ _ROWS_PER_SCAN: Final = 1000
 
 
 def buckets_with(snapshot: Snapshot, configuration: str) -> Iterator[BucketInfo]:
-    """Yields the buckets that have the document, in name order. Reads every bucket row."""
+    """Yields the buckets with the given configuration document, in name order.
+
+    Reads every bucket row.
+    """
     start, name = b"", configuration.encode()
     while rows := snapshot.scan(Table.BUCKETS, start, None, _ROWS_PER_SCAN):
         for _, value in rows:

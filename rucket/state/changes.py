@@ -1,4 +1,4 @@
-"""Determines which items a command changed, and their current state, for other regions. No I/O.
+"""Finds the items that a command changed, and reads their state for replication. No I/O.
 
 Replication sends the current state of a version, bucket, user or key, not the operation.
 Intermediate states can therefore be skipped, duplicates are harmless, and a full sync uses the same
@@ -49,7 +49,7 @@ if TYPE_CHECKING:
     from rucket.state.object_versions import Version
 
 _VERSIONS_SCANNED_MAX = 1000
-"""The maximum number of versions of a key that are searched for a change.
+"""The maximum number of versions to search per key when looking for a change.
 
 A stream should never lag by this many versions. If it does, a full sync finds the change.
 """

@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     from rucket.state.outcomes import Outcome
 
 OLDEST_CLUSTER_VERSION: Final = 2
-"""The version of a log that has never raised the cluster version."""
+"""The initial cluster version, which applies until a command raises it."""
 
 NEWEST_CLUSTER_VERSION: Final = 5
 """The newest cluster version that this release supports. Earlier versions are supported too.

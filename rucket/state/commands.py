@@ -411,7 +411,7 @@ class ChangeClusterNode(Record, frozen=True, tag=21):
 
 
 class PauseMoving(Record, frozen=True, tag=22):
-    """Pauses or resumes the rebalancing of misplaced blobs that have enough replicas."""
+    """Pauses or resumes rebalancing, which moves blobs that are misplaced but fully replicated."""
 
     commit_id: Id
     is_paused: bool
@@ -431,9 +431,9 @@ class StreamNote(Record, frozen=True):
 
 
 class NoteStream(Record, frozen=True, tag=24):
-    """Records the position and notes of a stream, which delivers log entries to external consumers.
+    """Saves a stream's position and notes, so that any node can resume the stream.
 
-    Any node of the cluster can then resume the stream.
+    A stream delivers log entries to external consumers.
 
     Attributes:
         position: The new position, or None to leave the position unchanged.
@@ -503,10 +503,10 @@ class MergeBucket(Record, frozen=True, tag=28):
 class MergeUser(Record, frozen=True, tag=29):
     """Applies another region's change to a user. If `user` is None, the change is a deletion.
 
-    `changed_hlc` is the timestamp of the change. `removed` maps the canonical IDs of deleted users
-    of this name to the times at which they and their access keys were deleted. `facts` holds the
-    user's attributes. They are merged individually from cluster version 4, and are ignored before
-    that.
+    `changed_hlc` is the timestamp of the change. `removed` lists the deleted users who had this
+    name. It maps each canonical ID to the time when that user and their access keys were deleted.
+    `facts` holds the user's attributes. They are merged individually from cluster version 4, and
+    are ignored before that.
     """
 
     commit_id: Id
@@ -542,7 +542,7 @@ class ForgottenRow(Record, frozen=True):
 
 
 class ForgetHistory(Record, frozen=True, tag=32):
-    """Removes tombstones that no region needs, and conflicts that have expired."""
+    """Removes expired conflicts and any tombstones that are no longer needed by any region."""
 
     commit_id: Id
     tombstones: tuple[ForgottenRow, ...] = ()
@@ -550,7 +550,7 @@ class ForgetHistory(Record, frozen=True, tag=32):
 
 
 class MoveExtent(Record, frozen=True, tag=33):
-    """Points a row at a different blob for one extent, and changes nothing else.
+    """Updates one extent of a row to refer to a different blob. Nothing else changes.
 
     The command applies only if the row still references `extent`. `moved` contains the same bytes.
 
@@ -772,7 +772,7 @@ def decode_command(payload: bytes | memoryview) -> Command:
 
 
 def enclosed_command(envelope: Envelope) -> Command:
-    """Returns the command in an envelope. Raises the same errors as `decode_command`."""
+    """Extracts the command from an envelope. Raises the same errors as `decode_command`."""
     command = decode_envelope(envelope.command)
     if isinstance(command, Envelope) or command.commit_id != envelope.commit_id:
         raise MalformedCommandError(

@@ -47,7 +47,7 @@ def latest_or_present(entity: Entity) -> tuple[int, int, bool, bytes]:
 
 @dataclass(frozen=True, slots=True, eq=False)
 class EntityKind(Generic[T]):
-    """The declaration of a kind of entity.
+    """Declares an entity kind.
 
     Attributes:
         number: Identifies the kind on disk and in messages. Never reuse a number.
@@ -70,7 +70,7 @@ class EntityKind(Generic[T]):
     affects_authorization: bool = True
 
     def key(self, owner: str, name: str = "") -> EntityKey:
-        """Returns the key of an entity of this kind."""
+        """Builds the key for an entity of this kind."""
         return EntityKey(self.number, owner, name)
 
     def write(self, owner: str, value: T | None, name: str = "") -> EntityWrite:

@@ -1,4 +1,4 @@
-"""The registry of all kinds of replicated entity. This module performs no I/O.
+"""The registry of all replicated entity kinds. This module performs no I/O.
 
 To add a kind, declare an `EntityKind` and list it in `KINDS`. Storage, replication between regions,
 full sync, backup, restore and `rucket verify` need no other change. A kind needs a `View` only if
@@ -32,9 +32,9 @@ if TYPE_CHECKING:
 
 
 class View(Protocol):
-    """Stores the entities of some kinds together with the rows that are derived from them.
+    """Stores entities and keeps their derived rows up to date, for one or more entity kinds.
 
-    Each call gets at least one entity, and all entities of a call have the same owner.
+    Each call gets at least one entity, and all entities in a call have the same owner.
     """
 
     def check(self, snapshot: Snapshot, writes: Sequence[EntityWrite]) -> Rejected | None:
@@ -62,7 +62,7 @@ KINDS: Final[dict[int, EntityKind[Any]]] = {
     KEY_USE.number: KEY_USE,
     LAST_ACCESS_SETTING.number: LAST_ACCESS_SETTING,
 }
-"""All kinds, by number."""
+"""All entity kinds, by number."""
 
 VIEWS: Final[dict[int, View]] = {
     **dict.fromkeys(USER_KINDS, UserView()),
@@ -101,7 +101,7 @@ def is_storable(entity: Entity | EntityWrite, version: int) -> bool:
 
 
 def required_cluster_version(snapshot: Snapshot) -> int:
-    """Returns the cluster version that the entities in an index require, or 0 if there are none."""
+    """Returns the cluster version required by an index's entities, or 0 if it has no entities."""
     versions = [
         kind.since_version
         for number, kind in KINDS.items()

@@ -59,7 +59,7 @@ def instance_of(snapshot: Snapshot, access_key_id: str) -> str | None:
 
 
 def is_newer_use(use: KeyUse, stored: KeyUse | None) -> bool:
-    """Returns whether a use of a key should replace the stored use.
+    """Returns whether an access key's last-used record should be updated.
 
     This is the case if the new use is in a later hour or belongs to a newer key with the same ID.
     """

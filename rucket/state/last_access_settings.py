@@ -70,7 +70,7 @@ def settings_in(state: BucketState) -> list[Entity]:
 
 
 def newer_settings(snapshot: Snapshot, states: Sequence[BucketState]) -> list[Entity]:
-    """Returns the access settings in a bucket's states that are newer than the stored settings.
+    """Returns any access settings that are newer in the given bucket states than in the index.
 
     The result is empty if no bucket with this name was ever deleted.
     """

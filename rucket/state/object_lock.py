@@ -24,7 +24,7 @@ RELEASED_HOLDS_VERSION = 3
 GOVERNANCE = "GOVERNANCE"
 COMPLIANCE = "COMPLIANCE"
 NO_RETENTION = Retention("", 0)
-"""The value that removes a retention in `ObjectChanges`."""
+"""The value to set in `ObjectChanges` to clear a version's retention."""
 
 
 def lock_clock_ms(hlc: int, requested_at_ms: int) -> int:
@@ -65,7 +65,7 @@ def retention_refusal(
 
 
 def is_stricter(retention: Retention, other: Retention | None) -> bool:
-    """Returns whether a retention is strictly more protective than another."""
+    """Returns whether one retention setting is strictly more protective than another."""
     if other is None:
         return True
     is_mode_as_strict = retention.mode == COMPLIANCE or other.mode == GOVERNANCE

@@ -1,4 +1,4 @@
-"""Maintains the versions of a key as versions are added and removed.
+"""Maintains an object's version history as versions are added and removed.
 
 ::
 

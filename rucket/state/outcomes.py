@@ -37,7 +37,7 @@ expired, the result is reported as unknown (`rucket.store.store`).
 """
 
 NOOP_COUNT_MIN = 4_194_304
-"""Minimum number of recent commands for which the index records whether they had an effect.
+"""The index records whether a command had an effect for at least this many recent commands.
 
 Consumers that read the log later need this information (`rucket.state.delivery.events`).
 """
@@ -210,8 +210,8 @@ class RecentOutcomes:
     """The results of the most recent commands, by commit ID.
 
     Attributes:
-        oldest_retained: The result of every executed command from this log position onwards is
-            available.
+        oldest_retained: Results are available for all commands executed at or after this log
+            position.
     """
 
     def __init__(self, snapshot: Snapshot) -> None:

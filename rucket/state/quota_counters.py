@@ -36,15 +36,16 @@ QUOTAS_VERSION: Final = 5
 """The first cluster version that enforces quotas."""
 
 ROWS_PER_STEP: Final = 2000
-"""The number of rows after which a command stops counting uploads. An upload is always counted as
-a whole. The number is part of the state machine.
+"""A command stops counting uploads once it has read this many rows.
+
+An upload is always counted as a whole. This limit is part of the state machine.
 """
 
 _ROWS_PER_SCAN: Final = 1000
 
 
 def sync_quota_counters(bucket: BucketInfo, transaction: Transaction) -> None:
-    """Updates the counters of a bucket after its quota document may have changed."""
+    """Updates a bucket's counters after a possible change to its quota document."""
     statistics = find_statistics(transaction, bucket.bucket_id)
     if statistics is None:
         return
@@ -71,7 +72,7 @@ def sync_all_quota_counters(transaction: Transaction) -> None:
 
 
 def count_uploads(bucket_id: int, transaction: Transaction) -> int:
-    """Counts the parts of the next uploads that are uncounted. Returns the number of rows read."""
+    """Counts the parts in the next batch of uncounted uploads. Returns the number of rows read."""
     statistics = find_statistics(transaction, bucket_id)
     if statistics is None or statistics.quota is None:
         return 0  # The bucket or its quota was deleted in the meantime.

@@ -43,7 +43,7 @@ def usage_of(statistics: BucketStatistics) -> Usage:
 def object_growth(
     snapshot: Snapshot, bucket_id: int, key: str, size_bytes: int, statistics: BucketStatistics
 ) -> Usage:
-    """Returns the change in usage that storing a new version of an object would cause."""
+    """Returns how the bucket's usage would change if a new object version were stored."""
     replaced = None
     if not statistics.versioning:
         replaced = find_object(snapshot, bucket_id, key)
@@ -56,7 +56,7 @@ def object_growth(
 
 
 def part_growth(snapshot: Snapshot, upload_id: bytes, part_number: int, size_bytes: int) -> Usage:
-    """Returns the change in usage that storing a part would cause."""
+    """Returns how the bucket's usage would change if a part were stored."""
     replaced = snapshot.get(Table.PARTS, part_row_key(upload_id, part_number))
     return Usage(size_bytes - (0 if replaced is None else PART.decode(replaced).size_bytes), 0)
 

@@ -25,8 +25,8 @@ def all_in_use(content: Content, transaction: Transaction) -> bool:
 def any_garbage(content: Content, transaction: Transaction) -> bool:
     """Returns whether any blob of `content` is on the garbage list.
 
-    A new blob is never garbage. However, a command that is retried after its stored result has
-    expired may reference a blob that its first attempt introduced and that has since been released.
+    A new blob is never garbage. However, a command can be retried after its stored result has
+    expired. By then, the blobs from its first attempt may have been released.
     """
     return any(
         transaction.get(Table.GARBAGE, extent.blob_id) is not None for extent in content.extents

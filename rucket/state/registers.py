@@ -27,7 +27,7 @@ if TYPE_CHECKING:
 
 @enum.unique
 class RegisterKind(enum.StrEnum):
-    """The kinds of register. The values are stored on disk."""
+    """The register types. The values are stored on disk."""
 
     BUCKET = "bucket"
     VERSIONING = "versioning"
@@ -111,7 +111,10 @@ def delete_user_register(transaction: Transaction, name: str) -> None:
 def registers_of(
     snapshot: Snapshot, kind: RegisterKind, after: str = ""
 ) -> list[tuple[str, Register]]:
-    """Returns the next batch of registers of a kind in name order, starting after a given name."""
+    """Returns the next batch of registers with the given kind, sorted by name.
+
+    The batch starts after the given name.
+    """
     prefix = ordered(kind)
     start = prefix + ordered(after) + b"\xff" if after else prefix
     found = []

@@ -192,7 +192,9 @@ class ExtensibleCodec(Codec[T]):
 
 
 class _StatisticsCodec(Codec[BucketStatistics]):
-    """Omits the last field of a bucket without a quota, so that older nodes produce identical rows.
+    """A codec for bucket counters that omits the last field if the bucket has no quota.
+
+    The rows are then identical to those written by older nodes.
 
     Every write encodes these counters, and `ExtensibleCodec` would be several times slower.
     """
@@ -208,7 +210,7 @@ BUCKET = Codec(BucketInfo)
 STATISTICS = _StatisticsCodec(BucketStatistics)
 OBJECT = Codec(ObjectMetadata)
 OBJECT_SUMMARY = Codec(ObjectSummary)
-"""Decodes a summary from the rows that `OBJECT` writes."""
+"""Decodes an object summary from a row written by `OBJECT`."""
 
 CONTENT = Codec(Content)
 UPLOAD = Codec(MultipartUpload)
@@ -331,7 +333,7 @@ def deferred_rows_key(table: Table, prefix: bytes) -> bytes:
 
 
 def deferred_content_key(hlc: int, row_id: bytes, number: int) -> bytes:
-    """The key of a LEFTOVERS row that holds some content of a deleted object or part.
+    """The key of a LEFTOVERS row that holds a portion of a deleted object's or part's content.
 
     `row_id` identifies the deleted row, and `hlc` is the timestamp of the deleting command.
     """
@@ -477,7 +479,7 @@ def put_garbage(transaction: Transaction, blob_id: bytes, hlc: int) -> None:
 
 
 def garbage_since_hlc(value: bytes) -> int:
-    """Decodes the timestamp at which a blob became garbage from its GARBAGE row."""
+    """Decodes a GARBAGE row into the timestamp at which the blob became garbage."""
     since_hlc: int = _U64.unpack(value)[0]
     return since_hlc
 

@@ -116,7 +116,7 @@ def find_service_key(snapshot: Snapshot, access_key_id: str) -> ServiceKey | Non
 
 
 class ServiceKeyView:
-    """The `View` of `SERVICE_KEY`. Of two requests to create a key ID, only the first succeeds."""
+    """The `View` of `SERVICE_KEY`. If two requests create the same key ID, the second fails."""
 
     def check(self, snapshot: Snapshot, writes: Sequence[EntityWrite]) -> Rejected | None:
         """See `View.check`."""

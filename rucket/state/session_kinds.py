@@ -36,7 +36,7 @@ SESSION_KEY: Final = EntityKind(
 REVOCATION: Final = EntityKind(
     61, "session-revocation", ("scope", "id"), Codec(bool), latest_or_present, SESSIONS_VERSION
 )
-"""Revokes the sessions that were issued before the issuing node had seen this entity.
+"""A revocation marker. A session is revoked if a node issued it before seeing this marker.
 
 See `rucket.service.sessions.revocation`.
 """

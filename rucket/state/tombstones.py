@@ -104,7 +104,7 @@ def keep_foreign_tombstone(
 def find_conflict(
     snapshot: Snapshot, bucket_name: str, key: str, version: VersionName
 ) -> Conflict | None:
-    """Returns the conflict that a version has lost, or None."""
+    """Returns a version's conflict record, or None if the version has not lost a conflict."""
     value = snapshot.get(Table.CONFLICTS, history_key(bucket_name, key, version))
     return None if value is None else CONFLICT.decode(value)
 
@@ -112,7 +112,7 @@ def find_conflict(
 def conflict_winner(
     snapshot: Snapshot, bucket_name: str, key: str, version: VersionName
 ) -> VersionName | None:
-    """Returns the version that won against a hidden version, or None for any other version."""
+    """Returns the conflict winner for a hidden version, or None if the version is not hidden."""
     conflict = find_conflict(snapshot, bucket_name, key, version)
     return conflict.winner if conflict is not None and conflict.is_hidden else None
 

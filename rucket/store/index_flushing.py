@@ -1,10 +1,10 @@
-"""Flushes the index often enough to keep the replay after a power failure short.
+"""Flushes the index regularly, to limit the WAL replay time after a power failure.
 
 After a power failure, startup replays the records that were applied since the last `Store.flush`
-began. The number of records is a poor predictor of replay time, which a busy machine or slow disk
-can multiply. The time that the records originally took to apply is a better estimate. A flush
-starts when that time reaches `SYNC_AFTER_S`. If it reaches `REPLAY_S_MAX` during the flush, writers
-wait for the flush to finish.
+began. The number of records is a poor predictor of replay time, because replay can take several
+times longer on a busy machine or a slow disk. The time that the records originally took to apply is
+a better estimate. A flush starts when that time reaches `SYNC_AFTER_S`. If it reaches
+`REPLAY_S_MAX` during the flush, writers wait for the flush to finish.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ _logger = logging.getLogger(__name__)
 
 
 class FlushableStore(Protocol):
-    """The subset of `Store` that flushing needs."""
+    """The subset of `Store` needed to flush the index."""
 
     @property
     def applied_sequence_number(self) -> int:

@@ -100,7 +100,10 @@ class CursorLogRetention:
         self._backlog_bytes_max = backlog_bytes_max
 
     def first_needed(self) -> int | None:
-        """Returns the first record that is still needed, or None without consumers. Blocks."""
+        """Returns the first record that is still needed, or None if there are no consumers.
+
+        Blocks.
+        """
         needed = [self._first_needed_by(name) for name in self._cursors.names()]
         if not needed:
             return None

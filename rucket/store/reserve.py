@@ -95,7 +95,8 @@ def free_beyond_reserve(disk: Disk, path: str) -> int:
 def consumes_space(command: Record) -> bool:
     """Returns whether a command must be refused when the remaining space is reserved for deletes.
 
-    All other commands eventually free space, are needed to free space, or keep the cluster running.
+    The commands that are still accepted either free space eventually, are needed to free space, or
+    keep the cluster running.
     """
     if isinstance(command, PutBucketConfiguration):
         return command.configuration != _LIFECYCLE and command.document is not None

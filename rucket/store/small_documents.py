@@ -32,7 +32,7 @@ T = TypeVar("T")
 
 @dataclass(frozen=True)
 class DocumentFormat(Generic[T]):
-    """The format of a kind of document.
+    """Defines how one type of document is encoded and decoded.
 
     Attributes:
         format_version: The version that is written, and the only version that is accepted.

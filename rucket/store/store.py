@@ -119,7 +119,8 @@ class Store:
         records, and in that case the index is rebuilt.
 
         Args:
-            acknowledged: A record that another source knows to have been durable in the log, or 0.
+            acknowledged: The number of a log record that was durable according to another source,
+                or 0.
 
         Returns:
             The number of entries replayed.
@@ -309,7 +310,7 @@ class Store:
 
     @property
     def replay_s(self) -> float:
-        """The estimated replay time after a power failure at this moment.
+        """The estimated time to replay the log if the power failed now.
 
         This is the time spent applying records since the last flush, or 0 if the last flush failed
         for lack of space.
@@ -398,7 +399,7 @@ class Store:
             self._tasks.spawn_essential(self._use_reserve(self._reserve, error), "use-reserve")
 
     async def _use_reserve(self, reserve: Reserve, error: StorageFullError) -> None:
-        """Releases the reserve and resubmits the deletes for which the log had no space."""
+        """Releases the reserve and resubmits any deletes that failed for lack of log space."""
         is_released = await self._tasks.run_blocking(reserve.release)
         refused, self._refused = self._refused, []
         if not is_released:

@@ -186,7 +186,7 @@ def _version_merged(common_fields: tuple[int, int, bytes], command: MergeVersion
 
 
 def _id_of(version: VersionName | None) -> str:
-    """Formats the ID of the version that a command specifies. Empty if it specifies none."""
+    """Formats the version ID given in a command, or returns an empty string if there is none."""
     if version is None:
         return ""
     is_null = version == NULL_VERSION

@@ -1,4 +1,4 @@
-"""Stores what notification delivery needs in addition to the log. This module performs no I/O.
+"""Stores the log positions of notification targets and past notification rules. No I/O.
 
 ::
 
@@ -78,7 +78,7 @@ BUCKET_RULES: Final = Codec(BucketRules)
 
 
 def current_rules(bucket: BucketInfo | None) -> BucketRules:
-    """Returns the rules in a bucket's row."""
+    """Returns the notification rules stored in a bucket's row."""
     if bucket is None or NOTIFICATION not in bucket.configurations:
         return BucketRules()
     return BucketRules(bucket.owner_id, bucket.configurations[NOTIFICATION])
@@ -87,7 +87,7 @@ def current_rules(bucket: BucketInfo | None) -> BucketRules:
 def save_replaced_rules(
     transaction: Transaction, replaced: Mapping[bytes, bytes | None], entry: LogEntry
 ) -> None:
-    """Saves the rules that a command has changed, and creates the positions of new targets.
+    """Saves the notification rules replaced by a command, and gives new targets a log position.
 
     Args:
         replaced: The previous value of each bucket row that the command has written, by key.
@@ -106,7 +106,7 @@ def save_replaced_rules(
 
 
 def activate_stored_rules(transaction: Transaction, entry: LogEntry) -> None:
-    """Creates the missing positions after `entry` has raised the cluster version.
+    """Creates any missing target positions after `entry` has raised the cluster version.
 
     Another region can send rules before this cluster supports notifications.
     """
@@ -141,7 +141,7 @@ def saved_rules(snapshot: Snapshot, after: bytes, limit: int) -> list[tuple[byte
 
 
 def target_positions(snapshot: Snapshot) -> dict[str, StreamPosition]:
-    """Returns the position of every target that has one, by target ID."""
+    """Returns the saved log positions of the notification targets, by target ID."""
     return {
         name.removeprefix(STREAM_PREFIX): position
         for name, position in stream_positions(snapshot).items()
@@ -161,7 +161,10 @@ def last_loss_ms(snapshot: Snapshot, target: str) -> int:
 
 
 def skip_pending_notifications(transaction: Transaction) -> None:
-    """Moves every target to the end of the log. A restore calls this, because it has no log."""
+    """Moves every target to the end of the log.
+
+    Called during a restore, because backups do not include the log.
+    """
     delete_stream(RULES_STREAM, transaction)
     for target in target_positions(transaction):
         _put_position(transaction, target, StreamPosition(*applied_position(transaction)))

@@ -24,7 +24,7 @@ _EXPIRATIONS: Final = {
 
 @dataclass(frozen=True, slots=True)
 class Notification:
-    """An event that a rule has selected.
+    """An event that matched a notification rule.
 
     Attributes:
         name: The event name, without the ``s3:`` prefix.
@@ -42,7 +42,9 @@ class Notification:
 def notifications_for(
     target: str, entries: Sequence[LogEntry], snapshot: Snapshot
 ) -> Iterator[Notification]:
-    """Yields a target's notifications for applied log entries that took effect, in log order.
+    """Yields a target's notifications in log order.
+
+    Only log entries that were applied and took effect produce notifications.
 
     Changes from other regions are skipped, because the region that made a change reports it.
     """

@@ -115,7 +115,7 @@ def owner_problems(snapshot: Snapshot, owner_id: str) -> list[str]:
 
 
 def link_row_problems(snapshot: Snapshot, key: Mapping[str, object], value: object) -> list[str]:
-    """Returns the inconsistencies of a row that `links.decode_link_row` has decoded."""
+    """Returns any inconsistencies in a row decoded by `links.decode_link_row`."""
     parts = [str(part) for part in key.values()]
     if isinstance(value, list):
         return owner_problems(snapshot, parts[0]) + links.missing_row_problems(snapshot, value)

@@ -1,4 +1,4 @@
-"""The kinds of entity that describe IAM groups, roles, managed policies and OIDC providers. No I/O.
+"""The entity kinds for IAM groups, roles, managed policies and OIDC providers. No I/O.
 
 These four are called *records*. A record has a random ID that is never reused, so a record that is
 created again under the same name inherits nothing. `RECORD` is written once. Each mutable attribute
@@ -30,7 +30,7 @@ IAM_VERSION: Final = 5
 
 @enum.unique
 class RecordType(enum.StrEnum):
-    """The types of record, as they appear in ARNs. The values are stored on disk."""
+    """The IAM record types, as they appear in ARNs. The values are stored on disk."""
 
     GROUP = "group"
     ROLE = "role"
@@ -90,7 +90,7 @@ class PolicyVersion(Record, frozen=True):
 
     @property
     def name(self) -> str:
-        """The name of the version's entity."""
+        """The name of the entity that stores this policy version."""
         return f"{self.number}.{self.nonce}"
 
 
@@ -133,7 +133,7 @@ The policy therefore still has a document if another region deletes that version
 
 PROVIDER_URL: Final = iam_kind(33, "provider-url", (_ID,), str)
 CLIENT_ID: Final = iam_kind(34, "provider-client-id", (_ID, "client_id"), int)
-"""A client ID of an OIDC provider. The value is its position in the provider's list."""
+"""One of an OIDC provider's client IDs. The value is its position in the provider's list."""
 
 THUMBPRINTS: Final = iam_kind(35, "provider-thumbprints", (_ID,), list[str])
 

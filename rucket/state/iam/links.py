@@ -116,7 +116,7 @@ def names_after(
 
 
 def position_of(claim: Link) -> str:
-    """Returns the marker with which `names_after` resumes after a name link."""
+    """Returns the pagination marker for a name link, for use with `names_after`."""
     return f"{claim.target} {claim.member}"
 
 
@@ -130,7 +130,7 @@ def links_to(
     member_prefix: str = "",
     limit: int = sys.maxsize,
 ) -> list[Link]:
-    """Returns the links of a target in order, optionally starting after a given member."""
+    """Returns a target's links in order, optionally starting after a given member."""
     scope = _LINK + _scope(account_id, relation, target)
     prefix = scope + member_prefix.encode()
     start = max(prefix, scope + after.encode() + b"\0") if after else prefix
@@ -139,12 +139,12 @@ def links_to(
 
 
 def link_count(snapshot: Snapshot, account_id: str, relation: str, target: str) -> int:
-    """Returns the number of links of a target."""
+    """Returns how many links a target has."""
     return _count_at(snapshot, _COUNT + _scope(account_id, relation, target))
 
 
 def type_count(snapshot: Snapshot, account_id: str, owner_type: str) -> int:
-    """Returns the number of users, or of records of a type, in an account."""
+    """Counts an account's users, or its IAM records of the given type."""
     return link_count(snapshot, account_id, _NAME + owner_type, "")
 
 

@@ -1,4 +1,4 @@
-"""The preconditions of writes to IAM users and records, which `apply` checks. No I/O.
+"""Preconditions that `apply` checks before it writes to IAM users and records. No I/O.
 
 Merged changes from other regions can exceed a quota. Writes that do not increase usage are still
 accepted, so that usage can be brought back under the quota.
@@ -52,7 +52,7 @@ def rejection_of(check: Callable[[], None]) -> Rejected | None:
 
 
 class _Writes:
-    """The writes of one command to one user or record."""
+    """The changes that a single command makes to one user or IAM record."""
 
     def __init__(self, snapshot: Snapshot, owner_id: str, writes: Sequence[EntityWrite]) -> None:
         self.snapshot = snapshot
@@ -92,7 +92,7 @@ class _Writes:
             raise LimitExceeded(f"Cannot exceed quota for {quota}: {count_max}")
 
     def require_deleted_values_exist(self, kind: EntityKind[Any], message: str) -> None:
-        """Checks that every value of this kind that the command deletes currently exists."""
+        """Checks that the command deletes only existing values of the given entity kind."""
         for name, value in self.values_for(kind).items():
             if value is None and kind.get(self.snapshot, self.owner_id, name) is None:
                 raise NoSuchEntity(message)

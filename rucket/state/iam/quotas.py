@@ -38,6 +38,6 @@ _STORED_BYTES_PER_CHARACTER_MAX: Final = 8
 
 
 def policy_size(document: bytes) -> int:
-    """Returns the size of a policy for quotas. Only excessive whitespace is counted."""
+    """Returns a policy's size for quota checks. Whitespace is ignored unless it is excessive."""
     characters = len(document.translate(None, b" \t\r\n").decode(errors="replace"))
     return max(characters, len(document) // _STORED_BYTES_PER_CHARACTER_MAX)

@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 
 
 class RecordView:
-    """The `View` of the kinds in `RECORD_KINDS`."""
+    """The `View` for the entity kinds in `RECORD_KINDS`."""
 
     def check(self, snapshot: Snapshot, writes: Sequence[EntityWrite]) -> Rejected | None:
         """See `View.check`."""

@@ -1,4 +1,4 @@
-"""The kinds of entity that describe a user. No I/O.
+"""The entity kinds that describe a user. No I/O.
 
 Each mutable attribute of a user is a separate entity that is owned by the user's canonical ID. The
 code calls these attributes *facts*. The row in USERS is derived from them
@@ -69,7 +69,7 @@ USER_NAME: Final = iam_kind(40, "user-name", (_USER,), str, latest_or_present)
 USER_BOUNDARY: Final = iam_kind(41, "user-boundary", (_USER,), str, latest_or_present)
 USER_TAG: Final = iam_kind(42, "user-tag", (_USER, "tag_key"), Tag)
 USER_ATTACHMENT: Final = iam_kind(43, "user-attachment", (_USER, "policy_id"), bool)
-"""The attachment of a customer managed policy. Built-in policies use `ATTACHED_POLICY` instead."""
+"""Attaches a customer managed policy to a user. Built-in policies use `ATTACHED_POLICY`."""
 
 MEMBERSHIP: Final = iam_kind(44, "user-membership", (_USER, "group_id"), bool)
 

@@ -67,7 +67,7 @@ def abandon_blobs(command: AbandonBlobs, hlc: int, transaction: Transaction) -> 
 
 
 def abandoned_at(snapshot: Snapshot, hlc: int) -> set[bytes]:
-    """Returns the blobs of the applied `AbandonBlobs` command with this timestamp, if any."""
+    """Returns the blobs listed by the `AbandonBlobs` command applied at this timestamp, if any."""
     return _ids_in(snapshot.get(Table.META, _list_key(hlc)) or b"")
 
 

@@ -159,7 +159,7 @@ def delete_bucket(
 def merge_bucket(
     command: MergeBucket, hlc: int, transaction: Transaction, removal: Removal
 ) -> Outcome:
-    """Merges another region's state of a bucket into the local state."""
+    """Merges a bucket's state from another region into the local state."""
     state = command.state
     if max(state.hlc, state.versioning_hlc, *state.changed.values(), 0) >= hlc:
         return Conflicted()
@@ -259,7 +259,7 @@ def _restored_state(state: BucketState, hlc: int, snapshot: Snapshot) -> BucketS
 
 
 def _merged(local: BucketState, remote: BucketState) -> tuple[BucketState, BucketInfo]:
-    """Merges two regions' states of a bucket that has the same owner in both."""
+    """Merges a bucket's state from two regions when the owner is the same in both."""
     ours, theirs = local.bucket, remote.bucket
     assert ours is not None
     assert theirs is not None

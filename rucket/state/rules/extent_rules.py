@@ -1,4 +1,4 @@
-"""Applies `MoveExtent`, which points part of a row's content at a different blob.
+"""Applies `MoveExtent`, which updates one extent in a row to refer to a different blob.
 
 The change is invisible to readers, listings and Object Lock. Concurrent changes to the row are
 preserved, as long as the row still references the same extent.

@@ -191,7 +191,7 @@ def _check_selected_parts(command: CompleteMultipartUpload, parts: _Parts) -> Ou
 
 
 def _reference_changes(command: CompleteMultipartUpload, parts: _Parts) -> tuple[Content, Content]:
-    """Returns the extents that only the object references, and those that only the parts reference.
+    """Returns the extents used only by the object, and those used only by the parts.
 
     For all other extents, the object takes over the parts' references, so no counts change.
     """

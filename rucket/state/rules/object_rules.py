@@ -319,7 +319,7 @@ def no_such_version(key: str, version: VersionName | None) -> Rejected:
 def move_content(
     command: MoveContent, hlc: int, transaction: Transaction, removal: Removal
 ) -> Outcome:
-    """Points a version at the copies of its data and releases the old blobs."""
+    """Switches a version to the new copies of its data, and releases the old blobs."""
     found = find_version(transaction, command.bucket_id, command.key, command.version)
     if found is None or found[1] != command.expected:
         return Conflicted()

@@ -302,7 +302,7 @@ def _resend_deletion(command: MergeUser, user_id: str, hlc: int, transaction: Tr
 def _record_absence(
     command: MergeUser, hlc: int, transaction: Transaction, *, was_present: bool
 ) -> bool:
-    """Records that no user has a given name. Returns whether any row changed."""
+    """Records that a user name is not in use. Returns whether any row changed."""
     if find_user(transaction, command.name) is not None:
         return False
     known = find_register(transaction, RegisterKind.USER, command.name)

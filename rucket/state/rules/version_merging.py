@@ -105,7 +105,7 @@ class MergeNeed(enum.Enum):
 
     ALL = "all"
     CHANGES = "changes"
-    """Only the attributes that change in place."""
+    """Only the version's mutable attributes are needed."""
 
     NOTHING = "nothing"
 
@@ -266,7 +266,7 @@ def _hide(
 def _keep_hidden(
     old: Version, winner: VersionName, location: tuple[str, str], hlc: int, transaction: Transaction
 ) -> None:
-    """Keeps a version as a hidden conflict before the version is removed."""
+    """Saves a hidden copy of a version in a conflict record before the version is removed."""
     if not old[0].is_delete_marker:
         acquire(old[1], transaction)
         record_conflict(transaction, location, old, winner, hlc, is_hidden=True)

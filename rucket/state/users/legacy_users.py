@@ -49,7 +49,7 @@ _RECEIPT: Final = re.compile(r"seen/([0-9]{1,5})/([0-9]{1,20})/(.*)", re.DOTALL)
 
 
 def with_receipts(user: User, facts: Sequence[Entity]) -> User:
-    """Adds a receipt for each explicit attribute write to a user record for another region.
+    """Prepares a user record for another region by adding one receipt per explicit attribute write.
 
     That region may store whole records, and the receipts show which writes it has seen.
     """

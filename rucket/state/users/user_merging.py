@@ -47,7 +47,7 @@ if TYPE_CHECKING:
 
 _NAME_LENGTH_MAX = 55
 _ID_LENGTH = 8
-"""Length of the ID suffix of a renamed user. With the name and a hyphen, the total is 64."""
+"""Length of a renamed user's ID suffix. The name, hyphen and suffix fit in 64 characters."""
 
 
 def user_changed_hlc(snapshot: Snapshot, name: str) -> int:
@@ -142,7 +142,7 @@ def access_keys_of(user_name: str, transaction: Transaction) -> list[AccessKey]:
 
 
 def with_local_name(user: User, hlc: int, transaction: Transaction) -> User:
-    """Returns another region's user under the name that the user has in this region.
+    """Returns a user from another region, with the name that applies in this region.
 
     If two users have the same name, the newer user is renamed.
     """
@@ -187,7 +187,7 @@ def with_suffix(user: User) -> User:
 
 
 def with_iam_name(user: User, iam_name: str) -> User:
-    """Returns an IAM user with another name in the same account."""
+    """Returns a renamed copy of an IAM user. The account stays the same."""
     assert user.iam is not None, "root users have no name within an account"
     name = qualified_user_name(user.name.partition("/")[0], iam_name)
     iam = msgspec.structs.replace(user.iam, name=iam_name)

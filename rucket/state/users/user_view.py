@@ -99,7 +99,7 @@ def merge_facts(facts: Iterable[Entity], transaction: Transaction) -> list[Entit
 
 
 def _is_obsolete(snapshot: Snapshot, fact: Entity) -> bool:
-    """Returns whether another row permanently supersedes an attribute, which then needs no row."""
+    """Returns whether an attribute is permanently superseded, so that it need not be stored."""
     user_id = fact.key.owner
     if fact.key.kind == DELETION.number:
         return False
@@ -172,7 +172,7 @@ def _remove_dependents(user_id: str, transaction: Transaction) -> None:
 
 
 class UserView:
-    """The `View` of the kinds in `USER_KINDS`."""
+    """The `View` for the entity kinds in `USER_KINDS`."""
 
     def check(self, snapshot: Snapshot, writes: Sequence[EntityWrite]) -> Rejected | None:
         """See `View.check`."""

@@ -101,7 +101,7 @@ def _read_header(name: str, content: bytes) -> int:
 
 
 def probe_blob(target: BackupTarget, blob_id: BlobId, listed_count: int = 0) -> int:
-    """Returns the number of pieces of a blob if all pieces exist, and 0 otherwise.
+    """Returns a blob's piece count, or 0 if any piece is missing.
 
     Args:
         listed_count: Number of leading pieces that a listing has already confirmed. The remaining

@@ -57,7 +57,7 @@ class BackupPorts:
 
     Attributes:
         tasks: Task runner with dedicated threads, because copying can take a long time.
-        blobs: Source of the blobs of the whole cluster.
+        blobs: Reads blobs from anywhere in the cluster.
         wait_s: Rate limiter that returns the delay before copying a given number of bytes.
     """
 
@@ -87,7 +87,7 @@ async def create_cluster_backup(
             requested.
 
     Returns:
-        The manifest, and the reason why each missing blob is missing, by id.
+        The manifest, and the error for each missing blob, by ID.
 
     Raises:
         BackupTargetError: the target has backups of another store, or has lost a file.
@@ -189,8 +189,8 @@ class _Transfer:
 
     Attributes:
         count, size_bytes: the number and total size of the copied blobs.
-        problems: the reason why each unreadable blob is missing, by id.
-        piece_counts: the number of pieces of each blob that was found or copied.
+        problems: the error for each unreadable blob, by ID.
+        piece_counts: the piece count for each blob that was found or copied.
     """
 
     ports: BackupPorts
@@ -274,7 +274,7 @@ class _Transfer:
     async def _handle_unreadable(self, blob_id: BlobId, reason: str) -> int:
         """Handles an unreadable blob by checking whether the target already has a copy.
 
-        Returns the number of pieces of that copy. If there is no copy, records the blob as missing
+        Returns that copy's piece count. If there is no copy, records the blob as missing
         and returns 0.
         """
         count = await self.ports.tasks.run_blocking(probe_blob, self.ports.target, blob_id)

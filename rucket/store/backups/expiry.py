@@ -1,4 +1,4 @@
-"""Expiry of old and interrupted backups of a cluster.
+"""Deletes old and interrupted cluster backups.
 
 ::
 
@@ -36,7 +36,7 @@ if TYPE_CHECKING:
 
 @dataclass(slots=True)
 class Expiry:
-    """The result of an expiry.
+    """The result of deleting expired backups.
 
     Attributes:
         removed: the names of the backups that were removed.
@@ -221,7 +221,7 @@ def _retire(
 def _remove_data(
     target: BackupTarget, backups: Sequence[ClusterBackup], retained: References
 ) -> None:
-    """Removes the blobs and rows that only these retired backups reference."""
+    """Removes the blobs and rows that are referenced only by the given retired backups."""
     retired = References(_row_files(backups) - retained.files)
     for chunk in _reference_chunks(backups):
         # Unreadable rows yield no candidates, so their blobs stay.

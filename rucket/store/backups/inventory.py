@@ -45,7 +45,7 @@ class Inventory:
                 self._counts.add(blob_id, count if is_complete else -count)
 
     def piece_count(self, blob_id: BlobId) -> int:
-        """Returns the number of consecutive listed pieces of a blob, starting with the first."""
+        """Counts a blob's pieces in the listing, from the first piece up to the first gap."""
         return abs(self._counts.get(blob_id) or 0)
 
     def is_complete(self, blob_id: BlobId) -> bool:

@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 
 @dataclass(slots=True)
 class References:
-    """The set of files that one or more backups reference in their manifests and index rows.
+    """The files referenced by the manifests and index rows of one or more backups.
 
     Attributes:
         files: the names of all files other than blobs, including the manifests.
@@ -39,13 +39,13 @@ class References:
 def remove_from_target(
     target: BackupTarget, name: str, *, retained: References, retired: References
 ) -> None:
-    """Deletes one file of a backup that is no longer needed. Blocks.
+    """Deletes a backup file that is no longer needed. Blocks.
 
     The removal is safe because all of the following hold:
 
     1. The caller holds the target's lock, so no running backup relies on the file. A target whose
        lock can be lost checks it before every attempt to delete.
-    2. A backup is retained. The caller has read the references of every retained backup in full.
+    2. At least one backup is retained, and the caller has read all references in every such backup.
     3. No retained backup references the file.
     4. The file is known to belong to a retired backup. Absence from a listing is never a reason.
 

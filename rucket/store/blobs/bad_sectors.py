@@ -22,7 +22,7 @@ _logger = logging.getLogger(__name__)
 
 
 class RecordFile(Protocol):
-    """The part of `rucket.ports.disk.File` that a scan of record headers needs."""
+    """The subset of `rucket.ports.disk.File` needed to scan record headers."""
 
     def read_at(self, offset: int, size_bytes: int) -> bytes:
         """See `File.read_at`."""

@@ -151,7 +151,7 @@ def packed_id_prefix(device_number: int, segment_id: bytes) -> bytes:
 def group_of_token(token: bytes) -> int:
     """Returns the placement group for the random part of an ID, such as a segment ID.
 
-    The result equals that of `rucket.cluster.placement.group_of` for the whole ID.
+    `rucket.cluster.placement.group_of` returns the same group for the whole ID.
     """
     return (token[0] & 0x0F) << 8 | token[1]
 

@@ -42,7 +42,7 @@ _logger = logging.getLogger(__name__)
 
 
 class UnsyncedReservation(Protocol):
-    """A written but unsynced reservation in a segment of packed blobs."""
+    """A reserved range in a packed segment that has been written but not yet synced."""
 
     @property
     def segment_id(self) -> bytes:

@@ -29,7 +29,7 @@ _logger = logging.getLogger(__name__)
 
 @enum.unique
 class DeviceFlag(enum.StrEnum):
-    """The kinds of device flag. The values are used as file name suffixes."""
+    """The device flag types. The values are used as file name suffixes."""
 
     FAILED = "failed"
     LOST = "lost"

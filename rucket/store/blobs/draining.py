@@ -54,8 +54,9 @@ if TYPE_CHECKING:
     from rucket.store.blobs.packed.relocation_map_format import RecordLocation
 
     ReferencedBlobs = Callable[[bytes], Iterator[bytes]]
-    """A function that returns the IDs of the referenced blobs that were first written to a given
-    segment of this device.
+    """Given a segment on this device, returns the IDs of its referenced blobs.
+
+    A blob belongs to the segment to which it was first written.
     """
 
 CHUNK_SIZE_BYTES: Final = 1024 * 1024

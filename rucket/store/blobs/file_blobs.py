@@ -56,7 +56,7 @@ _FILES = "files"
 _FOREIGN = "foreign"
 _ID_BYTE_OF_DIRECTORY = 2
 _TEMPORARY_SUFFIX = ".new"
-"""Suffix of the temporary name under which a file is linked before it replaces another file."""
+"""Suffix for the temporary name of a replacement file, used until the file is renamed."""
 
 
 class FileBlobs(DeviceBlobStore):
@@ -142,7 +142,7 @@ class FileBlobs(DeviceBlobStore):
         return FileBlobWriter(self._disk, path, blob_id, size_bytes)
 
     def create_replica(self, blob_id: BlobId, size_bytes: int | None) -> FileBlobWriter:
-        """Starts the file of a replica or fragment, which is durable once finished.
+        """Starts writing a replica or fragment. The file is durable once the writer finishes.
 
         A request may arrive twice, so the file may exist already. An intact file is never replaced.
         A damaged file, such as half a file left by a crash, is replaced atomically.
@@ -219,7 +219,7 @@ class FileBlobs(DeviceBlobStore):
                         yield blob_id, written_ms
 
     def list_groups(self, groups: Sequence[int]) -> Iterator[list[BlobId]]:
-        """Yields the blob IDs of each of the given placement groups."""
+        """Yields the blob IDs in each given placement group."""
         found: dict[int, list[BlobId]] = {group: [] for group in groups}
         wanted = {group >> 8 for group in groups}
         for directory in dict.fromkeys(directory for _, directory in self._prefixes()):
@@ -421,7 +421,7 @@ class FileBlobReader:
 
 
 def _link_unless_intact(disk: Disk, file: File, path: str, blob_id: BlobId) -> None:
-    """Links a synced file at the given path, unless an intact file of the blob is already there.
+    """Links a synced file at the given path, unless an intact copy of the blob is already there.
 
     This is the only function that replaces stored blob bytes. Replacing is safe because the old
     file has failed its checksums and the new file is complete and durable.

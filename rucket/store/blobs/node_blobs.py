@@ -113,7 +113,7 @@ class AdoptingBlobs(DeviceBlobStore, Protocol):
         ...
 
     def list_groups(self, groups: Sequence[int]) -> Iterator[list[BlobId]]:
-        """Yields the blob IDs of each of the given placement groups."""
+        """Yields the blob IDs in each given placement group."""
         ...
 
     @override
@@ -211,8 +211,8 @@ class NodeBlobs(Blobs):
     def is_placed_for(self, blob_id: BlobId, storage_class: str) -> bool:
         """Returns whether a blob is on a device that serves `storage_class`.
 
-        The result is False for a blob of a draining or drained device, because the destination may
-        serve a different class.
+        The result is False for a blob from a draining or drained device, because the destination
+        may serve a different class.
         """
         number = self._origin_device(blob_id)
         device = self._devices.get(number)
@@ -282,14 +282,17 @@ class NodeBlobs(Blobs):
         return self._has_replicas and self._cluster_version() >= MIRRORS_VERSION
 
     def _record_location(self, blob_id: BlobId, number: int) -> None:
-        """Records the device of a blob, which is also the likely device of its whole segment."""
+        """Caches which device holds a blob. The rest of its segment is probably there too."""
         if self._is_spread and number != self.device_of(blob_id):
             if len(self._locations) >= _LOCATIONS_MAX:
                 self._locations.clear()
             self._locations[blob_id[:PREFIX_SIZE_BYTES]] = number
 
     def _origin_device(self, blob_id: BlobId) -> int:
-        """Returns the device in a blob's ID. The blob may have moved if that device was drained."""
+        """Returns the device number encoded in a blob's ID.
+
+        The blob may have moved if that device was drained.
+        """
         origin = blob_origin(blob_id)
         number = 0 if origin is None else origin.device_number
         return number if number in self._devices else 0  # A restored node may lack the device.
@@ -308,7 +311,7 @@ class NodeBlobs(Blobs):
                 yield number
 
     def _legacy_search_order(self, blob_id: BlobId) -> Iterator[int]:
-        """Yields the devices that may hold a blob if replicas are not spread."""
+        """Yields the devices that may hold a blob when replica spreading is not in use."""
         first = self._origin_device(blob_id)
         yield from (number for number in dict.fromkeys((first, 0)) if number in self._devices)
         other_devices = [number for number in sorted(self._devices) if number not in (first, 0)]

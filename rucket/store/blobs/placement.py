@@ -40,7 +40,7 @@ def choose_device(
 ) -> Candidate:
     """Chooses one of the candidate devices. The list must not be empty.
 
-    The device with the number `preferred` is preferred. Devices without enough free space are
+    The device numbered `preferred` takes priority. Devices without enough free space are
     excluded. If that excludes all devices, the device with the most free space is returned, so that
     the write is still attempted.
     """

@@ -22,7 +22,7 @@ _CACHED_RANKINGS_MAX: Final = 4096
 
 
 class DeviceShare(NamedTuple):
-    """A device and its relative share of the replicas, which is 0 if it accepts none."""
+    """A device and its relative share of the replicas. A share of 0 means no new replicas."""
 
     number: int
     share: float

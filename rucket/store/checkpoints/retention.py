@@ -1,4 +1,4 @@
-"""Checkpoint retention. A node keeps two checkpoints and the WAL since the older checkpoint.
+"""Checkpoint retention. A node keeps two checkpoints, plus all WAL records after the older one.
 
 The index can therefore be rebuilt even if the newer checkpoint turns out to be damaged. A node with
 fewer than two checkpoints keeps its entire WAL.

@@ -1,7 +1,7 @@
 """Stores the size of each bucket over time, in one small file for each bucket.
 
 A record is appended only if the size has changed, so idle buckets cause no writes. A full file is
-downsampled to the resolution at which the time ranges display its records.
+downsampled to the resolution used by the charts for each time range.
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ _EMPTY: Final = (0, 0, 0)
 
 
 class BucketSizeFiles:
-    """The files in `directory`. Only one process may write. All methods block."""
+    """The bucket size files in `directory`. Only one process may write. All methods block."""
 
     def __init__(self, disk: Disk, directory: str) -> None:
         self._disk = disk
@@ -96,9 +96,10 @@ def _encode(size: BucketSize) -> bytes:
 
 
 def _downsample(sizes: Sequence[BucketSize], now_s: int) -> list[BucketSize]:
-    """Keeps the last size of each displayed step, and the last size before the longest range.
+    """Downsamples a bucket's size history, keeping the last sample in each chart interval.
 
-    Sizes from the future are dropped. They were recorded while the clock was wrong.
+    The last sample before the start of the longest time range is also kept. Samples with future
+    timestamps are dropped, because they were recorded while the clock was wrong.
     """
     retained: dict[tuple[int, int], BucketSize] = {}
     for size in sizes:

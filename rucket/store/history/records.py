@@ -1,4 +1,4 @@
-"""Fixed-size records of unsigned 64-bit integers, each followed by its CRC32C."""
+"""Fixed-size records of unsigned 64-bit integers. Each record ends with a CRC32C."""
 
 from __future__ import annotations
 
@@ -38,7 +38,10 @@ class RecordFormat:
         return records
 
     def read(self, disk: Disk, path: str, count_max: int) -> list[tuple[int, ...]]:
-        """Returns the intact records at the start of a file, or none if it is missing. Blocks."""
+        """Returns the intact records at the start of a file. Blocks.
+
+        The result is empty if the file is missing.
+        """
         try:
             with closing(disk.open(path)) as file:
                 size_bytes = min(file.size_bytes(), count_max * self.size_bytes)

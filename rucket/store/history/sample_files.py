@@ -32,7 +32,7 @@ class SampleFiles:
         self._directory = directory
 
     def add(self, time_s: int, covered_ms: int, traffic: Traffic, usage: Usage) -> None:
-        """Adds a measurement to the step that contains `time_s` in every range.
+        """For each time range, adds a measurement to the interval that contains `time_s`.
 
         Raises:
             StorageFullError, DeviceError: a file cannot be written.
@@ -53,7 +53,7 @@ class SampleFiles:
                 file.write_at(offset, [_encode(sample)])
 
     def read(self, range_name: str) -> list[Sample]:
-        """Returns the samples of a range in chronological order."""
+        """Returns the samples for a time range in chronological order."""
         path = f"{self._directory}/{_file_name(range_name)}"
         records = _FORMAT.read(self._disk, path, _step_count(RANGES[range_name]))
         return [_decode(each) for each in sorted(records)]

@@ -72,7 +72,7 @@ class OffloadingIndexReader:
         return found
 
     def check_for_disk_reads(self, count: int) -> None:
-        """Enables offloading if the thread has read from disk since the given counter value."""
+        """Enables offloading if the thread's disk read counter has advanced past `count`."""
         if self.disk_read_count() != count:
             self._cold_until_s = self._clock.monotonic_s() + COLD_PERIOD_S
 

@@ -1,4 +1,4 @@
-"""The checksum that ends every value and attachment in the index. No I/O.
+"""The checksum appended to every value and attachment in the index. No I/O.
 
 The checksum covers everything that damaged pages could mix up: the table, whether the data is a
 value or an attachment, and the length of the key. An attachment's checksum also covers the checksum

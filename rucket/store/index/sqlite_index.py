@@ -88,7 +88,7 @@ class _SqliteErrors:
             self.translate(error)
 
     def translate(self, error: BaseException) -> None:
-        """Raises the translation of a SQLite error. Returns normally for any other error."""
+        """Re-raises a SQLite error as the matching Rucket error. Does nothing for other errors."""
         path = self._path
         if isinstance(error, apsw.FullError):
             raise StorageFullError(
@@ -190,7 +190,7 @@ class SqliteIndexReader(IndexReader):
             return [str(error)]
 
     def _orphaned_attachment_problems(self) -> list[str]:
-        """Detects attachments that belong to no row, by comparing counts.
+        """Detects orphaned attachments by comparing counts.
 
         A missing attachment is detected when its row is read. If both faults occur, the counts may
         still match.
@@ -455,7 +455,7 @@ def _original_root_pages() -> dict[str, int]:
 
 
 def _root_pages_view_sql(roots: dict[str, int]) -> str:
-    """Returns the SQL for a view that records the root pages of later-added tables.
+    """Returns the SQL for a view that records the root pages of tables added in later releases.
 
     The view is never queried.
     """

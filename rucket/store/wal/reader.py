@@ -41,7 +41,7 @@ class SegmentScan:
         end: The position after the last frame, or None if there is no header.
         tail_size_bytes: Distance from `end` to the last non-zero byte. In the newest segment, these
             bytes are a batch that was torn by a crash and never acknowledged.
-        damage: The error that ended the reading prematurely, if any.
+        damage: The error that stopped the read early, if any.
     """
 
     name: str

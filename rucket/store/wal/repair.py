@@ -1,8 +1,8 @@
 """Repairs a damaged WAL by writing a new WAL from the readable records.
 
 Startup reads frames sequentially and refuses a WAL with a damaged acknowledged frame. Repair also
-searches for frames after the damage. This is reliable because each frame has its own CRC, with a
-salt that no payload can know. The new WAL is a contiguous run of records:
+searches for frames after the damage. This is reliable because each frame has its own CRC, salted so
+that payload data cannot imitate a frame. The new WAL is a contiguous run of records:
 
 - If a run includes or directly follows the index's position, that run becomes the WAL. Records that
   the index lacks are replayed.
@@ -62,7 +62,7 @@ class SalvagePlan:
     Attributes:
         kept: The contiguous frames that form the new WAL.
         first_sequence_number: The first record of the new WAL.
-        discarded: Readable frames after a gap whose records the index has not applied.
+        discarded: Readable frames that follow a gap and have not been applied to the index.
         lost: Inclusive ranges of unreadable records that the index has not applied.
     """
 

@@ -115,7 +115,7 @@ class SegmentFiles:
         return read_segment_bytes(self._disk, self.path(name), size_bytes)
 
     def make_durable(self, name: str, end: SegmentEnd) -> None:
-        """Rewrites and syncs the frames at the end of a segment that are not known to be durable.
+        """Rewrites and syncs a segment's trailing frames, which may not be durable yet.
 
         After a process crash, these frames may exist only in the page cache. After a failed sync,
         the kernel treats them as clean although they never reached the device. They must be durable

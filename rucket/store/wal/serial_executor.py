@@ -1,4 +1,4 @@
-"""Serializes the operations on the newest WAL segment that must not overlap: sync and rollover."""
+"""Serializes syncs and rollovers of the newest WAL segment, which must not overlap."""
 
 from __future__ import annotations
 

@@ -458,7 +458,7 @@ class Wal(Log):
         return self._schedule.due_in_s(self._clock.monotonic_s()) <= 0
 
     async def _run_sync_timer(self) -> None:
-        """Starts syncs that become due while no new writes arrive."""
+        """Starts each sync when it is due, even if no new writes arrive."""
         while self._failure is None:
             delay_s = self._schedule.due_in_s(self._clock.monotonic_s())
             if delay_s == math.inf:

@@ -1,4 +1,4 @@
-"""Frees the space of deleted replicas in mirror files.
+"""Frees the space used by deleted replicas in mirror files.
 
 No data is copied, so this also works on a full disk.
 
@@ -44,7 +44,7 @@ _OPEN_COST_BYTES: Final = 64 * 1024
 _HEADER_COST_BYTES: Final = 4096
 _RECORDS_PER_HOLE_MAX: Final = 256
 _MTIME_STABLE_AFTER_MS: Final = 2000
-"""The minimum age of a mirror's mtime at which any later write is certain to change the mtime."""
+"""Once a mirror's mtime is this old, any new write is guaranteed to change it."""
 
 
 @dataclass(slots=True)

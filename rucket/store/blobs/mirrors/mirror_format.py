@@ -40,7 +40,7 @@ _MAGICS: Final = (RECORD_MAGIC, _MAGIC_PREFIX + PENDING, _MAGIC_PREFIX + ABANDON
 
 
 class MirrorRecord(msgspec.Struct, frozen=True):
-    """A record of a mirror.
+    """A record in a mirror file.
 
     Attributes:
         state: `SEALED`, `PENDING` or `ABANDONED`.

@@ -74,7 +74,7 @@ class MirrorWriter:
     def store(
         self, blobs: Sequence[tuple[BlobId, Buffer]], size_bytes_max: int
     ) -> list[tuple[BlobId, Buffer]]:
-        """Durably stores the replicas of packed blobs that do not exceed the size limit.
+        """Durably stores replicas of packed blobs, except those over the size limit.
 
         Returns the replicas that were not stored, which the caller must store as files.
 

@@ -80,7 +80,7 @@ class MirroredBlobs:
         self._files.close()
 
     def close_removed(self) -> None:
-        """Frees the disk space of removed mirrors that are still open. Call this periodically."""
+        """Frees disk space held by open handles to deleted mirrors. Call this periodically."""
         self._writable_mirrors.close_idle()
         self._files.close_removed()
 
@@ -152,7 +152,7 @@ class MirroredBlobs:
                 yield from (listed for listed in self._list_mirror(prefix) if listed[0] > start)
 
     def list_groups(self, groups: Sequence[int]) -> Iterator[list[BlobId]]:
-        """Yields the blob IDs of each of the given placement groups."""
+        """Yields the blob IDs in each given placement group."""
         prefixes: dict[int, list[bytes]] = {}
         for prefix in self.directory.prefixes():
             prefixes.setdefault(group_of_token(segment_id_of(prefix)), []).append(prefix)

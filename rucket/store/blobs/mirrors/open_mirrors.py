@@ -102,7 +102,7 @@ class OpenMirrors:
             mirror.file.close()
 
     def evict(self, mirror: OpenMirror) -> None:
-        """Removes a mirror from the cache. Its last user closes it."""
+        """Removes a mirror from the cache. The file is closed once it is no longer in use."""
         with self._lock:
             if not mirror.is_cached:
                 return
@@ -168,7 +168,7 @@ class OpenMirrors:
 
 
 def _supports_mirrors(empty_file: File) -> bool:
-    """Returns whether the file system of an empty file has range locks and can punch holes."""
+    """Uses an empty file to test whether the file system supports range locks and hole punching."""
     if not empty_file.try_lock_range(0, SEGMENT_HEADER_SIZE_BYTES):
         return False
     empty_file.unlock_range(0, SEGMENT_HEADER_SIZE_BYTES)

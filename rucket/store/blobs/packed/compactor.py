@@ -51,8 +51,9 @@ if TYPE_CHECKING:
     from rucket.store.blobs.packed.segment_writer import Reservation
 
     ReferencedBlobs = Callable[[bytes], Iterator[bytes]]
-    """A function that returns the IDs of the referenced blobs that were first written to a given
-    segment of this device.
+    """Given a segment on this device, returns the IDs of its referenced blobs.
+
+    A blob belongs to the segment to which it was first written.
     """
 
 _OPEN_COST_BYTES: Final = 64 * 1024
@@ -60,7 +61,7 @@ _HEADER_COST_BYTES: Final = 4096
 _MAP_COST_BYTES: Final = 64 * 1024
 _MAPS_PER_PASS: Final = 64
 _MTIME_STABLE_AFTER_MS: Final = 2000
-"""The minimum age of a segment's mtime at which any later write is certain to change the mtime."""
+"""Once a segment's mtime is this old, any new write is guaranteed to change it."""
 
 _logger = logging.getLogger(__name__)
 
@@ -385,7 +386,9 @@ class Compactor:
     def _update_maps(
         self, segment_id: bytes, contents: SegmentContents, copies: _RecordCopier
     ) -> int:
-        """Durably points the maps at the copies and drops all other entries for the segment.
+        """Durably records the copies in the relocation maps.
+
+        All other map entries for the segment are dropped.
 
         Returns:
             The estimated number of bytes written.
@@ -432,7 +435,7 @@ class Compactor:
 
 
 class _RecordCopier:
-    """Copies the records of a segment into segments that this process writes."""
+    """Copies a segment's records into this process's open segments."""
 
     def __init__(self, blobs: PackedBlobs, file: File, path: str) -> None:
         self._blobs = blobs
@@ -464,7 +467,7 @@ class _RecordCopier:
             reservation.sync()
 
     def release(self) -> None:
-        """Releases the reservations of the copies."""
+        """Releases the space reservations made for the copied records."""
         for reservation in self._reservations:
             reservation.release()
 

@@ -118,11 +118,14 @@ class PackedBlobs:
         self._files.close()
 
     def close_removed(self) -> None:
-        """Frees the disk space of removed segments that are still open. Call this periodically."""
+        """Frees disk space held by open handles to deleted segments. Call this periodically."""
         self._files.close_removed()
 
     def create(self, size_bytes: int) -> PackedBlobWriter:
-        """Starts a blob of exactly `size_bytes`. Writing all data in a single call is cheapest."""
+        """Starts writing a blob of exactly `size_bytes`.
+
+        Writing all data in a single call is cheapest.
+        """
         return PackedBlobWriter(
             self.writer, self.clock, self.device_number, size_bytes, self._deferred_sync
         )
@@ -284,7 +287,7 @@ class PackedBlobs:
                     yield listed
 
     def list_groups(self, groups: Sequence[int]) -> Iterator[list[BlobId]]:
-        """Yields the blob IDs of each of the given placement groups."""
+        """Yields the blob IDs in each given placement group."""
         segments: dict[int, list[bytes]] = {}
         for segment_id in self.directory.origin_segment_ids(bytes(SEGMENT_ID_SIZE_BYTES)):
             segments.setdefault(group_of_token(segment_id), []).append(segment_id)

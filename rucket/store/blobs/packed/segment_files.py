@@ -1,7 +1,7 @@
 """A cache of open segment files, shared by all readers in a process.
 
 A removed segment stays readable and occupies disk space until it is closed. `close_removed` runs
-periodically and closes removed segments that only the cache still holds.
+periodically and closes removed segments once they have no readers.
 """
 
 from __future__ import annotations

@@ -76,7 +76,7 @@ def inspect_packed_blob(packed: PackedBlobs, blob_id: BlobId) -> RecordInspectio
 
 
 def damaged_blocks(file: File, header: RecordHeader, offset_bytes: int) -> list[int]:
-    """Returns the numbers of a record's blocks that have a checksum mismatch."""
+    """Verifies a record's checksums, and returns the numbers of the damaged blocks."""
     found = []
     for number, checksum in enumerate(header.checks):
         start = number * header.block_size_bytes

@@ -60,7 +60,9 @@ class WriterPorts:
 
 
 class OpenSegment:
-    """A segment that this process writes. The lock of `SegmentWriter` protects the counters.
+    """A segment open for writing in this process.
+
+    The lock of `SegmentWriter` protects the counters.
 
     Attributes:
         end: Offset of the next record.

@@ -26,7 +26,7 @@ class ChangingCluster:
 
     Attributes:
         targets: The nodes that have been started.
-        problems: The steps of a change that did not work as the manual describes.
+        problems: A message for each step that did not work as documented.
     """
 
     def __init__(self, servers: Sequence[LocalServer], node_count: int) -> None:

@@ -20,7 +20,7 @@ class SwitchPlacement:
 
     @property
     def name(self) -> str:
-        """The label on the timeline."""
+        """The label for this change on the report's timeline."""
         return f"rolling restart to {self.placement} placement"
 
     def begin(self, stage: Stage) -> None:
@@ -33,7 +33,7 @@ class SwitchPlacement:
 
 @dataclass(frozen=True, slots=True)
 class Grow:
-    """Several nodes join the cluster at once."""
+    """Adds several nodes to the cluster at once."""
 
     name: str = "nodes join"
 

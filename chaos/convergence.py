@@ -107,7 +107,7 @@ def count_differences(clients: Sequence[S3Client], bucket: str) -> int:
 
 
 def versions_of(client: S3Client, bucket: str) -> frozenset[VersionName]:
-    """Return all versions that a region lists, excluding delete markers."""
+    """Return all versions in a region's listing, excluding delete markers."""
     return frozenset(
         (item["Key"], item["VersionId"])
         for page in pages_of(client, "list_object_versions", Bucket=bucket)

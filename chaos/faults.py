@@ -131,7 +131,7 @@ class KillOne:
 
     @property
     def name(self) -> str:
-        """The label on the timeline."""
+        """The label for this fault on the report's timeline."""
         return f"kill -9 {self.role}"
 
     def begin(self, stage: Stage) -> None:
@@ -150,7 +150,7 @@ class Pause:
 
     @property
     def name(self) -> str:
-        """The label on the timeline."""
+        """The label for this fault on the report's timeline."""
         return f"SIGSTOP {self.role}"
 
     def begin(self, stage: Stage) -> None:
@@ -187,7 +187,7 @@ class DiskSlow:
 
     @property
     def name(self) -> str:
-        """The label on the timeline."""
+        """The label for this fault on the report's timeline."""
         return f"{self.writes_per_s} writes/s"
 
     def begin(self, stage: Stage) -> None:
@@ -230,7 +230,7 @@ class ClockJump:
 
     @property
     def name(self) -> str:
-        """The label on the timeline."""
+        """The label for this fault on the report's timeline."""
         return f"clock {self.offset_s:+} s"
 
     def begin(self, stage: Stage) -> None:

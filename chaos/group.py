@@ -152,7 +152,7 @@ class Links:
 
 
 class Group(Generic[_MemberT]):
-    """The members and links of a cluster or a multi-region deployment, as fault targets."""
+    """Exposes the members and links of a cluster or multi-region deployment as fault targets."""
 
     def __init__(self, members: Sequence[_MemberT], links: Links) -> None:
         self.members = tuple(members)
@@ -161,7 +161,7 @@ class Group(Generic[_MemberT]):
         self._addresses: dict[int, str] = {}
 
     def choose(self, fault: str, selector: NodeRole | Members) -> tuple[int, ...]:
-        """Select the members that a fault affects, and remember them for clearing the fault.
+        """Select a fault's target members, and record them so that the fault can be cleared.
 
         Raises:
             FaultError, TargetError: The cluster has no leader.
@@ -190,7 +190,7 @@ class Group(Generic[_MemberT]):
         return (other for other in range(len(self.members)) if other != number)
 
     def current_leader(self) -> int | None:
-        """Return the leader according to most of the responding nodes, or None if unknown."""
+        """Return the leader reported by most of the responding nodes, or None if unknown."""
         votes = Counter(
             record.name
             for records in self._request_all(AdminClient.members)

@@ -26,7 +26,7 @@ class NodeFault:
 
     @property
     def name(self) -> str:
-        """The label on the timeline."""
+        """The label for this fault on the report's timeline."""
         return f"{self.selector}: {self.fault.name}"
 
     def begin(self, stage: Stage) -> None:
@@ -57,7 +57,7 @@ class Isolate:
 
     @property
     def name(self) -> str:
-        """The label on the timeline."""
+        """The label for this fault on the report's timeline."""
         return f"{self.selector}: {self.direction}"
 
     def begin(self, stage: Stage) -> None:
@@ -90,7 +90,7 @@ class PeerLatency:
 
     @property
     def name(self) -> str:
-        """The label on the timeline."""
+        """The label for this fault on the report's timeline."""
         return f"{self.selector}: {self.delay_ms} ms of latency"
 
     def begin(self, stage: Stage) -> None:
@@ -118,7 +118,7 @@ class RemoveNode:
 
     @property
     def name(self) -> str:
-        """The label on the timeline."""
+        """The label for this fault on the report's timeline."""
         return f"{self.selector}: removed"
 
     def begin(self, stage: Stage) -> None:

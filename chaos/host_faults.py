@@ -15,13 +15,13 @@ if TYPE_CHECKING:
 
 @dataclass(frozen=True, slots=True)
 class BreakHost:
-    """Injects a fault on the host of the node that is the leader when the fault starts."""
+    """Injects a fault on the leader's host. The leader is determined when the fault starts."""
 
     fault: HostFault
 
     @property
     def name(self) -> str:
-        """The label on the timeline."""
+        """The label for this fault on the report's timeline."""
         return f"leader's host: {self.fault}"
 
     def begin(self, stage: Stage) -> None:

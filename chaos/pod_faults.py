@@ -14,13 +14,13 @@ if TYPE_CHECKING:
 
 @dataclass(frozen=True, slots=True)
 class BreakPod:
-    """Injects a fault into the pod of the node that is the leader when the fault starts."""
+    """Injects a fault into the leader's pod. The leader is determined when the fault starts."""
 
     fault: PodFault
 
     @property
     def name(self) -> str:
-        """The label on the timeline."""
+        """The label for this fault on the report's timeline."""
         return f"leader's pod: {self.fault}"
 
     def begin(self, stage: Stage) -> None:

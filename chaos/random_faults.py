@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 
 
 class Component(StrEnum):
-    """A component of a node that only one fault may affect at a time.
+    """A node component, which may be affected by only one fault at a time.
 
     If two faults affected the same component, clearing either fault would clear both.
     """
@@ -85,7 +85,7 @@ class RandomFault:
     Attributes:
         factory: Creates the fault once its target nodes are known.
         selector: The target selector, which is resolved when the fault starts.
-        order: All nodes in order of preference, for when several match.
+        order: All nodes in order of preference. Used if several nodes match the selector.
         component: The part of each target node that the fault reserves.
         active_faults: The state shared by all faults of the run.
         loses_disk: Whether the target node needs a backfill afterwards.

@@ -19,7 +19,7 @@ def is_erasure_coded(blob: BlobLocation) -> bool:
 
 
 def is_complete(blob: BlobLocation) -> bool:
-    """Whether every node that is assigned a fragment or replica of the blob stores it."""
+    """Whether every fragment or replica of the blob is stored on its assigned node."""
     return bool(blob.holders) and all(holder.state in _STORED_STATES for holder in blob.holders)
 
 

@@ -1,4 +1,4 @@
-"""The verdicts of a scenario in which the cluster moves data."""
+"""Evaluates the scenarios that move data between nodes."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ def check_redundancy(
     """Return a verdict for each guarantee about the watched objects.
 
     Args:
-        observations: The observations of the watched objects.
+        observations: The data collected while monitoring the watched objects.
         change_problems: The errors that occurred while the cluster was being changed.
     """
     count = len(observations.objects)

@@ -147,7 +147,7 @@ class Hypothesis:
 
 @dataclass(frozen=True, slots=True)
 class Rebalance:
-    """The cluster and the objects of a scenario in which data moves between nodes.
+    """The cluster layout and test objects for a scenario that moves data between nodes.
 
     Attributes:
         node_count: The number of nodes at the start.
@@ -155,7 +155,7 @@ class Rebalance:
         zones: The nodes are assigned to these zones in turn.
         object_count: The number of large objects that are written before the load starts.
         awaits_cleanup: Whether the load and the sampling continue until the nodes have deleted
-            their surplus fragments and replicas, which they delay by half a minute or more.
+            their surplus fragments and replicas. That deletion is delayed by half a minute or more.
     """
 
     node_count: int

@@ -41,7 +41,7 @@ _RECOVERY_MAX_S = 30.0
 """The recovery timeout, which allows for a disk repair and a server start on a busy machine."""
 _NEEDS_CLUSTER = frozenset({Requirement.CLUSTER})
 _KEEPS_SERVING = Hypothesis(fault_success_share_min=0.7, recovery_s_max=_RECOVERY_MAX_S)
-"""Thresholds that allow for failed requests to a dead node before clients switch nodes."""
+"""Thresholds that tolerate some failed requests while clients fail over from a dead node."""
 _NEEDS_REGIONS = frozenset({Requirement.DEPLOYMENT})
 _METADATA_LOAD = Load(
     client_count=4, key_count=4, sizes_bytes=(100, 9_000, 60_000), has_metadata=True
@@ -703,4 +703,4 @@ CLUSTER_NAMES: dict[str, str] = {
     scenario.name: scenario.name.replace("region-", "cluster-", 1).replace("member", "node")
     for scenario in _CLUSTER
 }
-"""Maps the released name of each cluster scenario to its preferred name. Both are accepted."""
+"""Maps the original name of each cluster scenario to its preferred name. Both are accepted."""

@@ -100,7 +100,7 @@ def unmet_requirements(
     host_count: int = 0,
     pod_count: int = 0,
 ) -> list[Requirement]:
-    """Return the scenario's prerequisites that are not met here.
+    """Return the scenario's unmet prerequisites.
 
     Args:
         scenario: The scenario to check.

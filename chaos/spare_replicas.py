@@ -1,4 +1,4 @@
-"""Checks that a cluster ends a scenario with enough replicas to lose any two nodes."""
+"""Checks that after a scenario, the cluster has enough replicas to survive losing any two nodes."""
 
 from __future__ import annotations
 
@@ -90,7 +90,7 @@ def _find_unreadable(
 def _first_missing_key(
     client: S3Client, bucket: str, final_values: Mapping[str, str | None]
 ) -> str:
-    """Return the first key for which the node no longer serves the bytes that it served before."""
+    """Return the first key whose expected content can no longer be read through the node."""
     for key, write_id in final_values.items():
         found = None
         if write_id is None:

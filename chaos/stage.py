@@ -100,7 +100,7 @@ class Stage:
 
     @property
     def cluster(self) -> ChangingCluster:
-        """The cluster of a scenario that reconfigures or adds nodes."""
+        """The cluster controller. Available only if the scenario reconfigures or adds nodes."""
         assert self._cluster is not None, "the scenario has no `rebalance`"
         return self._cluster
 

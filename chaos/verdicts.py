@@ -32,13 +32,13 @@ _PROBLEMS_REPORTED = 5
 _INTERNAL_ERROR = "InternalError"
 _WARM_UP_S = 1.0
 _READ_CUTOFF_S = 1.0
-"""Reads that start within this time before a fault is cleared are ignored.
+"""A safety margin before a fault is cleared.
 
-Clearing the fault may stop the server.
+Reads that start within this margin are ignored, because clearing the fault may stop the server.
 """
 _EVIDENCE_LINES_MAX = 40
 _TIMESTAMP_TOLERANCE_S = 0.01
-"""The minimum time between writes in different regions for their order to be guaranteed."""
+"""Writes in different regions have a guaranteed order only if they are at least this far apart."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -122,7 +122,7 @@ def _check_durability(
 
     Args:
         histories: The operations on each key.
-        tolerance_s: The minimum time between two changes for their order to be enforced.
+        tolerance_s: Two changes must be at least this far apart for their order to be checked.
     """
     problems = []
     acknowledged = 0
@@ -190,7 +190,7 @@ def _check_listings(
 
 
 def _check_monotonic_reads(records: ClientRecords) -> Verdict:
-    """Check that a read never returns an older version than a read that finished before it."""
+    """Check that once a read has returned a version, no later read returns an older version."""
     problems = []
     count = 0
     for key, reads in records.modified_s.items():
@@ -238,7 +238,7 @@ def _check_node_agreement(records: ClientRecords) -> Verdict:
 
 
 def _check_spare_replicas(found: SpareReplicaResult) -> Verdict:
-    """Check that the cluster has enough replicas to lose any two nodes."""
+    """Check that the cluster has enough replicas to survive losing any two nodes."""
     problems = [found.unreadable] if found.unreadable else []
     return verdict_of("spare copies", problems, f"within {found.after_s:.0f} s")
 
@@ -444,7 +444,7 @@ def _check_workload(
 
 
 def _mean_overlap(histories: Mapping[str, Sequence[Operation]]) -> float:
-    """Return the average number of other operations that overlap an operation on the same key.
+    """Return how many other operations on the same key each operation overlaps, on average.
 
     Only completed operations are counted.
     """

@@ -52,7 +52,7 @@ _CLEANUP_TIMEOUT_S = 90.0
 
 @dataclass(slots=True)
 class Observations:
-    """The observations of the watched objects.
+    """The data collected while monitoring the watched objects.
 
     Attributes:
         sizes_bytes: The size of each watched object, by key.
@@ -72,7 +72,7 @@ class Observations:
 
 
 class WatchedObjects:
-    """A set of large objects and a few small replicated objects that the load never touches."""
+    """A set of large objects and a few small replicated objects. The load never touches them."""
 
     def __init__(self, cluster: ChangingCluster, bucket: str, rebalance: Rebalance) -> None:
         self._cluster = cluster
@@ -208,8 +208,8 @@ class WatchedObjects:
     ) -> tuple[dict[str, BlobLocation], dict[str, str]]:
         """Wait until the objects are fully redundant, or until the timeout expires.
 
-        Returns the locations of the fully redundant objects, and a description of each other
-        object.
+        Returns the locations of the fully redundant objects, and descriptions of the remaining
+        objects.
         """
         located: dict[str, BlobLocation] = {}
         incomplete = dict.fromkeys(keys, "not located")

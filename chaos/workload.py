@@ -66,7 +66,7 @@ _EXPECTED_REJECTIONS = {
     Kind.CREATE: frozenset({"PreconditionFailed"}),
     Kind.REPLACE: frozenset({"PreconditionFailed", "NoSuchKey"}),
 }
-"""The error codes that are valid rejections of each kind of change."""
+"""The error codes with which the server may legitimately reject each kind of change."""
 _NEVER_SENT = frozenset({EndpointConnectionError.__name__, ConnectTimeoutError.__name__})
 _NO_RESPONSE = (BotoCoreError, HTTPClientError, OSError)
 _DEFAULT_CONFIG = Config(s3={"addressing_style": "path"}, proxies={})

@@ -46,7 +46,10 @@ _POLL_INTERVAL_S = 0.5
 _START_TIMEOUT_S = 60
 _IDLE_TIMEOUT_FACTOR = 3
 _EXIT_TIMEOUT_S = 15
-"""Time for pytest to exit after the last test. pytest-xdist gives its workers ten seconds."""
+"""How long pytest may take to exit after the last test.
+
+pytest-xdist gives its workers ten seconds to shut down.
+"""
 _PLUGIN = "rucket_conformance_recorder"
 _LOG_TAIL_LINES = 15
 _TRUST_VARIABLES = ("AWS_CA_BUNDLE", "REQUESTS_CA_BUNDLE", "SSL_CERT_FILE")

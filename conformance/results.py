@@ -29,7 +29,7 @@ _RAISED = re.compile(r"^E\s+(.*)$", re.MULTILINE)
 
 @dataclass(frozen=True, slots=True)
 class Result:
-    """The outcome of a listed test. A parametrized test passes only if all its variants pass.
+    """The outcome of a test. A parametrized test passes only if all its variants pass.
 
     Attributes:
         cause: A one-line reason why the test did not pass.

@@ -47,7 +47,7 @@ class Suite:
 
     @property
     def is_pinned(self) -> bool:
-        """Whether the checkout is at the commit that the classification describes."""
+        """Whether the checkout is at the pinned commit, on which the classification is based."""
         return self.commit.startswith(COMMIT)
 
 

@@ -11,7 +11,10 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
 Throughput: TypeAlias = "Callable[[int, int], float]"
-"""Returns the successful requests per second between two whole seconds of the run."""
+"""A function that returns the successful requests per second for an interval of the run.
+
+The start and end of the interval are given in whole seconds.
+"""
 
 REPORT_LAG_S = 1.0
 """The maximum delay before workers report their results."""
@@ -57,7 +60,7 @@ class Steady:
 
     @property
     def warm_up_s(self) -> float:
-        """A tenth of the run, up to ten seconds."""
+        """The warm-up period: a tenth of the run, up to ten seconds."""
         return min(_WARM_UP_S_MAX, self.duration_s * _WARM_UP_SHARE)
 
     def users_at(self, run_time_s: float) -> int | None:
@@ -65,7 +68,7 @@ class Steady:
         return self.users if run_time_s < self.duration_s else None
 
     def observe(self, throughput: Throughput) -> None:
-        """Ignore the throughput."""
+        """Do nothing, because this shape does not depend on the throughput."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -77,7 +80,7 @@ class Ramp:
 
     @property
     def warm_up_s(self) -> float:
-        """Zero, because the ramp itself is being measured."""
+        """No warm-up is excluded, because the ramp itself is being measured."""
         return 0.0
 
     def users_at(self, run_time_s: float) -> int | None:
@@ -87,7 +90,7 @@ class Ramp:
         return max(1, math.ceil(self.users * run_time_s / self.duration_s))
 
     def observe(self, throughput: Throughput) -> None:
-        """Ignore the throughput."""
+        """Do nothing, because this shape does not depend on the throughput."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -99,7 +102,7 @@ class Spike:
 
     @property
     def warm_up_s(self) -> float:
-        """A tenth of the run, up to ten seconds."""
+        """The warm-up period: a tenth of the run, up to ten seconds."""
         return min(_WARM_UP_S_MAX, self.duration_s * _WARM_UP_SHARE)
 
     def users_at(self, run_time_s: float) -> int | None:
@@ -110,7 +113,7 @@ class Spike:
         return self.users * (_SPIKE_FACTOR if is_spike else 1)
 
     def observe(self, throughput: Throughput) -> None:
-        """Ignore the throughput."""
+        """Do nothing, because this shape does not depend on the throughput."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -142,7 +145,7 @@ class Knee:
 
     @property
     def warm_up_s(self) -> float:
-        """Zero, because each step has a separate warm-up."""
+        """The run has no overall warm-up, because each step has a separate warm-up."""
         return 0.0
 
     @property

@@ -473,7 +473,7 @@ class Contended(S3User):
     def __init__(self, environment: Environment) -> None:
         super().__init__(environment)
         self.added: dict[str, tuple[int, set[str]]] = {}
-        """For each key, the latest generation that this user wrote to and the lines it added."""
+        """This user's latest additions to each key, as (generation, lines added to it)."""
 
     @task
     def add(self) -> None:

@@ -17,7 +17,7 @@ from loadtests.users import PROFILES, S3User, WrongBytesError
 from loadtests.worker_context import MESSAGE_KEY, WRONG_BYTES, WorkerContext
 
 OUTSIDE_REQUESTS = "(outside requests)"
-"""The operation name for errors that a user raises between requests."""
+"""The operation name for errors raised by a simulated user between requests."""
 
 
 def main() -> None:

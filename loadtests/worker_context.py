@@ -1,4 +1,4 @@
-"""The state that a worker's users share, and the recording that is sent to the master."""
+"""The state shared by a worker's simulated users, and the recording that is sent to the master."""
 
 from __future__ import annotations
 

@@ -23,7 +23,7 @@ _SSH_PORT = 22
 
 @dataclass(frozen=True, slots=True)
 class Network:
-    """The network resources of the instances and the load balancer.
+    """The network resources used by the instances and the load balancer.
 
     Attributes:
         vpc: The VPC that contains all other resources.

@@ -1,4 +1,4 @@
-"""Workloads of a single sequential boto3 client. Most of the measured time is spent in boto3."""
+"""Workloads for a single sequential boto3 client. Most of the measured time is spent in boto3."""
 
 import time
 from collections.abc import Callable

@@ -13,7 +13,10 @@ from rucket_platform.wait import wait_until
 
 ROOT = Path("/sys/fs/cgroup")
 PERIOD_US = 10_000
-"""The period is short because a node that has used its quota stalls until the next period."""
+"""The CPU quota period.
+
+It is short because a node that has used its quota stalls until the next period.
+"""
 EMPTY_TIMEOUT_S = 30.0
 
 

@@ -2,8 +2,8 @@
 
 Garage stores equal blocks of 1 MiB only once. A body of up to one block consists of random bytes
 that all bodies share, followed by a suffix that depends on the key. Thousands of such bodies need
-almost no memory, and hashing each body only continues the hash of the shared bytes. A larger body
-also starts at a key-dependent offset in the shared bytes, so that all its blocks differ.
+almost no memory, and the shared bytes are hashed only once. A larger body also starts at a
+key-dependent offset in the shared bytes, so that all its blocks differ.
 """
 
 import hashlib

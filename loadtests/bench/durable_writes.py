@@ -1,4 +1,4 @@
-"""Measures the upper bound that the disk and MD5 impose on durable writes, without HTTP.
+"""Measures the maximum rate of durable writes without HTTP, limited only by the disk and MD5.
 
 Each of 16 threads repeatedly hashes a body, writes it to a new file and calls `fdatasync`.
 """

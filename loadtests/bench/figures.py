@@ -15,7 +15,7 @@ DISTRIBUTION_SHARES = (*(share / 100 for share in range(1, 100)), 0.999, 1.0)
 
 @dataclass(frozen=True, slots=True)
 class Sample:
-    """The latencies, transferred bytes and client and server CPU time of a single run."""
+    """The results of a single run: latencies, bytes transferred, and client and server CPU time."""
 
     store: str
     workload: str
@@ -35,7 +35,7 @@ class Sample:
 
 @dataclass(frozen=True, slots=True)
 class Summary:
-    """The statistics of all rounds of a workload against a store.
+    """The statistics for one workload and store, aggregated over all rounds.
 
     Attributes:
         distribution_ms: The latency at each quantile in `DISTRIBUTION_SHARES`.
@@ -80,7 +80,7 @@ class Ratio:
 
 
 def percentile(values: Sequence[float], fraction: float) -> float:
-    """Return the smallest value that at least `fraction` of all values do not exceed.
+    """Return the nearest-rank percentile of `values`. A `fraction` of 0.99 gives the p99.
 
     Raises:
         ValueError: There are no values, or the fraction is not between 0 and 1.

@@ -57,7 +57,7 @@ class Verdict:
 
 
 def costs(samples: Sequence[Sample], store: str, calibration_s: float) -> list[Cost]:
-    """Return each workload's cost to `store`, in sample order.
+    """Return the CPU cost of each workload on `store`, in the order of the samples.
 
     Samples without a server CPU measurement are ignored.
     """

@@ -39,7 +39,7 @@ class Request:
         alternative_status: An alternative acceptable status, for which the body size is not
             checked.
         body_suffix: The end of the body. Requests that differ only there can share `body`.
-        retries_max: How often the request is sent again after a 503. Its latency includes all
+        retries_max: The maximum number of retries after a 503. The request's latency includes all
             attempts.
     """
 
@@ -58,7 +58,7 @@ class Request:
 
 @dataclass(frozen=True, slots=True)
 class Response:
-    """A response: its status, headers and body size, and its body if the request kept it."""
+    """A response's status, headers and body size. The body is kept only if the request needs it."""
 
     status: int
     headers: dict[str, str]

@@ -1,6 +1,6 @@
 """Compares the store under test with the machine's maximum throughput.
 
-The reference is nginx for reads, and writing and syncing plain files for writes.
+Reads are compared with nginx. Writes are compared with writing and syncing plain files.
 
 Both sides handle the same bytes, and their runs alternate.
 """

@@ -1,4 +1,4 @@
-"""Runs nginx on a directory, as the upper bound for serving bytes on this machine.
+"""Serves a directory with nginx, to measure this machine's maximum HTTP throughput.
 
 The relevant settings are Debian's defaults: sendfile, a worker per core and an access log.
 """

@@ -170,7 +170,7 @@ def _calls_in(outputs: Sequence[Path]) -> Iterator[SystemCall]:
 
 
 def totals(budget: Budget) -> Limits:
-    """Return the totals across all processes for the columns that the gate checks."""
+    """Return the totals across all processes for the columns in the regression gate."""
     return {
         kind: {str(column): processes[ALL][column] for column in GATED}
         for kind, processes in budget.items()

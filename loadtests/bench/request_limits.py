@@ -26,7 +26,7 @@ def find_violations(measured: Limits, limits: Limits, tolerance: float) -> list[
 
 
 def read_limits(path: Path) -> Limits:
-    """Read the limits that `write_limits` wrote.
+    """Read the limits saved by `write_limits`.
 
     Raises:
         EndpointError: The file is missing or invalid.

@@ -37,7 +37,7 @@ class StoreUnderTest:
 
 
 def workloads(options: Options) -> list[Workload]:
-    """Return the workloads that the options select, in report order."""
+    """Return the workloads selected by the options, in report order."""
     found: list[Workload] = [
         Boto3Requests(method, size) for size in options.sizes_bytes for method in BOTO3_METHODS
     ]
@@ -111,7 +111,7 @@ def _sample(
 
 @contextmanager
 def _gc_disabled() -> Iterator[None]:
-    """Prevent pauses of Python's garbage collector from inflating the measured latencies."""
+    """Prevent Python's garbage collection pauses from inflating the measured latencies."""
     gc.collect()
     gc.disable()
     try:

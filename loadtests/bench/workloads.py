@@ -59,7 +59,7 @@ class Workload(Protocol):
         """The workload's name in the report."""
 
     def prepare(self, store: Store) -> None:
-        """Upload the objects that all runs read. Called once for each store."""
+        """Upload the objects shared by all runs. Called once for each store."""
 
     def stage(self, store: Store) -> StagedRun:
         """Prepare a single run."""

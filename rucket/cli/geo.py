@@ -59,7 +59,7 @@ def status(
     config: ConfigOption = None,
     output: FormatOption = Format.TEXT,
 ) -> None:
-    """Show the replication backlog and lag from this region to each other region.
+    """Show the replication backlog and lag from this region to each of the other regions.
 
     Query each region separately to see its outgoing replication.
     """
@@ -134,7 +134,7 @@ def conflicts(
     config: ConfigOption = None,
     output: FormatOption = Format.TEXT,
 ) -> None:
-    """List the object versions that lost to a concurrent write in another region."""
+    """List the object versions that were superseded by a concurrent write in another region."""
     client = connect(endpoint, config)
     versions: list[dict[str, Any]] = []
     after = ""

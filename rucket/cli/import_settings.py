@@ -70,7 +70,7 @@ def import_settings(
     config: ConfigOption = None,
     output: FormatOption = Format.TEXT,
 ) -> None:
-    """Create the users, groups, policies, keys and buckets of a MinIO server from its exports."""
+    """Import users, groups, policies, keys and buckets from a MinIO server's export archives."""
     identities, buckets = read_exports(archives)
     try:
         destination = Destination(connect(endpoint, config), SystemRandom(), is_dry_run=dry_run)
@@ -110,5 +110,5 @@ def _label(status: Status, *, dry_run: bool) -> str:
 
 
 def _printable(text: str) -> str:
-    """Escapes control characters, because names come from a file."""
+    """Escapes control characters, because names from an export archive are untrusted."""
     return "".join(each if each.isprintable() else repr(each)[1:-1] for each in text)

@@ -25,7 +25,7 @@ _LOCK_POLL_S: Final = 0.05
 
 
 class LoginOptions(msgspec.Struct, frozen=True):
-    """The options of a sign-in, which later sign-ins of the same profile reuse."""
+    """The sign-in options, which are reused for later sign-ins with the same profile."""
 
     issuer: str = ""
     client_id: str = ""

@@ -41,14 +41,14 @@ before the expiry.
 
 
 class IssuerTokens(NamedTuple):
-    """The tokens of a sign-in. The refresh token is empty if the issuer provides none."""
+    """The tokens issued at sign-in. The refresh token is empty if the issuer provides none."""
 
     id_token: str
     refresh_token: str
 
 
 class LoginFlow:
-    """Sends the requests of ``rucket login``. Methods raise `IssuerError` if a request fails."""
+    """The HTTP client for ``rucket login``. Methods raise `IssuerError` if a request fails."""
 
     def __init__(self, options: LoginOptions, clock: Clock, sleep: Callable[[float], None]) -> None:
         self._options = options

@@ -129,7 +129,7 @@ def translate_minio_arguments(arguments: list[str]) -> list[str]:
     Containers are commonly started with that command.
 
     Raises:
-        ConfigurationError: the arguments name another command of MinIO.
+        ConfigurationError: the arguments specify a MinIO command other than ``server``.
     """
     if arguments[:1] != ["minio"]:
         return arguments

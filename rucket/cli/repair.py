@@ -44,7 +44,7 @@ def accept(
     *,
     yes: ConfirmedOption = False,
 ) -> None:
-    """Continue from the index after the log has lost records that the index has applied."""
+    """Accept the index as the current state after applied records were lost from the log."""
     settings = load_settings(config, {"storage": {"data_dir": data_dir}})
     configure_logging("warning", pretty=True, process="repair")
     key = settings.auth.sealing_key_bytes

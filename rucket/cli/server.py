@@ -1,4 +1,4 @@
-"""``rucket server``, which takes the arguments and variables of ``minio server``."""
+"""``rucket server``, which accepts the arguments and environment variables of ``minio server``."""
 
 from __future__ import annotations
 
@@ -16,7 +16,10 @@ from rucket.observe.log import configure_logging, get_logger
 app = typer.Typer(add_completion=False, rich_markup_mode=None)
 
 _ENDPOINT_FILE: Final = "RUCKET_ENDPOINT_FILE"
-"""Names the file from which the image's health check reads the server's URL."""
+"""The environment variable with the path of a file that holds the server's URL.
+
+The container image's health check reads that file.
+"""
 
 _HELP: Final = """Start a single server with the arguments and variables of `minio server`.
 
@@ -86,7 +89,7 @@ def server(
         typer.Option("--check", help="Check whether a server could start, and change nothing."),
     ] = False,
 ) -> None:
-    """Start a single server with MinIO's arguments and variables."""
+    """Start a single server with MinIO's arguments and environment variables."""
     certs_dir = certs_dir or (None if config_dir is None else config_dir / "certs")
     command = MinioCommand(directories or (), address, console_address, certs_dir, is_json)
     translation = translate(command, os.environ)

@@ -1,4 +1,6 @@
-"""Reads the ZIP archives of ``mc admin cluster iam export`` and ``mc admin cluster bucket export``.
+"""Reads MinIO's IAM and bucket exports.
+
+These ZIP archives come from ``mc admin cluster iam export`` and ``mc admin cluster bucket export``.
 
 An archive is read into memory and is never extracted. Error messages do not quote its contents,
 which include secret keys.
@@ -124,7 +126,7 @@ BucketExport = dict[str, dict[str, bytes]]
 
 
 def read_exports(paths: Sequence[Path]) -> tuple[IamExport | None, BucketExport]:
-    """Reads and validates archives of either kind.
+    """Reads and validates IAM and bucket export archives.
 
     Raises:
         ArchiveError: An archive is unusable, or repeats the contents of an earlier archive.

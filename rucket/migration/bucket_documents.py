@@ -34,7 +34,7 @@ def serialize(root: Element) -> bytes:
 
 
 def canonical(element: Element) -> tuple[object, ...]:
-    """Returns a value that is equal for equivalent documents.
+    """Returns a canonical form of a document, so that equivalent documents compare equal.
 
     It ignores the order of elements, empty elements, and the elements that the server adds.
     """
@@ -131,4 +131,4 @@ CONVERSIONS: Final[dict[str, tuple[str, Callable[[Element, list[str]], bool]]]] 
     "lifecycle.xml": ("lifecycle", _convert_lifecycle),
     "notification.xml": ("notification", _convert_notifications),
 }
-"""The S3 subresource and the conversion of each file, in the order in which they must be set."""
+"""The S3 subresource and conversion function for each file, in the required import order."""

@@ -1,4 +1,4 @@
-"""Creates the buckets of an export and imports their settings.
+"""Creates the exported buckets and imports their settings.
 
 Each setting is imported only if the bucket does not have that setting yet.
 """
@@ -26,7 +26,7 @@ if TYPE_CHECKING:
     from rucket.migration.report import Item, Report
 
 _GUARDED_SETTINGS: Final = ("policy", "lifecycle", "object-lock")
-"""Settings that can publish, delete or lock objects that an existing bucket already contains."""
+"""Settings that could make a bucket's existing objects public, delete them or lock them."""
 
 _EMPTY_TARGETS: Final = (b"<BucketTargets></BucketTargets>", b"{}", b"null", b"")
 _NO_EQUIVALENT: Final = {

@@ -50,7 +50,7 @@ class RefusedError(OperatingError):
 
 
 def parse_xml(document: bytes) -> Element:
-    """Parses a document that was validated or that the server sent, and drops its namespaces."""
+    """Parses XML and drops its namespaces. The XML must be validated or come from the server."""
     root = fromstring(document)  # noqa: S314 -- `archives` has rejected document type declarations
     for element in root.iter():
         element.tag = element.tag.rpartition("}")[2]
@@ -91,7 +91,7 @@ class Destination:
             return None
 
     def find_iam(self, action: str, **parameters: str) -> Element | None:
-        """Returns the response to an IAM action that changes nothing."""
+        """Returns the response to a read-only IAM action."""
         try:
             return self._query("iam", "2010-05-08", action, parameters)
         except RefusedError as error:
@@ -100,7 +100,7 @@ class Destination:
             return None
 
     def iam_texts(self, action: str, path: str, **parameters: str) -> set[str]:
-        """Returns the texts of the elements at `path` in the first page of an IAM listing."""
+        """Returns the text of each element at `path` in the first page of an IAM listing."""
         response = self.find_iam(action, **parameters)
         return set() if response is None else {each.text or "" for each in response.iterfind(path)}
 
@@ -128,13 +128,13 @@ class Destination:
         headers: Mapping[str, str] | None = None,
         **query: str,
     ) -> None:
-        """Sends a request that changes something."""
+        """Sends a write request."""
         if not self.is_dry_run:
             md5 = base64.b64encode(hashlib.md5(content, usedforsecurity=False).digest()).decode()
             self._call(method, path, query, content, {"content-md5": md5, **(headers or {})})
 
     def write_encrypted(self, path: str, document: Mapping[str, str], **query: str) -> None:
-        """Sends a document to a route of MinIO's admin API that expects an encrypted body."""
+        """Encrypts a document and sends it to a MinIO-compatible admin API route."""
         if not self.is_dry_run:
             secret = self._credentials.secret_access_key
             random = self._random.token_bytes(RANDOM_BYTES)
@@ -143,7 +143,7 @@ class Destination:
             )
 
     def write_iam(self, action: str, **parameters: str) -> None:
-        """Performs an IAM action that changes something."""
+        """Performs an IAM write action."""
         if not self.is_dry_run:
             self._query("iam", "2010-05-08", action, parameters)
 
@@ -179,7 +179,7 @@ class Destination:
 
 
 def _code_and_message(body: bytes) -> tuple[str, str]:
-    """Reads the error document of any of the APIs."""
+    """Parses an error response from the S3, IAM or admin API."""
     try:
         if not body.startswith(b"{"):
             root = parse_xml(body)

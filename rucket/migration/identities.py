@@ -74,7 +74,7 @@ class IdentityImport:
                 self._groups_of[member].add(name)
 
     def run(self) -> None:
-        """Imports everything in the order of its dependencies."""
+        """Imports all items in dependency order."""
         export = self._export
         for kind, names, import_one in (
             ("policy", export.policies, self._import_policy),
@@ -241,7 +241,7 @@ class IdentityImport:
             raise conflict("a different secret key")
 
     def _claim_name(self, item: Item) -> None:
-        """Refuses an invalid name, and a name that IAM cannot tell apart from an earlier name."""
+        """Rejects a name if it is invalid or differs from an earlier name only in case."""
         validate_parameter("The name", item.name, LONG_NAME)
         first = self._names.setdefault((item.kind, item.name.lower()), item.name)
         if first != item.name:

@@ -1,4 +1,4 @@
-"""Translates and compares the policy documents of an export."""
+"""Translates and compares the policy documents in a MinIO export."""
 
 from __future__ import annotations
 
@@ -143,7 +143,7 @@ def _is_plain_allow(statement: dict[str, Any]) -> bool:
 
 
 def _for_bucket(statement: dict[str, Any], bucket: str, *, is_plain: bool) -> dict[str, Any] | None:
-    """Converts a statement of an identity policy. Returns None if it cannot apply to the bucket."""
+    """Converts an identity policy statement. Returns None if it cannot apply to the bucket."""
     if "NotAction" in statement:
         actions = sorted(ACTIONS - matched_by(_as_list(statement["NotAction"])))
     else:

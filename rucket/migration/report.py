@@ -21,10 +21,10 @@ class Status(enum.StrEnum):
     CREATED = "created"
     UNCHANGED = "unchanged"
     SKIPPED = "skipped"
-    """The item has no equivalent, or has no effect on MinIO."""
+    """The item has no equivalent in Rucket, or has no effect on MinIO."""
 
     CONFLICT = "conflict"
-    """A different item of this name exists, and was left as it is."""
+    """A different item with the same name already exists and was left unchanged."""
 
     FAILED = "failed"
 
@@ -90,7 +90,7 @@ class Report:
         self._add(item)
 
     def skip(self, kind: str, name: str, reason: str) -> None:
-        """Records an item that has no equivalent."""
+        """Records an item that has no equivalent in Rucket."""
         self._add(Item(kind, name, Status.SKIPPED, [reason]))
 
     def _add(self, item: Item) -> None:

@@ -16,7 +16,7 @@ SLOWDOWN_MAX = 2.0
 
 @dataclass(frozen=True, slots=True)
 class FailoverResults:
-    """The effect on clients of repeatedly killing whichever node has a given role.
+    """How clients are affected when the node with a given role is killed repeatedly.
 
     Attributes:
         longest_write_s: The slowest write after each kill, including its retries.
@@ -46,7 +46,7 @@ class FailoverResults:
 
 
 class RecoveryAction(StrEnum):
-    """The response to the permanent loss of a node."""
+    """The action taken after a node is permanently lost."""
 
     REPLACED = "replaced"
     """A new node with the same name and an empty disk replaces the lost node."""
@@ -57,7 +57,7 @@ class RecoveryAction(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class NodeLossResult:
-    """The measurements of a permanent node loss under load.
+    """The measurements taken when a node is permanently lost under load.
 
     Attributes:
         member_count: The number of nodes, including the lost node.

@@ -53,7 +53,7 @@ class RepairTotals(NamedTuple):
 
 
 class WalTotals(NamedTuple):
-    """The totals of a node's write-ahead log."""
+    """The total numbers of commands and batches written to a node's write-ahead log."""
 
     command_count: float
     batch_count: float
@@ -88,7 +88,7 @@ class BenchCluster:
         )
 
     def pids(self) -> list[int]:
-        """Return the process IDs of the supervisors of all nodes."""
+        """Return the process ID of each node's supervisor."""
         return [pid for target in self.targets for pid in target.pids]
 
     def peers(self, number: int) -> tuple[int, ...]:
@@ -190,7 +190,7 @@ class BenchCluster:
 
 
 def parse_wal_totals(metrics: str) -> WalTotals:
-    """Parse the totals of a node's write-ahead log."""
+    """Parse the write-ahead log counters from a node's metrics."""
     commands, batches = (
         re.findall(rf"^{BATCH_ENTRIES}_{part}(?:{{[^}}]*}})? (\S+)$", metrics, re.MULTILINE)
         for part in ("sum", "count")

@@ -44,7 +44,7 @@ class Peers:
 def throughput_workloads(
     client_counts: Sequence[int], only: re.Pattern[str] | None
 ) -> list[Workload]:
-    """Return PUTs and GETs of each size for each number of clients, filtered by name."""
+    """Return a PUT and a GET workload for each object size and client count, filtered by name."""
     found: list[Workload] = [
         kind(size, connection_count=count)
         for count in dict.fromkeys(client_counts)
@@ -62,7 +62,7 @@ def measure_throughput(
     options: Options,
     log: Callable[[str], None],
 ) -> tuple[list[Summary], list[Ratio]]:
-    """Run the workloads, and return the summaries and the cluster's ratio to each other store.
+    """Run the workloads, and return the summaries and the throughput ratios to other stores.
 
     Args:
         members: The nodes of the cluster.

@@ -1,1 +1,1 @@
-"""The benchmark of how throughput scales with the number of nodes."""
+"""Benchmarks how throughput scales with the number of nodes."""

@@ -51,11 +51,13 @@ IDLE_S = 4.0
 WARM_UP_S = 1.0
 LEADER_TIMEOUT_S = 60.0
 CONNECTION_MULTIPLIER = 8
-"""The factor for the connection count of the second small PUT run, which forms larger batches.
+"""The connection count is multiplied by this factor for the second small-PUT run.
+
+The additional connections produce larger batches.
 """
 TRIES_MAX = 3
 SHARE_MAX = 0.6
-"""The fraction of the machine that all nodes together may use. The clients need the rest."""
+"""The maximum fraction of the machine's CPU for all nodes combined. The clients need the rest."""
 FILE_WIDTH = 160
 
 

@@ -197,7 +197,7 @@ class BatchCost(NamedTuple):
 
 
 class Idle(NamedTuple):
-    """The CPU time per second that a group of processes uses when there are no requests."""
+    """The idle CPU usage of a group of processes, in CPU seconds per second."""
 
     alone: float = 0.0
     other_node: float = 0.0
@@ -221,7 +221,7 @@ def fit_to_commands(points: Sequence[Point]) -> Cost:
 
 
 def fit_to_requests(points: Sequence[Point]) -> Cost:
-    """Fit the cost of work that falls on a few nodes, regardless of which is the leader."""
+    """Fit the cost of work done by only a few nodes, regardless of which node is the leader."""
     divided, remote_share = _fit_line(
         [1 - REPLICA_COUNT / point.node_count for point in points],
         [point.leader + point.other * (point.node_count - 1) for point in points],
@@ -345,7 +345,7 @@ def _fit_idle(clusters: Sequence[Cluster], used: Sequence[Usage]) -> tuple[Idle,
 
 
 def _points(clusters: Sequence[Cluster], costs: Sequence[tuple[Usage, Usage]]) -> list[list[Point]]:
-    """Return a series over the cluster sizes for each field of `Usage`."""
+    """Return a data series for each field of `Usage`, with one point per cluster size."""
     return [
         [
             Point(cluster.node_count, leader[part], other[part])

@@ -1,1 +1,1 @@
-"""Runs all benchmarks for `docs/performance.md` and writes the tables of that page."""
+"""Runs all benchmarks for `docs/performance.md` and generates that page's tables."""

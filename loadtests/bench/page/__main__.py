@@ -1,4 +1,4 @@
-"""Run all benchmarks of the performance page on this machine, and write the page's tables.
+"""Run all benchmarks for the performance page on this machine, and write the page's tables.
 
 Each section runs in its own process. If a section fails, the remaining sections still run, and the
 page says that the section was not measured. Use an idle machine.
@@ -111,7 +111,7 @@ def _measure(section: Section, command: Sequence[str], options: argparse.Namespa
 
 
 def _stop(process: subprocess.Popen[bytes]) -> None:
-    """Interrupt a benchmark that is still running, so that it stops the servers that it started."""
+    """Interrupt the benchmark if it is still running, so that it shuts down its servers."""
     with interrupts_deferred():
         process.send_signal(SIGINT)
         try:

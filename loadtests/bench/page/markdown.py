@@ -13,7 +13,7 @@ class MarkerError(Exception):
 
 
 def number(value: float) -> str:
-    """Format a measurement with about three significant digits, and whole numbers exactly."""
+    """Format a measurement with about three significant digits. Whole numbers are not rounded."""
     if isinstance(value, int) or value >= 100:
         return f"{value:,.0f}"
     return f"{value:.1f}" if value >= 10 else f"{value:.2f}"

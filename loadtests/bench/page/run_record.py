@@ -1,4 +1,4 @@
-"""The record of a run: its machine and the results of its sections, in a report directory."""
+"""Stores a benchmark run's machine description and section results in a report directory."""
 
 import subprocess
 from collections.abc import Mapping
@@ -36,7 +36,7 @@ class RunRecord(msgspec.Struct, frozen=True):
     """The description of a benchmark run, as shown on the performance page.
 
     Attributes:
-        is_quick: Whether the run used the shortest settings, so that its figures are meaningless.
+        is_quick: Whether the run used the shortest settings, which make its figures meaningless.
     """
 
     facts: dict[str, str]

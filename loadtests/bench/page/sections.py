@@ -1,4 +1,4 @@
-"""The sections of the performance page: the benchmark that each one runs, and its tables."""
+"""Defines the benchmark and the tables for each section of the performance page."""
 
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
@@ -21,7 +21,7 @@ class Section:
     Attributes:
         arguments: The benchmark's command line, without the executables and directories.
         quick_arguments: Overrides that make the run as short as possible, to test the setup.
-        programs: The flags of the other stores' executables that the benchmark accepts.
+        programs: The names of the benchmark's flags for passing other stores' executables.
         result_file: The JSON file that the benchmark writes into its report directory.
         render: Converts the contents of `result_file` to Markdown.
     """

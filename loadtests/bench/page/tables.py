@@ -22,7 +22,7 @@ TIMES = "\N{MULTIPLICATION SIGN}"
 
 
 class _Throughput(msgspec.Struct):
-    """The fields that the reports of a single server and of a cluster have in common."""
+    """The fields shared by the single-server report and the cluster report."""
 
     summaries: list[Summary]
     ratios: list[Ratio]
@@ -64,7 +64,7 @@ def _throughput(summaries: Sequence[Summary], ratios: Sequence[Ratio], heading: 
 
 
 def failover(report: bytes) -> str:
-    """Render the effect of killing a node on writes."""
+    """Render how writes are affected when a node is killed."""
     return table(
         (
             "Killed node",
@@ -165,7 +165,7 @@ def scaling(report: bytes) -> str:
 
 
 def regions(report: bytes) -> str:
-    """Render replication lag, catch-up and the loss of a region."""
+    """Render the results for replication lag, catch-up and region loss."""
     found = msgspec.json.decode(report, type=RegionsReport)
     lags = table(
         ("Store", "Target writes/s", "Achieved writes/s", "Lag p50 s", "Lag p99 s"),

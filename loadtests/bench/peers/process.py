@@ -1,4 +1,4 @@
-"""Runs a server process of another object store for the duration of a benchmark."""
+"""Runs another object store's server process for the duration of a benchmark."""
 
 import os
 import subprocess
@@ -37,7 +37,7 @@ class PeerProcess:
 
 
 def require_executable(flag: str, program: Path | None) -> None:
-    """Check the executable that a command-line flag names, if the flag was given.
+    """Validate the executable passed with a command-line flag, if the flag was given.
 
     Raises:
         EndpointError: The file is missing or is not executable.

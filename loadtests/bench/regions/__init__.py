@@ -1,1 +1,1 @@
-"""The benchmark of replication between two regions."""
+"""Benchmarks replication between two regions."""

@@ -232,7 +232,7 @@ class Readers:
 
 
 class ArrivalTracker:
-    """Lists a store to count the numbered objects that have arrived, up to the first gap."""
+    """Counts replicated objects by listing a store, up to the first gap in their numbering."""
 
     def __init__(self, store: Store, prefix: str) -> None:
         self._s3 = store.s3()

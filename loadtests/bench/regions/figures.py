@@ -86,7 +86,7 @@ class CatchUp:
 
 @dataclass(frozen=True, slots=True)
 class RegionFailover:
-    """The data loss and failover time after the region that was receiving writes crashed.
+    """The data loss and failover time after a region crashed while receiving writes.
 
     Attributes:
         per_second: The write rate before the crash.

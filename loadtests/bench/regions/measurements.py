@@ -1,4 +1,4 @@
-"""Measures replication between two regions of Rucket or of another server."""
+"""Measures replication between two regions that run Rucket or another object store."""
 
 import threading
 import time
@@ -100,7 +100,7 @@ class BackgroundCpu:
     def __exit__(
         self, kind: type[BaseException] | None, _: BaseException | None, __: TracebackType | None
     ) -> None:
-        """Compute the average, unless the measurement has failed."""
+        """Compute the average CPU usage, unless the measurement has failed."""
         if kind is None:
             started_s, busy_s = self._started
             self.cores = max(0.0, self._busy_s() - busy_s) / (time.monotonic() - started_s)

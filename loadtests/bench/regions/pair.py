@@ -1,4 +1,4 @@
-"""Runs two replicating regions of the same server on this machine for a benchmark."""
+"""Runs two local instances of an object store as replicating regions for a benchmark."""
 
 import re
 import secrets

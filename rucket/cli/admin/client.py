@@ -1,4 +1,4 @@
-"""The client of the admin API: signed JSON requests over HTTP."""
+"""The admin API client, which sends signed JSON requests over HTTP."""
 
 from __future__ import annotations
 
@@ -57,8 +57,7 @@ class AdminClient:
         tls_context: the TLS context that verifies the server. If None, the certificate must be
             signed by a CA in SSL_CERT_FILE or SSL_CERT_DIR, or by a public CA if neither variable
             is set.
-        target_hint: a hint that is appended to errors that a wrong endpoint or key could have
-            caused.
+        target_hint: a hint to append to an error if the cause may be a wrong endpoint or key.
     """
 
     def __init__(
@@ -114,7 +113,7 @@ class AdminClient:
 
     @property
     def credentials(self) -> SigningCredentials:
-        """The key that signs the requests of `request`."""
+        """The access key that `request` uses for signing."""
         return self._credentials
 
     def send(

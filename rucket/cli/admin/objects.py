@@ -122,7 +122,7 @@ def share(
     config: ConfigOption = None,
     output: FormatOption = Format.TEXT,
 ) -> None:
-    """Print a link with which anyone can download an object."""
+    """Print a link that lets anyone download an object."""
     bucket, _, key = place.partition("/")
     if not key:
         raise ConfigurationError(
@@ -135,7 +135,7 @@ def share(
 
 
 def _count(client: AdminClient, path: str, *, all_versions: bool) -> tuple[Counter[str], str]:
-    """Returns the totals of a prefix, and the token that deletes only what was counted."""
+    """Returns the totals for a prefix, and a token that limits deletion to the counted objects."""
     totals: Counter[str] = Counter()
     token = ""
     for step in _steps(client, "x-rucket-usage", path, None, all_versions=all_versions):

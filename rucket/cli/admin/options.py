@@ -66,7 +66,7 @@ SecretOption: TypeAlias = Annotated[
 
 
 def connect(endpoint: str | None, config: Path | None) -> AdminClient:
-    """Creates a client for the server that the options select."""
+    """Creates a client for the server selected by the options."""
     return open_admin_client(endpoint, config, SystemClock())
 
 

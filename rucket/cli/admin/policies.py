@@ -75,7 +75,7 @@ def simulate(
     config: ConfigOption = None,
     output: FormatOption = Format.TEXT,
 ) -> None:
-    """Show whether a request would be allowed and which rule decides. Changes nothing."""
+    """Show whether a request would be allowed and which rule applies. Changes nothing."""
     bucket, _, key = resource.partition("/")
     body: dict[str, Any] = {
         "action": action,

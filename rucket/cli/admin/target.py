@@ -1,7 +1,7 @@
 """Chooses the server that an admin command talks to, and the key that signs its requests.
 
 If ``--config`` is given, both come from that settings file. Otherwise the command reads the
-settings of this machine's server in the same places as ``rucket serve``, so that it needs no
+settings of this machine's server from the same places as ``rucket serve``, so that it needs no
 options on a host or in a container. The key is never taken from the command line, which other users
 can read.
 """
@@ -37,7 +37,7 @@ _PEM_CERTIFICATE: Final = re.compile(
 
 
 def open_admin_client(endpoint: str | None, config: Path | None, clock: Clock) -> AdminClient:
-    """Returns a client for the server that the options, or this machine's settings, describe.
+    """Returns a client for the server specified by the options or by this machine's settings.
 
     Raises:
         ConfigurationError: the endpoint is not a URL, or no access key was found for it.
@@ -140,7 +140,7 @@ def _default_key(endpoint: SplitResult) -> SigningCredentials:
 
 
 def _trust_certificate(file: Path) -> ssl.SSLContext:
-    """Trusts only the server that presents the first certificate of a PEM file.
+    """Returns a TLS context that trusts only the first certificate in a PEM file.
 
     The host name is not verified, because a command on the server's own machine usually connects to
     a loopback address.

@@ -41,7 +41,7 @@ def inspect_log(
     ] = 100,
     output: Annotated[Format, typer.Option("-f", "--format", help="Output format.")] = Format.TEXT,
 ) -> None:
-    """Show segments, frames and commands of the log."""
+    """Show the segments, frames and commands in the write-ahead log."""
     directory, chosen = _segments(path)
     names = segment_names(OsDisk(), str(directory))
     printer = _RecordPrinter(first, limit, is_json=output is Format.JSON)
@@ -65,7 +65,7 @@ def _segments(path: Path) -> tuple[Path, str | None]:
 
 
 class _RecordPrinter:
-    """Prints the records from the first requested record up to the limit."""
+    """Prints log records, starting at the requested record and stopping at the limit."""
 
     def __init__(self, first: int, limit: int, *, is_json: bool) -> None:
         self._first = first

@@ -36,7 +36,7 @@ def inspect_segment(
     data_dir: DataDirOption = None,
     output: Annotated[Format, typer.Option("-f", "--format", help="Output format.")] = Format.TEXT,
 ) -> None:
-    """List the records of a segment of packed blobs."""
+    """List the records in a segment of packed blobs."""
     directory = load_settings(None, {"storage": {"data_dir": data_dir}}).storage.directory
     try:
         segment_id = bytes.fromhex(Path(segment).stem)

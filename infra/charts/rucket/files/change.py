@@ -57,7 +57,7 @@ class Change:
         return workload
 
     def wait(self, get_blocker: Callable[[], str]) -> None:
-        """Polls the callback, which returns the reason to wait, until the reason is empty.
+        """Polls the callback until it returns an empty string instead of a reason to wait.
 
         The wait is limited only by the deadline of the Kubernetes Job.
         """

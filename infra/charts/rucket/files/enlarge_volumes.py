@@ -1,4 +1,4 @@
-"""Prepares a change of the volumes, because the claim templates of a StatefulSet are immutable.
+"""Prepares volume changes, which need a hook because StatefulSet claim templates are immutable.
 
 The hook enlarges the claims themselves, and deletes the StatefulSet without its pods. Helm then
 creates the StatefulSet with the new templates, and the new StatefulSet adopts the pods. No claim is
@@ -27,7 +27,7 @@ def enlarge_volumes(change: Change) -> None:
     """Prepares the volumes so that Kubernetes will accept the new claim templates.
 
     Raises:
-        RefusedError: the change would detach a volume that contains data from its pod.
+        RefusedError: the change would detach a volume from its pod while it still holds data.
     """
     workload = change.current()
     _require_same_data_claim(change, workload)

@@ -38,7 +38,7 @@ This tolerance is needed because a new blob reaches some nodes slightly later th
 
 
 class EvictionController:
-    """Keeps the labels of the pods current."""
+    """Keeps the pod labels up to date."""
 
     def __init__(
         self, api: KubernetesApi, admin: AdminApi, check: BackgroundCheck, warnings: Warnings
@@ -102,7 +102,7 @@ class EvictionController:
         return bool(pod.is_serving and node and node["state"] == "member" and is_in_sync(node))
 
     def _block_for_nodes_without_pods(self, workload: Workload) -> str:
-        """Returns a warning if the cluster has nodes for which the StatefulSet runs no pod."""
+        """Returns a warning if any cluster node has no pod in the StatefulSet."""
         ordinals = [ordinal_of(workload.name, name) or 0 for name in self._nodes]
         stranded = sorted(ordinal for ordinal in ordinals if ordinal >= workload.replicas)
         message = ""

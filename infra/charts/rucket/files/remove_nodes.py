@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 DROP_AFTER_S = 20
 """How long a node may be unreachable before it is removed without being drained."""
 WAIT_S_MAX = 60
-"""The maximum time for which the cluster or a departing node may be unreachable."""
+"""How long the hook waits if the cluster or a departing node is unreachable."""
 
 
 def remove_nodes(change: Change) -> None:

@@ -79,7 +79,7 @@ class RolloutController:
         return verdict.is_safe
 
     def _add_volumes(self, workload: Workload, pod: Pod, now: float) -> None:
-        """Replaces the pod with the lowest ordinal among the pods that lack a volume.
+        """Replaces the lowest-numbered pod that is missing a volume.
 
         Kubernetes cannot add a volume to a pod, and the StatefulSet controller skips all pods with
         higher ordinals after that failure. The pods must therefore be replaced in ascending order.

@@ -12,7 +12,7 @@ if TYPE_CHECKING:
 GATE = "rucket/rollout-may-continue"
 """The readiness gate. Kubernetes restarts the next pod only after this condition is true."""
 STATE_LABEL = "rucket/state"
-"""Decides which PodDisruptionBudget covers a pod. Only the guard sets this label."""
+"""The label that assigns a pod to a PodDisruptionBudget. Only the guard sets this label."""
 
 
 @dataclass(frozen=True)
@@ -73,7 +73,7 @@ class Workload:
         return next((pod for pod in self.pods if pod.name == name), None)
 
     def restarts_after(self, pod: Pod) -> Pod | None:
-        """Returns the pod that a rolling update restarts as soon as `pod` is ready."""
+        """Returns the next pod in a rolling update, which restarts as soon as `pod` is ready."""
         lower = [other for other in self.pods if other.ordinal < pod.ordinal]
         return next((other for other in reversed(lower) if other.revision != pod.revision), None)
 

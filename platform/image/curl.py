@@ -1,5 +1,5 @@
 #!/usr/bin/env -S python3 -I -S
-"""The image's `curl`, which implements the options that container health checks use.
+"""A minimal `curl` for the image, with only the options needed by container health checks.
 
 The exit codes are those of the real curl.
 """

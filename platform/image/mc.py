@@ -1,5 +1,5 @@
 #!/usr/bin/env -S python3 -I -S
-"""The image's `mc`, which implements the commands that container health checks use.
+"""A minimal `mc` for the image, with only the commands needed by container health checks.
 
 These are `mc ready ALIAS`, and `mc alias set` to define the alias. Only the URL of an alias is
 stored, because the health routes need no credentials.
@@ -21,7 +21,10 @@ from urllib.parse import quote, urlsplit
 _ENDPOINT_FILE = Path(os.environ.get("RUCKET_ENDPOINT_FILE") or "/dev/shm/rucket-endpoint")
 _DEFAULT_URL = "http://localhost:9000"
 _WAIT_S_MAX = 20.0
-"""The real `mc ready` waits forever. A limit keeps timed-out health checks from piling up."""
+"""How long `mc ready` waits for the server.
+
+The real `mc ready` waits forever. This limit keeps timed-out health checks from piling up.
+"""
 
 _POLL_INTERVAL_S = 0.5
 _UNSUPPORTED = (

@@ -37,7 +37,7 @@ def shell_name(program: Path) -> str:
 
 
 def user_cache() -> Path:
-    """Return the directory for downloads and build results that all projects of a user share."""
+    """Return the per-user cache directory for downloads and builds, shared by all projects."""
     return Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache").absolute() / "rucket"
 
 
@@ -60,7 +60,7 @@ def is_checkout_project(project: Path) -> bool:
 
 
 def default_state_directory(project: Path) -> Path:
-    """Return `.rucket` in the project. A checkout keeps this directory at its top level."""
+    """Return the project's `.rucket` directory, which in a checkout is at the repository root."""
     return (project.parent if is_checkout_project(project) else project) / ".rucket"
 
 

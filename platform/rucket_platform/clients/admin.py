@@ -1,4 +1,4 @@
-"""A client for a region's admin API, which is JSON over the S3 port with root credentials."""
+"""A client for a region's admin API, a JSON API on the S3 port that uses root credentials."""
 
 from __future__ import annotations
 
@@ -53,7 +53,7 @@ class MemberRecord:
 
 
 class SafetyCheck(StrEnum):
-    """A check of whether nodes can safely be stopped or destroyed. The value is the API route."""
+    """A safety check to run before stopping or destroying nodes. The value is the API route."""
 
     STOP = "ok-to-stop"
     DESTROY = "safe-to-destroy"
@@ -268,7 +268,7 @@ class AdminClient:
         return {str(node["name"]): str(node["health"]) for node in body["nodes"]}
 
     def is_caught_up(self, name: str) -> bool:
-        """Return whether a node is a voter that is up to date and lacks no blobs."""
+        """Return whether a node is an up-to-date Raft voter with no missing blobs."""
         body = self._request("GET", "/_cluster/nodes", base="")
         for node in body["nodes"]:
             if node["name"] == name and node["work"] is not None and not node.get("is_counting"):
@@ -366,11 +366,11 @@ class AdminClient:
             raise
 
     def finalize_upgrade(self) -> None:
-        """Finalize the upgrade to enable new formats. Refused while nodes run mixed releases."""
+        """Finalize the upgrade to enable new formats. Fails if nodes run different releases."""
         self._request("POST", "/_cluster/upgrade", base="")
 
     def geo_status(self) -> GeoStatus:
-        """Return the replication status. Refused if replication is not configured."""
+        """Return the replication status. Fails if replication is not configured."""
         return parse_geo_status(self._request("GET", "/_geo/status", base=""))
 
     def is_about_to_join(self) -> bool:

@@ -1,4 +1,4 @@
-"""Empties a bucket before it is deleted: every version of every key, and unfinished uploads."""
+"""Deletes all object versions and unfinished uploads, so that a bucket can be deleted."""
 
 from __future__ import annotations
 

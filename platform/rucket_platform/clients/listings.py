@@ -1,4 +1,4 @@
-"""Paginated S3 listings that are either complete or raise an error.
+"""Paginates S3 listings, and raises an error if a listing is incomplete.
 
 boto3's paginators stop silently at a truncated page that has no token, and never stop if tokens
 repeat in a cycle.

@@ -190,7 +190,7 @@ def create_check(hosts: HostsArgs, opts: pulumi.ResourceOptions) -> HostCheck:
 
 
 def create_shared_secrets(hosts: HostsArgs, opts: pulumi.ResourceOptions) -> SharedArgs:
-    """Declare the secrets that replicating regions share."""
+    """Declare the secrets shared by replicating regions."""
     args = HostSecretsArgs(
         hosts.stack,
         GEO,

@@ -1,4 +1,4 @@
-"""Declares a region's IAM resources, each after the resources that it refers to."""
+"""Declares a region's IAM resources in dependency order."""
 
 from __future__ import annotations
 

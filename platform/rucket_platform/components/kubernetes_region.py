@@ -25,7 +25,7 @@ if TYPE_CHECKING:
     from rucket_platform.components.host_region import HostsArgs
 
 IMAGE: Final = "RUCKET_PODS_IMAGE"
-"""The environment variable with which a rollback overrides the stack file's image."""
+"""The environment variable that overrides the stack file's image during a rollback."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -110,7 +110,7 @@ class KubernetesRegion(Region):
         return values
 
     def _monitoring(self) -> dict[str, Any]:
-        """Return the monitoring values.
+        """Return the chart values for monitoring.
 
         Alerts and dashboards cover all regions, so only the first release in each Kubernetes
         cluster installs them.
@@ -135,7 +135,7 @@ class KubernetesRegion(Region):
         return hosts.with_addresses(nodes, replication_addresses)
 
     def _replication_service(self, pods: topology.Pods) -> dict[str, Any]:
-        """Return the replication Service's values.
+        """Return the chart values for the replication Service.
 
         Hosts and other Kubernetes clusters cannot reach a cluster IP, so they need a load balancer.
         """

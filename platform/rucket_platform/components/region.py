@@ -41,7 +41,7 @@ if TYPE_CHECKING:
 
 @dataclass(frozen=True, slots=True)
 class SharedArgs:
-    """The resources that replicating regions share.
+    """The resources shared by replicating regions.
 
     Attributes:
         replication: The replication secret, and the root credentials for new regions.
@@ -119,7 +119,7 @@ class Region(pulumi.ComponentResource):
         self.register_outputs(self.outputs)
 
     def _consoles(self) -> dict[str, Any]:
-        """Return the URLs of the web consoles. Each has the host of its node's endpoint."""
+        """Return the web console URLs. By default, each URL uses its node's endpoint host."""
         region = self._args.region
         urls = [
             region.settings_of(declared).get(CONSOLE, {}).get("public_url")
@@ -335,7 +335,10 @@ class Region(pulumi.ComponentResource):
 
 
 def _retained(opts: pulumi.ResourceOptions) -> pulumi.ResourceOptions:
-    """Retain a bucket or user on deletion, because a replicating region also declares it."""
+    """Return options that keep a bucket or user on the server when its resource is deleted.
+
+    This is needed if another replicating region declares the same bucket or user.
+    """
     return pulumi.ResourceOptions.merge(opts, pulumi.ResourceOptions(retain_on_delete=True))
 
 

@@ -1,4 +1,4 @@
-"""Describes to the provider where each region of a topology keeps its data."""
+"""Builds the provider inputs that describe where each region stores its data."""
 
 from __future__ import annotations
 

@@ -1,4 +1,7 @@
-"""Runs Rucket in a container for the tests of any project. See docs/testcontainers.md."""
+"""Runs Rucket in a container so that any project can test against it.
+
+See docs/testcontainers.md.
+"""
 
 from rucket_platform.containers.rucket_container import RucketConfig, RucketContainer, RucketUser
 

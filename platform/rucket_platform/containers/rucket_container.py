@@ -131,7 +131,7 @@ class RucketContainer(DockerContainer):
             self.ports[f"{port}/tcp"] = (publish_address, None)  # type: ignore[assignment]
 
     def with_setting(self, section: str, key: str, value: object) -> Self:
-        """Set a value of `rucket.toml`. `section` may be dotted, as in `storage.sync`."""
+        """Set a value in `rucket.toml`. `section` may be dotted, as in `storage.sync`."""
         name = "__".join(["RUCKET", *section.split("."), key]).upper()
         self.with_env(name, value if isinstance(value, str) else json.dumps(value))
         return self
@@ -148,7 +148,7 @@ class RucketContainer(DockerContainer):
         return self
 
     def stop(self, force: bool = True, delete_volume: bool = True) -> None:  # noqa: FBT001, FBT002
-        """Remove the container immediately, along with any data that is not on a volume of yours.
+        """Remove the container and its data immediately. Data on your own volumes is kept.
 
         The call is idempotent.
         """

@@ -1,4 +1,4 @@
-"""Fills a disk, and mounts a small tmpfs to fill. Mounting requires root."""
+"""Simulates a full disk, optionally on a small tmpfs. Mounting the tmpfs requires root."""
 
 from __future__ import annotations
 

@@ -112,7 +112,7 @@ def delayed_undo_command(undo: str, seconds: int) -> list[str]:
 
 
 def partition_commands(ports: list[int]) -> tuple[list[list[str]], str]:
-    """Return the commands that drop all traffic of `ports`, and a shell command that undoes them.
+    """Return the commands that drop all traffic on `ports`, and a shell command that undoes them.
 
     SSH and loopback traffic are not affected.
     """
@@ -140,7 +140,7 @@ def partition_commands(ports: list[int]) -> tuple[list[list[str]], str]:
 
 
 def nftables_rules(ports: list[int]) -> str:
-    """Return an nftables table that drops all traffic of `ports`."""
+    """Return an nftables table that drops all traffic on `ports`."""
     port_list = ", ".join(map(str, sorted(set(ports))))
     drop = f"tcp dport {{ {port_list} }} drop; tcp sport {{ {port_list} }} drop;"
     return (
@@ -151,7 +151,7 @@ def nftables_rules(ports: list[int]) -> str:
 
 
 def fill(ballast: Path) -> None:
-    """Allocate all free space of a disk."""
+    """Allocate all free space on a disk."""
     with ballast.open("wb", buffering=0) as file:
         size_bytes, chunk_bytes = 0, 1 << 30
         while chunk_bytes >= _SMALLEST_CHUNK_BYTES:

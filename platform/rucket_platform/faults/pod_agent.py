@@ -25,7 +25,7 @@ if TYPE_CHECKING:
 FAULT_ACTIVE: Final = "broken"
 """The line that the agent prints once the fault is in effect."""
 WAIT: Final = "WAIT"
-"""The action that only keeps a container alive."""
+"""A no-op action that keeps the container running."""
 
 _DATA: Final = "/data"
 _SMALLEST_CHUNK_BYTES: Final = 4096

@@ -50,7 +50,7 @@ def kill_group(pid: int) -> None:
 
 
 def processes_with_role(pid: int, role: Role) -> list[psutil.Process]:
-    """Return the processes of a role under the supervisor `pid`, oldest first.
+    """Return the processes with the given role under the supervisor `pid`, oldest first.
 
     Raises:
         FaultError: The supervisor does not exist.

@@ -23,7 +23,11 @@ if TYPE_CHECKING:
 
 _HOST = "127.0.0.1"
 _TIMEOUT_S = 20.0
-"""Changing a toxic waits for in-flight data, which may be addressed to a suspended process."""
+"""The timeout for Toxiproxy API requests.
+
+A request to change a toxic blocks until in-flight data is delivered, and the receiving process may
+be suspended.
+"""
 _START_TIMEOUT_S = 15.0
 
 Stream = Literal["upstream", "downstream"]

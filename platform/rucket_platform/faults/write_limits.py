@@ -81,7 +81,10 @@ class WriteLimit:
 
 
 def _write_control_file(file: Path, text: str) -> None:
-    """Write to an existing cgroup file. Creating a missing file would silently limit nothing."""
+    """Write to a cgroup control file, and fail if the file does not exist.
+
+    Creating the file would appear to succeed without applying any limit.
+    """
     descriptor = os.open(file, os.O_WRONLY)
     try:
         os.write(descriptor, f"{text}\n".encode())

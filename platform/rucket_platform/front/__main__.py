@@ -44,7 +44,7 @@ _logger = logging.getLogger("rucket_platform.front")
 
 
 def main(arguments: Sequence[str] | None = None) -> int:
-    """Return 0 after a requested shutdown, or 2 if the load balancer could not start."""
+    """Run the load balancer. Return 0 after a requested shutdown, or 2 if startup fails."""
     logging.basicConfig(format="%(asctime)s %(message)s", stream=sys.stderr)
     _logger.setLevel(logging.INFO)
     return run_command(_parser(), arguments)

@@ -14,7 +14,7 @@ AddressPair = tuple[tuple[str, int], tuple[str, int]]
 """The remote and the local address of a connection."""
 
 _UNSENT_BYTES_MAX: Final = 256 * 1024
-"""The write buffer limit. Above it, reading from the opposite connection is paused."""
+"""The write buffer size above which reading from the opposite connection is paused."""
 
 _KEEPALIVE: Final = {
     socket.TCP_KEEPIDLE: 30,

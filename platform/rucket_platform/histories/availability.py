@@ -41,7 +41,7 @@ def success_rate(attempts: Sequence[Attempt], start_s: float, end_s: float) -> f
 
 
 def recovery_s(attempts: Sequence[Attempt], healed_s: float) -> float:
-    """Return the time from the clearing of a fault until requests succeed consistently.
+    """Return how long requests took to succeed consistently after a fault was cleared.
 
     Recovery ends with the last failed attempt, or with the first success if nothing failed. The
     result is infinite if the final attempt failed or no attempt followed.
@@ -58,7 +58,10 @@ def recovery_s(attempts: Sequence[Attempt], healed_s: float) -> float:
 
 
 def percentile(values: Sequence[float], fraction: float) -> float | None:
-    """Return the nearest-rank percentile for a fraction such as 0.99, or None without values."""
+    """Return the nearest-rank percentile for a fraction such as 0.99.
+
+    Returns None if there are no values.
+    """
     if not values:
         return None
     ordered = sorted(values)

@@ -95,7 +95,9 @@ class _Search:
             self._pending[number] = None
 
     def end(self, target: int) -> bool:
-        """Requires an operation to have taken effect. Returns False if no configuration remains.
+        """Marks an operation as finished, keeping only configurations in which it took effect.
+
+        Returns False if no configuration remains.
 
         Raises:
             HistoryTooComplexError: There are too many configurations.
@@ -178,9 +180,9 @@ def _effects(
 
 
 def _merge_unread_values(operations: Sequence[Operation]) -> list[tuple[str | None, ...]]:
-    """Returns the operations' values, merging all values that were never read.
+    """Returns each operation's values, with `UNSEEN` in place of values that were never read.
 
-    Merging reduces the number of configurations.
+    Using a single placeholder reduces the number of configurations.
     """
     seen = {
         value

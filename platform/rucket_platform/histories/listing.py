@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 
 @dataclass(frozen=True, slots=True)
 class Listing:
-    """The keys under the workload's prefix that a client received from a paginated listing."""
+    """The keys returned by one paginated listing of the workload's prefix."""
 
     client: str
     keys: frozenset[str]

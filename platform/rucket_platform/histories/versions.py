@@ -1,4 +1,4 @@
-"""Checks that object versions keep their content and are ordered like their writes.
+"""Checks that object versions keep their content and appear in the order they were written.
 
 The checks assume a versioned bucket in which deletes only add delete markers.
 """

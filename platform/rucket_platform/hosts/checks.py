@@ -35,7 +35,7 @@ _Result = TypeVar("_Result")
 
 @dataclass(frozen=True, slots=True)
 class HostRequirements:
-    """A node's requirements on its host.
+    """What a node requires from its host.
 
     Attributes:
         host: The host that runs the node.
@@ -242,7 +242,7 @@ def _duplicate_machines(found: Iterable[HostFacts]) -> Iterator[str]:
 
 
 def _skewed_clocks(found: Sequence[HostFacts]) -> Iterator[str]:
-    """Report hosts whose clocks differ from most other hosts by more than latency can explain."""
+    """Report each host whose clock disagrees with most other hosts, allowing for latency."""
     for entry in found:
         other_hosts = [other for other in found if other != entry]
         offsets_s = [gap_s for other in other_hosts if (gap_s := _clock_offset_s(entry, other))]

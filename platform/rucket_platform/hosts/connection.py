@@ -100,7 +100,7 @@ def call(
     request: Request,
     content: Path | None = None,
 ) -> Response:
-    """Run an operation of the agent on a host.
+    """Run an agent operation on a host.
 
     Args:
         host: The host to run the operation on.
@@ -123,7 +123,7 @@ def call(
 
 @contextmanager
 def listening(host: Host, ports: list[int]) -> Iterator[None]:
-    """Listen on `ports` of the host for the duration of the block.
+    """Listen on the given host ports for the duration of the block.
 
     Raises:
         HostUnreachable: As for `call`.

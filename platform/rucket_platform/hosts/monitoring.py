@@ -50,7 +50,7 @@ class HostMonitoring:
         return _view(plan, found)
 
     def observe(self, plan: MonitoringPlan) -> MonitoringView:
-        """Check both services and report the worse status."""
+        """Check Prometheus and Grafana, and report the worse status."""
         assert plan.host is not None
         try:
             found = call(
@@ -63,7 +63,7 @@ class HostMonitoring:
         return _view(plan, found)
 
     def remove(self, plan: MonitoringPlan) -> None:
-        """Stop both services. Recorded metrics are kept unless `plan.deletes_data` is set."""
+        """Stop Prometheus and Grafana. Metrics are kept unless `plan.deletes_data` is set."""
         assert plan.host is not None
         names = [service["name"] for service in _services(plan)]
         request: messages.RemoveServicesRequest = {

@@ -73,5 +73,5 @@ def is_below(path: str, parents: Collection[str]) -> bool:
 
 
 def _normalized(path: str) -> str:
-    """Normalize as the server does. systemd ignores paths that contain `..`."""
+    """Normalize a path the same way as the server, because systemd ignores paths with `..`."""
     return "/" + posixpath.normpath(path).lstrip("/")

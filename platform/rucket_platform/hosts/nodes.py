@@ -155,7 +155,7 @@ class HostNodes:
         return HostPeers(plan.stack, plan.node.region, plan.hosts, self._restarts, plan.node.name)
 
     def observe(self, plan: HostPlan, *, with_size: bool = False) -> HostObservation:
-        """Return the node's current state. `with_size` also measures disk usage."""
+        """Return the node's current state. Include its disk usage if `with_size` is true."""
         try:
             found = _observe(plan, with_size=with_size)
         except HostUnreachable:
@@ -207,7 +207,7 @@ class HostNodes:
 
 
 class _HostDisks:
-    """The `NodeDisks` of a node on a host."""
+    """Implements `NodeDisks` for a node on a host."""
 
     def __init__(self, nodes: HostNodes, plan: HostPlan, run: Callable[[NodePlan], None]) -> None:
         self._nodes, self._plan, self._run = nodes, plan, run

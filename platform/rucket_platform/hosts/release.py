@@ -32,7 +32,7 @@ from rucket_platform.resources import package_directory, product_version, resour
 from rucket_platform.substrates.peers import locked
 
 RELEASE = "RUCKET_RELEASE"
-"""The environment variable that selects a release that is already installed on the hosts.
+"""The environment variable for selecting a release that is already installed on the hosts.
 
 That release is deployed instead of the local release.
 """

@@ -1,4 +1,4 @@
-"""Serializes the restarts of a deployment's nodes on hosts and its regions in Kubernetes."""
+"""Serializes restarts across a deployment, covering both host nodes and Kubernetes regions."""
 
 from __future__ import annotations
 

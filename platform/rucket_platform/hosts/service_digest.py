@@ -1,4 +1,4 @@
-"""Identifies the configuration of a service, so that a host restarts it only after a change."""
+"""Hashes a service's configuration, so that the service is restarted only after a change."""
 
 from __future__ import annotations
 

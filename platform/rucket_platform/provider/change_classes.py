@@ -1,9 +1,10 @@
 """Classifies how a change to each field of the stack file affects a running deployment.
 
 The provider follows this table. `data_guard.py` detects each change that the table marks as
-refused, and quotes the row's text in the error. A node restarts if a property changes that the
-table marks as a rolling change. The manual shows the table, which `python -m
-rucket_platform.provider.change_classes` prints.
+refused, and quotes the row's text in the error. Changing a property that is marked as rolling
+restarts the node.
+
+`python -m rucket_platform.provider.change_classes` prints the table for the manual.
 """
 
 from __future__ import annotations

@@ -71,7 +71,10 @@ class CredentialsKind:
         )
 
     def diff(self, state: Properties, inputs: Properties) -> dict[str, Effect]:
-        """Update in place. A new directory replaces the resource, except in Kubernetes."""
+        """Report changes as in-place updates.
+
+        Outside Kubernetes, changing the directory replaces the resource instead.
+        """
         in_place = changed(("data", "stored", "members", *_GIVEN), state, inputs)
         effects = dict.fromkeys(in_place, Effect.UPDATE)
         move_effect = Effect.UPDATE if inputs.get("in_kubernetes") else Effect.REPLACE

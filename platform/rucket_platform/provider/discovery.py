@@ -42,7 +42,7 @@ exit 1
 
 @cache
 def make_provider_discoverable() -> None:
-    """Install the launcher for the running Pulumi program, unless `rucketctl` has started it."""
+    """Install the provider launcher, unless the Pulumi program was started by `rucketctl`."""
     monitor = get_monitor()
     if monitor is None or isinstance(monitor, MockMonitor) or os.environ.get("RUCKET_PYTHON"):
         return

@@ -46,7 +46,7 @@ class EndpointKind(ServiceKind[LoadBalancerPlan, _Observation]):
 
 
 class LoadBalancers(ServiceDispatcher[LoadBalancerPlan, _Observation]):
-    """Runs load balancers, and reports their status and, for a local process, their PID."""
+    """Runs load balancers and reports their status, including the PID of a local process."""
 
     def __init__(self) -> None:
         super().__init__(LoadBalancerProcesses(), HostLoadBalancers())

@@ -46,7 +46,7 @@ class HelmReleaseKind:
         self._restarts = restarts or RestartLock()
 
     def check(self, inputs: Properties) -> dict[str, str]:
-        """Accept all inputs, which the topology and the chart validate."""
+        """Accept all inputs, because they are validated by the topology checks and the chart."""
         del inputs
         return {}
 
@@ -118,9 +118,9 @@ class HelmReleaseKind:
     def _has_failed(self, plan: ReleasePlan) -> bool:
         """Return whether Helm left a failed release behind.
 
-        After a failed installation, the release may be recorded in the state only in this case. A
-        release that Helm did not modify does not belong to this stack, and recording an invalid
-        context would break later commands.
+        A failed installation is recorded in the state only if it left such a release. A release
+        that Helm did not modify does not belong to this stack, and recording an invalid context
+        would break later commands.
         """
         try:
             return self._releases.status(plan) is NodeStatus.NOT_READY

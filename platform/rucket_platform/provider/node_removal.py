@@ -23,7 +23,7 @@ if TYPE_CHECKING:
     from pathlib import Path
 
 LEAVE_TIMEOUT_S = 60 * 60.0
-"""The maximum wait for a drain. After a timeout, the next `up` continues waiting."""
+"""How long to wait for a node to drain. After a timeout, the next `up` continues waiting."""
 _SAFETY_TIMEOUT_S = 60.0
 
 

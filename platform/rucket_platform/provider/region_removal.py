@@ -14,10 +14,13 @@ if TYPE_CHECKING:
     from rucket_platform.clients.admin import GeoStatus, PeerRegionStatus
 
 LEAVE_TIMEOUT_S = 60 * 60.0
-"""The maximum wait for the handover. After a timeout, the next `up` continues waiting."""
+"""How long to wait for a removed region's data to replicate.
+
+After a timeout, the next `up` continues waiting.
+"""
 
 LOST_REGIONS = "RUCKET_LOST_REGIONS"
-"""The environment variable that lists, separated by spaces, the regions whose data may be lost."""
+"""The environment variable with a space-separated list of regions whose data may be discarded."""
 
 _BLOCKED_STATES = ("refused", "unreachable")
 # Tolerate the brief outage of a restarting region.

@@ -1,4 +1,4 @@
-"""`rucket:platform:Replication`: the secrets that replicating regions share.
+"""`rucket:platform:Replication`: the secrets shared by replicating regions.
 
 The resource holds the secret that authenticates regions to each other, and the root credentials for
 new regions. The credentials come from the first region that already has some, so that the same pair
@@ -42,7 +42,7 @@ _SECRET_BYTES = 32
 
 
 class ReplicationKind:
-    """Manages the secrets that the regions of a deployment share.
+    """Manages the secrets shared by all regions of a deployment.
 
     Each element of `regions` is `NAME=S3_REGION`. `pods` maps the name of each Kubernetes region to
     its `namespace`, `context`, `s3_region` and `start_timeout_s`.
@@ -60,14 +60,15 @@ class ReplicationKind:
         self._nodes, self._releases = nodes, releases
 
     def check(self, inputs: Properties) -> dict[str, str]:
-        """Accept all inputs, which the topology has validated."""
+        """Accept all inputs, because they were already validated as part of the topology."""
         del inputs
         return {}
 
     def diff(self, state: Properties, inputs: Properties) -> dict[str, Effect]:
         """Update in place, but replace the resource if its directory changes.
 
-        For regions in Kubernetes, a new directory only means a different checkout and is an update.
+        With Kubernetes regions, the resource is not replaced, because a new directory only means
+        that a different checkout is used.
         """
         in_place = changed(("data", "regions", "pods", "stored", *_GIVEN), state, inputs)
         effects = dict.fromkeys(in_place, Effect.UPDATE)

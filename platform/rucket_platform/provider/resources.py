@@ -113,7 +113,7 @@ class Certificates(_Resource[CertificatesArgs]):
     issued: pulumi.Output[Mapping[str, Mapping[str, str]]]
 
     def of(self, node: str) -> dict[str, pulumi.Input[Any]]:
-        """Return the TLS inputs for a node, which is named as `REGION/NODE`."""
+        """Return the TLS inputs for a node, given its name in the form `REGION/NODE`."""
         return {
             "certificate": self.issued.apply(lambda issued: issued[node]["certificate"]),
             "certificate_key": pulumi.Output.secret(
@@ -221,7 +221,7 @@ class HostSecretsArgs:
 
 
 class HostSecrets(_Resource[HostSecretsArgs]):
-    """The root credentials and the shared secret of nodes or regions on hosts."""
+    """The root credentials and the cluster or replication secret for a deployment on hosts."""
 
     access_key_id: pulumi.Output[str]
     secret_access_key: pulumi.Output[str]
@@ -476,7 +476,7 @@ class OidcProvider(_Resource[OidcProviderArgs]):
 
 
 class AccessKey(pulumi.CustomResource):
-    """An access key of a user."""
+    """A user's access key."""
 
     access_key_id: pulumi.Output[str]
     secret_access_key: pulumi.Output[str]

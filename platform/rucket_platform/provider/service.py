@@ -93,7 +93,7 @@ class ServiceKind(ABC, Generic[_Plan, _View]):
         """Build the state from the inputs and an observation."""
 
     def check(self, inputs: Properties) -> dict[str, str]:
-        """Accept all inputs, which the topology has validated."""
+        """Accept all inputs, because they were already validated as part of the topology."""
         del inputs
         return {}
 

@@ -19,7 +19,10 @@ if TYPE_CHECKING:
 
 _MARKER = ".rucket-report"
 _FREE_BYTES_MIN = 32 * 1024 * 1024
-"""A report takes 5 to 15 MiB, mostly for Plotly's code and the per-request latencies."""
+"""The free space required to write a report.
+
+A report takes 5 to 15 MiB, mostly for Plotly's code and the per-request latencies.
+"""
 
 
 def check_folder(folder: Path) -> None:

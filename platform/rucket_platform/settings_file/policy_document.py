@@ -23,7 +23,7 @@ _WILDCARD = re.compile(r"[*?]|\$\{")
 _OTHER_ACTION = re.compile(r"(?!s3:)[a-z0-9-]+:[a-z0-9*?]+", re.IGNORECASE)
 _TRUSTED = re.compile(r"\*|root|[0-9]{12}|(user|role)/.+")
 _CLAIM = re.compile(r"[^:]*[.:].*:[^:]+")
-"""A claim of an OIDC issuer, whose host name has a dot or a port."""
+"""Matches a condition key for an OIDC claim. The issuer's host must include a dot or a port."""
 _ELEMENTS = """
     Sid Effect Principal NotPrincipal Action NotAction Resource NotResource Condition
 """.split()

@@ -55,7 +55,7 @@ class ServerSettings:
 
     @property
     def client_ports(self) -> list[int]:
-        """The ports of the S3 API, of the metrics and, if it is on, of the web console."""
+        """The S3 API port, the metrics port, and the web console port if the console is enabled."""
         ports = (self.port, self.metrics_port, self.console_port)
         return [port for port in ports if port is not None]
 

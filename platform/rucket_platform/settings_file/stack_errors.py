@@ -68,7 +68,7 @@ def _unknown_key(location: tuple[int | str, ...]) -> str:
 
 
 def _describe_value(value: object, location: tuple[int | str, ...]) -> str:
-    """Return the value for a message, or only its type if it may be or contain a secret."""
+    """Format a value for an error message. If it could contain a secret, show only its type."""
     if isinstance(value, Mapping):
         return "a mapping"
     if isinstance(value, list | tuple):

@@ -48,7 +48,7 @@ def read_text(path: Path) -> str:
 
 
 def check_stack_file_encoding(path: Path) -> None:
-    """Refuse a stack file that Pulumi would reject without naming the cause.
+    """Check a stack file's encoding, because Pulumi's own error does not explain the problem.
 
     Raises:
         UnreadableFile: The file is neither UTF-8 nor UTF-16 with a byte order mark.

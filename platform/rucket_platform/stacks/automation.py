@@ -36,7 +36,7 @@ _PARALLEL = 128
 
 
 class _PulumiExecutable(automation.PulumiCommand):
-    """A Pulumi executable in any directory. The SDK's class requires a directory named `bin`."""
+    """Runs Pulumi from any directory, unlike the SDK's class, which requires a `bin` directory."""
 
     def __init__(self, executable: Path) -> None:
         with tempfile.TemporaryDirectory(prefix="rucket-pulumi-") as root:

@@ -66,7 +66,7 @@ def stack_files(directory: Path) -> dict[str, Path]:
 
 
 def check_stack_name(name: str) -> None:
-    """Refuse a name that Pulumi rejects or that cannot name a directory.
+    """Refuse a name that Pulumi rejects or that is not a valid directory name.
 
     Raises:
         StackError: The name is not valid.

@@ -36,12 +36,12 @@ def stack_topology() -> Topology:
 
 
 def _with_rollback(topology: Topology) -> Topology:
-    """Use the earlier image if a rollback names one."""
+    """Return the topology, with the previous container image if this run is a rollback."""
     return replace(topology, image=os.environ.get(IMAGE) or topology.image)
 
 
 def _release() -> str:
-    """Return the installed release, or the earlier release that a rollback names."""
+    """Return the installed release, or the previous release if this run is a rollback."""
     return os.environ.get(RELEASE) or release_name()
 
 

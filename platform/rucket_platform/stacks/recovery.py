@@ -29,7 +29,7 @@ if TYPE_CHECKING:
 
 @dataclass(frozen=True, slots=True)
 class Lock:
-    """A lock of the file backend."""
+    """A stack lock in Pulumi's file backend."""
 
     path: Path
     pid: int
@@ -38,7 +38,7 @@ class Lock:
 
 
 def locks(workspace: Workspace) -> list[Lock]:
-    """Read the locks of the stack."""
+    """Read the stack's lock files."""
     found: list[Lock] = []
     for path in workspace.locks.glob("*.json"):
         try:
@@ -53,7 +53,7 @@ def locks(workspace: Workspace) -> list[Lock]:
 
 
 def break_stale_locks(workspace: Workspace) -> bool:
-    """Remove the locks of dead processes, and return whether there were any.
+    """Remove locks held by dead processes, and return whether there were any.
 
     Raises:
         StackError: A running process or another machine holds a lock.

@@ -47,7 +47,7 @@ class PodAdmin:
         return int(self._upgrade_status().get("newest_version", 0))
 
     def finalize_upgrade(self) -> None:
-        """Finalize the upgrade to enable new formats. Refused while nodes run mixed releases."""
+        """Finalize the upgrade to enable new formats. Fails if nodes run different releases."""
         with _as_unreachable():
             self._pods.execute(self._pod, _FINISH)
 

@@ -27,7 +27,7 @@ _ENCRYPTED_VALUE = re.compile(r"\bsecure:")
 def without_salt(
     workspace: Workspace, fetch_salt: Callable[[], str | None] | None = None
 ) -> Iterator[None]:
-    """Restore the stack file after the block, without the salt that the state already holds.
+    """Restore the stack file after the block, omitting the encryption salt if the state has it.
 
     Args:
         workspace: The workspace that owns the stack file.

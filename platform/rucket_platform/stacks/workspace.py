@@ -1,4 +1,4 @@
-"""A stack's files, its backend, and the environment in which Pulumi works on it.
+"""A stack's files, backend and Pulumi environment variables.
 
 ```
 <state>/                          .rucket in the project, or RUCKET_STATE_DIR
@@ -191,7 +191,7 @@ def _is_exported_by_env(backend: str) -> bool:
 
 
 def _belongs_to_checkout(workspace: Workspace) -> bool:
-    """Whether the project is, or has the same name as, a checkout's `infra` or `infra/aws`."""
+    """Whether the project is a checkout's `infra` or `infra/aws`, or uses the same name."""
     candidates = (workspace.infra, workspace.infra.parent)
     return bool(os.environ.get(PROJECT_VARIABLE)) or any(map(is_checkout_project, candidates))
 

@@ -114,7 +114,7 @@ class RedundancyCheck:
 
 
 class _Cluster:
-    """A cluster at the moment of one check."""
+    """A view of the cluster for the duration of a single check."""
 
     def __init__(self, members: Sequence[str], peers: Peers) -> None:
         self._members, self._peers = members, peers
@@ -147,7 +147,7 @@ class _Cluster:
         return {}
 
     def blocker(self, name: str, reason: str) -> Blocker:
-        """Build the `Blocker` that includes the unavailable nodes or the remaining repair work."""
+        """Build a `Blocker` that describes the unavailable nodes or the remaining repair work."""
         down = [node for node in self._members if node not in (name, *self.ready)]
         if not down:
             backlogs = self.backlogs().values()

@@ -324,7 +324,7 @@ def _publish_address(settings: ServerSettings) -> str:
 
 
 def _user() -> int:
-    """Return the UID to run as: the current user, or the image's user instead of root."""
+    """Return the current user's UID, or the image's unprivileged UID when running as root."""
     return os.getuid() or _UNPRIVILEGED_UID
 
 

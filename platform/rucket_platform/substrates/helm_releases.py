@@ -185,7 +185,7 @@ def _advice(plan: ReleasePlan, reason: str) -> str:
 
 
 def _problems(plan: ReleasePlan) -> list[str]:
-    """Return the reasons that kubectl reports for unready pods or a delayed change."""
+    """Use kubectl to find out why pods are not ready or why an update is delayed."""
     problems = []
     with suppress(SubstrateError):
         problems += [problem_of(pod) for pod in plan.pods.all() if not is_ready(pod)]

@@ -69,7 +69,7 @@ class LocalSubstrate:
 
 
 class _LocalDisks:
-    """The `NodeDisks` of a process or container on this machine."""
+    """Implements `NodeDisks` for a process or container on this machine."""
 
     def __init__(
         self, nodes: LocalSubstrate, plan: NodePlan, run: Callable[[NodePlan], object]

@@ -39,7 +39,7 @@ _HEALTH_TIMEOUT_S = 2.0
 
 @dataclass(frozen=True, slots=True)
 class _Process:
-    """The process of either Prometheus or Grafana.
+    """A Prometheus or Grafana process.
 
     Attributes:
         command: The command to run. Empty if the program is not installed.
@@ -94,7 +94,10 @@ class _Process:
 
 
 class MonitoringProcesses:
-    """Runs both services. All methods are idempotent and can be retried after an interruption."""
+    """Runs Prometheus and Grafana.
+
+    All methods are idempotent and can be retried after an interruption.
+    """
 
     def ensure(self, plan: MonitoringPlan) -> MonitoringView:
         """Start or restart each service that is not running as planned.
@@ -119,12 +122,12 @@ class MonitoringProcesses:
         return self.observe(plan)
 
     def observe(self, plan: MonitoringPlan) -> MonitoringView:
-        """Check both services and report the worse status."""
+        """Check Prometheus and Grafana, and report the worse status."""
         states = {service.program.name: service.status() for service in _installed(plan)}
         return view_of(plan, states)
 
     def remove(self, plan: MonitoringPlan) -> None:
-        """Stop both services. Recorded metrics are kept unless `plan.deletes_data` is set."""
+        """Stop Prometheus and Grafana. Metrics are kept unless `plan.deletes_data` is set."""
         for service in _processes(plan):
             if not service.files.directory.exists():
                 continue

@@ -27,7 +27,7 @@ class Peers(Protocol):
     """The nodes of a region, by their names."""
 
     def settings(self, name: str) -> Mapping[str, Any]:
-        """The content of a node's `rucket.toml`. Empty if it has none or is unreachable."""
+        """The content of a node's `rucket.toml`. Empty if the file is missing or unreachable."""
 
     def ready(self, names: Sequence[str]) -> list[str]:
         """The nodes among `names` that are ready."""
@@ -46,7 +46,7 @@ class Peers(Protocol):
 
 
 class LocalPeers:
-    """The `Peers` on this machine, whose directories have the same parent.
+    """Implements `Peers` for local nodes, which are found in sibling directories.
 
     Args:
         directory: The directory of one of the nodes.

@@ -17,7 +17,7 @@ if TYPE_CHECKING:
 CONTAINER: Final = "rucket"
 """The name of the container that runs the server in each pod."""
 SETTINGS: Final = ("-c", "/etc/rucket/rucket.toml")
-"""The option that gives the `rucket` command in a pod its server address and root credentials."""
+"""The option that lets `rucket` find the server address and root credentials inside a pod."""
 _POD_NAME_LABEL: Final = "statefulset.kubernetes.io/pod-name"
 _TIMEOUT_S: Final = 90.0
 _LOG_TAIL_LENGTH: Final = 600

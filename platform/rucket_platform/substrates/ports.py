@@ -56,7 +56,7 @@ def find_free(address: str, count: int) -> tuple[int, ...]:
 
 
 def find_free_pairs(address: str, count: int) -> tuple[int, ...]:
-    """Return the first ports of `count` pairs of consecutive free ports.
+    """Find `count` pairs of consecutive free ports, and return the first port of each pair.
 
     Raises:
         SubstrateError: There are not enough free pairs.

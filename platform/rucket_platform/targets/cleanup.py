@@ -25,7 +25,7 @@ def remove_bucket(connection: Connection, bucket: str, progress: Progress) -> No
 
 
 def remove_buckets(connections: Iterable[Connection], prefix: str, progress: Progress) -> None:
-    """Delete all buckets of the given accounts whose names start with `prefix`."""
+    """In each of the given accounts, delete all buckets whose names start with `prefix`."""
     reasons: dict[str, str] = {}
     for connection in connections:
         with interrupts_deferred(), Buckets(connection, attempt_count_max=_ATTEMPTS_MAX) as buckets:

@@ -1,4 +1,4 @@
-"""Runs temporary local regions that replicate, for the duration of a test run."""
+"""Runs a temporary local deployment of replicating regions for the duration of a test run."""
 
 from __future__ import annotations
 

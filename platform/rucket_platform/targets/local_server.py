@@ -130,7 +130,7 @@ class LocalServer:
         )
 
     def change_settings(self, section: str, values: Mapping[str, SettingValue]) -> None:
-        """Change keys of one section. The next `start` applies them, by a restart if necessary."""
+        """Change settings in one section. The next `start` applies them, restarting if needed."""
         settings = self.plan.settings
         sections = {**settings.sections, section: {**settings.sections.get(section, {}), **values}}
         self.plan = replace(self.plan, settings=replace(settings, sections=sections))

@@ -53,7 +53,7 @@ def stack_target(stack: str, region_name: str | None, progress: Progress) -> Tar
 def stack_hosts(
     stack: str, region_name: str | None, progress: Progress
 ) -> tuple[BreakableHost, ...]:
-    """Return the hosts of the region that `stack_target` chooses. Empty if it uses no hosts.
+    """Return the hosts, if any, of the region selected by `stack_target`.
 
     Raises:
         StackError: See `stack_target`.
@@ -64,7 +64,7 @@ def stack_hosts(
 
 
 def stack_pods(stack: str, region_name: str | None, progress: Progress) -> tuple[BreakablePod, ...]:
-    """Return the pods of the region that `stack_target` chooses. Empty if it uses no pods.
+    """Return the pods, if any, of the region selected by `stack_target`.
 
     Raises:
         StackError: See `stack_target`.

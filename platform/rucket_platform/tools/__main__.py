@@ -16,7 +16,7 @@ from rucket_platform.tools.progress import Progress
 
 
 def main(arguments: list[str] | None = None) -> int:
-    """Return 1 if Pulumi could not be installed."""
+    """Print the paths of Pulumi's executables. Return 1 if Pulumi could not be installed."""
     argparse.ArgumentParser(prog=command("tools"), description=__doc__).parse_args(arguments)
     try:
         tools = ensure_tools(Progress(Console(stderr=True)))

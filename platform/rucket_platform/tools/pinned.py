@@ -43,7 +43,7 @@ class ToolSet:
 
 
 def cache_directory() -> Path:
-    """Return the tool cache that all projects of this user share."""
+    """Return the tool cache shared by all of this user's projects."""
     override = os.environ.get("RUCKET_TOOLS_DIR")
     if override:
         return Path(override).absolute()

@@ -1,4 +1,4 @@
-"""Checks of hosts, and of the nodes and endpoints that are placed on them."""
+"""Validates hosts, and the nodes and endpoints assigned to them."""
 
 from __future__ import annotations
 

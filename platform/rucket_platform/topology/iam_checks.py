@@ -1,4 +1,4 @@
-"""Checks of the IAM records that regions declare, and of the references between them."""
+"""Validates each region's IAM records and the references between them."""
 
 from __future__ import annotations
 

@@ -23,7 +23,7 @@ MEMBER_COUNT_MIN = 3
 """The smallest cluster that survives the loss of a node."""
 
 DATA_DIRECTORY = "/var/lib/rucket"
-"""The directory on a host that relative device paths start from."""
+"""The base directory for relative device paths on a host."""
 
 SECRET_SETTINGS = (
     *("master_key", "previous_keys", "kms_keys", "token", "sealing_key", "secret", "secret_key"),
@@ -92,7 +92,7 @@ class Node:
     """One node of a region. See `stack_models.Node` for the fields.
 
     Attributes:
-        host: The name of its host, or None for the machine that deploys.
+        host: The name of its host, or None for the local machine.
         settings: Only the node's own settings. `Region.settings_of` returns all that apply.
     """
 
@@ -135,7 +135,7 @@ class Credentials:
 
     @property
     def are_default(self) -> bool:
-        """Whether either value is the documented default."""
+        """Whether the access key ID or the secret key is the documented default."""
         return (
             self.access_key_id == DEFAULT_ACCESS_KEY_ID
             or self.secret_access_key == DEFAULT_SECRET_ACCESS_KEY
@@ -218,7 +218,7 @@ class Region:
 
     @property
     def has_contents(self) -> bool:
-        """Whether the region declares anything that is created through its API."""
+        """Whether the region declares resources, such as buckets, that are created via its API."""
         iam = (self.policies, self.groups, self.roles, self.oidc_providers)
         return any((self.buckets, self.users, *iam))
 
@@ -269,8 +269,7 @@ class Topology:
 
     Attributes:
         endpoint_port: The port of the load balancer, or None if there is no load balancer.
-        endpoint_hosts: The hosts that run the load balancer. Empty for the machine that
-            deploys.
+        endpoint_hosts: The hosts that run the load balancer. Empty for the local machine.
     """
 
     regions: tuple[Region, ...]

@@ -1,4 +1,4 @@
-"""Checks of the `monitoring` section."""
+"""Validates the `monitoring` section."""
 
 from __future__ import annotations
 

@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 
 
 def check_ports(topology: Topology) -> None:
-    """Refuse a port that two listeners of the same machine would use."""
+    """Reject a topology in which two listeners on the same machine use the same port."""
     nodes = [
         (f"regions[{region_position}].nodes[{position}]", node, region.is_cluster)
         for region_position, region in enumerate(topology.regions)

@@ -1,4 +1,4 @@
-"""Checks of one region: its nodes, devices, credentials, buckets and users."""
+"""Validates a region's nodes, devices, credentials, buckets and users."""
 
 from __future__ import annotations
 
@@ -150,7 +150,7 @@ def _check_buckets(region: Region, path: str) -> None:
 
 
 def _references(value: object, path: str) -> Iterator[tuple[str, str]]:
-    """Yield the path and user name of each reference to a user in a bucket's settings."""
+    """Yield the path and user name for each user reference in a bucket's settings."""
     if isinstance(value, CanonicalIdOf):
         yield path, value.user
     elif isinstance(value, list):

@@ -1,4 +1,4 @@
-"""Checks of the `rucket.toml` settings that a region and its nodes declare."""
+"""Validates the `rucket.toml` settings declared for a region and its nodes."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ A node may not override the encryption keys either.
 
 
 def settings_in(region: Region, path: str) -> Iterator[tuple[str, str, str, SettingValue]]:
-    """Yield the path, section, key and value of each setting of a region and of its nodes."""
+    """Yield the path, section, key and value for every region-level and node-level setting."""
     owners = {path: region.settings}
     owners |= {f"{path}.nodes[{index}]": node.settings for index, node in enumerate(region.nodes)}
     for owner, settings in owners.items():

@@ -1,4 +1,4 @@
-"""Checks of the limits that containers and Kubernetes put on a topology."""
+"""Validates a topology against the restrictions of containers and Kubernetes."""
 
 from __future__ import annotations
 
@@ -88,7 +88,7 @@ def check_kubernetes(topology: Topology) -> None:
 
 
 def _check_target_secrets(notifications: Mapping[str, SettingValue], path: str) -> None:
-    """Reject the secrets of notification targets, which would end up in a ConfigMap."""
+    """Reject inline secrets in notification targets, because they would end up in a ConfigMap."""
     for kind, targets in notifications.items():
         for position, target in enumerate(targets if isinstance(targets, list) else []):
             values = target if isinstance(target, dict) else {}

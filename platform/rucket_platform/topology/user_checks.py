@@ -1,4 +1,4 @@
-"""Checks of the users that regions declare."""
+"""Validates the users declared in each region."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Checks for simple values, such as names and ports, that occur throughout a topology."""
+"""Validates simple values, such as names and ports, that occur throughout a topology."""
 
 from __future__ import annotations
 

@@ -83,7 +83,7 @@ def write_volumes(file: Path, paths: Iterable[str]) -> None:
 
 
 def engine_options() -> str:
-    """Return the engine options in the server's unit, except for the container's name."""
+    """Return the container engine options from the server's systemd unit, without `--name`."""
     unit = system.run("systemctl", "cat", layout.SERVICE, may_fail=True)
     *_, last = re.findall(r'RUCKET_ENGINE_OPTIONS=([^"\n]*)', unit) or [""]
     return " ".join(option for option in last.split() if not option.startswith("--name="))

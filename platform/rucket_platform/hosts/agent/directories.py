@@ -33,7 +33,7 @@ def prepare(directory: Directory, account: pwd.struct_passwd) -> None:
 
 
 def has_content(path: Path) -> bool:
-    """Whether `path` is a directory with any content beyond that of a new file system."""
+    """Whether `path` is a non-empty directory. A newly formatted file system counts as empty."""
     return path.is_dir() and any(entry.name != "lost+found" for entry in path.iterdir())
 
 
@@ -47,7 +47,7 @@ def used_bytes(path: Path) -> int:
 
 
 def free_bytes(path: Path) -> int:
-    """Return the free space of the file system that holds `path` or would hold it."""
+    """Return the free space on the file system for `path`, which does not need to exist yet."""
     while not path.exists():
         path = path.parent
     return shutil.disk_usage(path).free

@@ -43,7 +43,7 @@ def serve(*routes: Route[Any, Any]) -> None:
 
 @contextlib.contextmanager
 def _locked() -> Iterator[None]:
-    """Serialize changes, including those of deployments that run on different machines."""
+    """Allow only one change to the host at a time, even if several machines deploy to it."""
     with layout.LOCK.open("w") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)
         yield

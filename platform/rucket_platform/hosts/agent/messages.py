@@ -38,11 +38,11 @@ class Operation(Generic[Request, Response]):
 
 
 class Empty(TypedDict):
-    """The response of an operation that only succeeds or fails."""
+    """The response to an operation that returns no data."""
 
 
 class OwnerRequest(TypedDict):
-    """A request whose only argument identifies the node that is expected on the host."""
+    """A request that contains only the identity of the node expected on the host."""
 
     owner: Owner
 
@@ -98,7 +98,7 @@ class Facts(TypedDict):
 
 
 class InstallRequest(TypedDict):
-    """A release, whose compressed archive follows the request."""
+    """A request to install a release. The compressed archive is sent after the request."""
 
     release: str
     compile: bool
@@ -173,7 +173,7 @@ class InstallCertificateRequest(TypedDict):
 
 
 class InstallCertificateResponse(TypedDict):
-    """The response to a `InstallCertificateRequest`.
+    """The response to an `InstallCertificateRequest`.
 
     `needs_turn` is true if the certificate was not installed, because the caller must first acquire
     the rolling update lock.
@@ -278,7 +278,7 @@ class Service(TypedDict):
 
     Attributes:
         programs: Candidate commands. The first that is installed runs the service.
-        home: A directory without which the service counts as not installed.
+        home: A directory that must exist for the service to count as installed.
         texts: The configuration files by relative path.
         health: The URL of the readiness check.
         digest: A hash of all other fields.

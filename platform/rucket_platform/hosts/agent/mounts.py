@@ -132,7 +132,10 @@ def _check_unrecorded(directory: Directory, actual: Path, result: MountReport) -
 
 
 def _missing_mount(path: Path, actual: Path, recorded: str | None) -> Path | None:
-    """Return a recorded or declared mount point of `path` at which no disk is mounted."""
+    """Return an expected mount point for `path` that has no disk mounted, or None.
+
+    The expected mount points come from the saved record and from /etc/fstab.
+    """
     expected = [mount for mount in _declared_mounts() if path.is_relative_to(mount)]
     # A symbolic link that now leads to another disk is a deliberate move.
     if recorded is not None and (path.is_relative_to(recorded) or actual == _ROOT):

@@ -125,7 +125,7 @@ def remove_all() -> None:
 
 
 def _make_readable(release: Path) -> None:
-    """Let the server's user read everything, whatever umask the archive was built with."""
+    """Make all files readable by the server's user, regardless of the umask at build time."""
     for path in (release, *release.rglob("*")):
         if not path.is_symlink():
             path.chmod(0o755 if path.stat().st_mode & 0o100 or path.is_dir() else 0o644)

@@ -20,7 +20,7 @@ _LOG_LINES = 20
 
 
 def proxy_request(request: ProxyRequest) -> ProxyResponse:
-    """Forward a request to the server, wherever it listens."""
+    """Forward a request to the local server at its current listen address."""
     require_owner(request["owner"])
     forwarded = urllib.request.Request(
         local_url(request["path"]),

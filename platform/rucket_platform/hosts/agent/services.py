@@ -39,7 +39,7 @@ _LOW_PORTS_IN_CONTAINER = " --user=0 --cap-add=NET_BIND_SERVICE"
 
 
 def start(request: StartServicesRequest) -> ServiceStates:
-    """Start each installed service that does not already run as requested."""
+    """Start each installed service unless it is already running with the requested settings."""
     config_root = Path(request.get("place", layout.MONITORING))
     is_load_balancer = config_root == layout.LOAD_BALANCER
     owner = system.read(config_root / "stack")

@@ -51,7 +51,7 @@ def stop() -> None:
 
 
 def wait_for_listener(unit: str, port: int, count_before: int, timeout_s: float) -> bool:
-    """Wait until a started unit also listens on `port`.
+    """Wait until a newly started unit listens on `port` alongside the other load balancer.
 
     A health check cannot be used, because the other process might handle the request.
     """

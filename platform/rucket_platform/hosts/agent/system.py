@@ -1,4 +1,4 @@
-"""Commands, files, users and ports of the host's operating system."""
+"""Helpers for running commands and working with files, users and ports on the host."""
 
 from __future__ import annotations
 

@@ -32,7 +32,7 @@ class _RecordKind:
     desired: Mapping[str, Any] = {}
 
     def check(self, inputs: Properties) -> dict[str, str]:
-        """Accept all inputs, which the topology has validated."""
+        """Accept all inputs, because they were already validated as part of the topology."""
         del inputs
         return {}
 
@@ -99,5 +99,8 @@ class RemovalGuardKind(_RecordKind):
 
 
 def layouts_of(inputs: Properties) -> list[RegionLayout]:
-    """Return the region layouts in a `ChangeCheck`'s inputs. Empty if it does not exist yet."""
+    """Return the region layouts from a `ChangeCheck`'s inputs.
+
+    The result is empty if the resource does not exist yet.
+    """
     return [RegionLayout(**layout) for layout in inputs.get("layouts", ())]

@@ -38,7 +38,7 @@ _HOST_IDENTITY_KEYS = ("name", "address", "port")
 
 
 class DataGuard:
-    """Checks the changes of a single engine run. A failed check raises `ResourceRefused`."""
+    """Checks the changes in a single Pulumi run. A failed check raises `ResourceRefused`."""
 
     def __init__(self, releases: HelmReleases) -> None:
         self._releases = releases
@@ -76,7 +76,7 @@ class DataGuard:
             raise ResourceRefused("\n".join([*refusals, "Nothing was changed."]))
 
     def check_resource(self, old: RegionLayout, new: RegionLayout) -> None:
-        """Check the change of a node or a Helm release."""
+        """Check a change to a node or a Helm release."""
         self._check_region(old, new, DeployedRegion(old, self._releases, was_deployed=True))
 
     def check_deletion(self, region: RegionLayout, node: str | None) -> None:

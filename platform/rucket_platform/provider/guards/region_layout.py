@@ -193,7 +193,7 @@ class DeployedRegion:
 
 
 def _known_tables(tables: object) -> dict[str, Any]:
-    """Drop the tables that are unknown during a preview."""
+    """Return the given tables, omitting any whose value is not yet known in a Pulumi preview."""
     if not isinstance(tables, dict):
         return {}
     return {name: table for name, table in tables.items() if isinstance(table, dict)}

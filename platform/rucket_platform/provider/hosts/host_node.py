@@ -69,7 +69,7 @@ class HostNodeKind:
         self._nodes, self._may_start_empty = nodes, may_start_empty
 
     def check(self, inputs: Properties) -> dict[str, str]:
-        """Accept all inputs, which the topology has validated."""
+        """Accept all inputs, because they were already validated as part of the topology."""
         del inputs
         return {}
 

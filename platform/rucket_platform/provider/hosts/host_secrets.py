@@ -1,4 +1,4 @@
-"""`rucket:platform:HostSecrets`: root credentials and the secret that nodes or regions share.
+"""`rucket:platform:HostSecrets`: root credentials and the secret shared by nodes or regions.
 
 The secrets are stored in the stack's encrypted state and in the nodes' settings on the hosts. A
 stack that was destroyed with its data kept recovers them from the hosts. Nothing is stored on the
@@ -66,7 +66,7 @@ class HostSecretsKind:
         self._releases = releases
 
     def check(self, inputs: Properties) -> dict[str, str]:
-        """Accept all inputs, which the topology has validated."""
+        """Accept all inputs, because they were already validated as part of the topology."""
         del inputs
         return {}
 

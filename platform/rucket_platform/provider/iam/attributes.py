@@ -37,7 +37,7 @@ def tags_of(record: Mapping[str, Any]) -> dict[str, str]:
 
 
 def tag_list(tags: Mapping[str, str]) -> list[dict[str, str]]:
-    """Convert tags to the form of IAM's requests."""
+    """Convert tags to the format used in IAM requests."""
     return [{"Key": key, "Value": value} for key, value in tags.items()]
 
 

@@ -1,4 +1,4 @@
-"""The life cycle that IAM groups, roles, managed policies and OIDC providers share.
+"""The common life cycle of IAM groups, roles, managed policies and OIDC providers.
 
 A stack manages every attribute of a record that it created, so an update also reverts changes that
 were made by hand. A stack never changes or deletes a record that it did not create.
@@ -22,7 +22,7 @@ if TYPE_CHECKING:
 
 
 def require_managed(title: str, name: str, stored_name: str, *, is_managed: bool) -> None:
-    """Raise an error unless a stack created the existing record with exactly this name."""
+    """Raise an error unless the existing record was created by a stack and has this exact name."""
     if not is_managed:
         raise unmanaged_error(title, name)
     if stored_name != name:
@@ -63,7 +63,7 @@ class IamRecordKind(ABC):
         self._connection = connection
 
     def check(self, inputs: Properties) -> dict[str, str]:
-        """Accept all inputs, which the topology has validated."""
+        """Accept all inputs, because they were already validated as part of the topology."""
         del inputs
         return {}
 
@@ -114,7 +114,7 @@ class IamRecordKind(ABC):
         return {**inputs, "arn": record["Arn"]}
 
     def delete(self, resource_id: str, state: Properties) -> None:
-        """Delete the record, unless it has been replaced by a record that no stack created."""
+        """Delete the record, unless it has since been recreated outside a stack."""
         del state
         with self._iam() as iam:
             record = self._find(iam, resource_id)
@@ -137,7 +137,7 @@ class IamRecordKind(ABC):
 
     @abstractmethod
     def _observe(self, iam: IamClient, record: Properties, inputs: Properties) -> Properties:
-        """Return the record's attributes in the form of inputs."""
+        """Return the record's attributes as resource inputs."""
 
     @abstractmethod
     def _apply(self, iam: IamClient, record: Properties, inputs: Properties) -> None:

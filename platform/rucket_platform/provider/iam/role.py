@@ -88,7 +88,7 @@ class IamRoleKind(IamRecordKind):
 
 
 def _with_arns(value: Any, account_id: str, *, is_principal: bool = False) -> Any:
-    """Expand the short principals in a trust policy."""
+    """Expand shorthand principals in a trust policy, such as `user/NAME`, to ARNs."""
     if isinstance(value, list):
         return [_with_arns(item, account_id, is_principal=is_principal) for item in value]
     if isinstance(value, dict):

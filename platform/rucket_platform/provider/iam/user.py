@@ -47,7 +47,7 @@ class IamUserKind:
         self._connection = connection
 
     def check(self, inputs: Properties) -> dict[str, str]:
-        """Accept all inputs, which the topology has validated."""
+        """Accept all inputs, because they were already validated as part of the topology."""
         del inputs
         return {}
 
@@ -96,7 +96,7 @@ class IamUserKind:
         )
 
     def update(self, resource_id: str, state: Properties, inputs: Properties) -> Properties:
-        """Apply the permissions and the number of keys. The oldest keys are deleted first."""
+        """Update the user's permissions and access keys. Surplus keys are deleted oldest first."""
         count = inputs["key_count"]
         with self._iam() as iam:
             record = iam.find_user(resource_id) or iam.create_user(resource_id, IAM_PATH)

@@ -195,7 +195,7 @@ class _Region:
         now_ms = self._clock.wall_ms()
         return RegionHandshake(PROTOCOL_VERSION, self.name, self.name, now_ms, self._position)
 
-    def report(self, batch: Batch) -> BatchResponse:
+    def send_changes(self, batch: Batch) -> BatchResponse:
         self._position = batch.told or self._position
         results = []
         for change in batch.changes:

@@ -372,7 +372,7 @@ class Node:
             commits=store,
             cluster=SimpleNamespace(view=view, read_barrier=store.read_barrier),
         )
-        surplus: Any = SimpleNamespace(has_nothing_left=True)
+        surplus: Any = SimpleNamespace(is_drained=True)
         following = follow_nodes(tasks, index, settings, update, lambda: log.members)
         tasks.spawn_essential(following, "follow-nodes")
         describing = publish_node_settings(gateway, index, settings, surplus)

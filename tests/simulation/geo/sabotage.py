@@ -51,9 +51,9 @@ def _compare_nothing(self: FullSync, index: Any) -> tuple[list[Any], None]:
 class _Yielding(region_server.IncomingChanges):
     """Says that it has taken what is ahead of its clock."""
 
-    async def observe(self, batch: Batch) -> BatchResponse:
+    async def apply(self, batch: Batch) -> BatchResponse:
         """See `IncomingChanges.apply`."""
-        answer = await super().observe(batch)
+        answer = await super().apply(batch)
         results = (Result.TAKEN if each is Result.AHEAD else each for each in answer.results)
         return BatchResponse(tuple(results))
 

@@ -105,7 +105,7 @@ class Way:
         """See `PeerRegion.handshake`."""
         return decode_message(await self._send_request("GET", "", query=own_name), RegionHandshake)
 
-    async def report(self, batch: Batch) -> BatchResponse:
+    async def send_changes(self, batch: Batch) -> BatchResponse:
         """See `PeerRegion.send_changes`."""
         return decode_message(
             await self._send_request("POST", "/changes", encode_message(batch)), BatchResponse

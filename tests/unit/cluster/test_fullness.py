@@ -24,7 +24,7 @@ def member(fill: float | None) -> SimpleNamespace:
             raise DeviceUnavailableError("it doesn't answer")
         return DiskUsage(int(fill * GIB), GIB)
 
-    return SimpleNamespace(room=room)
+    return SimpleNamespace(disk_usage=room)
 
 
 @pytest.mark.parametrize(
@@ -42,6 +42,6 @@ def member(fill: float | None) -> SimpleNamespace:
 )
 def test_a_node_is_full_alone_while_a_majority_has_room(devices, fills, expected) -> None:
     """Else no node of a cluster that is full as a whole would be ready."""
-    members = SimpleNamespace(others=tuple(map(member, fills)))
+    members = SimpleNamespace(peers=tuple(map(member, fills)))
 
     assert is_in_full_minority(lambda: devices, members) is expected

@@ -57,7 +57,7 @@ def test_a_slip_in_the_name_of_a_peer_is_found(
             address = f"10.0.0.{ord(name[0]) - 96}:9002"
             command = ChangeClusterNode((name * 16).encode()[:16], name, address, "", 1.0)
             await node.commits.commit(command)
-        surplus = SimpleNamespace(has_nothing_left=False)
+        surplus = SimpleNamespace(is_drained=False)
         described = publish_node_settings(node.gateway, node.index, cluster, surplus)
         describing = asyncio.ensure_future(described)
         for _ in range(3):
@@ -89,7 +89,7 @@ def test_a_node_tells_what_only_newer_ones_read_once_all_do(
         node.index.delete(Table.META, CLUSTER_VERSION)
 
         async def describe(cluster: ClusterSettings) -> tuple[str, PlacementChoice | None]:
-            surplus = SimpleNamespace(has_nothing_left=False)
+            surplus = SimpleNamespace(is_drained=False)
             described = publish_node_settings(node.gateway, node.index, cluster, surplus)
             describing = asyncio.ensure_future(described)
             await asyncio.sleep(0.2)
@@ -128,7 +128,7 @@ def test_a_node_that_leaves_is_gone_once_nobody_needs_its_blobs_or_its_vote(
 
         async def state_after(*, has_nothing_left: bool, is_voter: bool) -> NodeState:
             region.is_voter = is_voter
-            surplus = SimpleNamespace(has_nothing_left=has_nothing_left)
+            surplus = SimpleNamespace(is_drained=has_nothing_left)
             describing = asyncio.ensure_future(
                 publish_node_settings(gateway, node.index, cluster, surplus)
             )
@@ -136,9 +136,9 @@ def test_a_node_that_leaves_is_gone_once_nobody_needs_its_blobs_or_its_vote(
             describing.cancel()
             return current_nodes(node.index, cluster, voters=["a"])[0].state
 
-        assert await state_after(has_nothing_left=True, is_voter=True) is NodeState.LEAVING
-        assert await state_after(has_nothing_left=False, is_voter=False) is NodeState.LEAVING
-        assert await state_after(has_nothing_left=True, is_voter=False) is NodeState.GONE
+        assert await state_after(is_drained=True, is_voter=True) is NodeState.LEAVING
+        assert await state_after(is_drained=False, is_voter=False) is NodeState.LEAVING
+        assert await state_after(is_drained=True, is_voter=False) is NodeState.GONE
 
     monkeypatch.setattr(region_nodes_module, "POLL_INTERVAL_S", 0.01)
     asyncio.run(scenario())

@@ -56,7 +56,7 @@ def _way(reports: dict[str, NodeReport | None], node: Any) -> Any:
     return SimpleNamespace(
         name=node.name,
         is_unreachable=node.name not in reports,
-        room=lambda: DiskUsage(1, 2),
+        disk_usage=lambda: DiskUsage(1, 2),
         report=report,
     )
 

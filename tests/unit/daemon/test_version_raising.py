@@ -36,7 +36,7 @@ def _version_after_a_minute(
         for name in {*MEMBERS, *states}:
             node = ClusterNode(name, "", state=states.get(name, NodeState.MEMBER))
             rows.put(Table.REGION_NODES, name.encode(), REGION_NODE.encode(node))
-    log: Any = SimpleNamespace(leads=True, members=frozenset(MEMBERS))
+    log: Any = SimpleNamespace(is_leader=True, members=frozenset(MEMBERS))
     store: Any = FakeCommits(index, FakeClock())
     scheduler = Scheduler("versions", Trace(None))
     process = Process(scheduler, "a")

@@ -139,9 +139,11 @@ class World:
         for key in keys:
             assert (await self.alice.request("PUT", f"/photos/{key}", b"x")).status == 200
 
-    def delivery(self, sink, target=HOOK, batch_size_max=1, *, is_for_minio=False, metrics=None):
+    def delivery(self, sink, target=HOOK, batch_size_max=1, *, is_minio_format=False, metrics=None):
         gateway = self.gateway
-        encode = partial(encode_message, region="eu", node_id="node", is_minio_format=is_for_minio)
+        encode = partial(
+            encode_message, region="eu", node_id="node", is_minio_format=is_minio_format
+        )
         ports = FollowerPorts(self.index, self, self, gateway.tasks, gateway.clock, gateway.random)
         destination = Destination(target, sink, encode, batch_size_max, gateway.tasks)
         return NotificationDelivery(destination, ports, gateway.settings, metrics or sink)

@@ -100,7 +100,7 @@ class _Ports:
         if self.is_gone:
             raise RegionUnreachableError("nobody answers")
 
-    def report(self, batch: Batch) -> BatchResponse:
+    def send_changes(self, batch: Batch) -> BatchResponse:
         self._check_way()
         self.heard = batch.told or self.heard
         results = []
@@ -354,9 +354,9 @@ class _UpgradingPorts(_Ports):
     def handshake(self, own_name: str) -> RegionHandshake:
         return msgspec.structs.replace(super().handshake(own_name), cluster_version=self.version)
 
-    def report(self, batch: Batch) -> BatchResponse:
+    def send_changes(self, batch: Batch) -> BatchResponse:
         self.received += map(type, batch.changes)
-        return super().report(batch)
+        return super().send_changes(batch)
 
 
 def test_entities_are_withheld_until_the_other_region_is_upgraded() -> None:

@@ -45,7 +45,7 @@ class _BreakingRegion:
         self.sent.append(number)
         self.pieces[number] = data
 
-    def report(self, batch: Batch) -> BatchResponse:
+    def send_changes(self, batch: Batch) -> BatchResponse:
         self.told.append(batch)
         return BatchResponse((Result.TAKEN,))
 

@@ -44,7 +44,7 @@ def _raising(error: BaseException) -> Callable[..., None]:
 def test_a_failure_to_reach_other_regions_keeps_the_committed_blob() -> None:
     """A device error after the local commit is reported as an unknown outcome."""
     world, put = _written()
-    global_writes = SimpleNamespace(spread=_raising(DeviceUnavailableError("cannot read")))
+    global_writes = SimpleNamespace(replicate=_raising(DeviceUnavailableError("cannot read")))
     gateway = replace(world.gateway, commits=RegionCommits(world.commits, "eu", global_writes))
 
     with pytest.raises(CommitUnknownError, match="committed in this region"):

@@ -14,7 +14,7 @@ ID = bytes(16)
 
 
 class _Log:
-    def first_within(self, size_bytes: int) -> int:
+    def oldest_record_within(self, size_bytes: int) -> int:
         """See `Wal.oldest_record_within`: all is kept within the bound."""
         del size_bytes
         return 1

@@ -23,7 +23,7 @@ class _SizedLog:
     def __init__(self, first: int) -> None:
         self.first = first
 
-    def first_within(self, size_bytes: int) -> int:
+    def oldest_record_within(self, size_bytes: int) -> int:
         return self.first * 1000 // size_bytes
 
 

@@ -74,7 +74,8 @@ class Region:
         self.nodes = [MonitoredNode(name, gateway, directory) for name in MEMBERS]
         self.one, self.two, self.three = self.nodes
         members: Any = SimpleNamespace(
-            others=self.nodes[1:], of=lambda names: [n for n in self.nodes if n.name in names]
+            peers=self.nodes[1:],
+            peers_named=lambda names: [n for n in self.nodes if n.name in names],
         )
         monitoring = ClusterMonitoring("one", self.one.files, members)
         self.application = make_app(replace(gateway, monitoring=monitoring))

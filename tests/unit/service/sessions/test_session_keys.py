@@ -35,7 +35,7 @@ class _Region:
     def __init__(self, site: Site) -> None:
         self._site, self._loop, self.is_down = site, asyncio.get_running_loop(), False
 
-    def report(self, batch: Batch) -> BatchResponse:
+    def send_changes(self, batch: Batch) -> BatchResponse:
         if self.is_down:
             raise RegionUnreachableError("connection refused")
         hearing = IncomingChanges(self._site.gateway).apply(batch)

@@ -49,7 +49,7 @@ Condition: TypeAlias = "Callable[[EvaluationContext], Iterable[Series]]"
 
 
 def where(metric: str, test: Callable[[float], bool], **labels: tuple[str, ...]) -> Condition:
-    """Holds for each series that has one of the given label values and passes `test`."""
+    """Matches each series that has one of the given label values and passes `test`."""
 
     def find(context: EvaluationContext) -> Iterable[Series]:
         return [
@@ -91,7 +91,7 @@ def increased(metric: str, window_s: float, **labels: tuple[str, ...]) -> Condit
 
 
 def growing(metric: str, window_s: float) -> Condition:
-    """Holds if a gauge has been above zero for the whole window and has risen during it."""
+    """Matches a gauge that has been above zero for the whole window and has risen during it."""
 
     def find(context: EvaluationContext) -> Iterable[Series]:
         found = []
@@ -108,7 +108,7 @@ def growing(metric: str, window_s: float) -> Condition:
 
 
 def combined(left: str, right: str, combine: Callable[[float, float], float | None]) -> Condition:
-    """Joins two metrics by their labels. Holds wherever `combine` returns a value."""
+    """Joins two metrics by their labels. Matches wherever `combine` returns a value."""
 
     def find(context: EvaluationContext) -> Iterable[Series]:
         right_values = {_key("", each): each.value for each in context.readings.series(right)}

@@ -113,7 +113,7 @@ def configure_logging(level: str, *, pretty: bool, process: str) -> None:
 
 
 class _StandardError:
-    """The output of structlog. Ignores write errors, which must not stop the server."""
+    """The log writer for structlog. Ignores write errors, which must not stop the server."""
 
     def __init__(self, *_arguments: object) -> None:
         pass

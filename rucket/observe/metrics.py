@@ -206,7 +206,7 @@ class TraceMetrics:
 
 @dataclass(frozen=True, slots=True)
 class StoredCounts:
-    """The totals of a store.
+    """Aggregate counts and sizes for a store.
 
     Attributes:
         object_count: the number of readable versions.

@@ -1,4 +1,6 @@
-"""The alert rules of ``platform/monitoring/alerts.yaml``, as each node evaluates them itself.
+"""Built-in versions of the alert rules in ``platform/monitoring/alerts.yaml``.
+
+Each node evaluates these rules locally.
 
 A test keeps the two sets of rules in step. Texts may contain the labels of the matching series,
 ``{here}`` for the evaluating node, and the value as ``{count}``, ``{duration}`` or ``{percent}``. A
@@ -36,7 +38,7 @@ _ROLES: Final = ("gateway", "node", "maintenance")
 _CLOCK_DEVIATION_S_MAX: Final = 0.5
 
 NODE_DOWN: Final = "RucketNodeDown"
-"""Evaluated by the node that collects the problems, when another node does not respond."""
+"""The alert for an unresponsive node. It is raised by the node that collects the problems."""
 
 PROCESS_MISSING: Final = "RucketProcessMissing"
 LEADER_MISSING: Final = "RucketLeaderMissing"

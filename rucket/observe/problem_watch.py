@@ -35,7 +35,7 @@ class MonitorState(msgspec.Struct):
 
 
 class ProblemMonitor:
-    """Finds the problems of the node named `node`, and keeps `memory` up to date."""
+    """Detects problems on the node named `node`, and keeps `memory` up to date."""
 
     def __init__(self, node: str, scrub_cycle_s: float, memory: MonitorState) -> None:
         self._node = node
@@ -83,7 +83,7 @@ class ProblemMonitor:
 
 
 def describe_duration(seconds: float) -> str:
-    """Formats a duration in the largest unit that it contains at least twice."""
+    """Formats a duration, using the largest unit that gives a value of at least 2."""
     for unit, size_s in _UNITS:
         if seconds >= 2 * size_s:
             return f"{seconds / size_s:.0f} {unit}"

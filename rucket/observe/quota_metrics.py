@@ -1,4 +1,4 @@
-"""The metrics of bucket quotas."""
+"""Metrics for bucket quotas."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ if TYPE_CHECKING:
 
 
 class QuotaReading(NamedTuple):
-    """One limit of one bucket. `unit` is ``bytes`` or ``objects``."""
+    """A single quota limit on a bucket. `unit` is ``bytes`` or ``objects``."""
 
     bucket: str
     unit: str

@@ -1,4 +1,4 @@
-"""The values of a node's metrics at one moment, as used by its history and its problem rules."""
+"""A snapshot of a node's metrics, used to record history and to evaluate problem rules."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ if TYPE_CHECKING:
     from prometheus_client.registry import Collector
 
 _INTERNAL_OPERATIONS: Final = frozenset({"Admin", "Health", "MinioAdmin"})
-"""Probes and open dashboards send these operations, and would hide an idle server's real load."""
+"""Operations sent by probes and dashboards. Counting them would make an idle server look busy."""
 
 
 class Series(NamedTuple):
@@ -50,7 +50,7 @@ class Readings:
         return round(sum(each.value for each in self.series(name)))
 
     def usage(self) -> Usage:
-        """Returns the space usage of the devices and the totals of the stored objects."""
+        """Returns the disk usage and the totals for stored objects."""
         used_bytes = self.total("rucket_storage_device_used_bytes")
         return Usage(
             used_bytes,
@@ -60,7 +60,7 @@ class Readings:
         )
 
     def traffic(self) -> Traffic:
-        """Returns the totals of the client requests since the server started."""
+        """Returns the cumulative client request statistics since the server started."""
         by_class: dict[str, int] = defaultdict(int)
         for labels, value in self._client_series("rucket_requests_total"):
             by_class[labels["status"][:1]] += round(value)

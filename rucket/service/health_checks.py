@@ -1,7 +1,7 @@
 """The checks behind the health routes.
 
-The routes need no credentials and are never shed. Concurrent requests therefore share one run of
-each check that contacts a device or another node.
+The routes need no credentials and are never shed. Checks that contact a device or another node
+therefore run only once for all concurrent requests.
 """
 
 from __future__ import annotations
@@ -24,13 +24,14 @@ if TYPE_CHECKING:
 _TIMEOUT_S: Final = 5.0
 _MAINTENANCE_TIMEOUT_S: Final = 60.0
 _PAUSE_FACTOR: Final = 4
-"""After a survey of all blobs, the next survey waits this many times as long as the survey took, so
-that anonymous requests cannot keep the cluster busy.
+"""The pause between full blob surveys, as a multiple of the last survey's duration.
+
+The pause prevents anonymous requests from keeping the cluster busy.
 """
 
 
 class _SharedCheck:
-    """A check that concurrent requests share. An error or a timeout counts as a failure."""
+    """A health check shared by concurrent requests. Errors and timeouts count as failures."""
 
     def __init__(
         self, context: ServiceContext, name: str, check: Callable[[], Awaitable[bool]]

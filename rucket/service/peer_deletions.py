@@ -1,4 +1,4 @@
-"""Checks the blob deletions that other nodes request."""
+"""Validates blob deletion requests from other nodes."""
 
 from __future__ import annotations
 

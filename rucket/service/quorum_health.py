@@ -18,7 +18,7 @@ if TYPE_CHECKING:
     from rucket.ports.tasks import Tasks
 
 WAIT_S_MAX: Final = 5.0
-"""Long enough for a leader election to finish."""
+"""How long to wait for a quorum. This allows enough time for a leader election."""
 
 
 class QuorumHealth:

@@ -12,10 +12,10 @@ if TYPE_CHECKING:
     from rucket.ports.index import Snapshot
 
 REGION_STREAM_PREFIX: Final = "geo/"
-"""The prefix of the name of a replication stream to another region. The region's name follows."""
+"""The prefix that is added to a region's name to form its replication stream name."""
 
 LACKS_IAM_KEY: Final = b"lacks-iam"
-"""The key of the stream note that marks a region whose cluster version lacks IAM records."""
+"""The stream note key that flags a region whose cluster version cannot store IAM records."""
 
 
 def regions_without_iam_records(snapshot: Snapshot, regions: Iterable[str]) -> list[str]:

@@ -20,7 +20,7 @@ A large upload uses up to 3 MiB, so about 80 uploads can run at full speed.
 """
 
 UNCOUNTED_BYTES_MAX: Final = 128 * 1024
-"""Buffers up to this size are not counted."""
+"""Buffers up to this size do not count toward the memory limit."""
 
 _STREAMING_SHARE: Final = 7 / 8
 

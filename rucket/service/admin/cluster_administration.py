@@ -119,7 +119,7 @@ class Rebalance(msgspec.Struct, frozen=True):
 
 
 def cluster_of(context: ServiceContext) -> tuple[Cluster, RepairBacklog]:
-    """Returns the gateway's cluster and repair backlog ports.
+    """Returns the gateway's interfaces to the cluster and to the repair backlog.
 
     Raises:
         InvalidRequest: The server is not part of a cluster.
@@ -351,8 +351,8 @@ async def _claim_removal(
 ) -> None:
     """Marks a node as leaving, and confirms that no other removal began during the safety check.
 
-    The Raft log orders the state changes. The later of two concurrent removals therefore sees the
-    earlier removal, so the two never rely on each other's data.
+    The Raft log orders the state changes. If two removals run concurrently, the second one
+    therefore sees the first, and they never rely on each other's data.
 
     Args:
         departed: The leaving and removed nodes, which the safety check did not rely on.

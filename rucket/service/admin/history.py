@@ -26,7 +26,7 @@ if TYPE_CHECKING:
 DEFAULT_RANGE: Final = "24h"
 _MS_PER_S: Final = 1000
 _RECORDING_DELAY_S: Final = 12
-"""The time after the start of a step by which every running node has recorded a part of it."""
+"""How long to wait after a step starts, so that every running node has recorded data for it."""
 
 _PERCENTILES: Final = {"latency_p50_s": 0.5, "latency_p90_s": 0.9, "latency_p99_s": 0.99}
 _RATES: Final = ("requests", "client_errors", "server_errors", "received_bytes", "sent_bytes")
@@ -36,7 +36,7 @@ _BUCKET_SERIES: Final = ("size_bytes", "noncurrent_size_bytes", "object_count")
 
 
 class History(msgspec.Struct, frozen=True):
-    """The requests and capacity of some nodes over time.
+    """Request and capacity history for a set of nodes.
 
     Attributes:
         nodes: The nodes whose figures are included.
@@ -133,8 +133,8 @@ async def get_bucket_history(
 ) -> BucketHistory:
     """Returns the size of a bucket over time. The caller authorizes the request.
 
-    Every node records every bucket, so the records of the other nodes fill the gaps of a node that
-    was down or has joined recently.
+    Every node records every bucket, so if a node was down or joined recently, the other nodes fill
+    the gaps in its history.
 
     Raises:
         InvalidArgument: The range is unknown.

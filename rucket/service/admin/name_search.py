@@ -18,7 +18,7 @@ T = TypeVar("T")
 
 ROWS_PER_SLICE: Final = 200
 SLICES_MAX: Final = 100
-"""After this many slices, a page ends even if it is short or empty."""
+"""The maximum number of slices scanned per page, even if the page is still short or empty."""
 
 
 async def search_buckets(
@@ -54,7 +54,7 @@ async def search_iam_users(
 async def search_account_names(
     context: ServiceContext, page: tuple[str, str, int]
 ) -> tuple[list[str], str]:
-    """Returns a page of the names of configured and stored accounts. See `search_buckets`."""
+    """Returns a page of account names, both configured and stored. See `search_buckets`."""
     search, after, limit = page
     names: set[str] = set()
     start = after.encode() + b"\0" if after else b""

@@ -18,7 +18,10 @@ T = TypeVar("T")
 
 WAIT_S_MAX: Final = 5.0
 _CONCURRENCY: Final = 4
-"""Client requests use the same threads, so unresponsive nodes must not occupy all of them."""
+"""The limit on concurrent queries.
+
+Client requests use the same threads, so unresponsive nodes must not occupy all of them.
+"""
 
 
 def monitoring_of(context: ServiceContext) -> Monitoring:

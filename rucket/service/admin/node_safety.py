@@ -35,7 +35,7 @@ _VOTING_ROLES: Final = ("leader", "follower")
 
 @enum.unique
 class Check(enum.Enum):
-    """The kind of safety check. Each value is the part of the error message that names the risk."""
+    """The kind of safety check. Each value describes the risk, for use in error messages."""
 
     STOP = "would be unreadable"
     DESTROY = "would be lost, or left without a spare fragment or replica"
@@ -59,7 +59,7 @@ class Verdict(msgspec.Struct, frozen=True):
 
 
 async def check_nodes(context: ServiceContext, names: Collection[str], check: Check) -> Verdict:
-    """Checks whether the cluster can do without all of these nodes at the same time.
+    """Checks whether the cluster can tolerate the absence of all these nodes at once.
 
     Raises:
         NoSuchNode: a name has never belonged to the cluster.

@@ -1,7 +1,7 @@
 """The state of a whole region in one response: nodes, devices, replication and problems.
 
-The overview needs no quorum. It is the view of the node that handles the request, and a node that
-does not prove its health is never reported as healthy.
+The overview needs no quorum. It reflects the view of the node that handles the request. A node is
+reported as healthy only if its health has been confirmed.
 """
 
 from __future__ import annotations
@@ -47,7 +47,9 @@ class State(enum.StrEnum):
 
 
 class NodeOverview(msgspec.Struct, frozen=True):
-    """A node. Its own figures are None or empty unless it has reported a recent status.
+    """A node's entry in the overview.
+
+    The figures that come from the node itself are None or empty if it has no recent status.
 
     Attributes:
         reason: Why the node is not healthy.
@@ -76,7 +78,7 @@ class NodeOverview(msgspec.Struct, frozen=True):
 
 
 class Overview(msgspec.Struct, frozen=True):
-    """A region.
+    """The overview of a region.
 
     Attributes:
         node: The node that handled the request.

@@ -20,7 +20,7 @@ if TYPE_CHECKING:
     from rucket.ports.monitoring import NodeStatus
 
 STATUS_AGE_MS_MAX: Final = 60_000
-"""An older status says nothing about the present. Nodes measure their status every 10 seconds."""
+"""The age at which a status becomes stale. Nodes measure their status every 10 seconds."""
 
 
 def is_fresh(status: NodeStatus) -> bool:

@@ -78,7 +78,7 @@ _SAFE_FIELDS: Final = frozenset(
     "name bucket_name owner_id configuration versioning user_name access_key_id is_paused version "
     "user_id address may_vote state is_out maintenance_until_ms".split()
 )
-"""The fields of commands that are copied into a record. Other fields may contain secrets."""
+"""The command fields to copy into an audit record. Other fields may contain secrets."""
 
 
 class AuditedCommits(Commits):

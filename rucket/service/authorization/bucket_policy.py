@@ -81,7 +81,7 @@ class Effect(enum.Enum):
 
 
 class PrincipalMatch(enum.IntEnum):
-    """How directly the Allow statement of a resource-based policy names a requester."""
+    """How specifically an Allow statement in a resource-based policy matches a requester."""
 
     NONE = 0
     ACCOUNT = 1
@@ -103,7 +103,7 @@ class Principals(NamedTuple):
         return self.is_wildcard or not self.names.isdisjoint(names)
 
     def reach(self, requester: Requester) -> PrincipalMatch:
-        """Returns how directly these principals name a requester."""
+        """Returns how specifically these principals match a requester."""
         if self.is_wildcard:
             return PrincipalMatch.DIRECT
         if self.names.isdisjoint(requester.principal_names):
@@ -204,10 +204,10 @@ class BucketPolicy:
     def evaluate_for(
         self, requester: Requester, action: str, resource: str, context: ConditionContext
     ) -> tuple[Statement | None, PrincipalMatch]:
-        """Returns the statement that decides a request, and how directly it names the requester.
+        """Returns the deciding statement, and how specifically it matches the requester.
 
-        A matching Deny statement takes precedence. Otherwise, the result is the matching Allow
-        statement that names the requester most directly.
+        A matching Deny statement takes precedence. Otherwise, the result is the Allow statement
+        that matches the requester most specifically.
 
         The second value is `PrincipalMatch.NONE` unless the result is an Allow statement.
 
@@ -265,8 +265,7 @@ def read_policy(document: bytes) -> BucketPolicy:
 
 
 def read_statements(document: bytes) -> tuple[list[dict[str, Any]], bool]:
-    """Returns the raw statements of a policy of any kind, and whether the policy supports
-    variables.
+    """Returns a policy's raw statements and whether it supports variables, for any policy type.
 
     Raises:
         MalformedPolicy: The document is invalid.

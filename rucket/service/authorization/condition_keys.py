@@ -80,7 +80,7 @@ TAG_KEYS: Final = (
     "aws:requesttag/",
     "s3:requestobjecttag/",
 )
-"""The prefixes of the supported condition keys that consist of a prefix and a tag key."""
+"""The supported condition key prefixes that are followed by a tag key."""
 
 ABSENT_TAG_KEYS: Final = ("s3:accesspointtag/",)
 
@@ -164,7 +164,7 @@ def is_condition_key(name: str) -> bool:
 def is_bucket_policy_key(name: str) -> bool:
     """Returns whether a bucket policy may use a condition key.
 
-    A claim of an identity provider is recognized by the dot or the port in the issuer's host name.
+    An identity provider's claim is recognized by the dot or the port in the issuer's host name.
     """
     issuer = name.rpartition(":")[0]
     is_claim = not name.lower().startswith(_OWN_PREFIXES) and ("." in issuer or ":" in issuer)

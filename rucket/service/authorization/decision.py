@@ -71,7 +71,7 @@ OWNER_ENFORCED = "BucketOwnerEnforced"
 OWNER_PREFERRED = "BucketOwnerPreferred"
 OBJECT_WRITER = "ObjectWriter"
 BUCKET_POLICY = "bucket-policy"
-"""The name under which a decision reports the bucket policy."""
+"""The label for the bucket policy in authorization decisions."""
 
 _RESOURCE_ACCOUNT = frozenset({"aws:resourceaccount", "s3:resourceaccount"})
 _POLICY_ACTIONS = frozenset({"s3:PutBucketPolicy", "s3:GetBucketPolicy", "s3:DeleteBucketPolicy"})
@@ -137,17 +137,20 @@ class Decision(msgspec.Struct, frozen=True):
 
     @property
     def is_explicit_deny(self) -> bool:
-        """Whether a Deny statement decided."""
+        """Whether the request was refused by a Deny statement."""
         return self.statement is not None and self.statement.effect is Effect.DENY
 
     @property
     def statement_name(self) -> str:
-        """The Sid or else the 1-based position of the deciding statement, if there is one."""
+        """The deciding statement's Sid, or its 1-based position if it has no Sid.
+
+        The result is empty if no statement determined the outcome.
+        """
         return "" if self.statement is None else self.statement.sid or str(self.statement.number)
 
 
 class DecisionSummary(NamedTuple):
-    """A decision as the audit log reports it.
+    """An authorization decision, summarized for the audit log.
 
     Attributes:
         reason: The name of the `Reason`, in lowercase.
@@ -191,7 +194,7 @@ class DecisionTrail:
         self._recorded = None
 
     def summary(self) -> DecisionSummary | None:
-        """Returns the kept decision, or None if the request was never authorized."""
+        """Returns the recorded decision, or None if the request was never authorized."""
         if self._recorded is None:
             return None
         action, resource, decision = self._recorded
@@ -199,10 +202,10 @@ class DecisionTrail:
         return DecisionSummary(action, resource, decision.is_allowed, reason, decision.policy, name)
 
     def denial_in_own_account(self) -> DecisionSummary | None:
-        """Returns the kept decision if it is a denial that the requester may see.
+        """Returns the recorded decision if it is a denial that the requester may see.
 
-        Even the action of a denial can reveal something about another account, such as whether an
-        object exists.
+        Even the name of the denied action can reveal something about another account, such as
+        whether an object exists.
         """
         summary = self.summary()
         return None if summary is None or summary.is_allowed or self._is_foreign else summary
@@ -466,7 +469,7 @@ def _decide_for_account(
     """Decides a request that the bucket policy does not deny.
 
     Args:
-        grant: The Allow of the bucket policy, if any.
+        grant: The bucket policy's decision to allow the request, if any.
     """
     requester, action = access.requester, access.action
     owns_bucket = requester.canonical_id == bucket.owner_id and not requester.is_anonymous
@@ -505,7 +508,7 @@ def _decide_for_account(
 def _grant_to_everyone(
     access: Access, bucket: BucketInfo, metadata: ObjectMetadata | None
 ) -> Decision | None:
-    """Returns the decision if an ACL grants the access to every authenticated requester."""
+    """Returns the decision if an ACL grants this access to every authenticated requester."""
     block = find_configuration(bucket, PUBLIC_ACCESS_BLOCK, PublicAccessBlock)
     any_authenticated = msgspec.structs.replace(access, requester=_ANY_AUTHENTICATED)
     return _decide_by_acl(any_authenticated, bucket, metadata, block)
@@ -577,7 +580,7 @@ def record(access: Access, bucket: BucketInfo, decision: Decision) -> None:
 
 
 def authorize_account(access: Access, resource: str) -> None:
-    """Like `authorize_action`, but with the error message of S3.
+    """Like `authorize_action`, but with S3's error message.
 
     This is for ``s3:ListAllMyBuckets``, the actions that create a bucket, and ``iam:PassRole``,
     which lets Rucket act on behalf of the account.

@@ -45,7 +45,7 @@ _SENTENCES: Final = {
 
 
 def explain(reason: str, policy: str, statement: str) -> str:
-    """Returns a sentence about a decision. The arguments are fields of a `DecisionSummary`."""
+    """Explains a decision in one sentence. The arguments are fields of a `DecisionSummary`."""
     return _SENTENCES[Reason[reason.upper()]].format(policy=policy, statement=statement)
 
 

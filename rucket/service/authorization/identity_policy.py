@@ -75,7 +75,7 @@ is sufficient, and the statement itself.
 
 
 class _ActionStatements(msgspec.Struct, frozen=True):
-    """The statements of several policies that apply to one action.
+    """The statements that apply to one action, collected from several policies.
 
     Attributes:
         candidates: All of these statements, with Deny statements first.
@@ -185,7 +185,7 @@ def is_unconditionally_allowed(identity: Identity, action: str, resource: str) -
 
 @lru_cache(maxsize=_CACHED_LAYERS_MAX)
 def _cache_of(_policies: tuple[NamedPolicy, ...]) -> StatementsByAction:
-    """Returns the cache that all requesters with this boundary or these session policies share."""
+    """Returns the cache shared by all requesters with the same boundary or session policies."""
     return {}
 
 

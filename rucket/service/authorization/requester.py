@@ -9,7 +9,7 @@ from typing import Any, NamedTuple
 
 
 class NamedPolicy(NamedTuple):
-    """A JSON policy document and the name under which a decision reports it.
+    """A JSON policy document and the name that identifies it in authorization decisions.
 
     Attributes:
         source: The ARN of a managed policy, or a name such as ``group/developers/read-logs``.
@@ -112,20 +112,19 @@ class Requester:
     tags: tuple[tuple[str, str], ...] = ()
 
     def narrowed(self, *policies: NamedPolicy) -> Requester:
-        """Returns a copy of the requester that may do only what at least one of `policies`
-        allows.
-        """
+        """Returns a copy that is restricted to the actions allowed by any of `policies`."""
         return replace(self, is_root=False, limits=(*self.limits, policies))
 
     @property
     def is_unrestricted(self) -> bool:
-        """Whether no identity-based policy or session policy applies to the requester."""
+        """Whether the requester is unrestricted by identity-based policies and session policies."""
         return self.identity is None and not self.limits
 
     @property
     def has_derived_credentials(self) -> bool:
-        """Whether the credentials are a service key or a session that may not manage the user's
-        keys.
+        """Whether the request uses a service key, or a session other than an access key sign-in.
+
+        Such credentials may not manage the user's keys.
         """
         return self.session is not None and not self.session.stands_for_key
 
@@ -154,7 +153,7 @@ class Requester:
 
     @property
     def user_id(self) -> str:
-        """A unique ID that is not shared even with an earlier user of the same name."""
+        """A unique ID that distinguishes the user from any earlier user with the same name."""
         if self.identity is None:
             return self.account_id
         if self.identity.is_role and self.session is not None:

@@ -22,7 +22,7 @@ OWNERS_IN_LISTING: Final = "Owner"
 
 
 class Enforcement(enum.Enum):
-    """What happens if the requester lacks the action of a `HeaderRule`."""
+    """What happens if the requester lacks the permission required by a `HeaderRule`."""
 
     REQUIRED = enum.auto()
     """The request is refused."""
@@ -262,11 +262,11 @@ OPERATIONS: Final = {
     for words in map(str.split, _ACTIONS.splitlines())
     if words
 }
-"""The requirement of each operation, by its name in the S3 API."""
+"""The required actions for each operation, keyed by S3 API operation name."""
 
 
 def action_of(operation: str, *, has_version: bool = False) -> str:
-    """Returns the action that every request of an operation requires."""
+    """Returns the action that an operation always requires."""
     requirement = OPERATIONS[operation]
     return requirement.version_action if has_version else requirement.action
 

@@ -41,7 +41,7 @@ if TYPE_CHECKING:
     from rucket.service.authorization.requester import WebIdentity
 
 TRUST_POLICY: Final = "trust-policy"
-"""The name under which a decision reports the trust policy."""
+"""The label for the trust policy in authorization decisions."""
 
 _ELEMENTS: Final = frozenset("Sid Effect Principal Action NotAction Condition".split())
 _CACHED_POLICIES_MAX: Final = 1024

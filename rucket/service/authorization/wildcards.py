@@ -132,12 +132,12 @@ class Pattern:
 
     @property
     def prefix(self) -> str:
-        """The text with which every match of a case-sensitive pattern starts."""
+        """The literal prefix shared by all matches of a case-sensitive pattern."""
         return self._prefix
 
     @property
     def is_prefix(self) -> bool:
-        """Whether every text that starts with `prefix` matches."""
+        """Whether the pattern matches every string that starts with `prefix`."""
         return self._is_prefix
 
     def can_match_bucket(self, text: str) -> bool:

@@ -108,12 +108,12 @@ def key_prefix(bucket_id: int, key: str) -> bytes:
 
 
 def failures_prefix(bucket_id: int | None = None) -> bytes:
-    """The key prefix of the failure notes of a bucket, or of all buckets."""
+    """The key prefix for failure notes, covering one bucket or all buckets."""
     return _FAILURE if bucket_id is None else _FAILURE + _NUMBER.pack(bucket_id)
 
 
 def comparisons_prefix(bucket_id: int | None = None) -> bytes:
-    """The key prefix of the comparison notes of a bucket, or of all buckets."""
+    """The key prefix for comparison notes, covering one bucket or all buckets."""
     return _COMPARISON if bucket_id is None else _COMPARISON + _NUMBER.pack(bucket_id)
 
 
@@ -148,7 +148,7 @@ def comparisons_of(
 
 
 def deferred_prefix(bucket_id: int | None = None, key: str | None = None) -> bytes:
-    """The key prefix of the deferred-key notes of all buckets, a bucket, or a single key."""
+    """The key prefix for deferred-key notes, covering all buckets, one bucket or a single key."""
     bucket = b"" if bucket_id is None else _NUMBER.pack(bucket_id)
     return _DEFERRED + bucket + (b"" if key is None else ordered(key))
 

@@ -1,4 +1,4 @@
-"""The interface of replication targets, which are buckets on this server or another server."""
+"""The interface to replication targets, which are buckets on this server or another server."""
 
 from __future__ import annotations
 

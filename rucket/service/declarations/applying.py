@@ -1,7 +1,7 @@
 """Creates the declared items that are missing. Nothing is deleted or overwritten.
 
 No progress is stored. Each item is compared with the index, and every command leaves a consistent
-state. A start after a crash therefore completes the work, and nodes can start concurrently.
+state. A restart after a crash therefore completes the work, and nodes can start concurrently.
 """
 
 from __future__ import annotations
@@ -22,7 +22,10 @@ if TYPE_CHECKING:
     from rucket.service.declarations.plan import Declarations, Review
 
 _ROUNDS_MAX: Final = 8
-"""The number of comparisons per item. Each step that another node wins takes another round."""
+"""The maximum number of times that an item is compared with the stored state.
+
+An extra round is needed whenever another node commits a step first.
+"""
 
 _logger = logging.getLogger(__name__)
 
@@ -56,7 +59,7 @@ async def catch_up(context: ServiceContext) -> None:
 def _items(
     context: ServiceContext, declarations: Declarations
 ) -> list[tuple[str, Callable[[], Review]]]:
-    """Returns the title and the comparison of each item. Dependencies come first."""
+    """Returns each item's title and comparison function, in dependency order."""
     root = find_requester(context, context.settings.users[0].name)
     assert root is not None, "the first configured user is the root user"
     return [

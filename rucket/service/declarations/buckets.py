@@ -38,7 +38,7 @@ _ONLY_ACLS_BLOCKED: Final = PublicAccessBlock(block_public_acls=True, ignore_pub
 
 
 def review_bucket(context: ServiceContext, root: Requester, declared: DeclaredBucket) -> Review:
-    """Returns what the bucket lacks, and where the bucket differs from its declaration."""
+    """Compares a bucket with its declaration, and returns what is missing or different."""
     bucket = context.index.read(lambda snapshot: find_bucket(snapshot, declared.name))
     if bucket is None:
         return Review([Step("the bucket", partial(_create, context, root, declared))])

@@ -41,7 +41,7 @@ _NONCE_LENGTH: Final = 8
 
 
 def review_policy(context: ServiceContext, root: Requester, declared: DeclaredPolicy) -> Review:
-    """Returns the step that creates a missing policy, or reports a different document."""
+    """Returns a step to create the policy if missing, or reports that its document differs."""
     with context.index.snapshot() as snapshot:
         found = find_by_name(snapshot, root.account_id, RecordType.POLICY, declared.name)
         stored = None if found is None else kinds.DEFAULT_VERSION.get(snapshot, found.record_id)
@@ -91,9 +91,10 @@ def review_group(context: ServiceContext, root: Requester, declared: DeclaredGro
 
 
 def review_user(context: ServiceContext, root: Requester, declared: DeclaredUser) -> Review:
-    """Returns what a user lacks, and where the user's key differs from its declaration.
+    """Compares a user and the user's key with the declaration, and returns the differences.
 
-    The key comes last, so that it never works without the Deny statements of the user's policies.
+    The key is created last, so that it never works without the Deny statements of the user's
+    policies.
 
     Raises:
         NoSuchEntity: A policy or group does not exist.

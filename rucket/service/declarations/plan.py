@@ -13,7 +13,7 @@ if TYPE_CHECKING:
 
 @dataclass(frozen=True, slots=True)
 class DeclaredBucket:
-    """A bucket of the root user.
+    """A declared bucket, owned by the root user.
 
     Attributes:
         documents: The configurations in their stored form, keyed as in `BucketInfo.configurations`.
@@ -54,7 +54,7 @@ class DeclaredUser:
 
 @dataclass(frozen=True, slots=True)
 class Declarations:
-    """Everything that a server declares."""
+    """All declarations in a server's settings."""
 
     buckets: tuple[DeclaredBucket, ...] = ()
     policies: tuple[DeclaredPolicy, ...] = ()
@@ -64,7 +64,7 @@ class Declarations:
 
 @dataclass(frozen=True, slots=True)
 class Step:
-    """A change that adds something that is missing.
+    """A change that creates a missing part of a declared item.
 
     Attributes:
         subject: What the change adds, such as ``the bucket``.

@@ -30,7 +30,7 @@ SYNC_WAIT_S: Final = 60.0
 """How long readiness waits for an unreachable region and for a reachable region, respectively."""
 
 _CONFIRMATIONS: Final = 2
-"""A region starts a full sync a moment before its handshake shows that, so it is polled twice."""
+"""Each region is polled twice, because a full sync shows in its handshake only after a delay."""
 
 _logger = logging.getLogger(__name__)
 
@@ -136,7 +136,7 @@ class _RegionProgress:
         return UNREACHABLE_WAIT_S if self._needed_hlc is None else SYNC_WAIT_S
 
     async def has_delivered(self) -> bool:
-        """Returns whether all changes from before the region became reachable have arrived."""
+        """Returns whether the region has delivered all changes made before it became reachable."""
         context, local_region = self._context, self._context.settings.region
         with context.index.snapshot() as snapshot:
             # The other region's record is too optimistic if this region has lost data.

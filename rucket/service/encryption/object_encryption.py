@@ -39,14 +39,14 @@ _DATA_KEYS_MAX: Final = 1024
 
 
 class Wrapping(NamedTuple):
-    """The master key that wraps the data keys of a request's new objects."""
+    """The master key used to wrap data keys when a request creates objects."""
 
     key: MasterKey
     origin: KeyOrigin
 
 
 class _KeyCaches:
-    """The key caches that all requests share.
+    """The key caches shared by all requests.
 
     Attributes:
         data_keys: Recently used data keys, by encryption record.

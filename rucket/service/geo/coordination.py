@@ -1,4 +1,4 @@
-"""Handles the commits of a gateway process that must consult other regions first.
+"""Handles commits that require the gateway process to consult other regions first.
 
 - In the home region, a conditional write to a Global bucket goes to `HomeRegionWrites`.
 - In any other region, the write is sent to the home region, and the result is pulled back.
@@ -60,7 +60,10 @@ if TYPE_CHECKING:
     from rucket.service.geo.peers import Peer
 
 _DECISION_TIMEOUT_S: Final = 45.0
-"""This exceeds the sum of the home region's timeouts to read, replicate and confirm a write."""
+"""How long to wait for the home region's decision.
+
+The value exceeds that region's combined timeouts to read, replicate and confirm a write.
+"""
 
 _NO_WRITE_CONDITION: Final = WriteCondition()
 _NO_DELETE_CONDITION: Final = DeleteCondition()

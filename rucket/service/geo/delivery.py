@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 TIMEOUT_S: Final = 20.0
 RETRY_PAUSE_S: Final = 0.1
 MERGED: Final = frozenset({Result.TAKEN, Result.GONE})
-"""Results which mean that the receiver has the change, or has a later change that replaces it."""
+"""The results indicating that the receiver has either the change or one that supersedes it."""
 
 _CLOCK_WAITS_MAX: Final = int(TIMEOUT_S / RETRY_PAUSE_S)
 _TRANSFERS_MAX: Final = 3

@@ -55,7 +55,7 @@ class GlobalWrites:
         self._settings = settings
 
     async def replicate(self, command: Record, hlc: int) -> None:
-        """Waits until enough regions have the changes of a command.
+        """Waits until enough regions have received a command's changes.
 
         Raises:
             CommitUnknownError: The wait timed out. The write is committed locally and will be

@@ -61,7 +61,7 @@ def state_of(snapshot: Snapshot, bucket: BucketInfo, ref: ObjectRef) -> list[Cha
 def newest_versions(
     snapshot: Snapshot, bucket: BucketInfo, refs: Sequence[ObjectRef]
 ) -> list[ObjectRef]:
-    """Resolve each reference that names no version to the key's newest version in this region."""
+    """Resolve references without a version ID to the newest version in this region."""
     keys = [ref.key for ref in refs if ref.version is None]
     found = {key: find_version(snapshot, bucket.bucket_id, key, None) for key in keys}
     return [

@@ -64,7 +64,7 @@ The stream from a healthy region usually delivers the version sooner, which save
 _RELAYS_MAX: Final = 8
 _CHANGES_PER_MESSAGE: Final = 500
 _KEYS_PER_ROUND: Final = OBJECTS_PER_REQUEST_MAX // 2
-"""A pull adds at most one extra reference per requested reference."""
+"""Half the request limit, because a pull may add one extra reference for each one requested."""
 
 
 class StillReplicatingError(RegionUnreachableError):
@@ -72,7 +72,7 @@ class StillReplicatingError(RegionUnreachableError):
 
 
 class KeySync:
-    """Pushes and pulls keys, and responds to the pulls of other regions.
+    """Pushes and pulls keys, and handles pulls from other regions.
 
     Attributes:
         peers: the other regions, by name.
@@ -128,7 +128,7 @@ class KeySync:
         timeout_s: float = PULL_TIMEOUT_S,
         waits_for_large: bool = False,
     ) -> KeyReply | None:
-        """Fetch a peer's state of a bucket and some of its objects, and merge it into this region.
+        """Fetch the state of a bucket and some of its objects from a peer, and merge it locally.
 
         The peer merges this region's bucket configuration before it reads the objects.
 
@@ -356,7 +356,7 @@ class KeySync:
         return encoded
 
     async def _merge(self, batch: Batch) -> list[tuple[SentChange, Result]]:
-        """Merge a batch. The result of a change that needs no further attempt is TAKEN."""
+        """Merge a batch. Changes that need no retry are reported as TAKEN."""
         with self._context.index.snapshot() as snapshot:
             new = [
                 index for index, each in enumerate(batch.changes) if not _is_known(snapshot, each)

@@ -58,7 +58,7 @@ if TYPE_CHECKING:
     from rucket.state.changes import Change
 
 SMALL_SIZE_BYTES_MAX: Final = 1024 * 1024
-"""Larger bodies are sent in pieces."""
+"""The largest body that is included in a message. Larger bodies are sent in pieces."""
 
 _BATCH_SIZE_BYTES_MAX: Final = 4 * 1024 * 1024
 _ROW_SIZE_BYTES: Final = 500

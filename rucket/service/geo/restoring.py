@@ -184,7 +184,10 @@ class Restore:
         return new_commit_id(self._context)
 
     async def _await_cluster_version(self) -> None:
-        """Waits until the cluster can store the backup's entities. A new cluster needs a moment."""
+        """Waits until the cluster can store the backup's entities.
+
+        A new cluster takes a moment to reach the required cluster version.
+        """
         context = self._context
         needed = await context.tasks.run_blocking(self._source.index.read, required_cluster_version)
         deadline_s = context.clock.monotonic_s() + _VERSION_WAIT_S

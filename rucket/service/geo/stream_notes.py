@@ -1,4 +1,4 @@
-"""The notes that a stream to another region stores in the replicated index."""
+"""The state records (notes) that each cross-region stream stores in the replicated index."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""IAM users, which an account's root user creates and whose permissions come from policies.
+"""Manages IAM users. An account's root user creates them, and policies grant their permissions.
 
 IAM users are stored like other users, under names that no root user can have
 (``123456789012/name``). Their buckets and objects belong to the account.
@@ -214,9 +214,10 @@ async def rename_iam_user(context: ServiceContext, user: User, name: str, path: 
 
 
 def _pin_conflicting_names(context: ServiceContext, user: User) -> tuple[EntityWrite, ...]:
-    """Returns writes that make the suffixed names of other users permanent after a name conflict.
+    """Returns the writes that pin the names of users who have a name conflict with this user.
 
-    Otherwise, one of those users would take over the name when this user gives it up.
+    Their names have a suffix, which must become permanent. Otherwise, one of those users would take
+    over the name when this user gives it up.
     """
     account_id, _, name = user.name.partition("/")
     with context.index.snapshot() as snapshot:

@@ -1,4 +1,4 @@
-"""Commits the changes of IAM requests that need cluster version 5."""
+"""Commits IAM changes that require cluster version 5."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ _RESTRICTING_KINDS: Final = frozenset(
         user_facts.MEMBERSHIP,
     )
 )
-"""The user attributes that can restrict a user and that a region on an older version ignores."""
+"""The attributes that can restrict a user but are ignored by regions on older versions."""
 
 
 def new_id(context: ServiceContext, prefix: str) -> str:

@@ -86,9 +86,10 @@ async def update_group(
 
 
 def _pin_conflicting_names(context: ServiceContext, found: ResolvedRecord) -> list[EntityWrite]:
-    """Returns writes that make the suffixed names of other records permanent after a name conflict.
+    """Returns the writes that pin the names of records that have a name conflict with this one.
 
-    Otherwise, one of those records would take over the name when this record gives it up.
+    Their names have a suffix, which must become permanent. Otherwise, one of those records would
+    take over the name when this record gives it up.
     """
     with context.index.snapshot() as snapshot:
         record_ids = links.claimants(snapshot, found.account_id, found.type, found.name)

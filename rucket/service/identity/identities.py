@@ -72,7 +72,10 @@ def granted_by(
 def suspended_policies(
     cache: AuthorizationCache, snapshot: Snapshot, group_ids: Iterable[str]
 ) -> Policies:
-    """Returns the policies that the disabled groups among the given groups grant once enabled."""
+    """Returns the policies that would take effect if any disabled groups were enabled.
+
+    Only the groups in `group_ids` are considered.
+    """
     disabled = [each for each in group_ids if kinds.GROUP_DISABLED.get(snapshot, each)]
     groups = [group for each in disabled if (group := find_record(snapshot, each)) is not None]
     return tuple(policy for group in groups for policy in _record_policies(cache, snapshot, group))

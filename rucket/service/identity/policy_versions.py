@@ -1,4 +1,4 @@
-"""The versions of managed policies."""
+"""Versioning for managed policies."""
 
 from __future__ import annotations
 

@@ -32,7 +32,7 @@ _ACCOUNTS_PER_HALF = 10**12 // 2
 
 @dataclass(frozen=True, slots=True)
 class Credentials:
-    """The user of an access key, and the secret for verifying signatures.
+    """An access key's owner, and the secret for verifying signatures.
 
     Attributes:
         expires_ms: The time from which the credentials are refused, or 0 if they do not expire.

@@ -1,1 +1,1 @@
-"""The translation of MinIO's users, groups and policies to IAM."""
+"""Translates MinIO's users, groups and policies to IAM."""

@@ -108,7 +108,8 @@ _EQUIVALENTS: Final = {
 def allowed_by(text: str) -> list[str]:
     """Returns the actions that Rucket grants for an ``admin:`` pattern in an Allow statement.
 
-    A name that the table lacks is kept. It is either one of Rucket's own actions or has no effect.
+    A name that is not in the table is left unchanged. It is either one of Rucket's own actions or
+    has no effect.
     """
     if text.lower() == "admin:*":
         return [*_EVERYTHING]

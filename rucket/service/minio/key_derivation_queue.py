@@ -1,4 +1,4 @@
-"""Bounds the memory and the CPU time that the encryption of admin requests takes."""
+"""Limits the memory and CPU time spent on encryption for admin requests."""
 
 from __future__ import annotations
 

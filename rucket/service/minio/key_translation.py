@@ -14,7 +14,10 @@ from rucket.service.minio.s3_action_translation import matched_by
 
 _VARIABLE: Final = re.compile(r"\$\{([^}]*)\}")
 _KEYS: Final = PROVIDED_KEYS - {"s3:versionid"}
-"""The keys with the same values on both servers. MinIO sets ``s3:versionid`` in every request."""
+"""The condition keys that have the same values in MinIO and Rucket.
+
+``s3:versionid`` is excluded, because MinIO sets it in every request.
+"""
 
 _CLAIMS: Final = ("jwt:", "ldap:")
 """The prefixes of the keys that MinIO sets after single sign-on. Rucket never sets them."""
@@ -30,14 +33,17 @@ _VALUE_IF_MISSING: Final = {
     "s3:authtype": "Anonymous",
     "s3:signatureversion": "",
 }
-"""The values that MinIO gives to keys that Rucket leaves out, such as that of a missing header."""
+"""MinIO's defaults for keys that Rucket leaves unset, for example when a header is missing."""
 
 _VARIABLES: Final = ("aws:username", "aws:userid", *_CLAIMS)
-"""Other variables can have a value on only one of the two servers."""
+"""The policy variables that can be translated.
+
+Any other variable might have a value in MinIO but not in Rucket, or vice versa.
+"""
 
 
 class KeyTranslation:
-    """A statement with Rucket's names for its keys.
+    """A statement whose condition keys have been translated to Rucket's names.
 
     Attributes:
         statement: The statement without the restrictions that depend on `unknown`. It may be used
@@ -79,7 +85,7 @@ class KeyTranslation:
             self.statement.setdefault("Condition", {})[operator] = {**existing, key: values}
 
     def _could_allow_more(self, operator: str, key: str, values: Any) -> bool:
-        """Returns whether a condition can let a request through that MinIO refuses."""
+        """Returns whether a condition could allow a request that MinIO would deny."""
         texts = _texts(values)
         if _DIFFERENT_OPERATORS.fullmatch(operator):
             return True

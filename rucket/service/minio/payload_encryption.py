@@ -87,7 +87,7 @@ def encrypt(
 
 
 def response_scheme(request_body: bytes) -> Scheme:
-    """Returns a scheme that the sender of a request, whose body may be empty, can decrypt."""
+    """Chooses a response scheme that the client can decrypt. The request body may be empty."""
     uses_pbkdf2 = request_body[_SALT_BYTES : _SALT_BYTES + 1] == bytes([Scheme.PBKDF2_AES_GCM])
     return Scheme.PBKDF2_AES_GCM if uses_pbkdf2 else Scheme.ARGON2ID_AES_GCM
 

@@ -1,4 +1,4 @@
-"""Translates MinIO's identity policies to IAM policies that never allow more.
+"""Translates MinIO's identity policies to IAM policies without granting any extra access.
 
 The two languages have the same syntax but differ in meaning. Where possible, the translation keeps
 each statement as it is and appends statements for what MinIO implies. `original_of` can then show
@@ -259,9 +259,7 @@ class _Translator:
     def _imply_for_buckets(
         self, statement: Statement, actions: frozenset[str], buckets: list[str]
     ) -> None:
-        """Extends a statement about ``bucket/*`` to the bucket, which the pattern matches on
-        MinIO.
-        """
+        """Extends a ``bucket/*`` statement to the bucket itself, to match MinIO's behavior."""
         on_buckets = actions & BUCKET_ACTIONS
         missing = [each for each in buckets if each not in statement["Resource"]]
         if on_buckets and missing and not self._is_bucket_policy:

@@ -32,7 +32,10 @@ _GRANTED_BY: Final = _table(
     ListBucketVersions="ListBucket ListBucketVersions",
     PutObjectVersionTagging="PutObjectTagging",
 )
-"""The MinIO actions that each permit a Rucket action. By default, an action permits only itself."""
+"""Maps each Rucket action to the MinIO actions that permit it.
+
+Any one of them is sufficient. By default, an action permits only itself.
+"""
 
 _GUARDED_BY: Final = _table(
     DeleteBucketWebsite="PutBucketPolicy",
@@ -47,7 +50,7 @@ _GUARDED_BY: Final = _table(
     TagResource="PutBucketTagging",
     UntagResource="PutBucketTagging",
 )
-"""Actions that MinIO lacks, with the MinIO action that has a comparable effect. A wildcard grants
+"""Maps each action that MinIO lacks to a MinIO action with a comparable effect. A wildcard grants
 such an action only if it also grants the comparable action.
 """
 
@@ -92,5 +95,5 @@ def granted_by(texts: Iterable[str], *, covers_buckets: bool) -> frozenset[str]:
 
 
 def denied_with(actions: frozenset[str]) -> frozenset[str]:
-    """Returns the given actions and all others that MinIO refuses if these are denied."""
+    """Returns the given actions, plus those that MinIO implicitly denies along with them."""
     return actions | {each for each, causes in _ALSO_DENIED_BY.items() if causes & actions}

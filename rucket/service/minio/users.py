@@ -91,7 +91,7 @@ async def put_user(context: ServiceContext, requester: Requester, name: str, sec
 
 
 async def ensure_user(context: ServiceContext, requester: Requester, name: str) -> User:
-    """Returns the IAM user with a name, ignoring case. A missing user is created without a key.
+    """Looks up an IAM user by name, ignoring case. A missing user is created without a key.
 
     Raises:
         EntityAlreadyExists: The name is another user's access key ID, or the root user's name.

@@ -54,7 +54,7 @@ _IMPOSSIBLE_EVENTS: Final = frozenset(
     s3:ReducedRedundancyLostObject
     """.split()
 )
-"""Events that cannot happen in Rucket, so a rule for them misses nothing."""
+"""Events that never occur in Rucket, so a rule that subscribes to them cannot miss any."""
 
 _READ_EVENTS: Final = frozenset(
     f"s3:ObjectAccessed:{name}"
@@ -70,7 +70,7 @@ _UNREPORTED_EVENTS: Final = frozenset(
     s3:ObjectRetention:Put
     """.split()
 )
-"""Events of S3 that can happen in Rucket but are not reported."""
+"""S3 events that can occur in Rucket but are not reported."""
 
 
 async def put_notifications(
@@ -113,7 +113,7 @@ def check_notifications(
 def check_rules(
     configuration: NotificationConfiguration, usable: Sequence[NotificationTarget]
 ) -> StoredNotifications:
-    """Like `check_notifications`, for given targets and without the cluster version."""
+    """Like `check_notifications`, but uses the given targets and skips the version check."""
     with_ids = NotificationConfiguration(
         tuple(map(_with_id, configuration.topic_configuration)),
         tuple(map(_with_id, configuration.queue_configuration)),
@@ -152,7 +152,10 @@ def check_rules(
 
 
 def _with_id(rule: R) -> R:
-    """Adds a missing ID. It depends only on the rule, so repeating a request changes nothing."""
+    """Assigns an ID to a rule that has none.
+
+    The ID is derived from the rule's contents, so repeated requests are idempotent.
+    """
     if rule.id:
         return rule
     digest = hashlib.blake2b(encode_configuration(rule), digest_size=16).hexdigest()
@@ -200,7 +203,10 @@ def _check_events(names: Sequence[str]) -> None:
 
 
 def _check_filters(rule: RequestedRule, *, is_url_encoded: bool) -> dict[str, str]:
-    """Returns the prefix and the suffix by name. S3 expects them URL-encoded, unlike MinIO."""
+    """Returns a rule's prefix and suffix filters, keyed by filter name.
+
+    S3 expects URL-encoded values, but MinIO does not.
+    """
     found: dict[str, str] = {}
     key_filter = None if rule.filter is None else rule.filter.s3_key
     for each in () if key_filter is None else key_filter.filter_rule:

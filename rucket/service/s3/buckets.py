@@ -137,7 +137,7 @@ async def create_bucket(
 
     If the requester already owns the bucket, it is left unchanged and must match the request. A
     request with tags always requires a new bucket, because infrastructure tools rely on the error
-    to detect a bucket of another stack.
+    to detect a bucket that belongs to another stack.
 
     Args:
         location_constraint: The requested region, or an empty string for any region.

@@ -112,7 +112,10 @@ async def _next_entries(
 def _check_keeps_older_versions(
     context: ServiceContext, selection: Selection, entry: ListedVersion
 ) -> None:
-    """Refuses a delete marker that would replace a noncurrent version, which was not counted."""
+    """Refuses to add a delete marker that would replace a noncurrent version.
+
+    That version was not counted among the entries to delete.
+    """
     bucket = selection.bucket
     if selection.all_versions or bucket.versioning != VERSIONING_SUSPENDED:
         return

@@ -64,7 +64,7 @@ At this size, hashing takes as long as handing the work to a thread.
 
 _LAST_BUFFER_SIZE_BYTES_MAX = BUFFER_SIZE_BYTES + BUFFER_SIZE_BYTES // 4
 _PARALLEL_BYTES_MIN = 256 * 1024
-"""The buffer size from which hashing and writing in parallel outweighs two extra thread hops."""
+"""The minimum buffer size at which parallel hashing and writing is worth two extra thread hops."""
 
 _MD5_SIZE_BYTES: Final = 16
 
@@ -74,7 +74,7 @@ _NOT_COMMITTED: Final = (
     MajorityLostError,
     OverloadedError,
 )
-"""The errors from `Commits.commit` that guarantee that the command has not reached any log."""
+"""If `Commits.commit` raises one of these errors, the command has not reached any log."""
 
 _logger = logging.getLogger(__name__)
 
@@ -278,10 +278,10 @@ def _blob_ids(content: Content) -> list[BlobId]:
 
 
 async def _await_removal(removing: Awaitable[None]) -> None:
-    """Awaits the removal of an unreferenced blob, and only logs a failure.
+    """Awaits the removal of an unreferenced blob, and logs any failure without raising.
 
-    The blob then becomes an orphan for maintenance to remove, and the request's result is
-    unaffected.
+    After a failure, the blob becomes an orphan for maintenance to remove, and the request's result
+    is unaffected.
     """
     try:
         await removing

@@ -18,7 +18,7 @@ SLICES_PER_STEP: Final = 10
 
 
 class Usage(msgspec.Struct):
-    """The totals of one step. The client adds up the steps."""
+    """The usage counted in one scan step. The client sums the results of all steps."""
 
     object_count: int = 0
     size_bytes: int = 0
@@ -30,7 +30,7 @@ class Usage(msgspec.Struct):
 async def count_step(
     context: ServiceContext, selection: Selection, cursor: Cursor
 ) -> tuple[Usage, Cursor | None]:
-    """Returns the totals of the next entries, and the next position or None at the end."""
+    """Returns the usage for the next batch of entries, and a cursor (None after the last batch)."""
     if not selection.prefix and not cursor.key:
         return _whole_bucket(context, selection), None
     usage = Usage()

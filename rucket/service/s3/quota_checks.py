@@ -1,4 +1,4 @@
-"""Refuses a write that does not fit in its bucket's quota before its data is transferred.
+"""Checks bucket quotas early, so that an over-quota write fails before its data is transferred.
 
 These checks only avoid useless work. `apply` makes the binding decision (`rucket.state.quotas`).
 The index must be current when the request arrives, or the caller must repeat a refused request
@@ -70,7 +70,7 @@ def check_part_fits(
 
 
 class QuotaCheckedPayload:
-    """A body of unknown size that fails soon after it has outgrown the quota.
+    """Wraps a body of unknown size, and fails the upload soon after it exceeds the quota.
 
     Args:
         check: Receives the number of bytes that were read so far, and raises `QuotaExceeded`.

@@ -139,7 +139,7 @@ def source_session(context: ServiceContext, caller: Caller) -> SessionClaims:
 def _derive_session(
     context: ServiceContext, source: SessionClaims, link: Link, duration_s: int
 ) -> SessionClaims:
-    """Derives a new session from an existing session. The new session never expires later."""
+    """Derives a new session that expires no later than its parent session."""
     now_ms = context.clock.wall_ms()
     # A role session that narrows itself keeps its issue time, so that it cannot get past a policy
     # that denies sessions by aws:TokenIssueTime.

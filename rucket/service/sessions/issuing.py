@@ -36,7 +36,7 @@ ROLE_DURATION_S_MAX: Final = 12 * HOUR_S
 
 
 class Role(NamedTuple):
-    """The properties of a role that are needed to assume it."""
+    """The information needed to assume a role."""
 
     role_id: str
     account_id: str

@@ -41,7 +41,7 @@ _SESSION_ID: Final = re.compile(f"{ACCESS_KEY_PREFIX}[A-Z2-7]{{16}}")
 
 
 class Scope(enum.StrEnum):
-    """What a revocation applies to. The values are stored."""
+    """The scope of a revocation. The enum values are stored on disk."""
 
     SESSION = "session"
     USER = "user"
@@ -132,7 +132,7 @@ async def revoke_role(context: ServiceContext, arn: str) -> None:
 
 
 async def revoke_web_identity(context: ServiceContext, issuer: str, subject: str | None) -> None:
-    """Ends the sessions of one subject of an issuer, or of all subjects if none is given.
+    """Ends an issuer's sessions for the given subject, or for all subjects if none is given.
 
     Raises:
         InvalidArgument: The issuer is not in the settings, or the subject is invalid.

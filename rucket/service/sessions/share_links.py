@@ -61,7 +61,7 @@ async def issue_link_session(
 
 
 def _is_sign_in(claims: SessionClaims) -> bool:
-    """Whether a session is a person's own sign-in, and not delegated or issued to a workload."""
+    """Whether a session is a personal sign-in, as opposed to a delegated or workload session."""
     first, *later = claims.links
     return first.is_sign_in and not (later or first.policy or first.policy_ids)
 

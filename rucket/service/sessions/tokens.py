@@ -31,10 +31,10 @@ TOKEN_LENGTH_MAX: Final = 4096
 KEY_ID_SIZE_BYTES: Final = 8
 LIFETIME_S_MAX: Final = 36 * 3600
 SHARE_LINK_S_MAX: Final = 7 * 24 * 3600
-"""The longest lifetime of a share link's token, which is the limit of a presigned URL."""
+"""The maximum lifetime of a share link's token, which matches the limit for presigned URLs."""
 
 ACCESS_KEY_PREFIX: Final = "ASIA"
-"""Marks the access key ID of a session, as on AWS."""
+"""The prefix that identifies temporary access key IDs, as on AWS."""
 
 _FORMAT_VERSION: Final = b"\x01"
 _NONCE_START: Final = 1 + KEY_ID_SIZE_BYTES

@@ -141,7 +141,7 @@ def _with_role(
 def _provider_audience(
     context: ServiceContext, snapshot: Snapshot, account_id: str, url: str, claims: dict[str, Any]
 ) -> str:
-    """Returns an audience that both the settings and the account's provider record accept."""
+    """Returns an audience accepted by both the settings and the account's provider record."""
     name = provider_of(url)
     provider = find_by_name(snapshot, account_id, RecordType.OIDC_PROVIDER, name) or find_by_name(
         snapshot, account_id, RecordType.OIDC_PROVIDER, f"{name}/"

@@ -41,7 +41,7 @@ _PUBLIC_MEMBERS: Final = ("kty", "crv", "n", "e", "x", "y")
 
 @dataclass(frozen=True, slots=True)
 class PublicKey:
-    """A signing key of an issuer, with the algorithms that it may be used with."""
+    """An issuer's signing key and its permitted algorithms."""
 
     key_id: object
     algorithms: tuple[str, ...]
@@ -161,7 +161,7 @@ def is_subject(text: str) -> bool:
 
 
 def audiences_of(claims: dict[str, Any], accepted: Collection[str]) -> list[str]:
-    """Returns the audiences of a token that are accepted.
+    """Returns the accepted audiences listed in a token.
 
     Raises:
         InvalidIdentityToken: The token was issued for another audience.

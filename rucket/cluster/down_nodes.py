@@ -1,4 +1,4 @@
-"""Decides when to mark a node that is down as *out*, which excludes the node from placement.
+"""Decides when an unreachable node is marked *out*, which excludes it from placement.
 
 The other nodes then rebuild its data. This module performs no I/O.
 
@@ -60,10 +60,10 @@ class DownNodeTracker:
         self._down_since_s = {name: self._down_since_s.get(name, now_s) for name in down_nodes}
 
     def extend_grace_periods(self, nodes: Sequence[ClusterNode], now_s: float, now_ms: int) -> None:
-        """Restarts the timers of nodes whose whole zone is down, or that are in maintenance.
+        """Restarts a node's timer if the node is in maintenance or its whole zone is down.
 
-        Each such node gets a full grace period when the reason to wait for it ends. The nodes of a
-        returning zone never start at the same moment.
+        Each such node gets a full grace period when the maintenance or zone outage ends. The nodes
+        of a returning zone never start at the same moment.
         """
         placed_nodes = _nodes_in_placement(nodes)
         for node in placed_nodes:
@@ -126,7 +126,7 @@ class DownNodeTracker:
         return OutChange(longest_down.name, is_out=True, reason=reason)
 
     def _reason_to_mark_in(self, node: ClusterNode, fill: float | None, now_ms: int) -> str:
-        """Returns why a node that is marked out should be marked in again, or an empty string."""
+        """Returns the reason to bring a node back into placement, or an empty string if none."""
         if node.name not in self._down_since_s:
             return "it is back"
         if node.maintenance_until_ms > now_ms:

@@ -65,7 +65,7 @@ def parse_profile(text: str) -> Profile:
 
 
 def profile_for(preferred: Profile, node_count: int) -> Profile | None:
-    """Returns the closest profile to the preferred one that fits the given number of nodes.
+    """Adapts the preferred profile to the given number of nodes, changing as little as possible.
 
     The nodes are assumed to fail independently.
 

@@ -1,4 +1,4 @@
-"""Decides which erasure-coded blobs no longer fit the nodes, and must be re-encoded.
+"""Decides which erasure-coded blobs no longer fit the cluster topology and must be re-encoded.
 
 A blob does not fit if it has more fragments than there are nodes, or too many fragments in one
 failure domain. It then tolerates fewer failures than it should.

@@ -32,8 +32,10 @@ if TYPE_CHECKING:
     from rucket.ports.threads import Threads
 
 NO_READERS: Final = (1 << 63) - 1
-"""The watermark that a node without readers reports. It is higher than any timestamp, so a leader
-that runs the previous release also handles it correctly.
+"""The watermark reported by a node that has no readers.
+
+It is higher than any timestamp, so a leader that runs the previous release also handles it
+correctly.
 """
 
 _logger = logging.getLogger(__name__)

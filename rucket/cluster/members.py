@@ -131,7 +131,7 @@ class Members:
         return unused
 
     def subscribe_to_maps(self) -> deque[ClusterMap]:
-        """Returns a queue that receives every later placement, including short-lived placements.
+        """Returns a queue that receives every future placement change, however short-lived.
 
         A full queue may have dropped its oldest entries.
         """
@@ -182,7 +182,7 @@ class Members:
         return [by_name[name] for name in names if name in by_name]
 
     def peers_for(self, blob_id: BlobId) -> list[BlobPeer]:
-        """Returns the clients of all other nodes, in the order in which to ask them for a blob.
+        """Returns a client for each peer, in the order to try them when looking for a blob.
 
         Healthy nodes come first. Among equally healthy nodes, the blob's holders come first.
         """

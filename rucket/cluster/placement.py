@@ -63,7 +63,7 @@ class Rule(enum.StrEnum):
 
 
 LEVELS: Final = ("region", "zone", "rack", "host")
-"""The levels of a location, the largest first."""
+"""The failure domain levels in a node's location, from largest to smallest."""
 
 
 def without_host(location: str) -> str:
@@ -108,7 +108,7 @@ INITIAL_POLICY: Final = Policy()
 
 
 def nodes_hold_subset(node_count: int, choice: PlacementChoice | None) -> bool:
-    """Returns whether each node of a cluster of this size holds only a subset of the blobs.
+    """Returns whether, at this cluster size, each node holds only a subset of the blobs.
 
     That is the case if there are fewer replicas than nodes, or if blobs are erasure-coded.
 
@@ -162,7 +162,7 @@ class ClusterMap:
 
     @cached_property
     def fingerprint(self) -> int:
-        """A number that is equal on all nodes that place blobs in the same way."""
+        """A checksum of the policy and nodes, for checking that nodes agree on the placement."""
         nodes = [(node.name, node.location, node.weight) for node in self.nodes]
         return crc32c(msgspec.json.encode([self.policy, nodes]))
 
@@ -228,7 +228,7 @@ class ClusterMap:
         return self.fragment_holders_in(group_of(blob_id), count)
 
     def fragment_holders_in(self, group: int, count: int) -> Sequence[str]:
-        """Like `fragment_holders`, for all blobs of a placement group with `count` fragments."""
+        """Like `fragment_holders`, but takes a placement group instead of a single blob."""
         return self._assigned(group, count)
 
 

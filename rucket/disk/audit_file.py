@@ -1,4 +1,4 @@
-"""An `AuditSink` that appends to a file which all processes of a node share.
+"""An `AuditSink` that appends to a file shared by all processes on a node.
 
 Every write opens the file by its path and locks it. The file can therefore be renamed or truncated
 by logrotate at any time, and the lines of different processes never mix.
@@ -21,7 +21,7 @@ if TYPE_CHECKING:
     from pathlib import Path
 
 RESERVED_BYTES: Final = 16 * 1024 * 1024
-"""Request records leave this much space free, so that change records can still be written."""
+"""Disk space reserved for auditing configuration changes. Request records cannot use it."""
 
 _LOCK_TIMEOUT_S: Final = 5.0
 _LOCK_POLL_S: Final = 0.005

@@ -28,10 +28,13 @@ if TYPE_CHECKING:
     from rucket.ports.disk import Buffer
 
 PAGE_SIZE_BYTES: Final = 4096
-"""The alignment of offsets, sizes and addresses, which is sufficient for any device."""
+"""The direct I/O alignment for offsets, sizes and addresses. It is large enough for any device."""
 
 DIRECT_SIZE_BYTES_MIN: Final = 512 * 1024
-"""Smaller writes use the page cache, because copying them is faster than waiting for the device."""
+"""The minimum size of a direct write.
+
+Smaller writes use the page cache, because copying them is faster than waiting for the device.
+"""
 
 _BUFFER_SIZE_BYTES: Final = 1024 * 1024
 _BUFFER_COUNT_MAX: Final = 8

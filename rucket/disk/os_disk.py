@@ -39,7 +39,10 @@ class OsDisk(Disk):
 
     @override
     def create_unnamed(self, directory: str) -> OsFile:
-        """Requires O_TMPFILE, which ext4, XFS, Btrfs, tmpfs and recent overlayfs support."""
+        """Creates an unnamed file.
+
+        Requires O_TMPFILE, which is supported by ext4, XFS, Btrfs, tmpfs and recent overlayfs.
+        """
         with device_errors(directory):
             flags = os.O_RDWR | os.O_TMPFILE | os.O_CLOEXEC
             descriptor = os.open(directory, flags, _FILE_MODE)

@@ -86,7 +86,7 @@ class OsFile(File):
 
     @override
     def write_at(self, offset: int, buffers: Sequence[Buffer]) -> None:
-        """Large writes bypass the page cache."""
+        """Writes the buffers at `offset`. Large writes bypass the page cache."""
         with device_errors(self._path):
             if sum(map(len, buffers)) >= DIRECT_SIZE_BYTES_MIN:
                 self._write_large(offset, buffers)
@@ -171,7 +171,7 @@ class OsFile(File):
 
     @override
     def try_lock_range(self, start: int, end: int) -> bool:
-        """Takes an open file description lock, as described in fcntl(2)."""
+        """Takes an OFD (open file description) lock. See fcntl(2)."""
         with device_errors(self._path):
             try:
                 self._set_lock(fcntl.F_WRLCK, start, end)

@@ -1,1 +1,1 @@
-"""The data types, errors and message formats that all layers share. Performs no I/O."""
+"""The data types, errors and message formats shared by all layers. Performs no I/O."""

@@ -23,7 +23,7 @@ _RANKS_MAX: Final = 16
 
 
 def unreplicated_id(commit_id: bytes) -> bytes:
-    """Converts a random commit ID into an ID that replication skips."""
+    """Converts a random commit ID into one that excludes its command from replication."""
     prefix = commit_id[:_RANDOM_SIZE_BYTES]
     return prefix + _unreplicated_suffix(prefix)
 

@@ -293,7 +293,7 @@ class WebsiteConfiguration(Configuration, frozen=True):
 
 
 class SimplePrefix(Configuration, frozen=True):
-    """The access log key format that consists of the prefix and the time."""
+    """The simple key format for access logs: the prefix followed by the time."""
 
 
 class PartitionedPrefix(Configuration, frozen=True):

@@ -1,4 +1,4 @@
-"""The explanation that a client can request for a denied request."""
+"""Explains why access was denied, for clients that ask for the reason."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ class Denial(msgspec.Struct, frozen=True):
     """The reason why a request was denied.
 
     Attributes:
-        reason: A stable name for the rule that decided, as in the audit log.
+        reason: A stable name for the deciding rule, as in the audit log.
         policy: The name of the deciding policy. Empty if no policy matched.
         statement: The Sid of the deciding statement, or else its 1-based position.
         message: The same facts as complete sentences.

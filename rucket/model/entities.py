@@ -55,5 +55,5 @@ class Entity(Record, frozen=True):
 
     @property
     def newest_hlc(self) -> int:
-        """The later of the two timestamps."""
+        """The later of `hlc` and `inferred_hlc`."""
         return max(self.hlc, self.inferred_hlc)

@@ -454,7 +454,7 @@ class OutdatedFormatError(UnknownFormatError):
 
 
 class LogPositionLostError(OperatingError):
-    """The next record that a log consumer needs has been discarded.
+    """A log consumer cannot continue because its next record has been discarded.
 
     Args:
         after: the last record that the consumer has read.

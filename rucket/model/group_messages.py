@@ -8,7 +8,7 @@ Nodes send these requests only from cluster version `GROUPS_VERSION` on.
     POST  /copies/run      IDs in ascending order           the number of IDs that were handled
                                                             (u32), then a batch of those blobs
 
-The response contains one value for each group. If the node holds the same fragment number of every
+The response contains one value for each group. If the node holds the same fragment number for every
 blob in the group, the value is that number. If the node holds a replica of every blob, the value is
 -1. Otherwise, the value is `UNCONFIRMED`. A bulk read omits missing, damaged and large blobs.
 `rucket.model.replica_messages` defines IDs and batches. All integers are big-endian.
@@ -84,12 +84,12 @@ class BulkRead(NamedTuple):
 
 
 def digest_of(blob_ids: Sequence[bytes]) -> bytes:
-    """Returns the SHA-256 digest of IDs that are in ascending order."""
+    """Returns the SHA-256 digest of the given blob IDs, which must be in ascending order."""
     return hashlib.sha256(b"".join(blob_ids)).digest()
 
 
 def encode_digests(digests: Sequence[GroupDigest]) -> bytes:
-    """Encodes a request to confirm groups."""
+    """Encodes a request that asks a node to confirm placement group digests."""
     return b"".join(_DIGEST.pack(*each) for each in digests)
 
 
@@ -123,7 +123,7 @@ def confirmation_of(numbers: Iterable[int | None]) -> int | None:
 
 
 def encode_confirmations(numbers: Sequence[int | None]) -> bytes:
-    """Encodes the response to a request to confirm groups. None denotes an unconfirmed group."""
+    """Encodes a node's placement group confirmations. None denotes an unconfirmed group."""
     return b"".join(_NUMBER.pack(UNCONFIRMED if each is None else each) for each in numbers)
 
 

@@ -27,19 +27,19 @@ MESSAGE_SIZE_BYTES_MAX: Final = BATCH_SIZE_BYTES_MAX + 4096
 
 @enum.unique
 class Lane(enum.IntEnum):
-    """A class of messages that share a queue."""
+    """A message category. Each category has its own queue."""
 
     CONTROL = 0
-    """Messages without blob data."""
+    """The lane for messages without blob data."""
 
     SMALL = 1
-    """Batches of small blobs, and the data of small reads."""
+    """The lane for batches of small blobs and for replies to small reads."""
 
     MEDIUM = 2
-    """Uploads that fit in a single message."""
+    """The lane for uploads that fit in a single message."""
 
     BULK = 3
-    """The chunks of larger uploads, and the data of large reads."""
+    """The lane for multi-chunk uploads and for replies to large reads."""
 
 
 _LANE_COUNT: Final = len(Lane)

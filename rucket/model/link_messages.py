@@ -27,7 +27,7 @@ from rucket.model.replica_messages import PATH, READ_SIZE_BYTES_MAX, MalformedMe
 T = TypeVar("T")
 
 LINK_VERSION: Final = 5
-"""The cluster version from which all nodes accept the link."""
+"""The first cluster version in which all nodes support the blob link."""
 
 LINK_PATH: Final = f"{PATH}/link"
 PROTOCOL: Final = "rucket-link/1"
@@ -40,9 +40,7 @@ limit applies separately to the bytes that the client has requested in pending r
 """
 
 CALL_COST_BYTES: Final = 4096
-"""The fixed overhead that each request counts against the flow control window, in addition to the
-size of its data.
-"""
+"""The per-request overhead charged to the flow control window, on top of the data size."""
 
 _SMALL_READ_BYTES_MAX: Final = 256 * 1024
 _HEADER_SIZE: Final = struct.Struct(">H")
@@ -130,7 +128,7 @@ class Reply(_Header, frozen=True, tag=6):
 
 
 class KeepAlive(_Header, frozen=True, tag=7):
-    """Signals that the sender is still running when it has no other messages to send."""
+    """A keepalive, sent when the sender has no other messages to send."""
 
 
 class Closing(_Header, frozen=True, tag=8):
@@ -171,5 +169,5 @@ def decode_message(
 
 
 def lane_of_read(size_bytes: int) -> Lane:
-    """Returns the lane of the reply to a read."""
+    """Chooses the lane in which to reply to a read request."""
     return Lane.SMALL if size_bytes <= _SMALL_READ_BYTES_MAX else Lane.BULK

@@ -65,13 +65,13 @@ class KeyFilter(Configuration, frozen=True):
 
 
 class NotificationFilter(Configuration, frozen=True):
-    """Selects the objects of a rule."""
+    """Selects the objects that a notification rule applies to."""
 
     s3_key: KeyFilter | None = None
 
 
 class RequestedRule(Configuration, frozen=True, kw_only=True):
-    """The fields that all kinds of rules share."""
+    """The fields common to all notification rules."""
 
     id: str | None = None
     event: tuple[str, ...] = ()
@@ -128,7 +128,7 @@ class NotificationRule(Configuration, frozen=True):
 
 
 class StoredNotifications(Configuration, frozen=True):
-    """The document that clients read back, and the rules that were derived from it."""
+    """The notification configuration as returned to clients, and the rules derived from it."""
 
     configuration: NotificationConfiguration
     rules: tuple[NotificationRule, ...]
@@ -136,7 +136,7 @@ class StoredNotifications(Configuration, frozen=True):
 
 @dataclass(frozen=True, slots=True)
 class NotificationTarget:
-    """A target from the server's settings.
+    """A notification target defined in the server's settings.
 
     Attributes:
         type: ``webhook``, ``kafka`` or ``amqp``.

@@ -21,7 +21,7 @@ Limit = Annotated[int, msgspec.Meta(ge=0, le=LIMIT_MAX)]
 
 
 class BucketQuota(Configuration, frozen=True):
-    """The limits of a bucket. None means that there is no limit."""
+    """A bucket's quota limits. None means that there is no limit."""
 
     max_bytes: Limit | None = None
     max_objects: Limit | None = None

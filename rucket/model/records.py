@@ -45,7 +45,7 @@ class Record(msgspec.Struct, frozen=True, array_like=True, omit_defaults=False):
 
 
 class Extent(Record, frozen=True):
-    """A contiguous range of an object's data: `size_bytes` bytes at `offset` in a blob."""
+    """A contiguous range of object data: `size_bytes` bytes at `offset` in a blob."""
 
     blob_id: bytes
     size_bytes: int
@@ -123,7 +123,7 @@ class ReplicationStatus(Record, frozen=True):
 
 
 class VersionHistory(Record, frozen=True):
-    """The causal history of a version, which multi-region replication needs to merge it.
+    """The causal history of a version, used to merge versions across regions.
 
     Attributes:
         seen: the timestamp of the newest version that the writer had seen from each region.
@@ -185,7 +185,7 @@ class ObjectMetadata(Record, frozen=True):
 
 
 class ObjectSummary(Record, frozen=True, gc=False):
-    """The fields of `ObjectMetadata` that listings need.
+    """The subset of `ObjectMetadata` needed for listings.
 
     This is a prefix of that record and is decoded from the same bytes. Skipping the remaining
     fields halves the decoding time.
@@ -243,7 +243,7 @@ class BucketState(Record, frozen=True):
 
 
 class QuotaCounters(Record, frozen=True):
-    """The state that `apply` needs to enforce a bucket's quota (`rucket.state.quota_counters`).
+    """The state used by `apply` to enforce a bucket's quota (`rucket.state.quota_counters`).
 
     Attributes:
         max_bytes, max_objects: a copy of the limits in the bucket's quota document.
@@ -425,7 +425,7 @@ class PlacementChoice(Record, frozen=True):
 
 
 class AgreedPlacement(Record, frozen=True):
-    """The placement settings that all nodes of a cluster use to determine which nodes store a blob.
+    """The cluster-wide placement settings, which determine where each blob is stored.
 
     Attributes:
         choice: the last placement that all nodes agreed on, or None if they have never agreed.

@@ -181,7 +181,7 @@ class SentAccessKey(Record, frozen=True, tag=4):
 
 
 class SentBucket(Record, frozen=True, tag=5):
-    """Indicates that the state of one of the batch's buckets has changed."""
+    """Indicates that a bucket in the batch has changed state."""
 
     bucket: int
 

@@ -42,8 +42,9 @@ HEAD_SIZE_BYTES: Final = 80
 
 READ_SIZE_BYTES_MAX: Final = 4 * 1024 * 1024
 LOG_SIZE_BYTES_MAX: Final = 2 * 1024 * 1024
-"""The maximum total size of the log records in a response that contains several records. The limit
-leaves space for the message framing.
+"""The maximum total size of the log records in a multi-record response.
+
+The limit leaves space for the message framing.
 """
 
 BATCH_SIZE_BYTES_MAX: Final = 16 * 1024 * 1024

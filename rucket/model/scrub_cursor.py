@@ -1,4 +1,4 @@
-"""The scrubber's persistent position."""
+"""The scrubber's saved progress."""
 
 from __future__ import annotations
 

@@ -25,7 +25,7 @@ class Acceptor:
     """Accepts connections on a socket, starting immediately.
 
     Args:
-        listener: a non-blocking listening socket, which `close` closes.
+        listener: a non-blocking listening socket, which is closed by `close`.
         on_accept: called with each new connection, which is also non-blocking.
     """
 
@@ -78,7 +78,7 @@ async def peek_first_bytes(client: socket.socket, count_max: int) -> bytes:
 
 
 def detach_for_transport(client: socket.socket) -> socket.socket:
-    """Detaches a socket, so that only the transport that receives it can close it.
+    """Detaches a socket, so that only its new transport can close it.
 
     Otherwise, cancelling a handshake that has just finished could close the descriptor of a live
     transport. That transport would then act on the next connection to reuse the descriptor.

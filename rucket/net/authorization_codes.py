@@ -29,7 +29,7 @@ _DISCOVERY_LIFETIME_S: Final = 300.0
 
 
 class AuthorizationCodeClient:
-    """Implements the console's `IdentityProvider` on threads of its own.
+    """Implements the console's `IdentityProvider` using dedicated threads.
 
     Args:
         read_secret: returns the client secret, or an empty string for a public client.

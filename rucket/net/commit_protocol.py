@@ -73,7 +73,7 @@ class ResponseKind(enum.IntEnum):
 
 
 def encode_hello(position: int = 0) -> bytes:
-    """Encodes the first message in each direction."""
+    """Encodes the hello message, which each side sends first."""
     return _HELLO.pack(_MAGIC, PROTOCOL_FORMAT_VERSION, FEATURE_LEVEL, position)
 
 

@@ -1,4 +1,4 @@
-"""A thread pool that has no threads while it is idle."""
+"""A thread pool that shrinks to zero threads when idle."""
 
 from __future__ import annotations
 

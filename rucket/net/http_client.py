@@ -61,7 +61,7 @@ class HttpResponse(NamedTuple):
 
 
 class Connection(http.client.HTTPConnection):
-    """An HTTP connection that is created already connected and never reconnects."""
+    """An HTTP connection that wraps a connected socket and never reconnects."""
 
     auto_open = 0
     idle_since_s = 0.0
@@ -124,7 +124,10 @@ class Connection(http.client.HTTPConnection):
         return not poll.poll(0)
 
     def interrupt(self) -> None:
-        """Makes a blocked call in any thread fail. That thread then closes the connection."""
+        """Interrupts a blocked call in any thread.
+
+        The call fails, and its thread then closes the connection.
+        """
         sock = self.sock
         if sock is None:
             return  # the other thread has already closed it

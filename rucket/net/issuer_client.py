@@ -90,7 +90,7 @@ class IssuerClient:
         return url
 
     def get(self, url: str, bearer: str = "") -> bytes:
-        """Returns a document.
+        """Fetches a URL and returns the response body.
 
         Raises:
             IssuerError: The request failed, or the status is not 200.
@@ -153,7 +153,7 @@ def json_object(body: bytes, url: str) -> dict[str, Any]:
 
 
 class HttpKeySource:
-    """A `KeySource` with its own thread, so that an unresponsive issuer delays no other work.
+    """A `KeySource` with its own thread, so that an unresponsive issuer cannot delay other work.
 
     Args:
         jwks_url: The URL of the key set. If empty, the discovery document provides it.

@@ -41,7 +41,7 @@ def is_metadata_address(host: str) -> bool:
 
 
 def is_valid_node_address(host: str) -> bool:
-    """Whether a resolved address is acceptable as the address of a node."""
+    """Whether a resolved address may be used for a cluster node."""
     address = ipaddress.ip_address(host)
     return not (
         is_metadata_address(host)

@@ -25,8 +25,9 @@ if TYPE_CHECKING:
 _PEER_CREDENTIALS = struct.Struct("3i")
 _BACKLOG = 64
 _NO_CLEANUP: dict[str, Any] = {"cleanup_socket": False} if sys.version_info >= (3, 13) else {}
-"""Disables asyncio's automatic removal of the socket file. The removal would use a path that refers
-to a directory descriptor that is already closed.
+"""Disables asyncio's automatic removal of the socket file.
+
+The socket's path refers to a directory descriptor, which is closed before the removal runs.
 """
 
 

@@ -34,7 +34,7 @@ IS_OVER_CONNECTION_LIMIT: Final = "rucket.is_one_too_many"
 TLS_VERSION: Final = "rucket.tls_version"
 CIPHER_SUITE: Final = "rucket.cipher_suite"
 KEEP_HEAD_OPEN: Final = "rucket.keep_head_open"
-"""An optional function that keeps a client waiting for response headers that are not known yet.
+"""An optional function that keeps the connection alive until the response headers are ready.
 
 The first call sends the status 200, and every call sends at least one byte. The function returns
 whether the client is still connected.

@@ -1,4 +1,4 @@
-"""The port for the destinations of the audit log."""
+"""The port for audit log destinations."""
 
 from __future__ import annotations
 

@@ -183,8 +183,9 @@ class Blobs(DeviceBlobStore, Protocol):
         ...
 
     def is_placed_for(self, blob_id: BlobId, storage_class: str) -> bool:
-        """Whether a blob is on a device for the storage class, so that an object of that class may
-        share the blob. Does not block.
+        """Whether a blob's device serves the given storage class.
+
+        If so, an object of that class may share the blob. Does not block.
         """
         ...
 

@@ -84,7 +84,7 @@ class NodeWork(msgspec.Struct, frozen=True, array_like=True):
 
 
 class NodeReport(msgspec.Struct, frozen=True):
-    """The status that a node's maintenance process reports to its peers.
+    """The status reported to peers by a node's maintenance process.
 
     Attributes:
         counted_placement: the fingerprint of the placement for which `work` is a complete count.
@@ -112,12 +112,12 @@ class Backlog(msgspec.Struct, frozen=True):
 
     @property
     def is_known(self) -> bool:
-        """False if `work` shows no missing blobs only because the count is incomplete."""
+        """Whether the count in `work` has finished or has already found missing blobs."""
         return not self.is_counting or self.work.missing_blobs > 0
 
 
 class BlobRedundancy(msgspec.Struct, frozen=True):
-    """The number of distinct fragments or replicas of a blob that are stored on reachable nodes.
+    """How many of a blob's distinct fragments or replicas are stored on reachable nodes.
 
     Attributes:
         required_count: the number that a read needs.
@@ -196,7 +196,7 @@ class RepairBacklog(Protocol):
     def redundancy(
         self, blob_ids: Sequence[BlobId], nodes: Collection[str], excluded: Collection[str]
     ) -> list[BlobRedundancy]:
-        """Queries `nodes` for the fragments and replicas that they hold of the given blobs.
+        """Asks `nodes` which fragments and replicas of the given blobs they hold.
 
         Blocks.
         """

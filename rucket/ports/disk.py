@@ -55,8 +55,8 @@ class File(Protocol):
     def try_lock_range(self, start: int, end: int) -> bool:
         """Like `try_lock`, but locks only the bytes from `start` up to `end` of a writable file.
 
-        Range locks are independent of the lock of `try_lock`. The result is also False if the file
-        system does not support range locks.
+        Range locks are independent of the lock taken by `try_lock`. The result is also False if the
+        file system does not support range locks.
         """
         ...
 
@@ -65,7 +65,7 @@ class File(Protocol):
         ...
 
     def data_ranges(self, start: int, end: int) -> list[tuple[int, int]]:
-        """Returns the start and end of each range between two offsets that may contain data.
+        """Finds the ranges that may contain data between two offsets, as (start, end) pairs.
 
         All other bytes have never been written or are holes, and read as zeros.
         """

@@ -15,8 +15,8 @@ if TYPE_CHECKING:
 UPGRADE: Final = "http.upgrade"
 """The type of the ASGI message that switches an HTTP connection to another protocol.
 
-The message has a ``protocol`` name and a ``handler``, which is a `ServingHandler`. Sending the
-message returns when the connection has closed.
+The message has a ``protocol`` name and a ``handler``, which is a `ServingHandler`. The send call
+does not return until the connection has closed.
 """
 
 

@@ -12,7 +12,10 @@ if TYPE_CHECKING:
 
 
 class LocalGroups(Protocol):
-    """A node's references and blobs, by placement group. All methods block and are thread-safe."""
+    """Looks up a node's blob references and stored blobs by placement group.
+
+    All methods block and are thread-safe.
+    """
 
     def blobs_of(self, digests: Sequence[GroupDigest]) -> list[list[BlobId]]:
         """Returns the IDs of the blobs that each digest describes.

@@ -14,7 +14,7 @@ class KeySource(Protocol):
     """Fetches the public keys of one issuer."""
 
     async def fetch_key_set(self) -> bytes:
-        """Returns the issuer's JSON Web Key Set. The size and the wait are bounded.
+        """Returns the issuer's JSON Web Key Set. The request has a size limit and a timeout.
 
         Raises:
             IssuerError: The key set cannot be fetched.
@@ -26,7 +26,7 @@ class KeySource(Protocol):
 class Issuer:
     """An issuer whose tokens the operator trusts.
 
-    `rucket.config.oidc` describes the attributes that are settings of the issuer.
+    `rucket.config.oidc` documents the attributes that come from the configuration.
 
     Attributes:
         console_audience: The console's client ID if users sign in through this issuer, or empty.

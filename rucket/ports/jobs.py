@@ -10,7 +10,7 @@ import msgspec
 
 @enum.unique
 class JobName(enum.StrEnum):
-    """The names of background jobs that operators use."""
+    """The operator-facing names of the background jobs."""
 
     GARBAGE = "garbage"
     ORPHANS = "orphans"
@@ -85,7 +85,7 @@ class JobStatus(msgspec.Struct, frozen=True):
 
 
 class Jobs(Protocol):
-    """The jobs of all nodes."""
+    """Reports the status of background jobs across all nodes."""
 
     def status(self) -> dict[str, tuple[JobStatus, ...] | None]:
         """Returns each node's job status, or None for an unreachable node.

@@ -31,7 +31,8 @@ class KeyService(Protocol):
     def generate_key(self, key_id: str, context: bytes) -> tuple[bytes, bytes]:
         """Generates a random 32-byte key.
 
-        Returns the key in plaintext, and encrypted under `key_id` and bound to `context`. Blocks.
+        Returns the plaintext key and an encrypted copy. The copy is encrypted under `key_id` and
+        bound to `context`. Blocks.
 
         Raises:
             KMSNotFoundException: the KMS key does not exist.
@@ -41,7 +42,7 @@ class KeyService(Protocol):
         ...
 
     def decrypt_key(self, key_id: str, sealed: bytes, context: bytes) -> bytes:
-        """Decrypts a key that `generate_key` generated.
+        """Decrypts a key created by `generate_key`.
 
         Blocks. With the wrong context, a KMS may return a different key, which then fails to
         decrypt anything.

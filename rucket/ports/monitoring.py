@@ -17,7 +17,7 @@ _DAY_S: Final = 24 * _HOUR_S
 
 
 class TimeRange(NamedTuple):
-    """A period that ends now, and the time between its points."""
+    """A time range that ends at the present, and the interval between its data points."""
 
     span_s: int
     step_s: int
@@ -89,7 +89,7 @@ class Usage(msgspec.Struct, frozen=True, array_like=True):
 
 
 class Sample(msgspec.Struct, frozen=True, array_like=True):
-    """One step of a node's history.
+    """The measurements for one time step in a node's monitoring history.
 
     Attributes:
         start_s: the start of the step, in Unix seconds.
@@ -104,7 +104,7 @@ class Sample(msgspec.Struct, frozen=True, array_like=True):
 
 
 class BucketSize(msgspec.Struct, frozen=True, array_like=True):
-    """The size of a bucket from `time_s` until its next recorded size."""
+    """A bucket's recorded size, valid from `time_s` until the next measurement."""
 
     time_s: int
     size_bytes: int = 0
@@ -114,7 +114,11 @@ class BucketSize(msgspec.Struct, frozen=True, array_like=True):
 
 @enum.unique
 class Severity(enum.StrEnum):
-    """Whether data or availability is already being lost (critical), or is at risk (warning)."""
+    """The severity of a problem.
+
+    Critical means that data or availability is already being lost. Warning means that it is at
+    risk.
+    """
 
     CRITICAL = "critical"
     WARNING = "warning"
@@ -154,7 +158,7 @@ class Problem(msgspec.Struct, frozen=True):
 
 
 class NodeStatus(msgspec.Struct, frozen=True):
-    """What a node reports about itself.
+    """A node's self-reported status.
 
     Attributes:
         sampled_ms: when the status was measured, or 0 if the node has not measured it yet.
@@ -192,9 +196,12 @@ class Monitoring(Protocol):
         ...
 
     def samples(self, node: str, range_name: str) -> Sequence[Sample] | None:
-        """Returns a node's samples for a key of `RANGES`. Some may be older than the range."""
+        """Returns a node's samples for a time range named in `RANGES`.
+
+        The result may include samples from before the range.
+        """
         ...
 
     def bucket_sizes(self, node: str, bucket_id: int) -> Sequence[BucketSize] | None:
-        """Returns the sizes of a bucket that a node has recorded."""
+        """Returns a bucket's size history, as recorded by the given node."""
         ...

@@ -21,7 +21,7 @@ class Message(NamedTuple):
 
 
 class MessageSink(Protocol):
-    """A webhook or a message broker. All calls block, and only one thread calls at a time."""
+    """A webhook or a message broker. All calls block, and must not be made concurrently."""
 
     def send(self, messages: Sequence[Message]) -> None:
         """Sends messages with distinct keys, and waits until all of them are acknowledged.
@@ -32,7 +32,7 @@ class MessageSink(Protocol):
         ...
 
     def keep_alive(self) -> None:
-        """Maintains an idle connection."""
+        """Keeps an idle connection alive."""
         ...
 
     def close(self) -> None:

@@ -40,7 +40,7 @@ class ReplicaStore(Blobs, Protocol):
     """A node's blob store, which also accepts replicas from peers. All methods block."""
 
     def create_replica(self, blob_id: BlobId, size_bytes: int | None) -> BlobWriter:
-        """Starts a replica or fragment of a blob that already has an ID.
+        """Starts writing a replica or fragment of a blob that already has an ID.
 
         Stored blobs are immutable. If an intact file with this id exists when the writer finishes,
         that file is kept and the new bytes are discarded.
@@ -54,8 +54,8 @@ class ReplicaStore(Blobs, Protocol):
     def store_replicas(self, replicas: Sequence[tuple[BlobId, Buffer]]) -> None:
         """Like `create_replica`, but stores complete blobs, which are durable on return.
 
-        From cluster version 5, replicas of blobs from the same segment need a single sync, which
-        concurrent callers share.
+        From cluster version 5, replicas from the same segment need only one sync, which is shared
+        between concurrent callers.
         """
         ...
 
@@ -143,7 +143,7 @@ class ReplicaUpload(Protocol):
 
 
 class PendingRead(Protocol):
-    """A read request to a peer that is in progress."""
+    """An in-flight read request to a peer."""
 
     def wait(self, seconds: float) -> bytes | None:
         """Returns the bytes, or None if they have not arrived within `seconds`.
@@ -184,8 +184,10 @@ class BlobPeer(Protocol):
 
     @property
     def backlog_s(self) -> float:
-        """The age of the oldest write that the peer has not confirmed, or 0 if there is none or if
-        the transport does not measure it. Does not block.
+        """The age of the oldest write that the peer has not confirmed.
+
+        The value is 0 if there is no such write, or if the transport does not measure the age. Does
+        not block.
         """
         ...
 
@@ -274,7 +276,7 @@ class BlobPeer(Protocol):
 
         Requires cluster version 5.
 
-        The result has one value for each digest. If the peer holds the same fragment number of
+        The result has one value for each digest. If the peer holds the same fragment number for
         every blob, the value is that number. If the peer holds a replica of every blob, the value
         is -1. Otherwise, the value is None.
 
@@ -320,7 +322,7 @@ class BlobPeer(Protocol):
         ...
 
     def read_log(self, after: int) -> Sequence[LogEntry]:
-        """Returns one or more records from the peer's log that follow the given sequence number.
+        """Returns one or more of the peer's log records, starting after the given sequence number.
 
         Sequence numbers are the same on all nodes.
 
@@ -331,8 +333,10 @@ class BlobPeer(Protocol):
         ...
 
     def monitoring(self, query: str) -> bytes | None:
-        """Returns the JSON response to a query for the peer's monitoring data, or None if the
-        peer's release does not support the query. Raises the same errors as `repair_backlog`.
+        """Queries the peer's monitoring data and returns the JSON response.
+
+        Returns None if the peer's release does not support the query. Raises the same errors as
+        `repair_backlog`.
         """
         ...
 

@@ -100,7 +100,7 @@ class _SharedSpan(Span):
 NO_SPAN: Final[Span] = _NoSpan()
 
 CURRENT_SPAN: Final[ContextVar[Span]] = ContextVar("span", default=NO_SPAN)
-"""The span of the current work. A task inherits it from the task that spawned it."""
+"""The currently active span. A task inherits it from the task that spawned it."""
 
 
 def begin_span(name: str, **attributes: Attribute) -> Span:

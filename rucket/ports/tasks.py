@@ -39,7 +39,10 @@ class Task(Protocol[T_co]):
     """A coroutine that runs concurrently."""
 
     def cancel(self) -> object:
-        """Cancels the task and the promise that it is awaiting. The pending await raises."""
+        """Cancels the task and the promise that it is awaiting.
+
+        The pending `await` raises an exception.
+        """
         ...
 
     def done(self) -> bool:
@@ -74,7 +77,7 @@ class Tasks(Protocol):
         ...
 
     async def sleep(self, seconds: float) -> None:
-        """Returns after `seconds`."""
+        """Sleeps for the given number of seconds."""
         ...
 
     async def run_blocking(self, work: Callable[..., T], *arguments: Any) -> T:

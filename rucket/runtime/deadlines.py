@@ -39,7 +39,7 @@ class Deadlines:
         self._is_watching = False
 
     async def within(self, seconds: float, awaitable: Awaitable[T]) -> T:
-        """Awaits `awaitable`, and cancels it after `seconds` plus up to `RESOLUTION_S`.
+        """Awaits `awaitable`, and cancels it after `seconds` (at most `RESOLUTION_S` late).
 
         Raises:
             TimeoutError: the timeout expired.

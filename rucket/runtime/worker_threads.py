@@ -100,7 +100,7 @@ class WorkerThreads:
             return time.monotonic() - max(oldest_s, self._responded_s)
 
     def fail_queued(self, error: Exception) -> None:
-        """Fails all calls that have not started with `error`. These calls never run."""
+        """Fails all queued calls with `error`, without running them."""
         for _ in range(len(self._calls)):
             with suppress(IndexError):  # a worker took the call first
                 if (call := self._calls.popleft()) is None:

@@ -65,7 +65,7 @@ class BlobFetcher:
 
         Args:
             sources: For each blob, the nodes to try in order. A blob is skipped if none of these
-                nodes delivers it, which is also the case for a large blob.
+                nodes delivers it. Large blobs are never delivered in a batch.
             on_stored: Receives the ID and the size of each blob that has become durable.
         """
         untried = {blob_id: iter(sources[blob_id]) for blob_id in sorted(sources)}

@@ -29,12 +29,12 @@ with a cold cache.
 """
 
 REPLICA: Final = -1
-"""The value that is used as the fragment number if a blob is not erasure-coded."""
+"""The placeholder fragment number for a blob that is not erasure-coded."""
 
 
 @dataclass(slots=True)
 class Census:
-    """The replicas or fragments of a blob that each node holds.
+    """Records which nodes hold a blob's replicas or fragments.
 
     Attributes:
         fragment_numbers: the fragment number, or `REPLICA`, of each node that holds a readable
@@ -54,7 +54,7 @@ class Census:
         return len(held) if coding_of(self.blob_id) is None else len(set(held))
 
     def add(self, other: Census) -> None:
-        """Merges in the responses of additional nodes about the same blob."""
+        """Combines this census with further nodes' responses for the same blob."""
         self.fragment_numbers.update(other.fragment_numbers)
         self.unreachable.update(other.unreachable)
         self.size_bytes = self.size_bytes or other.size_bytes
@@ -80,7 +80,7 @@ class Census:
 
 
 def required_count(blob_id: BlobId) -> int:
-    """How many distinct fragments, or how many replicas, a read of the blob needs."""
+    """The number of distinct fragments or replicas needed to read the blob."""
     coding = coding_of(blob_id)
     return 1 if coding is None else coding[0]
 

@@ -146,7 +146,7 @@ class FragmentWriters(BlobWriter):
 
 
 class _PieceRequest(NamedTuple):
-    """A pending request to a node for a piece."""
+    """A pending request for one node's piece of a stripe."""
 
     peer: BlobPeer
     pending_read: PendingRead

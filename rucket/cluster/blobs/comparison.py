@@ -1,4 +1,4 @@
-"""Finds the referenced blobs that belong on this node and that repair must inspect.
+"""Scans the referenced blobs assigned to this node for blobs that may need repair.
 
 The work is divided into scans. Each scan reads the references of some placement groups once, and
 keeps its position when the placement changes::
@@ -11,8 +11,8 @@ keeps its position when the placement changes::
                      that are down
     fragment scan    groups with irregular fragments  after an inconclusive check
 
-Every scan selects groups by the latest placement. Every change adds a scan relative to the
-placement that it replaced, so a group that an older scan has skipped is still scanned. The newest
+Every scan selects groups by the latest placement. Every placement change adds a scan that compares
+against the previous placement. This covers any group that an older scan has skipped. The newest
 scan runs first.
 
 A fragment is *irregular* if its number differs from this node's position among the holders, or if
@@ -124,7 +124,7 @@ class BlobComparison:
 
     @property
     def is_complete(self) -> bool:
-        """Whether all missing blobs have been found, because only routine scans remain."""
+        """Whether all missing blobs have been found, which is true if only routine scans remain."""
         return all(each.is_routine for each in self._sweeps.values())
 
     def record_reference(self, blob_id: BlobId) -> None:

@@ -4,9 +4,9 @@ Placement names the holders of an erasure-coded blob, but a holder may have any 
 placement change therefore never makes two nodes exchange fragments: a holder keeps the fragment
 that it has, and only a new holder builds one.
 
-Every node computes the plan from its own query of the holders. A node that finishes its fragment
-does not change the numbers of the other nodes, so nodes can repair the same blob at different
-times.
+Every node computes the plan from its own query of the holders. Completing a fragment on one node
+does not change the fragment numbers assigned to other nodes, so nodes can repair the same blob at
+different times.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 
 
 def fragment_keepers(holders: Sequence[str], census: Census) -> dict[int, str]:
-    """Maps each fragment number that the holders have to the holder that keeps that fragment.
+    """Chooses the holder that keeps each existing fragment, keyed by fragment number.
 
     If several holders have the same fragment, the holder whose position equals the fragment number
     keeps it. If there is no such holder, the holder with the lowest name keeps it. This order is

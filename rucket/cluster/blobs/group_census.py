@@ -39,7 +39,7 @@ if TYPE_CHECKING:
     from rucket.ports.replicas import ReplicaStore
 
 DIGEST_BLOBS_MIN: Final = 5
-"""The minimum number of blobs for a digest. For fewer blobs, the list of IDs is smaller."""
+"""The minimum number of blobs that justifies a digest. Fewer blobs are cheaper to list by ID."""
 
 _ROWS_PER_BLOB_MAX: Final = 8
 """The maximum number of index rows to read per blob when verifying a digest. This limits the work

@@ -31,7 +31,7 @@ INITIAL_ROW_COUNT: Final = 64
 """A scan reads this many rows without skipping, which is the cheapest way to read a small table."""
 
 LOOKAHEAD_SLICES: Final = 512
-"""After this many slices without a reference, a scan reads one row to find the next reference."""
+"""After this many empty slices, a scan reads a single row to skip ahead to the next reference."""
 
 _ROWS_PER_PAGE: Final = 1000
 _QUERIES_PER_PAGE: Final = 200
@@ -54,7 +54,7 @@ def group_holders(cluster_map: ClusterMap, group: int, fragment_count: int) -> S
 
 
 def referenced_among(index: IndexReader, blob_ids: Iterable[BlobId]) -> list[BlobId]:
-    """Returns the given blobs that are still referenced in the index. Blocks."""
+    """Filters the given blobs, keeping only those that the index still references. Blocks."""
     with index.snapshot() as snapshot:
         return [each for each in blob_ids if reference_count(snapshot, each)]
 

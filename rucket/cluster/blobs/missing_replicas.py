@@ -26,8 +26,9 @@ if TYPE_CHECKING:
     from rucket.ports.index import IndexReader
 
 RECOUNT_S: Final = 30.0
-"""The minimum pause between two counts. The pause is extended to ten times the duration of the last
-count if that is longer.
+"""The minimum pause before missing replicas are counted again.
+
+The pause is extended to ten times the duration of the last count if that is longer.
 """
 
 _PAUSE_TO_WORK_RATIO: Final = 10
@@ -115,7 +116,7 @@ class MissingReplicaCounter:
     def _absent_holders(
         self, blob_id: BlobId, down_nodes: frozenset[str]
     ) -> tuple[list[str], bool]:
-        """Returns a blob's holders that are down, and whether this node reports the blob.
+        """Returns which of a blob's holders are down, and whether this node should report the blob.
 
         A degraded blob is reported by its first reachable holder.
         """

@@ -17,7 +17,7 @@ if TYPE_CHECKING:
     from rucket.ports.replicas import BlobHead, BlobPeer
 
 FAILOVER_ERRORS: Final = (CorruptionError, DeviceError, FileNotFoundError)
-"""The errors after which a read fails over to another replica."""
+"""The errors that cause a read to fail over to another replica."""
 
 
 def open_remote_replica(

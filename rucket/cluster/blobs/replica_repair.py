@@ -80,7 +80,7 @@ if TYPE_CHECKING:
 
 CURSOR_NAME: Final = "copies"
 PARALLEL_FETCHES_MAX: Final = 16
-"""The maximum number of small blobs that are fetched in parallel, before cluster version 5."""
+"""The maximum number of small blobs to fetch in parallel if the cluster version is below 5."""
 
 COMPARISON_INTERVAL_S: Final = 24 * 60 * 60.0
 
@@ -99,7 +99,7 @@ the blob may have been deleted by a command that this node has not applied yet.
 
 MISSING_MAX: Final = 10_000
 PENDING_MAX: Final = 100_000
-"""The limits on the missing and pending blobs that are tracked, which take a few MB of memory."""
+"""The maximum numbers of missing and pending blobs to track. Tracking takes a few MB of memory."""
 
 _SAVE_INTERVAL_S: Final = 1.0
 _READ_SIZE_BYTES: Final = 1024 * 1024
@@ -136,7 +136,7 @@ class _WantedBlob:
         sequence_number: The command that referenced the blob, or 0 if a comparison found the blob.
         due_s: The time by which the blob should have arrived without repair.
         size_bytes: The size of the blob or of its referenced part, or 0 if not yet known.
-        missing_since_s: The time since which the blob has been unrecoverable, or None.
+        missing_since_s: When the blob became unrecoverable, or None.
         has_failed: Whether a transfer has failed, so that all nodes are considered as sources.
     """
 

@@ -230,7 +230,7 @@ class ReplicatedBlobs(Blobs):
     def _store_in_parts(
         self, storage_class: str, bodies: Sequence[Buffer], device: int | None
     ) -> list[BlobId]:
-        """Stores blobs that are too large for a single request, by splitting the batch."""
+        """Stores a batch that is too large for one request by splitting or streaming it."""
         if len(bodies) > 1:
             half = len(bodies) // 2
             first = self.store_all(storage_class, bodies[:half], device)
@@ -272,7 +272,7 @@ class ReplicatedBlobs(Blobs):
         return min(self._members.map.policy.replica_count, len(self._members.peers) + 1)
 
     def _require_reachable_quorum(self, level: DurabilityLevel) -> None:
-        """Fails before any data is written if too few nodes are reachable."""
+        """Rejects a write up front if too few nodes are reachable."""
         reachable = [peer for peer in self._members.peers if not peer.is_unreachable]
         if len(reachable) < self._needed_count(level):
             raise self.quorum_error(level)
@@ -316,9 +316,9 @@ class ReplicatedBlobs(Blobs):
         These are the nodes that placement assigns to the blob, and the nodes that would receive the
         blob if it were written now.
 
-        Any other node may still have the blob from an earlier placement. That node deletes garbage
-        when it finds the deletion in the log (`rucket.jobs.missed_deletions`), and deletes a blob
-        that was never committed as an orphan.
+        Any other node may still have the blob from an earlier placement. Such a node removes its
+        copy when it finds the deletion in the log (`rucket.jobs.missed_deletions`). If the blob was
+        never committed, the copy is removed as an orphan.
         """
         members = self._members
         names = {*holders_of(members.map, blob_id), *holders_of(members.full_map, blob_id)}

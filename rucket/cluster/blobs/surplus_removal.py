@@ -41,7 +41,7 @@ asks the holders again before it deletes anything.
 
 @dataclass(frozen=True, slots=True)
 class _Evidence:
-    """The responses of a blob's holders, with the placement and the start time of the query."""
+    """The result of querying a blob's holders, with the placement used and the start time."""
 
     census: Census
     cluster_map: ClusterMap

@@ -1,8 +1,8 @@
 """Finds the replicas and fragments on this node that belong on other nodes, and removes them.
 
 Surplus files arise when nodes are added or removed, and when a node substitutes for a node that is
-down. `rucket.cluster.blobs.surplus_removal` decides whether a removal is safe. Blobs that no row
-references are orphans, which `rucket.jobs.garbage` removes.
+down. `rucket.cluster.blobs.surplus_removal` decides whether a removal is safe. Unreferenced blobs
+are orphans, which `rucket.jobs.garbage` removes.
 
 The job keeps a set of placement groups that are due for a scan. A placement change adds the groups
 that this node no longer holds. A group whose surplus files could not be removed is scanned again
@@ -38,7 +38,7 @@ if TYPE_CHECKING:
     from rucket.ports.replicas import ReplicaStore
 
 INTERVAL_S: Final = 60 * 60.0
-"""The time between scans of all groups."""
+"""The interval between full scans of all placement groups."""
 
 RETRY_S: Final = 30.0
 FULL_LISTING_THRESHOLD: Final = GROUP_COUNT
@@ -52,7 +52,7 @@ _CHECK_COST_BYTES: Final = 4096
 
 @dataclass(frozen=True, slots=True)
 class SurplusReplicaPorts:
-    """The ports of `SurplusReplicaRemover`.
+    """The dependencies of `SurplusReplicaRemover`.
 
     Attributes:
         local: The local blob store.
@@ -100,7 +100,7 @@ class SurplusReplicaRemover:
     def is_drained(self) -> bool:
         """Whether this node is excluded from placement and no longer stores any referenced blob.
 
-        A leaving node may then leave the cluster. Thread-safe.
+        If so, a departing node can safely leave the cluster. Thread-safe.
         """
         return self._drained_map is self._ports.members.map
 

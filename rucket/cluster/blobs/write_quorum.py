@@ -1,4 +1,4 @@
-"""Decides when enough replicas or fragments of a new blob are durable to acknowledge its write."""
+"""Decides when a write has enough durable replicas or fragments to be acknowledged."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ nodes.
 class WriteQuorum:
     """Counts the nodes that have stored new blobs, until a quorum is reached or becomes impossible.
 
-    A node that leaves the cluster during a long upload stops counting (`Members.count_staying`).
+    A node that leaves the cluster during a long upload no longer counts (`Members.count_staying`).
 
     Args:
         names: the nodes that receive the blobs. If this node is among them, its own replica or
@@ -63,7 +63,10 @@ class WriteQuorum:
         return self._confirmed == self._candidates or self._is_reached or self.is_impossible
 
     def callback_for(self, peer: BlobPeer) -> Callable[[bool], None]:
-        """Returns a callback to be called once with the result of the upload to the given node."""
+        """Returns the completion callback for the upload to a node.
+
+        Call it once with the result.
+        """
 
         def on_done(is_stored: bool) -> None:  # noqa: FBT001 - a port calls it
             with self._lock:

@@ -47,7 +47,7 @@ _NEVER: Final = 1 << 60
 
 
 class RaftInvariantError(OperatingError):
-    """pysyncobj was about to violate a Raft invariant.
+    """Raised when pysyncobj is about to violate a Raft invariant.
 
     The node stops instead, and restarts from the state on disk.
     """

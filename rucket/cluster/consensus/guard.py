@@ -49,7 +49,7 @@ _RETRY_S: Final = 0.5
 
 
 class GuardedRaftNode(Protocol):
-    """The interface of the local node that the guard needs."""
+    """The guard's view of the local node."""
 
     name: str
     raft_log: RaftLog
@@ -280,7 +280,7 @@ class Guard(Transport):  # type: ignore[misc]  # it has no types
         self.reset_election_timer()
 
     def _adopt_term(self, term: int) -> None:
-        """Makes pysyncobj adopt a higher term through a vote request that it cannot grant."""
+        """Makes pysyncobj adopt a higher term by sending it a vote request that it must deny."""
         if term > self._raft_log.term:
             request = {"type": "request_vote", "term": term, "last_log_index": 0}
             self._onMessageReceived(Peer(""), request | {"last_log_term": -1})
@@ -317,7 +317,7 @@ class Guard(Transport):  # type: ignore[misc]  # it has no types
             del self.post_sync_messages[position:]
 
     def _contradicts_committed(self, message: AppendEntries) -> bool:
-        """Return whether the sender's log differs from an entry that is committed here."""
+        """Returns whether the sender's log conflicts with a locally committed entry."""
         raft_log, previous = self._raft_log, message.previous_index
         if not raft_log.is_bootstrapped or previous > raft_log.commit_index:
             return False
@@ -429,7 +429,7 @@ class Guard(Transport):  # type: ignore[misc]  # it has no types
                 self._report_to_engine(name, index + 1, is_reset=False, counts=True)
 
     def _is_new_response(self, name: str, message: Appended) -> bool:
-        """Returns whether a response must be processed, which is false for a repeated rejection.
+        """Returns whether a response must be processed. Repeated rejections are ignored.
 
         Only the first rejection of a replication attempt starts a new attempt.
         """
@@ -561,7 +561,7 @@ class Guard(Transport):  # type: ignore[misc]  # it has no types
 
     @property
     def _has_acknowledged_entries(self) -> bool:
-        """Whether this node's log is as up to date as every entry that it has ever acknowledged.
+        """Whether this node's log still reaches the newest position it has ever acknowledged.
 
         A node that has dropped acknowledged entries must not vote for itself (Raft §5.4.1).
         """
@@ -693,7 +693,7 @@ class Guard(Transport):  # type: ignore[misc]  # it has no types
                 read.confirmed_by.add(name)
 
     def complete_reads(self) -> None:
-        """Completes the reads that have reached a majority or lost their leader."""
+        """Completes pending reads once a majority confirms leadership, or leadership is lost."""
         waiting: list[_PendingRead] = []
         for read in self._reads:
             if read.term != self._raft_log.term or not self._is_leader:

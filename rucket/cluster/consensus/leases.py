@@ -34,7 +34,7 @@ which a voter that has a leader does not vote anyway.
 
 
 class Leases:
-    """Tracks a voter's promise not to vote, and the acknowledgements that read leases delay."""
+    """Tracks a voter's promise not to vote, and any acknowledgements delayed by read leases."""
 
     def __init__(self, clock_s: Callable[[], float]) -> None:
         self._clock_s = clock_s

@@ -249,7 +249,7 @@ class History(msgspec.Struct, frozen=True, array_like=True):
 
 
 class Handshake(_Message, frozen=True, tag=17):
-    """The handshake, which identifies the sender of a connection and reports its progress.
+    """The handshake, which identifies the sending node and reports its progress.
 
     Attributes:
         name: The sender's name, including the incarnation of its Raft log.
@@ -331,7 +331,7 @@ _decoder: msgspec.msgpack.Decoder[Envelope] = msgspec.msgpack.Decoder(Envelope)
 
 
 def encode_envelope(envelope: Envelope) -> bytes:
-    """Encodes an envelope as a single message of a connection."""
+    """Encodes an envelope so that it can be sent as a single message."""
     return _encoder.encode(envelope)
 
 

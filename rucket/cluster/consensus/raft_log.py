@@ -147,9 +147,9 @@ class RaftLog:
         term: The newest term that this node knows.
         voted_for: The candidate that received this node's vote in `term`, or an empty string.
         commit_index: The highest index that is known to be committed.
-        is_behind_wal: Whether the WAL has fetched commands that this Raft log lacks. A command in
-            the WAL then proves nothing about the entry with the same sequence number, which may be
-            a different, uncommitted entry.
+        is_behind_wal: Whether catch-up has added commands to the WAL that this Raft log lacks. A
+            command in the WAL then proves nothing about the entry with the same sequence number,
+            which may be a different, uncommitted entry.
         known_record_number: The number of a record that other nodes have seen but that this log
             never contained, or 0 if no node has reported such a record. A nonzero value means that
             the log was rolled back, so its votes and acknowledgements are invalid.
@@ -407,7 +407,7 @@ class RaftLog:
         return payloads
 
     def record_written(self, records: Sequence[LogEntry]) -> None:
-        """Stores the record numbers that the storage assigned during a write."""
+        """Saves the record numbers assigned by the storage layer during a write."""
         for record in records:
             decoded = _decode(record)
             if isinstance(decoded, _Summary | _Restarted):

@@ -53,7 +53,7 @@ _logger = logging.getLogger(__name__)
 
 
 class CatchUpHost(Protocol):
-    """The interface of the local node that catch-up needs."""
+    """The view of the local node used during catch-up."""
 
     def send(self, name: str, message: Message) -> None:
         """Sends a message to another node."""

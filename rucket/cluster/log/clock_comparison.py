@@ -26,9 +26,7 @@ REQUEST_INTERVAL_S: Final = 2.0
 
 _SAMPLE_COUNT: Final = 8
 _AGEING_MS_PER_S: Final = 1.0
-"""The uncertainty that is added to a sample per second of age, because clocks drift and are
-adjusted.
-"""
+"""How much a sample's uncertainty grows per second, to allow for clock drift and adjustments."""
 
 
 _logger = logging.getLogger(__name__)
@@ -70,7 +68,7 @@ class ClockComparison:
         self._samples.pop(node, None)
 
     def has_samples(self, nodes: Collection[str]) -> bool:
-        """Returns whether there is a sample for any of the nodes."""
+        """Returns whether a clock sample exists for any of the given nodes."""
         return any(node in self._samples for node in nodes)
 
     def deviations(

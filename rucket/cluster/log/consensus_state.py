@@ -39,11 +39,11 @@ _FORMAT: Final = DocumentFormat(CONSENSUS_STATE_FORMAT_VERSION, "journals", dict
 
 
 class RestartRequiredError(OperatingError):
-    """The process must restart, and will then continue from the state that it has saved."""
+    """Raised when the process must restart and resume from its saved state."""
 
 
 class RolledBackStateError(RestartRequiredError):
-    """This node was started with an earlier state of its data directory."""
+    """Raised when this node is started from an outdated copy of its data directory."""
 
 
 class ConsensusState:

@@ -96,7 +96,7 @@ class _Peer:
 
 
 def tips_conflict(first: Tip, second: Tip) -> bool:
-    """Return whether two commands cannot belong to one history."""
+    """Return whether two commands conflict, which means that their histories have diverged."""
     if not (first.hlc and second.hlc):
         return False
     if first.sequence_number != second.sequence_number:
@@ -210,7 +210,7 @@ class DivergenceDetector:
         return is_mutual and name not in self._conflicting
 
     def claimed_record(self, name: str) -> int:
-        """Return the number of a record that this node lacked although a peer had seen it.
+        """Return the record number that a peer reported but the local Raft log did not contain.
 
         Returns 0 if the peer has reported no such record. Otherwise, the peer stays excluded from
         Raft until it is trusted or is found to have a different history.
@@ -348,7 +348,7 @@ class DivergenceDetector:
     # --- a node without a leader
     @property
     def problem(self) -> str:
-        """The conflicts that may explain why this node has no leader, or an empty string."""
+        """A message about history conflicts that may explain a missing leader. Empty if none."""
         if not self._conflicting:
             return ""
         nodes = ", ".join(sorted(map(node_of, self._conflicting)))

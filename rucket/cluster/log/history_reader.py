@@ -74,7 +74,7 @@ class ClusterLogReader(LogReader):
 def read_for_peers(
     disk: Disk, directory: str, open_index: Callable[[], ClosableIndex], after: int
 ) -> Sequence[LogEntry]:
-    """Reads a batch of WAL records that follow the given sequence number, for another node. Blocks.
+    """Serves another node's request for the WAL records after the given sequence number. Blocks.
 
     Raises:
         LogPositionLostError: The records were discarded or have not been applied yet.

@@ -68,7 +68,7 @@ class Learners:
     def due_heartbeats(
         self, names: Iterable[str], snapshot_metadata: SnapshotMetadata, hlc: int, now_s: float
     ) -> Mapping[str, LearnerHeartbeat]:
-        """Returns the message for each learner.
+        """Returns the heartbeat to send to each learner.
 
         All entries up to `snapshot_metadata` are applied, and `hlc` is the timestamp of the last
         command.
@@ -135,7 +135,7 @@ class Learner:
         self.snapshot_metadata, self.is_history_verified = snapshot_metadata, True
 
     def stop(self) -> None:
-        """Stops following, because the node is becoming a voter."""
+        """Leaves the learner role when this node becomes a voter."""
         self.snapshot_metadata, self._heartbeats = None, []
 
     def take_work(self, last: int, last_hlc: int) -> LearnerWork | None:
@@ -165,7 +165,7 @@ class Learner:
 def missing_commands(
     heartbeat: LearnerHeartbeat, last: int, last_hlc: int
 ) -> list[LogEntry] | None:
-    """Returns the commands in a leader's message that this node lacks.
+    """Extracts this node's missing commands from a leader's message.
 
     Returns:
         None if the node also lacks earlier commands, or has a different history.

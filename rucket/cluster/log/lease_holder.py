@@ -21,7 +21,7 @@ to wait for this node, so a busy cluster avoids leases.
 
 
 class LeaseHolder:
-    """The read lease of this node.
+    """This node's read lease.
 
     Args:
         lease: Publishes the lease to the other processes of this node.
@@ -42,7 +42,7 @@ class LeaseHolder:
     def prepare_request(self, member: RaftNode) -> bool:
         """Returns whether the next read index request should ask for a lease.
 
-        If so, this method also makes the promise not to vote that a lease requires.
+        If so, this node also promises not to vote, as a lease requires.
         """
         now_s = self._clock.monotonic_s()
         if now_s - self._idle_since_s < IDLE_S_MIN or not member.may_request_lease:

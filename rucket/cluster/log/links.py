@@ -105,7 +105,7 @@ class _Link:
 
 
 class Links:
-    """All links of a node."""
+    """Manages this node's metadata connections to all its peers."""
 
     def __init__(
         self,
@@ -123,13 +123,13 @@ class Links:
         self._listener: Listener | None = None
 
     async def start(self) -> None:
-        """Starts listening, and keeps connecting to all other nodes."""
+        """Starts listening, and spawns a task for each peer that keeps its link connected."""
         self._listener = await self._transport.listen(self._serve)
         for node in self._links:
             self._tasks.spawn_essential(self._maintain_link(node), f"link-{node}")
 
     def set_peers(self, nodes: Collection[str]) -> None:
-        """Maintains links to exactly these nodes from now on."""
+        """Replaces the set of peers, opening and closing links as needed."""
         for node, link in self._links.items():
             link.is_wanted = node in nodes
             if not link.is_wanted and link.connection is not None:
@@ -211,8 +211,8 @@ class Links:
     async def _receive_from(self, link: _Link, connection: Connection) -> list[bytes]:
         """Returns the next messages.
 
-        A hung process keeps its connections open. A peer that sends nothing for too long is
-        therefore sent a handshake and must respond.
+        A peer that is silent for too long is probed with a handshake and must respond, because an
+        open connection does not rule out a hung process.
         """
         try:
             return await self._tasks.within(_IDLE_S_MAX, connection.receive())

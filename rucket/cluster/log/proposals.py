@@ -68,7 +68,7 @@ class Proposals:
         self._size_bytes = size_bytes
 
     def remove_applied(self, entries: Sequence[LogEntry]) -> None:
-        """Removes the pending proposals that are among the applied commands."""
+        """Stops tracking proposals whose commands have been applied."""
         if not self._numbers:
             return
         for entry in entries:

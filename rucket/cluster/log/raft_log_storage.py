@@ -1,8 +1,8 @@
 """The persistent storage of a node's Raft log.
 
-Raft is safe only if voters keep their state. A Raft log that is corrupt, or older than other nodes
-know it to be, is therefore moved aside. The node continues with an empty Raft log under a new
-consensus name.
+Raft is safe only if voters keep their state. A Raft log is therefore moved aside if it is corrupt
+or lacks records that other nodes have already seen. The node continues with an empty Raft log under
+a new consensus name.
 """
 
 from __future__ import annotations

@@ -7,7 +7,7 @@ WAL and applies them.
 Each node keeps two logs. The *Raft log* holds terms, votes and entries that may still be truncated,
 and is synced before other nodes learn of a change. The *WAL* holds only committed commands, exactly
 as on a single node. The WAL needs no sync of its own, because the Raft log still has any commands
-that a power loss destroys. Events, checkpoints, backups and repair therefore read the same WAL with
+lost in a power failure. Events, checkpoints, backups and repair therefore read the same WAL with
 one node or many, and a single node can join a cluster without conversion.
 
 All nodes apply the same commands with the same sequence numbers and timestamps. Each timestamp is
@@ -97,7 +97,7 @@ _BATCH_COUNT_MAX: Final = 4096
 _PIPELINED_COUNT_MIN: Final = 64
 _HANDSHAKE_INTERVAL_S: Final = 0.5
 _BROADCAST_INTERVAL_S: Final = 1.0
-"""The minimum interval between the leader's broadcasts of each voter's Raft log record number."""
+"""The leader broadcasts the voters' Raft log record numbers at most this often."""
 
 _QUERY_ANY_PEER_S: Final = 1.0
 
@@ -413,7 +413,7 @@ class ReplicatedLog(Log, LinkHandler, CatchUpHost):
 
     @property
     def members(self) -> frozenset[str]:
-        """The node names of the voters that this node knows of."""
+        """The node names of all known voters."""
         return frozenset(map(node_of, self._voters))
 
     @property
@@ -425,7 +425,7 @@ class ReplicatedLog(Log, LinkHandler, CatchUpHost):
 
     @property
     def _leader(self) -> str | None:
-        """The consensus name of the leader that this node knows of, or None."""
+        """The leader's consensus name, or None if no leader is known."""
         member = self._member
         if member is None or not member.has_leader:
             return None
@@ -433,7 +433,7 @@ class ReplicatedLog(Log, LinkHandler, CatchUpHost):
         return member.leader if votes or member.is_leader else member.last_leader
 
     def transfer_leadership(self) -> None:
-        """Transfers leadership, if this node is the leader, in preparation for a shutdown."""
+        """Prepares for shutdown by transferring leadership if this node is the leader."""
         if self._member is not None:
             self._events.append(self._member.transfer_leadership)
             self._wake()
@@ -521,7 +521,7 @@ class ReplicatedLog(Log, LinkHandler, CatchUpHost):
             self._enqueue(lambda: self._receive(name, term, message))
 
     def _is_read_only(self, name: str, term: int, message: Message) -> bool:
-        """Returns whether a message changes no durable state.
+        """Returns whether a message can be handled without changing durable state.
 
         Such a message can be handled while the current step is waiting for the disk.
         """
@@ -951,12 +951,14 @@ class ReplicatedLog(Log, LinkHandler, CatchUpHost):
             self.send(work.leader, LearnerProgress(self._commands.last))
 
     async def _follow(self, name: str, snapshot_metadata: SnapshotMetadata) -> None:
-        """Continues as a learner from a position up to which this node has all commands.
+        """Continues as a learner from the given position.
 
-        A former voter keeps its Raft log until then, because the acknowledged entries may exist
-        nowhere else. The Raft log may end with an entry that was never committed. Reaching the next
-        leader's first entry is then sufficient, because that leader has all committed entries
-        (§5.4).
+        This node must have all commands up to that position.
+
+        A former voter keeps its Raft log until that position reaches the end of the log, because
+        the acknowledged entries may exist nowhere else. The Raft log may end with an entry that was
+        never committed. Reaching the next leader's first entry is then sufficient, because that
+        leader has all committed entries (§5.4).
         """
         self._learner.follow(snapshot_metadata)
         raft_log = self._raft_log

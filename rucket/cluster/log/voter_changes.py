@@ -1,4 +1,4 @@
-"""Lets the leader carry out the membership changes that `rucket.cluster.log.voters` chooses."""
+"""Carries out membership changes on the leader, as planned by `rucket.cluster.log.voters`."""
 
 from __future__ import annotations
 

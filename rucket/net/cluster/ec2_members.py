@@ -40,7 +40,7 @@ _REASON_LENGTH_MAX: Final = 300
 
 @dataclass(frozen=True, slots=True)
 class Ec2Query:
-    """The discovery query and its endpoint.
+    """The parameters and API endpoint for discovering nodes through EC2.
 
     Attributes:
         url: the http or https URL of the API.

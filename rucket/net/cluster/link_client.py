@@ -113,7 +113,7 @@ class PeerLink:
 
     @property
     def stalled_s(self) -> float:
-        """How long requests have been waiting without any byte from the peer."""
+        """How long requests have been waiting without receiving any data from the peer."""
         return max((session.stalled_s for session in self._sessions), default=0.0)
 
     def check(self) -> None:
@@ -365,14 +365,14 @@ class _WriteWindows:
             )
 
     def add(self, lane: Lane, number: int, cost_bytes: int, *, is_timed: bool = True) -> None:
-        """Counts a write. The caller must hold `changed`."""
+        """Charges a write to its lane's flow control window. The caller must hold `changed`."""
         self.used_bytes[lane] += cost_bytes
         if is_timed:
             self._started_s[number] = self._clock.monotonic_s()
             self._oldest_s = next(iter(self._started_s.values()))
 
     def remove(self, lane: Lane, number: int, cost_bytes: int) -> None:
-        """Stops counting a write."""
+        """Releases a write's space in the flow control window, and wakes waiting writers."""
         with self.changed:
             self.used_bytes[lane] -= cost_bytes
             self._started_s.pop(number, None)
@@ -380,7 +380,7 @@ class _WriteWindows:
             self.changed.notify_all()
 
     def wake(self) -> None:
-        """Makes the waiting writers check their conditions again."""
+        """Wakes all waiting writers so that they recheck whether they can proceed."""
         with self.changed:
             self.changed.notify_all()
 
@@ -391,7 +391,7 @@ class _WriteWindows:
 
 
 class _UploadPorts(NamedTuple):
-    """The parts of a link that its uploads use."""
+    """The link resources shared by all uploads on the link."""
 
     windows: _WriteWindows
     numbers: Iterator[int]
@@ -456,7 +456,7 @@ class _Upload(ReplicaUpload):
             self._end(is_stored=False)
 
     def _new_call(self, data: Buffer, crc: int | None) -> Call:
-        """Creates the request for a chunk. The caller must hold the lock of the windows."""
+        """Creates the request for a chunk. The caller must hold the flow control lock."""
         windows, lane = self._windows, self._lane
         number, cost_bytes = next(self._ports.numbers), len(data) + CALL_COST_BYTES
         self._number = self._number or number

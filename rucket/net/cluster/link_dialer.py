@@ -82,7 +82,7 @@ class LinkLoop:
 
 
 class TlsDialer(Dialer):
-    """Opens links with the address, TLS context and timeout of an HTTP client."""
+    """Opens blob links, using an HTTP client's address, TLS context and timeout."""
 
     def __init__(self, loop: LinkLoop, client: HttpClient) -> None:
         self._loop = loop
@@ -176,7 +176,7 @@ class _Upgrade(asyncio.Protocol):
             self.outcome.set_result(exc or ConnectionResetError("the node closed the connection"))
 
     def abandon(self) -> None:
-        """Closes the connection unless it has become a link."""
+        """Closes the connection unless it has already been upgraded to a blob link."""
         self.outcome.cancel()
         if self._transport is not None and not self.has_switched:
             self._transport.abort()

@@ -1,4 +1,4 @@
-"""The client's side of a single connection of the blob link. Performs no I/O of its own.
+"""The client side of a single blob link connection. Performs no I/O of its own.
 
 All methods run on the thread of the `Dialer`.
 """
@@ -102,9 +102,9 @@ class LinkSession(DuplexHandler):
 
     @property
     def stalled_s(self) -> float:
-        """How long requests have been waiting without any byte from the server.
+        """How long requests have been waiting without receiving any data from the server.
 
-        The time for connecting does not count, because the dialer has its own timeout.
+        Time spent connecting does not count, because the dialer has its own timeout.
         """
         is_waiting = self._calls and self._stream is not None
         return self._clock.monotonic_s() - self._received_s if is_waiting else 0.0

@@ -44,7 +44,7 @@ class UnknownHelloError(ConnectionLostError):
 
 
 def encode_member_hello(feature_level: int = MEMBER_FEATURE_LEVEL) -> bytes:
-    """Encodes the first message in each direction."""
+    """Encodes the hello message, which each side sends first."""
     start = _HELLO.pack(_MAGIC, MEMBER_PROTOCOL_FORMAT_VERSION, feature_level)
     return start + _NEWEST.pack(NEWEST_CLUSTER_VERSION)
 

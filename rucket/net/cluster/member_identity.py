@@ -51,7 +51,7 @@ _PEM: Final = serialization.Encoding.PEM
 
 
 def derive_key(secret: str, purpose: str) -> bytes:
-    """Derives a 32-byte key that all nodes share. Each purpose gets a different key."""
+    """Derives a 32-byte key shared by all nodes. Each purpose gets a different key."""
     return _derive(secret, f"rucket cluster key v1: {purpose}")
 
 

@@ -63,7 +63,7 @@ _logger = logging.getLogger(__name__)
 
 
 class _RefusedError(Exception):
-    """An incoming connection is rejected."""
+    """Raised to reject an incoming connection."""
 
     def __init__(self, refusal: Refusal, reason: str) -> None:
         super().__init__(reason)
@@ -171,7 +171,7 @@ class MemberListener(Listener):
 
     Args:
         handler: runs as a task for each connection.
-        listener: a non-blocking listening socket, which `close` closes.
+        listener: a non-blocking listening socket, which is closed by `close`.
     """
 
     def __init__(

@@ -1,4 +1,4 @@
-"""Logs and counts the reasons for which a node rejects incoming cluster connections."""
+"""Logs and counts rejected incoming cluster connections, by reason."""
 
 from __future__ import annotations
 

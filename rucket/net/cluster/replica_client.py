@@ -88,7 +88,7 @@ CONNECT_TIMEOUT_S: Final = 2.0
 
 RESPONSE_TIMEOUT_S: Final = 2.0
 SYNC_TIMEOUT_S: Final = 30.0
-"""The time that a peer has to sync a blob to disk. Large blobs get additional time. The watchdog
+"""How long a peer may take to sync a blob to disk. Large blobs get additional time. The watchdog
 detects unresponsive peers separately.
 """
 
@@ -435,7 +435,7 @@ class ReplicaClient(BlobPeer):
         )
 
     def _request_bulk(self, path: str, request: bytes, decode: Callable[[bytes], T]) -> T:
-        """Sends a request for which the peer may have to read many blobs."""
+        """Sends a bulk request, allowing the peer extra time to read many blobs."""
         response = self._send_request("POST", path, request, timeout_s=SYNC_TIMEOUT_S)
         if response.status != HTTPStatus.OK:
             raise self._peer_error(response)

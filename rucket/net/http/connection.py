@@ -213,7 +213,7 @@ class Connection(asyncio.BufferedProtocol):
         self._wake()
 
     def _body_to_fill(self) -> SizedBody | None:
-        """Returns the current body if the next bytes can be read directly into its buffer."""
+        """Returns the current request body if incoming bytes can go directly into its buffer."""
         body = self._body
         if isinstance(body, SizedBody) and not body.is_ready and not self._pending:
             return body
@@ -579,7 +579,7 @@ class _Response(msgspec.Struct, gc=False):
     status: int = 0
 
     def begin(self, status: int, headers: HeaderPairs) -> None:
-        """Stores the status and headers. Raises RuntimeError if the body's end is undefined.
+        """Stores the status and headers. Raises RuntimeError if the body has no framing.
 
         Without Content-Length, the application must either encode the body in chunks itself or
         close the connection.

@@ -37,7 +37,7 @@ class HandshakeListener:
     Args:
         owner: the server that owns the connections. Its `closed` method is also called after a
             failed handshake.
-        listener: a non-blocking listening socket, which `close` closes.
+        listener: a non-blocking listening socket, which is closed by `close`.
         proxies: the networks that may send a PROXY header or forwarding headers.
         connection_type: creates the object that serves a connection.
 

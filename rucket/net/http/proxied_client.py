@@ -50,7 +50,7 @@ class ProxyHeaderResult:
 
 
 async def read_proxy_header(peer: socket.socket, proxies: Sequence[Network]) -> ProxyHeaderResult:
-    """Waits, without a timeout, until it is clear whether the connection starts with a header.
+    """Reads the PROXY header if the connection starts with one. Waits without a timeout.
 
     Raises:
         MalformedRequestError: the header is malformed, or the sender is not in `proxies`.

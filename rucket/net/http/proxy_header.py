@@ -1,4 +1,4 @@
-"""Parses the PROXY protocol header, with which a TCP proxy passes on the client's address.
+"""Parses the PROXY protocol header, which TCP proxies use to pass on the client's address.
 
 Source: HAProxy's "The PROXY protocol", §2.1 (version 1, a line) and §2.2 (version 2, binary, which
 can also describe the client's TLS connection).

@@ -82,7 +82,7 @@ class IncomingBody(Protocol):
 
 
 class NoIncomingBody(IncomingBody):
-    """The body of a request that has no body."""
+    """An empty placeholder for requests without a body."""
 
     is_ready = True
     has_data = False
@@ -225,16 +225,16 @@ class ChunkedBody(IncomingBody):
         return bool(self._buffer)
 
     def on_body(self, data: bytes) -> None:
-        """Called by the parser."""
+        """Parser callback that buffers decoded body data."""
         if not self.has_ended:
             self._buffer += data
 
     def on_message_begin(self) -> None:
-        """Called by the parser, including at the start of a pipelined request."""
+        """Parser callback for the start of a request, including a pipelined request."""
         self.has_trailing_data = self.has_ended
 
     def on_message_complete(self) -> None:
-        """Called by the parser."""
+        """Parser callback for the end of the body."""
         self.has_ended = True
 
     @override

@@ -21,7 +21,7 @@ _INTERPRETED = frozenset({b"host", b"content-length", b"transfer-encoding", b"ex
 
 
 class MalformedRequestError(Exception):
-    """The request is rejected before it reaches the application."""
+    """Raised to reject a request before it reaches the application."""
 
     def __init__(self, status: HTTPStatus, reason: str) -> None:
         super().__init__(reason)
@@ -103,15 +103,15 @@ class RequestHeadParser:
         return head
 
     def on_url(self, target: bytes) -> None:
-        """Called by llhttp."""
+        """Parser callback that collects the request target."""
         self._target += target
 
     def on_header(self, name: bytes, value: bytes) -> None:
-        """Called by llhttp."""
+        """Parser callback that collects a header."""
         self._headers.append((name.lower(), value.rstrip(b" \t")))
 
     def on_headers_complete(self) -> None:
-        """Called by llhttp, which may reset these values afterwards."""
+        """Saves the HTTP version and keep-alive flag before llhttp can reset them."""
         self._http_version = self._parser.get_http_version()
         self._keeps_alive = self._parser.should_keep_alive()
 

@@ -28,7 +28,7 @@ detected.
 """
 
 OVERFLOW_CONNECTIONS_MAX: Final = 256
-"""The number of connections that are accepted above the limit, only to receive an error."""
+"""How many connections beyond the limit are accepted so that they can be sent an error."""
 
 WRONG_PROTOCOL_LOG_INTERVAL_S: Final = 10.0
 """The minimum interval between log lines about clients that use the wrong protocol."""

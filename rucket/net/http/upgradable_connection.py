@@ -20,7 +20,11 @@ _SWITCHING = "HTTP/1.1 101 Switching Protocols\r\nconnection: upgrade\r\nupgrade
 
 
 class UpgradableConnection(Connection):
-    """Supports the `UPGRADE` message. The server still counts, checks and stops the connection."""
+    """A connection that supports the `UPGRADE` message.
+
+    After an upgrade, the server still counts the connection, checks its timeouts and stops it at
+    shutdown.
+    """
 
     _handler: ServingHandler | None = None
 

@@ -1,1 +1,1 @@
-"""The message format and the clients of bucket notification targets."""
+"""Bucket notifications: the message format, and a client for each type of target."""

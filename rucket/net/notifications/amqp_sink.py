@@ -53,7 +53,7 @@ class AmqpTarget:
 
 
 class AmqpSink:
-    """Connects on the first send, and again if the idle connection was lost."""
+    """An AMQP publisher that connects on first use and reconnects if an idle connection is lost."""
 
     def __init__(self, target: AmqpTarget) -> None:
         self._target = target
@@ -149,7 +149,7 @@ class _Session:
             self._await_reply()
 
     def publish(self, messages: Sequence[Message]) -> None:
-        """Publishes messages and waits for their confirms."""
+        """Publishes messages and waits for the broker to confirm them."""
         assert self._channel is not None, "the session must be open"
         target = self._target
         properties = pika.BasicProperties("application/json", delivery_mode=_PERSISTENT)
@@ -190,7 +190,10 @@ class _Session:
             raise TimeoutError(f"the broker did not respond within {timeout_s:g} s")
 
     def _run(self, is_done: Callable[[], bool], timeout_s: float) -> None:
-        """Runs the event loop until `is_done` or the timeout. Every callback stops the loop."""
+        """Runs the event loop until `is_done` returns True or the timeout expires.
+
+        Every callback stops the loop.
+        """
         expired: list[bool] = []
 
         def expire() -> None:

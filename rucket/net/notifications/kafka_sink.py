@@ -29,7 +29,10 @@ if TYPE_CHECKING:
 
 _MS_PER_S: Final = 1000
 _DURATION: Final = re.compile(r" after [0-9.]+ (ms|secs)")
-"""Removed from errors, because the log suppresses only identical repeats of an error."""
+"""Matches the duration in an error message.
+
+The duration is stripped because the log suppresses repeated errors only if they are identical.
+"""
 
 # The library logs every retry, and its debug messages can contain credentials.
 logging.getLogger("kafka").setLevel(logging.CRITICAL + 1)
@@ -73,7 +76,7 @@ class GuardedConnections(KafkaConnectionManager):  # type: ignore[misc]
 
 
 class KafkaSink:
-    """Connects on the first send. Close the sink after a failure."""
+    """A Kafka producer that connects on the first send. Close the sink after a failure."""
 
     def __init__(self, target: KafkaTarget) -> None:
         self._target = target

@@ -1,4 +1,4 @@
-"""A `MessageSink` that opens its connection on demand, and again after each failure."""
+"""A `MessageSink` that connects on demand and reconnects after each failure."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ if TYPE_CHECKING:
 
 
 class ReopeningSink:
-    """Discards the underlying sink when it fails.
+    """Wraps a sink, and replaces it with a new one after a failure.
 
     Args:
         create: Builds a sink without connecting it. It reads the files with secrets and

@@ -12,7 +12,7 @@ if TYPE_CHECKING:
 
 
 class WebhookSink:
-    """Treats a 2xx response as the acknowledgement."""
+    """Posts messages to a webhook, and treats a 2xx response as an acknowledgement."""
 
     def __init__(self, webhook: Webhook) -> None:
         self._webhook = webhook

@@ -196,8 +196,8 @@ def _dump_index(index_path: str, scratch: str, has_backups: bool) -> CheckpointF
         name = ordered(STREAM)
         if snapshot.scan(Table.STREAMS, name, prefix_end(name), 1):
             raise BackupTargetError(
-                "a backup is being restored to this store: no backup can be created until the "
-                "restore finishes"
+                "a backup is being restored to this store: wait for the restore to finish "
+                "before you create a new backup"
             )
         if has_backups and not snapshot.scan(Table.BUCKETS, b"", None, 1):
             raise BackupTargetError(
@@ -367,6 +367,6 @@ def verify_cluster_backup(location: str, target: BackupTarget, progress: Progres
     if report.problems:
         report.repairs.append(
             "Backup: delete the damaged files listed above, then run `rucket backup` to copy "
-            "them again. Any older backup that is still damaged cannot be repaired."
+            "them again. If an older backup is still damaged after that, it cannot be repaired."
         )
     return report

@@ -220,7 +220,7 @@ def write_backup(
     copier.copy_all(checkpoint)
     if copier.problems and not skip_damaged:
         raise CorruptionError(
-            f"data in {len(copier.problems)} of the referenced blobs",
+            f"the data of {len(copier.problems)} blobs",
             "no backup was created. Pass --skip-damaged to omit the damaged blobs. First error: "
             f"{copier.problems[0]}",
         )

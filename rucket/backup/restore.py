@@ -81,8 +81,8 @@ def restore(
     if data_dir.exists() and {path.name for path in data_dir.iterdir()} - {LOCK_NAME}:
         raise ConfigurationError(
             f"{data_dir} isn't empty: restore into a new directory, or move this directory away. "
-            "If the directory has no rucket.json and was left by an interrupted restore, you can "
-            "delete it"
+            "You can delete the directory if it is left over from an interrupted restore and "
+            "has no rucket.json"
         )
     check_mounts(data_dir, devices)
     directory = DataDirectory(str(data_dir), disk)

@@ -177,8 +177,8 @@ class ClusterSettings(Section):
             )
         if isinstance(parse_source(self.discover), Ec2Source) and not self.ec2.url:
             raise ValueError(
-                f"discover = {self.discover!r} needs [cluster.ec2]. Add that section with the "
-                "settings `url`, `access_key` and `secret_key`"
+                f"discover = {self.discover!r} needs a [cluster.ec2] section. Add the section "
+                "with the settings `url`, `access_key` and `secret_key`"
             )
         return self
 

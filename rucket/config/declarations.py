@@ -105,7 +105,10 @@ def _locations(table: str, names: Sequence[str]) -> list[_Location]:
     for number, name in enumerate(names):
         with locations[number].checking("name"):
             if (other := first_index.setdefault(name.lower(), number)) != number:
-                raise ValueError(f"declare.{table}[{other}] has the same name. Remove one of them")
+                raise ValueError(
+                    f"declare.{table}[{other}] has the same name as this entry. Remove one of "
+                    "the two entries"
+                )
     return locations
 
 
@@ -259,13 +262,14 @@ def _notifications(bucket: BucketDeclaration, settings: Settings) -> bytes:
         matches = [each for each in targets if rule.target in (each.name, each.id, each.arn)]
         if len(matches) != 1:
             raise ValueError(
-                f"the target {rule.target!r} is {'ambiguous' if matches else 'unknown'}. The "
-                "targets in [notifications] are: "
+                f"the notification target {rule.target!r} is "
+                f"{'ambiguous' if matches else 'unknown'}. The targets in [notifications] are: "
                 f"{', '.join(each.id for each in targets) or 'none'}"
             )
         if unknown := [name for name in rule.events if name not in EVENT_NAMES]:
             raise ValueError(
-                f"Rucket does not send the event {unknown[0]!r}. Use {', '.join(EVENT_NAMES)}"
+                f"Rucket does not send the event {unknown[0]!r}. Use one of these events: "
+                f"{', '.join(EVENT_NAMES)}"
             )
         affixes = (("prefix", rule.prefix), ("suffix", rule.suffix))
         filters = tuple(FilterRule(name=name, value=value) for name, value in affixes if value)
@@ -335,13 +339,17 @@ def _key(location: _Location, user: UserDeclaration, used_keys: set[str]) -> New
         else:
             return None
         advice = "8 to 128 printable ASCII characters, without a space at either end"
-        _check_key_part("secret_access_key", secret, f"a secret key must have {advice}")
+        _check_key_part(
+            "secret_access_key", secret, f"the secret key is invalid: it must have {advice}"
+        )
     with location.checking("access_key_file" if user.access_key_file else "access_key"):
         key_id = user.name if user.access_key is None else user.access_key
         if user.access_key_file is not None:
             key_id = read_text(user.access_key_file).rstrip("\n")
         advice = "3 to 128 characters from A-Z a-z 0-9 _ . - (the default is the user's name)"
-        _check_key_part("access_key_id", key_id, f"an access key must have {advice}")
+        _check_key_part(
+            "access_key_id", key_id, f"the access key is invalid: it must have {advice}"
+        )
         if key_id in used_keys:
             raise ValueError("another user in the settings has this access key. Choose another key")
     used_keys.add(key_id)

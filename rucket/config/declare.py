@@ -66,7 +66,7 @@ def _from_json(value: object) -> object:
     try:
         return json.loads(value)
     except ValueError as error:
-        raise ValueError(f"the text is not valid JSON: {error}") from None
+        raise ValueError(f"the document is not valid JSON: {error}") from None
 
 
 Document = Annotated[dict[str, Any], BeforeValidator(_from_json)]
@@ -76,7 +76,9 @@ Document = Annotated[dict[str, Any], BeforeValidator(_from_json)]
 def _check_mutually_exclusive(section: Section, *names: str) -> None:
     given = [name for name in names if getattr(section, name) not in (None, "none")]
     if len(given) > 1:
-        raise ValueError(f"{given[0]} and {given[1]} cannot be combined. Remove one of them")
+        raise ValueError(
+            f"the settings {given[0]} and {given[1]} cannot be combined. Remove one of them"
+        )
 
 
 class NotificationDeclaration(Section):

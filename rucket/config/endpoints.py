@@ -68,5 +68,7 @@ def read_secret_file(file: Path, setting: str, description: str) -> str:
     except ConfigurationError as error:
         raise ConfigurationError(f"{setting}: {error}") from error
     if not secret or not secret.isascii() or not secret.isprintable():
-        raise ConfigurationError(f"{setting}: {file} does not contain a valid {description}")
+        raise ConfigurationError(
+            f"{setting}: the file {file} does not contain a valid {description}"
+        )
     return secret

@@ -356,7 +356,7 @@ def _with_credentials(
     if found != _PLACEHOLDER_CREDENTIALS:
         raise ConfigurationError(
             "the root user's credentials are set in both the MINIO_ and the RUCKET__AUTH "
-            "variables. Remove one of the two pairs"
+            "environment variables. Remove one set of credentials"
         )
     user, password = credentials
     if any(other.access_key == user for other in auth.users):
@@ -419,7 +419,7 @@ def _tls(command: MinioCommand, variables: _Variables) -> Values:
         return {"server": {"tls_cert": certificate, "tls_key": key}}
     if command.certs_dir is None and os.geteuid() != 0 and _has_mount_in(_ROOT_CERTS_DIRECTORY):
         raise ConfigurationError(
-            "the server's user cannot read the volume that is mounted in MinIO's TLS certificate "
+            "the server's user cannot read the volume mounted in MinIO's TLS certificate "
             f"directory, {_ROOT_CERTS_DIRECTORY}. Mount the certificates at /certs and add "
             "--certs-dir /certs. If you do not use TLS, remove the mount"
         )

@@ -296,7 +296,10 @@ class NotificationSettings(Section):
     def _check_names(self) -> Self:
         targets = self.targets
         if len(targets) > _TARGETS_MAX:
-            raise ValueError(f"there are {len(targets)} targets, but the limit is {_TARGETS_MAX}")
+            raise ValueError(
+                f"{len(targets)} notification targets are configured, but the limit is "
+                f"{_TARGETS_MAX}"
+            )
         ids = [each.target.id for each in targets]
         for each in targets:
             if ids.count(each.target.id) > 1:

@@ -50,13 +50,17 @@ def check_url(url: str) -> str:
 
 def _access_key(text: str) -> str:
     if _ACCESS_KEY.fullmatch(text) is None:
-        raise ValueError("expected 3 to 128 printable ASCII characters without whitespace")
+        raise ValueError(
+            "invalid access key: expected 3 to 128 printable ASCII characters without whitespace"
+        )
     return text
 
 
 def _secret(secret: SecretStr) -> SecretStr:
     if _SECRET.fullmatch(secret.get_secret_value()) is None:
-        raise ValueError("expected 8 to 128 printable ASCII characters without whitespace")
+        raise ValueError(
+            "invalid secret key: expected 8 to 128 printable ASCII characters without whitespace"
+        )
     return secret
 
 

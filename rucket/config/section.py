@@ -48,8 +48,8 @@ SharedSecret = Annotated[SecretStr, AfterValidator(_check_length)]
 def _check_peer_keys(keys: tuple[SecretStr, ...]) -> tuple[SecretStr, ...]:
     if not 1 <= len(keys) <= _PEER_KEY_COUNT_MAX:
         raise ValueError(
-            f"the list has {len(keys)} keys. List 1 to {_PEER_KEY_COUNT_MAX} keys, or remove the "
-            "setting"
+            f"{len(keys)} peer keys are configured. Specify 1 to {_PEER_KEY_COUNT_MAX} keys, or "
+            "remove the setting"
         )
     for number, key in enumerate(keys, 1):
         if len(key) < _SECRET_LENGTH_MIN and key.get_secret_value() != NO_PEER_KEY:

@@ -375,8 +375,9 @@ class AuthSettings(Section):
             repeated = sorted({value for value in values if values.count(value) > 1})
             if repeated:
                 raise ValueError(
-                    f"two users have the {field_name} {repeated[0]!r}. Each user, including the "
-                    f"root user ({ROOT_USER_NAME!r}), needs a different {field_name}"
+                    f"two users have the same {field_name} setting, {repeated[0]!r}. The value "
+                    "must be unique among all users, including the root user "
+                    f"({ROOT_USER_NAME!r})"
                 )
         return self
 

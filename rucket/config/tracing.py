@@ -28,8 +28,8 @@ def _url(url: str) -> str:
         return url
     parts = read_server_url(
         url,
-        "expected a URL such as http://collector.example.com:4318, without a user name or "
-        "query. Put credentials in tracing.headers",
+        "invalid collector URL: expected a URL such as http://collector.example.com:4318, "
+        "without a user name or query. Put credentials in tracing.headers",
     )
     if is_metadata_address(parts.hostname or ""):
         raise ValueError("a cloud metadata service cannot be used as a collector")
@@ -65,7 +65,7 @@ class TracingSettings(Section):
                 )
             if found[1].lower() in _RESERVED_HEADERS:
                 raise ValueError(
-                    f"{found[1]} is set by the server itself, so this header cannot be configured"
+                    f"the header {found[1]} is set by the server itself and cannot be configured"
                 )
         return headers
 

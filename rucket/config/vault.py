@@ -67,7 +67,8 @@ class VaultSettings(Section):
     def _check_mount(cls, mount: str) -> str:
         if _MOUNT.fullmatch(mount) is None:
             raise ValueError(
-                "expected a mount path without a leading or trailing slash, such as 'transit'"
+                "invalid Vault mount path: use a path such as 'transit', without a leading or "
+                "trailing slash"
             )
         return mount
 

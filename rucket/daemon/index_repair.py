@@ -123,7 +123,7 @@ class IndexRepair:
             self._disk.remove(self._directory.index_repair)
         self._disk.sync_directory(posixpath.dirname(self._directory.index_repair))
         self.state = None
-        _logger.info("The index is repaired. The scrubber has found no further damage.")
+        _logger.info("The index is repaired. The scrubber found no further damage.")
 
     # --- the maintenance process
     async def request_when_safe(

@@ -120,7 +120,9 @@ async def _raise_version(node: NodeParts, run_task: asyncio.Future[None]) -> Non
     try:
         await raise_task
     except OperatingError as error:
-        _logger.warning("cannot raise the cluster version until the next start: %s", error)
+        _logger.warning(
+            "cannot raise the cluster version (will retry at the next start): %s", error
+        )
 
 
 async def _transfer_leadership(log: ReplicatedLog) -> None:
@@ -147,8 +149,8 @@ def _warn_of_weak_durability(settings: Settings) -> None:
     if not strategy.is_always:
         _logger.warning(
             "storage.sync.data is %s: a power failure may damage acknowledged objects (%s). "
-            "This limit applies separately to each gateway process and device. Reading a damaged "
-            "object returns an error, never wrong data",
+            "Each gateway process can lose that much on each device. Reading a damaged object "
+            "returns an error, never wrong data",
             strategy.mode,
             strategy.loss_window()
             if strategy.mode is not SyncMode.NEVER

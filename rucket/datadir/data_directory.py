@@ -248,7 +248,7 @@ class DataDirectory:
             node_id, created_ms = str(fields["node_id"]), int(fields["created_ms"])
             return NodeIdentity(format_version, node_id, created_ms, int(fields.get("made_for", 0)))
         except (ValueError, KeyError, TypeError, AttributeError) as error:
-            raise CorruptionError(self._identity, "the content is not valid") from error
+            raise CorruptionError(self._identity, "the file's content is not valid") from error
 
     def check_sealing_key(self, shared: bytes | None) -> None:
         """Runs the checks of `ensure_sealing_key` without writing anything.
@@ -284,9 +284,9 @@ class DataDirectory:
             raise ConfigurationError(
                 f"the sealing key of this node, {self._sealing_key}, does not match the "
                 "cluster's key. Check that cluster.secret is the same as on the other nodes. A "
-                "former standalone server has its own key. If that server is empty, give it a "
-                "new data_dir. Otherwise, set auth.sealing_key on all nodes to the output of "
-                f"`xxd -p -c 32 {self._sealing_key}`"
+                "node that used to be a standalone server has its own key. If such a node is "
+                "empty, give it a new data_dir. If it has data, set auth.sealing_key on all "
+                f"nodes to the output of `xxd -p -c 32 {self._sealing_key}`"
             )
 
     def read_sealing_key(self) -> bytes:
@@ -299,7 +299,7 @@ class DataDirectory:
         key = read_small_file(self._disk, self._sealing_key)
         if len(key) != SEALING_KEY_SIZE_BYTES:
             raise CorruptionError(
-                self._sealing_key, f"the file has the wrong size ({len(key)} bytes)"
+                self._sealing_key, f"the sealing key file has the wrong size ({len(key)} bytes)"
             )
         return key
 

@@ -143,8 +143,9 @@ class EventDelivery:
         last_delivered, last = sorted((error.after, next_record - 1))
         self._observer.lost(last - last_delivered)
         _logger.error(
-            "events of log records %d to %d are LOST, because the delivery backlog exceeded the "
-            "log retention limit (events.backlog_bytes_max). Delivery continues with record %d",
+            "events for log records %d to %d are LOST, because the delivery backlog exceeded "
+            "the log retention limit (events.backlog_bytes_max). Delivery continues with "
+            "record %d",
             last_delivered + 1,
             last,
             next_record,

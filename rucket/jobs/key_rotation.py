@@ -110,8 +110,8 @@ class KeyRotation:
             await self._context.tasks.run_blocking(unregister_keys, previous_key_ids)
             _logger.info(
                 "key rotation: done, %d of %d rows were updated, and nothing is encrypted under "
-                "%s any more. You can remove that key from storage.encryption, but keep a copy "
-                "for older backups",
+                "master key %s any more. You can remove that key from storage.encryption, but "
+                "keep a copy for older backups",
                 self.rewrapped_count,
                 self.row_count,
                 names,

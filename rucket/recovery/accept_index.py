@@ -124,7 +124,7 @@ def _refuse_damaged_index(directory: DataDirectory, key: bytes, progress: Progre
         detail = f"{damaged[0].what}: {damaged[0].detail}"
         raise CorruptionError(
             "the index",
-            f"the index failed verification and was not accepted: {detail}. Run `rucket verify` "
+            f"verification failed, so the index was not accepted: {detail}. Run `rucket verify` "
             "for details",
         )
 

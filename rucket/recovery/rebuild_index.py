@@ -131,7 +131,7 @@ def _build(
     if applied != position:
         raise CorruptionError(
             directory.log,
-            f"replay ended at record {applied}, but should have reached record {position}",
+            f"log replay ended at record {applied}, but should have reached record {position}",
         )
 
 

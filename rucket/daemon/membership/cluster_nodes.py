@@ -187,8 +187,9 @@ def _placement_declaration(
 def _warn_of_placement_mismatch(choice: PlacementChoice, agreed: PlacementChoice | None) -> None:
     if agreed not in {None, choice}:
         _logger.warning(
-            "this node is configured with the placement %s, but the cluster uses %s. To apply "
-            "the change, set cluster.copies and cluster.placement to the same values on all nodes",
+            "this node is configured with the placement %s, but the cluster uses %s. To change "
+            "the cluster's placement, set cluster.copies and cluster.placement to the same "
+            "values on all nodes",
             choice,
             agreed,
         )

@@ -85,7 +85,7 @@ class DiscoveredCluster(ClusterSettings):
         except ValidationError as error:
             reason = "; ".join(details["msg"] for details in error.errors(include_url=False))
             raise ConfigurationError(
-                f"the nodes found by cluster.discover are not a valid cluster: {reason}"
+                f"the nodes found by cluster.discover do not form a valid cluster: {reason}"
             ) from None
         found._register, found._last, found._asked = registry, members, configured
         return found
@@ -140,7 +140,7 @@ def with_members(settings: Settings, clock: Clock, sleep: Callable[[float], None
         is_first_start = not registry.read()
     except CorruptionError as error:
         raise DataDirectoryError(
-            f"{error}. Remove that file to discover the nodes again, as on the first start"
+            f"{error}. Remove that file to repeat the initial node discovery"
         ) from error
     if is_first_start:
         members = await_members(

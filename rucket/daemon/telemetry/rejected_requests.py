@@ -69,14 +69,14 @@ class AuthFailureLog:
         self._line_count += 1
         if self._line_count == LINES_MAX:
             _logger.warning(
-                "logged %d refused requests within a minute. Further refusals are temporarily "
-                "not logged",
+                "logged %d refused requests within a minute. Logging of refused requests is "
+                "temporarily suspended",
                 LINES_MAX,
             )
         if self._line_count >= LINES_MAX:
             return
         _logger.warning(
-            "%s with access key %s from %s is refused with %s: %s%s (request id %s)",
+            "%s request with access key %s from %s was refused with error %s: %s%s (request id %s)",
             report.operation,
             _loggable_key(client),
             report.remote,

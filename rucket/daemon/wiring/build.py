@@ -227,9 +227,9 @@ class NodeParts:
             )
             raise CorruptionError(
                 "the log",
-                f"{self.directory.log} has no segment, but the node has data (the index is at "
-                f"record {applied}). Nothing was changed. If the segments were moved, put them "
-                f"back. Otherwise, {repair}",
+                f"{self.directory.log} has no segment files, but the node has data (the index is "
+                f"at record {applied}). Nothing was changed. If the segments were moved, put "
+                f"them back. Otherwise, {repair}",
             )
 
     def _durable_position(self) -> int:

@@ -132,7 +132,9 @@ def _checked_claims(id_token: str, client: SingleSignOn, attempt: _Attempt) -> _
     audiences = [claims.aud] if isinstance(claims.aud, str) else claims.aud
     is_for_console = claims.iss == client.issuer and client.client_id in audiences
     if not is_for_console or not _is_equal(claims.nonce, attempt.nonce):
-        raise _sign_in_error("The identity provider returned a token for another sign-in.")
+        raise _sign_in_error(
+            "The identity provider returned a token that was not issued for this sign-in attempt."
+        )
     return claims
 
 

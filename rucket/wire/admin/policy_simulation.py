@@ -79,7 +79,9 @@ def simulate(
             if action in OBJECT_ACTIONS
             else "a bucket, so a key is not allowed"
         )
-        raise InvalidArgument(f"The action {action} applies to {requirement}.")
+        raise InvalidArgument(
+            f"The simulated request is invalid. The action {action} applies to {requirement}."
+        )
     request = _request(context, simulation)
     access = access_of(request, action)
     with context.index.snapshot() as snapshot:

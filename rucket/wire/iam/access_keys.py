@@ -84,8 +84,8 @@ async def _create_access_key(call: Call) -> Value:
         keys = _keys_of_user(call, user, iam_user)
     if new_key.access_key_id not in keys:
         raise ConcurrentModification(
-            "Another request has changed the user at the same time. List the user's access keys "
-            "to check whether the new key exists."
+            "The user was changed by a concurrent request. List the user's access keys to check "
+            "whether the new key exists."
         )
     return {
         "AccessKey": {**keys[new_key.access_key_id], "SecretAccessKey": new_key.secret_access_key}

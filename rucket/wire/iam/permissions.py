@@ -170,7 +170,7 @@ async def _detach(subject_type: str, call: Call) -> Value:
     detached = [each for each in attached if each.arn == policy.arn]
     policy_ids = [each.id for each in detached]
     if not policy_ids:
-        raise NoSuchEntity(f"Policy {policy.arn} is not attached to the {subject_type}.")
+        raise NoSuchEntity(f"Policy {policy.arn} is not attached to the specified {subject_type}.")
     for each in detached:
         authorize_removal(call, subject, documents_of(call, each))
     if subject_type == USER and is_built_in(policy_ids[0]):

@@ -76,7 +76,9 @@ async def _simulate(call: Call, requester: Requester) -> Value:
     if not actions or not all(map(_ACTION.fullmatch, actions)):
         raise ValidationError("ActionNames must be a list of actions such as s3:GetObject.")
     if not all(map(_RESOURCE.fullmatch, resources)):
-        raise ValidationError("Each of the ResourceArns must have 1 to 2048 printable characters.")
+        raise ValidationError(
+            "Each member of ResourceArns must have 1 to 2048 printable characters."
+        )
     scenario = Scenario(
         _with_inputs(call, requester),
         _owner_account_id(call),
@@ -160,7 +162,9 @@ def _bucket_policy(call: Call) -> BucketPolicy | None:
     try:
         return read_policy(text.encode()) if text else None
     except MalformedPolicy as error:
-        raise InvalidInput(f"ResourcePolicy is not a bucket policy. {error.message}") from error
+        raise InvalidInput(
+            f"ResourcePolicy is not a valid bucket policy. {error.message}"
+        ) from error
 
 
 def _owner_account_id(call: Call) -> str:
@@ -174,7 +178,7 @@ def _context_values(call: Call) -> dict[str, list[str]]:
     values = {}
     for entry in call.structures("ContextEntries"):
         if not entry.get("ContextKeyName"):
-            raise InvalidInput("Each of the ContextEntries must have a ContextKeyName.")
+            raise InvalidInput("Each member of ContextEntries must have a ContextKeyName.")
         values[entry["ContextKeyName"].lower()] = [
             value for name, value in entry.items() if name.startswith(_CONTEXT_VALUE)
         ]

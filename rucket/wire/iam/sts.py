@@ -153,7 +153,9 @@ def _session_request(call: Call) -> SessionRequest:
         raise ValidationError("Every member of Tags must have the fields Key and Value.")
     if call.optional("Policy") == "":
         # A client that failed to build its policy must not get unrestricted credentials.
-        raise ValidationError("Policy is empty. Send a policy document, or omit the parameter.")
+        raise ValidationError(
+            "The Policy parameter is empty. Send a policy document, or omit the parameter."
+        )
     return SessionRequest(
         role_arn=role_arn,
         name=call.text("RoleSessionName", ""),

@@ -151,7 +151,9 @@ class RegionsApp:
                 name, upload_id, number = found.groups()
                 location = name, bytes.fromhex(upload_id), int(number)
                 if not await store_piece(self._context, *location, data):
-                    raise _RefusedError(HTTPStatus.NOT_FOUND, "there is no such upload")
+                    raise _RefusedError(
+                        HTTPStatus.NOT_FOUND, "the upload does not exist in the receiving region"
+                    )
                 return b""
             case _:
                 raise _RefusedError(HTTPStatus.NOT_FOUND, "the requested operation is unknown")
@@ -196,7 +198,8 @@ class RegionsApp:
             )
         if self._reserved_bytes and self._reserved_bytes + size_bytes > IN_MEMORY_BYTES_MAX:
             raise _RefusedError(
-                HTTPStatus.SERVICE_UNAVAILABLE, "too much data is being received concurrently"
+                HTTPStatus.SERVICE_UNAVAILABLE,
+                "the receiving node has reached its memory limit for incoming data",
             )
         self._reserved_bytes += size_bytes
         try:

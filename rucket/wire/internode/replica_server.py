@@ -335,7 +335,8 @@ class ReplicaApp:
         size_bytes = _declared_size_bytes(scope, BATCH_SIZE_BYTES_MAX)
         if self._batch_bytes + size_bytes > BATCH_MEMORY_BYTES_MAX:
             raise _RefusedError(
-                HTTPStatus.SERVICE_UNAVAILABLE, "too much data is being received concurrently"
+                HTTPStatus.SERVICE_UNAVAILABLE,
+                "the receiving node has reached its memory limit for incoming data",
             )
         self._batch_bytes += size_bytes
         try:

@@ -247,7 +247,10 @@ async def _list_by_user(call: AdminCall) -> object:
 async def _revoke_sessions(call: AdminCall) -> None:
     call.authorize_admin("admin:RevokeSessions")
     if call.request.query.get("fullRevoke") != "true":
-        raise InvalidArgument("Rucket cannot revoke sessions by token type. Use --all.")
+        raise InvalidArgument(
+            "Rucket cannot revoke sessions by token type. Use `--all` to revoke all of the "
+            "user's sessions."
+        )
     name = call.request.query.get("user") or _minio_name(call, user_id_of(call.requester))
     call.audit_parameters["UserName"] = name
     if not name or _find_owner(call, name) is None:

@@ -136,7 +136,8 @@ class S3BackupLock:
             self.check()
             if not self._has_lease():
                 raise self._bucket.error(
-                    "cannot confirm the backup lock, because the backup target responds too slowly"
+                    "cannot confirm that the backup lock is still held, because the backup "
+                    "target is responding too slowly"
                 )
 
     def _acquire(self) -> None:
@@ -183,8 +184,9 @@ class S3BackupLock:
         found = self._read(_CLAIM).content
         if not found:
             raise self._bucket.error(
-                f"{_CLAIM} was written, but cannot be read back. Either another backup has just "
-                "finished, or the backup store did not keep the object. Run the backup again."
+                f"the lock object {_CLAIM} was written, but cannot be read back. Either another "
+                "backup has just finished, or the backup store did not keep the object. Run the "
+                "backup again."
             )
         if found != claim:
             raise self._bucket.error(_BUSY)

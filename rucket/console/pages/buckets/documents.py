@@ -129,7 +129,7 @@ EDITORS: Final = (
     DocumentEditor(
         "encryption",
         kinds.ENCRYPTION,
-        "Default encryption of new objects. It applies unless the upload specifies encryption.",
+        "Sets how new objects are encrypted when an upload does not specify an encryption method.",
         "<Rule><ApplyServerSideEncryptionByDefault><SSEAlgorithm>AES256</SSEAlgorithm>"
         "</ApplyServerSideEncryptionByDefault></Rule>",
     ),

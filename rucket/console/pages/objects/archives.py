@@ -132,4 +132,7 @@ async def _data_of(stream: Stream | None) -> AsyncIterator[bytes]:
     finally:
         await stream.close()
     if remaining:
-        raise EOFError(f"An object in a ZIP download ended {remaining} bytes early.")
+        raise EOFError(
+            f"The ZIP download failed, because the last {remaining} bytes of an object were not "
+            "received."
+        )

@@ -64,8 +64,8 @@ async def undelete(page: Page) -> Response:
     markers = list(takewhile(lambda entry: entry.is_delete_marker, found))
     if len(markers) == len(found):
         raise FormError(
-            "The object cannot be undeleted, because no version with data was found among its "
-            f"{_MARKERS_MAX} newest versions. Check its list of versions."
+            "The deleted object cannot be restored, because no version with data was found "
+            f"among its {_MARKERS_MAX} newest versions. Check its list of versions."
         )
     for marker in reversed(markers):
         await delete_version(page, location, marker.version, '""')

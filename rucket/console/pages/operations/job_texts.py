@@ -34,8 +34,8 @@ JOB_TEXTS: Final = {
         "While the job is paused, deleted small objects keep using space.",
     ),
     "drain": JobText(
-        "Moves blobs off draining devices.",
-        "While the job is paused, draining makes no progress and the device cannot be removed.",
+        "Moves blobs off devices that are being drained.",
+        "While the job is paused, devices are not drained, so they cannot be removed.",
     ),
     "checkpoints": JobText(
         "Writes checkpoints of the index.",
@@ -78,7 +78,7 @@ JOB_TEXTS: Final = {
         "compared with the target.",
     ),
     "replication-targets": JobText(
-        "Keeps track of the targets of bucket replication.",
+        "Keeps track of bucket replication targets.",
         "While the job is paused, changes to the targets are not processed.",
     ),
     "region-replication": JobText(

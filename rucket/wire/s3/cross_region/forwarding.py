@@ -53,7 +53,7 @@ async def buffer_body(
 def region_unreachable_error(region: str) -> ServiceUnavailable:
     """Returns the error to send when a required region did not respond."""
     return ServiceUnavailable(
-        f"This request needs region {region}, which is unreachable. Try again later."
+        f"This request depends on region {region}, which is unreachable. Try again later."
     )
 
 

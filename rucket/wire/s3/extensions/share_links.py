@@ -102,8 +102,8 @@ def _address(request: S3Request, context: ServiceContext) -> tuple[str, str, str
         )
     if key in {".", ".."}:
         raise InvalidArgument(
-            f'Browsers cannot request the key "{key}". Copy the object to another key and share '
-            "the copy."
+            "This object cannot be shared, because browsers cannot request an object named "
+            f'"{key}". Copy the object to another key and share the copy.'
         )
     scheme, host, port = found.groups("")
     host += "" if port == _DEFAULT_PORTS[scheme] else port

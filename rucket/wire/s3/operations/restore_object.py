@@ -48,7 +48,7 @@ def _days(root: Element) -> int:
     for name in _SELECT_ELEMENTS:
         if root.children_named(name):
             raise OperationNotImplemented(
-                "Queries of archived objects aren't implemented.", ResourceType=name
+                "Rucket does not support running queries on archived objects.", ResourceType=name
             )
     parameters = root.children_named("GlacierJobParameters")
     for element in (root, *parameters):

@@ -137,9 +137,8 @@ def _check_rule(rule: ReplicationRule) -> None:
     kms = None if criteria is None else criteria.sse_kms_encrypted_objects
     if kms is not None and kms.is_enabled:
         raise OperationNotImplemented(
-            "Remove SseKmsEncryptedObjects from the rule, because SSE-KMS objects are not "
-            "replicated to other servers. Replication within this server includes them "
-            "automatically.",
+            "SseKmsEncryptedObjects is not supported. Remove it from the rule. SSE-KMS objects "
+            "are replicated automatically within this server, but never to other servers.",
             ResourceType="SseKmsEncryptedObjects",
         )
 
@@ -201,8 +200,8 @@ def _check_target(
         )
     if not may_use_target(context.settings, snapshot, location.target, bucket.owner_id):
         raise AccessDenied(
-            f"This bucket's owner is not allowed to use the target {location.target!r} "
-            "(replication.targets)."
+            "This bucket's owner is not allowed to use the replication target "
+            f"{location.target!r}. Check the replication.targets setting."
         )
 
 

@@ -176,7 +176,9 @@ def decode_noop_row(key: bytes, value: bytes) -> int:
         CorruptionError: The row is invalid.
     """
     if len(key) != len(_NOOP_PREFIX) + _KEY.size or not key.startswith(_NOOP_PREFIX) or not value:
-        raise CorruptionError("a stored command result", "the content is invalid")
+        raise CorruptionError(
+            "a stored command result", "the row has an invalid key or an empty value"
+        )
     if value[:1] != _PREFIX:
         raise unknown_format("a stored command result", value[0], [OUTCOME_ROW_FORMAT_VERSION])
     sequence_number: int = _KEY.unpack_from(key, len(_NOOP_PREFIX))[0]

@@ -153,7 +153,7 @@ class Store:
             self._apply_with_reserve(batch)
         if self.applied_sequence_number != self._log.last_sequence_number():
             raise CorruptionError(
-                "the log", f"the log is readable only up to record {self.applied_sequence_number}"
+                "the log", f"records after number {self.applied_sequence_number} cannot be read"
             )
         return self.applied_sequence_number - applied
 
@@ -196,7 +196,7 @@ class Store:
         if applied + 1 < first:
             raise CorruptionError(
                 "the index",
-                f"the index has applied record {applied}, but the log starts at record {first}. "
+                f"its last applied record is {applied}, but the log starts at record {first}. "
                 "Run `rucket rebuild-index` to rebuild the index from a checkpoint and the log",
             )
 

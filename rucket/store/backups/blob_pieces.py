@@ -145,7 +145,8 @@ def verify_backed_up_blob(target: BackupTarget, blob_id: BlobId) -> int:
         found_bytes += len(_read_piece(target, blob_id, number)[1])
     if found_bytes != size_bytes:
         raise CorruptionError(
-            _name_of(blob_id), f"only {found_bytes} of {size_bytes} bytes are present"
+            _name_of(blob_id),
+            f"the backup contains only {found_bytes} of the blob's {size_bytes} bytes",
         )
     return size_bytes
 

@@ -115,7 +115,7 @@ def read_backup(target: BackupTarget, name: str, folder: str = COMPLETE) -> Clus
     path = f"{folder}/{name}"
     backup = CLUSTER_BACKUP.decode(target.read(path), path)
     if backup.name != name:
-        raise CorruptionError(path, f"the manifest belongs to backup {backup.name}")
+        raise CorruptionError(path, f"the manifest belongs to a different backup ({backup.name})")
     return backup
 
 

@@ -99,7 +99,7 @@ def read_chunk(target: BackupTarget, chunk: RowChunk) -> list[TableRow]:
     frame = read_frame(target, chunk)
     header = decode_frame_header(frame[:FRAME_HEADER_SIZE_BYTES], name)
     if header is None:
-        raise CorruptionError(name, "the chunk contains no rows")
+        raise CorruptionError(name, "the backup chunk contains no index rows")
     return decode_rows(header, frame[FRAME_HEADER_SIZE_BYTES:], name)
 
 

@@ -69,12 +69,12 @@ def decode_footer(data: bytes, name: str) -> Footer:
     if len(packed) < FOOTER_SIZE_BYTES or not packed.startswith(_MAGIC):
         raise CorruptionError(name, "the blob footer is missing")
     if _CRC.unpack_from(packed, _FOOTER.size)[0] != crc32c(packed[: _FOOTER.size]):
-        raise CorruptionError(name, "checksum mismatch in the footer")
+        raise CorruptionError(name, "checksum mismatch in the blob footer")
     _, format_version, _, block_size, data_size, blob_id, checks_crc = _FOOTER.unpack_from(packed)
     if format_version != BLOB_FORMAT_VERSION:
         raise unknown_format(name, format_version, [BLOB_FORMAT_VERSION])
     if not block_size:
-        raise CorruptionError(name, "the footer specifies a block size of 0")
+        raise CorruptionError(name, "the blob footer specifies an invalid block size of 0")
     return Footer(block_size, data_size, blob_id, checks_crc)
 
 

@@ -361,8 +361,9 @@ class _Preparation:
             )
         if known is not None and known.device_id not in ("", identity.device_id):
             raise DataDirectoryError(
-                f"the device {path} identifies itself as device {number}, but that number belongs "
-                f"to {known.device_id} at {known.path}. Remove the path from storage.devices"
+                f"the device {path} has device number {number}, but that number is already "
+                f"assigned to device {known.device_id} at {known.path}. Remove the path from "
+                "storage.devices"
             )
         if known is not None and known.path != path:
             message = f"device {number} has moved from {known.path} to {path}"

@@ -50,7 +50,7 @@ class ForgottenBlobs(AdoptingBlobs):
                 f"blob {blob_id.hex()} was on device {self._number}, which was declared lost with "
                 "`rucket admin device forget`"
             )
-        raise FileNotFoundError(f"there is no blob {blob_id.hex()}")
+        raise FileNotFoundError(f"blob {blob_id.hex()} does not exist")
 
     @override
     def open_cached(self, blob_id: BlobId) -> None:

@@ -684,7 +684,7 @@ class NodeBlobs(Blobs):
         if reader is None and self._has_relocated_blobs:
             reader = self._open(blob_id, self._search_order(blob_id))
         if reader is None:
-            raise FileNotFoundError(f"there is no blob {blob_id.hex()}")
+            raise FileNotFoundError(f"blob {blob_id.hex()} does not exist")
         return reader
 
     def _open(self, blob_id: BlobId, numbers: Iterator[int]) -> BlobReader | None:

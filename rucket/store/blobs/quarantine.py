@@ -115,5 +115,5 @@ class NodeQuarantine:
         """See `FileQuarantine.isolate`."""
         quarantine = self._quarantines.get(self._device_of(blob_id))
         if quarantine is None:  # The ID refers to a device that has been removed.
-            raise FileNotFoundError(f"there is no blob {blob_id.hex()}")
+            raise FileNotFoundError(f"blob {blob_id.hex()} does not exist")
         return quarantine.isolate(blob_id, report)

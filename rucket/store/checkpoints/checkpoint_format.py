@@ -104,7 +104,7 @@ def decode_header(data: bytes, name: str) -> CheckpointHeader:
         raise CorruptionError(name, "the checkpoint header is missing")
     _, format_version, _, _, position, hlc = _HEADER.unpack_from(data)
     if _CRC.unpack_from(data, _HEADER.size)[0] != crc32c(data[: _HEADER.size]):
-        raise CorruptionError(name, "checksum mismatch in the header")
+        raise CorruptionError(name, "checksum mismatch in the checkpoint header")
     if format_version != CHECKPOINT_FORMAT_VERSION:
         raise unknown_format(name, format_version, [CHECKPOINT_FORMAT_VERSION])
     return CheckpointHeader(position, hlc)
@@ -170,9 +170,11 @@ def decode_rows(header: FrameHeader, payload: bytes, name: str) -> list[TableRow
                 )
             )
     except (struct.error, ValueError) as error:
-        raise CorruptionError(name, f"the rows of a frame cannot be decoded: {error}") from error
+        raise CorruptionError(
+            name, f"the rows in a checkpoint frame cannot be decoded: {error}"
+        ) from error
     if offset != len(payload) or len(rows) != header.row_count:
-        raise CorruptionError(name, "the rows of a frame do not match the frame header")
+        raise CorruptionError(name, "the rows in a checkpoint frame do not match the frame header")
     return rows
 
 
@@ -186,5 +188,5 @@ def decode_trailer(data: bytes, name: str) -> Trailer:
         raise CorruptionError(name, "the checkpoint trailer is missing")
     _, chain, frame_count, row_count = _TRAILER.unpack_from(data)
     if _CRC.unpack_from(data, _TRAILER.size)[0] != crc32c(data[: _TRAILER.size]):
-        raise CorruptionError(name, "checksum mismatch in the trailer")
+        raise CorruptionError(name, "checksum mismatch in the checkpoint trailer")
     return Trailer(chain, frame_count, row_count)

@@ -117,7 +117,7 @@ def _check_order(table: Table, start: bytes, keys: list[bytes]) -> None:
     # Damaged pages can duplicate or omit rows even though every row has a valid checksum.
     if keys and (keys[0] < start or not all(map(lt, keys, islice(keys, 1, None)))):
         raise CorruptionError(
-            f"the table {table.name}", f"the rows after {start!r} are out of order"
+            f"the table {table.name}", f"the rows after key {start!r} are out of order"
         )
 
 

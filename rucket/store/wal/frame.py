@@ -109,7 +109,7 @@ def decode_segment_header(block: bytes, name: str) -> SegmentHeader:
     _, format_version, _, number, first, salt, end, chain = _SEGMENT_HEADER.unpack_from(block)
     (crc,) = _CRC.unpack_from(block, _SEGMENT_HEADER.size)
     if crc != crc32c(block[: _SEGMENT_HEADER.size]):
-        raise CorruptionError(name, "checksum mismatch in the header")
+        raise CorruptionError(name, "checksum mismatch in the log segment header")
     if format_version not in _KNOWN_FORMAT_VERSIONS:
         raise unknown_format(name, format_version, _KNOWN_FORMAT_VERSIONS)
     return SegmentHeader(number, first, salt, end, chain, format_version)

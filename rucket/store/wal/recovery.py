@@ -111,8 +111,8 @@ def check_frames(
     ):
         raise CorruptionError(
             name,
-            f"the segment should end at byte {successor.previous_end}, as recorded in the next "
-            f"segment's header; {_ADVICE}",
+            "the end of this log segment does not match the next segment's header (expected "
+            f"end: byte {successor.previous_end}); {_ADVICE}",
         )
     yield None, end
 
@@ -133,9 +133,9 @@ def _raise_unless_torn_tail(
         if later is not None and later.synced_sequence_number >= missing:
             raise CorruptionError(
                 name,
-                f"{problem}, but the frame at byte {offset} shows that records up to "
-                f"{later.synced_sequence_number} were durable, so acknowledged data has been "
-                f"lost; {_ADVICE}",
+                f"{problem}. The frame at byte {offset} shows that records up to "
+                f"{later.synced_sequence_number} had been synced to disk, so acknowledged data "
+                f"has been lost; {_ADVICE}",
             )
         offset += BLOCK_SIZE_BYTES
 

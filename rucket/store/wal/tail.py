@@ -193,8 +193,8 @@ class LogTail:
         if ends != (segment.offset, segment.chain) and not self._has_moved(segment):
             raise CorruptionError(
                 segment.name,
-                f"the segment should end at byte {ends[0]}, as recorded in the next segment's "
-                "header",
+                "the end of this log segment does not match the next segment's header (expected "
+                f"end: byte {ends[0]})",
             )
         try:
             successor = self._open(segment_name(segment.next_header.segment_number))

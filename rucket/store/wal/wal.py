@@ -228,8 +228,8 @@ class Wal(Log):
             len(self._pending) >= PENDING_ENTRY_COUNT_MAX or size_bytes > PENDING_SIZE_BYTES_MAX
         ):
             raise OverloadedError(
-                f"{len(self._pending)} commands ({self._pending_size_bytes} bytes) are waiting "
-                "to be written to the log"
+                f"the write queue is full: {len(self._pending)} commands "
+                f"({self._pending_size_bytes} bytes) are waiting to be written to the log"
             )
         self._pending.append(payload)
         self._pending_size_bytes = size_bytes

@@ -253,7 +253,7 @@ class Compactor:
         else:
             if header.segment_id != segment_id:
                 _logger.warning(
-                    "%s: the header identifies the file as segment %s",
+                    "segment file %s has the header of a different segment (%s)",
                     path,
                     header.segment_id.hex(),
                 )

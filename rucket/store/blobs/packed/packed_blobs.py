@@ -197,7 +197,7 @@ class PackedBlobs:
             except FileNotFoundError:
                 found = self.relocations.find_uncached(origin.segment_id, origin.offset_bytes)
                 location = None if found == location else found
-        raise FileNotFoundError(f"there is no packed blob {blob_id.hex()}")
+        raise FileNotFoundError(f"packed blob {blob_id.hex()} does not exist")
 
     def open_cached(self, blob_id: BlobId) -> PackedBlobReader | None:
         """See `Blobs.open_cached`."""

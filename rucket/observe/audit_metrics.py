@@ -19,8 +19,8 @@ class AuditMetrics:
         )
         self._dropped = counter(
             "rucket_audit_records_dropped_total",
-            "Request audit records dropped because a queue was full or the server stopped. "
-            "Records of configuration changes are never dropped.",
+            "Number of per-request audit records dropped because a queue was full or the server "
+            "stopped. Records of configuration changes are never dropped.",
             "sink",
         ).labels(sink)
         self._failures = counter(

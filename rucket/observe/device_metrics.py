@@ -149,7 +149,7 @@ class PackedMetrics:
         )
         self.copied_bytes = counter(
             "rucket_storage_packed_compacted_bytes_total",
-            "Bytes of packed blobs that compaction has moved.",
+            "Bytes of live blobs that compaction has moved to other segment files.",
             "device",
         )
         self.freed_bytes = counter(

@@ -19,11 +19,11 @@ class JobMetrics:
 
     def __init__(self) -> None:
         self._runs = counter(
-            "rucket_job_runs_total", "Successful steps of background jobs, by job.", "job"
+            "rucket_job_runs_total", "Number of background job steps that succeeded, by job.", "job"
         )
         self._failures = counter(
             "rucket_job_failures_total",
-            "Failed steps of background jobs, by job. Failed steps are retried.",
+            "Number of background job steps that failed, by job. Failed steps are retried.",
             "job",
         )
         self._succeeded = gauge(

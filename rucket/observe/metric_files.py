@@ -71,7 +71,7 @@ def _allocate(filename: str, size_bytes: int) -> None:
 def _create_fallback_file(error: OSError) -> str:
     """Returns the path of a new in-memory file that exists until this process exits."""
     _logger.warning(
-        "cannot write the metric files, so metrics of this process will not be exported: %s", error
+        "cannot write the metric files, so this process's metrics will not be exported: %s", error
     )
     return f"/proc/self/fd/{create_memory_file('metrics')}"
 

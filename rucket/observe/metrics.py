@@ -148,7 +148,7 @@ class WalMetrics:
         )
         self._unsynced_entries = gauge(
             "rucket_wal_unsynced_entries",
-            "Unsynced write-ahead log entries that a power failure could lose.",
+            "Unsynced write-ahead log entries that could be lost in a power failure.",
             mode="livemostrecent",
         )
         self._unsynced_bytes = gauge(

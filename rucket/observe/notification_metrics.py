@@ -32,8 +32,8 @@ class NotificationMetrics:
         ).labels(target)
         self._last_loss = gauge(
             "rucket_notification_last_loss_timestamp_seconds",
-            "Unix time at which a target last lost notifications, or 0 if it never has. The value "
-            "survives restarts and leader changes.",
+            "Unix time at which notifications for the target were last lost, or 0 if none have "
+            "been lost. The value survives restarts and leader changes.",
             "target",
         ).labels(target)
         self._backlog = gauge(

@@ -118,7 +118,7 @@ RULES: Final = (
         _CRITICAL,
         2 * _MINUTE,
         _missing_processes,
-        "The {role} process of node {here} is missing",
+        "The {role} process on node {here} is not running",
         "The process keeps exiting or does not start.",
     ),
     Rule(
@@ -176,7 +176,8 @@ RULES: Final = (
         15 * _MINUTE,
         above("rucket_garbage_oldest_age_seconds", 7 * _HOUR),
         "Garbage collection is stalled",
-        "Deleted data has waited for {duration} and still uses disk space.",
+        "Deleted data has been awaiting garbage collection for {duration} and still uses disk "
+        "space.",
     ),
     Rule(
         "RucketDeviceUndrainable",
@@ -216,7 +217,7 @@ RULES: Final = (
         _MINUTE,
         is_zero("rucket_cluster_has_leader"),
         "The cluster has no leader",
-        "No reachable node reports a Raft leader, so these nodes cannot serve requests.",
+        "No reachable node reports a Raft leader, so none of them can serve requests.",
     ),
     Rule(
         "RucketQuorumOutOfReach",
@@ -228,7 +229,7 @@ RULES: Final = (
             lambda reachable, voters: reachable if reachable <= voters // 2 else None,
         ),
         "Node {here} cannot reach a quorum",
-        "The node reaches only {count} of the voters. Without a majority, it returns status 503.",
+        "The node can reach only {count} of the voters. Without a majority, it returns status 503.",
     ),
     Rule(
         "RucketVoterOutOfReach",
@@ -272,7 +273,7 @@ RULES: Final = (
         _MINUTE,
         where("rucket_cluster_clock_deviation_seconds", lambda s: abs(s) > _CLOCK_DEVIATION_S_MAX),
         "The clock of node {node} is wrong",
-        "The clock differs from the majority of the cluster by {duration}.",
+        "The node's clock differs from most other clocks in the cluster by {duration}.",
     ),
     Rule(
         "RucketConnectionsRefused",
@@ -316,7 +317,7 @@ RULES: Final = (
         5 * _MINUTE,
         above("rucket_replication_lag_seconds", 300),
         "Replication to region {region} is lagging",
-        "Losing this region would lose {duration} of changes.",
+        "If the local region failed permanently, the last {duration} of changes would be lost.",
     ),
     Rule(
         "RucketRegionClockWrong",
@@ -326,7 +327,7 @@ RULES: Final = (
             above("rucket_hlc_ahead_seconds", _CLOCK_DEVIATION_S_MAX),
             increased("rucket_hlc_waits_total", 10 * _MINUTE),
         ),
-        "The clock of this region is ahead of region {region}",
+        "This region's clock is ahead of the clock in region {region}",
         "The clock is ahead by {duration}. Writes from this region replicate late and can "
         "override newer writes.",
     ),
@@ -385,14 +386,15 @@ RULES: Final = (
         0,
         increased("rucket_notification_refused_total", _HOUR),
         "Bucket notifications for target {target} were dropped",
-        "A bucket has a rule for the target, but its owner is no longer allowed to use the target.",
+        "A bucket has a rule for the target, but the bucket's owner is no longer allowed to use "
+        "the target.",
     ),
     Rule(
         "RucketAuditRecordsDropped",
         _CRITICAL,
         0,
         increased("rucket_audit_records_dropped_total", 10 * _MINUTE),
-        "Audit records of node {here} were dropped",
+        "Audit records from node {here} were dropped",
         "The audit {sink} is failing or too slow, and its queue of request records is full.",
     ),
     Rule(
@@ -401,7 +403,8 @@ RULES: Final = (
         0,
         above("rucket_audit_oldest_change_age_seconds", 600),
         "Audit records are not being delivered to the {sink}",
-        "Change records have waited for {duration}. They are kept until the {sink} accepts them.",
+        "Records of configuration changes have been queued for {duration}. They are kept until "
+        "the {sink} accepts them.",
         is_leader_only=True,
     ),
     Rule(
@@ -409,7 +412,7 @@ RULES: Final = (
         _WARNING,
         0,
         increased("rucket_access_log_lines_total", 10 * _MINUTE, outcome=("refused", "dropped")),
-        "Access log lines of node {here} were {outcome}",
+        "Access log lines from node {here} were {outcome}",
         "The target bucket rejected the lines, or the queue was full.",
     ),
     Rule(

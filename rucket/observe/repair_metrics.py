@@ -52,7 +52,7 @@ class RepairMetrics:
         self._counting.set(1)
         self._missing_bytes = gauge(
             "rucket_repair_missing_bytes",
-            "Total size of the missing blobs whose size is known, in bytes.",
+            "Total size of the missing blobs, in bytes. Blobs of unknown size are not counted.",
         )
         self._fetched_blobs = counter(
             "rucket_repair_fetched_blobs_total",

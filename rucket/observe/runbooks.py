@@ -75,10 +75,11 @@ RUNBOOKS: Final = {
     ),
     "RucketProcessMissing": _runbook(
         "troubleshooting.md#it-runs-and-says",
-        "Read the node's log. The supervisor logs each exit of a process and restarts the process.",
+        "Read the node's log. Whenever a process exits, the supervisor logs the exit and "
+        "restarts the process.",
         "Check that the data directory has free space and accepts writes, and check `dmesg` for "
         "out-of-memory kills.",
-        "Fix the cause. If the process does not return, restart the server.",
+        "Fix the cause. If the process still does not start, restart the server.",
     ),
     "RucketInternalErrors": _runbook(
         "troubleshooting.md#alerts",
@@ -115,8 +116,8 @@ RUNBOOKS: Final = {
     "RucketDeviceFull": _runbook("devices.md#when-a-disk-is-full", *_DEVICE_NEARLY_FULL),
     "RucketGarbageOld": _runbook(
         "garbage-collection.md#when-garbage-is-old",
-        "Run `rucket admin job list`. If `garbage` is paused, resume it. If it is failing, the "
-        "list shows the error.",
+        "Run `rucket admin job list`. If the `garbage` job is paused, resume it. If it is "
+        "failing, the list shows the error.",
         "Check in the same list whether a backup is still running.",
         "In a cluster, run `rucket cluster status` and look for a node that is far behind.",
         "Search the leader's log for `cannot free the space of deleted blobs`, which names an "
@@ -139,14 +140,14 @@ RUNBOOKS: Final = {
     ),
     "RucketScrubLate": _runbook(
         "integrity.md#the-scrubber",
-        "Run `rucket admin job list`. If `scrub` is paused, resume it. If it is failing, the list "
-        "shows the error.",
+        "Run `rucket admin job list`. If the `scrub` job is paused, resume it. If it is "
+        "failing, the list shows the error.",
         "If the scrubber is running but too slow, raise `storage.scrub.max_bytes_per_s` or "
         "`storage.scrub.cycle_days`.",
     ),
     "RucketCheckpointsFail": _runbook(
         "troubleshooting.md#alerts",
-        "Read the error of the `checkpoints` job in `rucket admin job list`.",
+        "Run `rucket admin job list` to see why the `checkpoints` job failed.",
         "Free some space in the data directory. A full disk is the usual cause.",
         "Run `rucket admin job start checkpoints` to retry immediately.",
     ),
@@ -184,14 +185,14 @@ RUNBOOKS: Final = {
         "cluster.md#a-node-that-stays-away",
         "Run `rucket cluster list-nodes`, and start any node that is down. A three-node cluster "
         "cannot rebuild a node's replicas elsewhere.",
-        "Run `rucket admin job list`. If `repair` is paused, resume it.",
+        "Run `rucket admin job list`. If the `repair` job is paused, resume it.",
         "Check that the remaining nodes have free space. A node does not take over replicas if "
         "its disk usage exceeds `cluster.repair_fill_max`.",
     ),
     "RucketFragmentsUnfit": _runbook(
         "cluster.md#adding-and-removing-nodes",
-        "Run `rucket admin job list`. If `re-encoding` is paused, resume it. If it is failing, "
-        "the list shows the error.",
+        "Run `rucket admin job list`. If the `re-encoding` job is paused, resume it. If it is "
+        "failing, the list shows the error.",
         "If the job is running but too slow, raise `cluster.repair_max_bytes_per_s`.",
     ),
     "RucketBlobsLost": _runbook(
@@ -204,8 +205,8 @@ RUNBOOKS: Final = {
         "regions.md#replicating-regions",
         "Run `rucket geo status` in this region. The output gives the state of each connection "
         "and the reason for a delay.",
-        "Check that the other region is running and reachable, and that `region-replication` is "
-        "not paused.",
+        "Check that the other region is running and reachable, and that the "
+        "`region-replication` job is not paused.",
         "Replication catches up automatically. Do not remove this region until the lag is zero.",
     ),
     "RucketRegionClockWrong": _runbook(
@@ -216,8 +217,8 @@ RUNBOOKS: Final = {
     "RucketBucketReplicationBehind": _runbook(
         "bucket-replication.md#what-is-promised",
         "Run `rucket admin replication status BUCKET` for a replicated bucket.",
-        "Check that the target is running and reachable, and that `bucket-replication` is not "
-        "paused. Replication catches up automatically.",
+        "Check that the target is running and reachable, and that the `bucket-replication` job "
+        "is not paused. Replication catches up automatically.",
     ),
     "RucketBucketReplicationFailed": _runbook(
         "bucket-replication.md#what-is-promised",
@@ -227,29 +228,31 @@ RUNBOOKS: Final = {
     ),
     "RucketEventsLost": _runbook(
         "events.md#what-is-promised",
-        "Repair the event receiver. The leader's log shows its error and the range of the lost "
-        "records.",
+        "Repair the event receiver. The leader's log shows the delivery error and the range of "
+        "the lost records.",
         "Reconcile the receiver with a listing of the affected buckets, because the lost events "
         "are not sent again.",
         "To survive longer outages, raise `events.backlog_bytes_max`.",
     ),
     "RucketEventsBehind": _runbook(
         "events.md#what-is-promised",
-        "Run `rucket admin job list`. If `events` is paused, resume it. If it is failing, the "
-        "list shows the error.",
+        "Run `rucket admin job list`. If the `events` job is paused, resume it. If it is "
+        "failing, the list shows the error.",
         "Repair or speed up the receiver before the backlog reaches `events.backlog_bytes_max`. "
         "Delivery resumes automatically.",
     ),
     "RucketNotificationsLost": _runbook(
         "notifications.md#when-events-are-lost",
-        "Repair the target. The leader's log shows its error and the range of the lost records.",
+        "Repair the target. The leader's log shows the delivery error and the range of the lost "
+        "records.",
         "Reconcile the consumer with a listing of the affected buckets, because the lost events "
         "are not sent again.",
         "To survive longer outages, raise `notifications.backlog_bytes_max`.",
     ),
     "RucketNotificationsDelayed": _runbook(
         "notifications.md#when-a-target-is-down",
-        "Run `rucket admin job list`. The job `notifications` shows the last error of each target.",
+        "Run `rucket admin job list`. The `notifications` job shows the last error for each "
+        "target.",
         "Repair the target before the backlog reaches `notifications.backlog_bytes_max`. Delivery "
         "resumes automatically.",
     ),
@@ -277,8 +280,8 @@ RUNBOOKS: Final = {
     ),
     "RucketBackupOverdue": _runbook(
         "backup.md#by-schedule",
-        "Run `rucket admin job list`. If `backup` is paused, resume it. If it is failing, the "
-        "list shows the error.",
+        "Run `rucket admin job list`. If the `backup` job is paused, resume it. If it is "
+        "failing, the list shows the error.",
         "Check that the target in `backup.target` is mounted or reachable, has free space, and "
         "accepts the configured key.",
         "Run `rucket admin job start backup` to retry immediately.",

@@ -154,7 +154,9 @@ def _spans_to_read(
         return opener.blob_spans(content, span)
     spans = blob_spans(content, span)
     if sum(part.size_bytes for part in spans) != span.size_bytes:
-        raise CorruptionError("the extents of an object", f"the extents do not cover {span}")
+        raise CorruptionError(
+            "an object's extent list", f"the extents do not cover the requested range {span}"
+        )
     return spans
 
 
@@ -243,9 +245,7 @@ class ContentStream:
         try:
             piece = await self._take()
         except FileNotFoundError as error:
-            raise CorruptionError(
-                "an object", f"a blob of the object is missing: {error}"
-            ) from error
+            raise CorruptionError("an object", f"one of its blobs is missing: {error}") from error
         self._read_ahead()
         return piece
 

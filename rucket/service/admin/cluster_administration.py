@@ -306,7 +306,7 @@ async def remove_node(
         raise RegionNeedsNode(
             f"Node {name} is still running, but {' and '.join(unreachable)} cannot be reached. A "
             "forced removal would leave fewer than three working nodes. Start or replace the "
-            f"unreachable nodes first, or remove {name} without force."
+            f"unreachable nodes first, or remove node {name} without the force option."
         )
     if is_lost and name in reachable:
         departed = _departed(context)
@@ -342,7 +342,7 @@ async def _require_safe_to_destroy(
         raise RegionNeedsNode(
             f"Node {name} is still running, and the cluster still needs it. "
             f"{' '.join(verdict.reasons)} {note}To move its data to other nodes first, remove "
-            f"{name} without force."
+            f"node {name} without the force option."
         )
 
 
@@ -389,7 +389,10 @@ async def announce_maintenance(context: ServiceContext, name: str, duration_s: f
     """
     cluster_of(context)
     if not 0 <= duration_s <= MAINTENANCE_S_MAX:
-        raise InvalidArgument(f"Maintenance can last up to {MAINTENANCE_S_MAX / 86400:g} days.")
+        raise InvalidArgument(
+            "The maintenance duration is invalid. It must be between 0 and "
+            f"{MAINTENANCE_S_MAX / 86400:g} days."
+        )
     if name not in _current_nodes(context):
         raise NoSuchNode
     with context.index.snapshot() as snapshot:

@@ -172,5 +172,7 @@ def _time_of(size: BucketSize) -> int:
 
 def _time_range(name: str) -> TimeRange:
     if name not in RANGES:
-        raise InvalidArgument(f"The range is {name!r}, but must be one of {', '.join(RANGES)}.")
+        raise InvalidArgument(
+            f"The time range {name!r} is invalid. Use one of {', '.join(RANGES)}."
+        )
     return RANGES[name]

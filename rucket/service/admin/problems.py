@@ -85,7 +85,7 @@ def _no_status(node: str, status: NodeStatus) -> Problem:
         name=PROCESS_MISSING,
         severity=Severity.CRITICAL,
         is_confirmed=status.age_ms is not None,
-        summary=f"Node {node} does not report its status",
+        summary=f"Node {node} is not reporting its status",
         description=f"The node has not updated its status {period}. Either its maintenance "
         "process is not running, or its data directory does not accept writes.",
         node=node,

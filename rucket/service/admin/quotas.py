@@ -103,7 +103,9 @@ async def set_quota(
     """
     for name, limit in (("max_bytes", max_bytes), ("max_objects", max_objects)):
         if limit is not None and not 0 <= limit <= LIMIT_MAX:
-            raise InvalidArgument(f"{name} is {limit}, but must be between 0 and {LIMIT_MAX}.")
+            raise InvalidArgument(
+                f"The value {limit} is invalid for {name}. It must be between 0 and {LIMIT_MAX}."
+            )
     await await_startup_version(context)
     with context.index.snapshot() as snapshot:
         bucket = existing_bucket(snapshot, bucket_name)

@@ -56,7 +56,9 @@ class RequestQueue:
                 await self.flush()
             except DeliveryFailedError as error:
                 if pause_s == _INTERVAL_S:
-                    _logger.warning("Audit records are queued, because delivery failed: %s", error)
+                    _logger.warning(
+                        "Audit records could not be delivered and remain queued: %s", error
+                    )
                 pause_s = min(2 * pause_s, _RETRY_S_MAX)
             else:
                 pause_s = _INTERVAL_S

@@ -468,7 +468,7 @@ def conditions_of(item: dict[str, Any], *, has_variables: bool) -> tuple[Conditi
         for key, found in keys.items():
             values = found if isinstance(found, list) else [found]
             if not values or not all(isinstance(v, str | bool | int | float) for v in values):
-                raise MalformedPolicy(f"Invalid value of the condition key {key}")
+                raise MalformedPolicy(f"Invalid value for the condition key {key}")
             wanted = [str(v).lower() if isinstance(v, bool) else str(v) for v in values]
             if ":" not in key:
                 raise MalformedPolicy(f"Policy has an invalid condition key: {key}")

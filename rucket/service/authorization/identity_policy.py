@@ -282,7 +282,8 @@ def _statement(number: int, item: dict[str, Any], *, has_variables: bool) -> Sta
 def _action_pattern(text: str) -> Pattern:
     if _ACTION.fullmatch(text) is None:
         raise MalformedPolicy(
-            f"Actions must begin with a service prefix, as in s3:GetObject: {text}"
+            f"The action {text} is invalid. Actions must begin with a service prefix, as in "
+            "s3:GetObject."
         )
     return Pattern(text, has_variables=False, ignores_case=True)
 

@@ -54,7 +54,9 @@ def review_bucket(context: ServiceContext, root: Requester, declared: DeclaredBu
         stored = bucket.configurations.get(name)
         if stored not in (None, CUSTOMER_KEYS_BLOCKED):
             if not _are_equal(name, stored, document):
-                review.differences.append(f"The bucket has a different {name} configuration.")
+                review.differences.append(
+                    f"The bucket's {name} configuration does not match the declaration."
+                )
         elif reason := _blocking_reason(bucket, declared, name):
             review.differences.append(reason)
         else:

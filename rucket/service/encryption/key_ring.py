@@ -83,7 +83,7 @@ class MasterKey:
 
     def __init__(self, key: bytes) -> None:
         if len(key) != KEY_SIZE_BYTES:
-            raise ValueError(f"a master key must have {KEY_SIZE_BYTES} bytes")
+            raise ValueError(f"a master key must be {KEY_SIZE_BYTES} bytes long")
         self._key = key
         self.key_id = derive(key, _KEY_ID_INFO, KEY_ID_SIZE_BYTES)
 

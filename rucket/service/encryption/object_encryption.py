@@ -358,7 +358,7 @@ class ObjectOpener:
         size_bytes = sum(stream.size_bytes for stream in streams)
         if remaining or len(found) != len(streams) or metadata.size_bytes != size_bytes:
             raise CorruptionError(
-                "the extents of an object",
+                "an object's extent list",
                 "the stored data layout does not match the object's encryption metadata",
             )
         return found

@@ -52,7 +52,9 @@ async def set_bucket_placement(context: ServiceContext, name: str, change: Place
     """
     regions = context.settings.region, *context.settings.other_regions
     if change.home_region is not None and change.home_region not in regions:
-        raise InvalidArgument(f"home_region must be one of {', '.join(regions)}.")
+        raise InvalidArgument(
+            f"The home region is unknown. home_region must be one of {', '.join(regions)}."
+        )
     bucket = context.index.read(lambda snapshot: existing_bucket(snapshot, name))
     updates = {
         field: value

@@ -147,7 +147,9 @@ class RegionCoordinator(Commits):
                 await self._adopt(home, bucket, command, outcome)
                 return outcome
         except OperatingError as error:
-            raise CommitUnknownError(f"conditional write in region {home.name}: {error}") from error
+            raise CommitUnknownError(
+                f"region {home.name} may or may not have committed the conditional write: {error}"
+            ) from error
         with suppress(OperatingError):  # The loser usually reads the winner's version next.
             await self.keys.pull(home, bucket.name, refs_of(command))
         return outcome

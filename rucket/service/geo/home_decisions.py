@@ -241,7 +241,9 @@ def _decode(write: ConditionalWrite) -> KeyCommand:
     try:
         command = decode_command(write.command)
     except MalformedCommandError as error:
-        raise MalformedMessageError(f"the command cannot be decoded: {error}") from error
+        raise MalformedMessageError(
+            f"the forwarded write command cannot be decoded: {error}"
+        ) from error
     if not isinstance(command, KeyCommand):
         raise MalformedMessageError(f"{type(command).__name__} is not a conditional write")
     if isinstance(command, PutObject | CompleteMultipartUpload) and (

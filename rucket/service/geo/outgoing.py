@@ -133,7 +133,9 @@ class OutgoingChanges:
     def record_unreadable(self, error: OperatingError) -> None:
         """Records that a version is unreadable, so that it does not block later changes."""
         self.unreadable_count += 1
-        _logger.error("cannot replicate a version to other regions: %s. Run `rucket verify`", error)
+        _logger.error(
+            "cannot replicate an object version to other regions: %s. Run `rucket verify`", error
+        )
 
     def build_batch(self, changes: Sequence[Change], *, with_data: bool) -> OutgoingBatch:
         """Builds messages for as many changes as fit in a batch. Deleted versions are skipped."""

@@ -213,13 +213,13 @@ class Restore:
         if saved is None:
             if has_rows:
                 raise ConfigurationError(
-                    "this cluster isn't empty. A restore requires a cluster without buckets and "
+                    "this cluster isn't empty. A restore requires a cluster with no buckets or "
                     "users. Start a cluster with new data directories"
                 )
             if joined or self._context.settings.other_regions:
                 raise ConfigurationError(
-                    "this cluster replicates with other regions. Restore into a cluster without "
-                    "[geo], and add the other regions afterwards"
+                    "this cluster replicates with other regions. Restore into a cluster that "
+                    "has no [geo] section in its settings, and add the other regions afterwards"
                 )
             full_sync = FullSync()
             await self._save_progress(full_sync)
@@ -229,7 +229,7 @@ class Restore:
         progress = msgspec.msgpack.decode(saved, type=RestoreProgress)
         if progress.backup != self._source.name:
             raise ConfigurationError(
-                "an earlier restore into this cluster was interrupted. Complete the restore of "
+                "an earlier restore into this cluster was interrupted. Finish restoring backup "
                 f"{progress.backup}, or start a cluster with new data directories"
             )
         if not joined:

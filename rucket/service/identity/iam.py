@@ -259,7 +259,8 @@ async def put_policy(context: ServiceContext, user: User, name: str, document: b
         size_max = max(POLICIES_SIZE_BYTES_MAX, sum(map(len, iam.policies.values())))
         if sum(map(len, policies.values())) > size_max:
             raise LimitExceeded(
-                f"The policies of a user may total at most {POLICIES_SIZE_BYTES_MAX} bytes."
+                f"The total size of a user's policies must not exceed {POLICIES_SIZE_BYTES_MAX} "
+                "bytes."
             )
         return msgspec.structs.replace(iam, policies=policies)
 
@@ -419,4 +420,6 @@ def _reject_root_name(context: ServiceContext, root_id: str, name: str) -> None:
     """Rejects the name of the account's root user, which would make policies ambiguous."""
     root_name = context.index.read(lambda rows: user_name_of(context.settings, rows, root_id))
     if name.lower() == root_name.lower():
-        raise EntityAlreadyExists(f"The root user of the account is named {name}.")
+        raise EntityAlreadyExists(
+            f"The name {name} is already used by the account's root user. Choose another name."
+        )

@@ -81,8 +81,7 @@ class KeyUseRecorder:
                 await self.flush()
             except OperatingError as error:
                 _logger.debug(
-                    "The last-used times of access keys could not be saved, and will be saved "
-                    "later: %s",
+                    "Saving the last-used times of access keys failed and will be retried: %s",
                     error,
                 )
                 await tasks.sleep(_RETRY_S)

@@ -121,7 +121,7 @@ async def update_service_key(
         sealed = seal_secret(secret, key_id, context.settings.sealing_key)
         writes.append(SERVICE_KEY.write(key_id, msgspec.structs.replace(key.record, secret=sealed)))
     if not writes:
-        raise InvalidArgument("The request changes nothing. Set at least one field.")
+        raise InvalidArgument("The request does not specify any changes. Set at least one field.")
     if properties.is_disabled is False and not key.is_disabled:
         # Every write of this property ends the key's sessions, so enabling twice must not write.
         writes = [write for write in writes if write.key.kind != PROPERTIES["is_disabled"].number]

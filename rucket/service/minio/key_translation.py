@@ -149,5 +149,7 @@ def _covers_objects(statement: dict[str, Any]) -> bool:
 def _conditions_of(statement: dict[str, Any]) -> list[tuple[str, str, Any]]:
     condition = statement.get("Condition", {})
     if not isinstance(condition, dict) or not all(isinstance(v, dict) for v in condition.values()):
-        raise MalformedPolicy("Condition must be an object that maps operators to objects.")
+        raise MalformedPolicy(
+            "The policy's Condition element is invalid. It must map each operator to a JSON object."
+        )
     return [(name, *pair) for name, keys in condition.items() for pair in keys.items()]

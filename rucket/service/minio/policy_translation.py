@@ -232,8 +232,8 @@ class _Translator:
             kept += [text] if matched <= granted else sorted(matched & granted)
             if matched and matched.isdisjoint(granted):
                 self.notes.append(
-                    f"Statement {self._number}: {text} was removed, because it has no effect on "
-                    "its own in MinIO."
+                    f"Statement {self._number}: the action {text} was removed, because it has no "
+                    "effect on its own in MinIO."
                 )
         return statement | {"Action": _unique(kept)} if kept else {}
 

@@ -69,8 +69,8 @@ def reject_case_conflict(kind: str, name: str, stored_name: str) -> None:
     """
     if name != stored_name:
         raise EntityAlreadyExists(
-            f"The {kind} {stored_name} already exists, and {kind} names are case-insensitive. "
-            f"Choose another name for {name}."
+            f"The {kind} {stored_name} already exists. Names are case-insensitive, so the name "
+            f"{name} cannot be used. Choose another name."
         )
 
 

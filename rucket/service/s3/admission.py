@@ -97,7 +97,7 @@ async def _rewrite_body(
     except FileNotFoundError as error:
         raise DeviceUnavailableError(
             "the cluster changed during a PUT, and the uploaded data could not be read back: "
-            f"{error}. Nothing was stored, so repeat the write"
+            f"{error}. Nothing was stored, so retry the write"
         ) from error
     payload = StoredPayload(body, metadata.size_bytes, ())
     record, sealer = new.new_object(context.random)

@@ -238,7 +238,7 @@ async def commit_new_blobs(context: ServiceContext, command: Record, content: Co
         raise DeviceUnavailableError(
             f"blob {content.extents[0].blob_id.hex()} was removed as an orphan before the write "
             "was committed, because of a long pause or a clock jump. Nothing was stored, so "
-            "repeat the write"
+            "retry the write"
         )
     return outcome
 

@@ -67,8 +67,8 @@ async def rename_object(
         bucket, source, replaced = context.index.read(partial(_run_lookup, lookup, is_repeatable))
         if bucket.versioning:
             raise InvalidBucketState(
-                "Objects can be renamed only in buckets that never had versioning. Copy the object "
-                "and delete the old one.",
+                "Objects can be renamed only in buckets that have never had versioning enabled. "
+                "Copy the object and delete the old one.",
                 BucketName=bucket.name,
             )
         # If the same request has already succeeded, the object is at the new key.

@@ -100,7 +100,8 @@ async def revoke_session(context: ServiceContext, access_key_id: str) -> None:
     """
     if _SESSION_ID.fullmatch(access_key_id) is None:
         raise InvalidArgument(
-            f"The access key ID of a session has 20 characters and starts with {ACCESS_KEY_PREFIX}."
+            "The session's access key ID is invalid. It must have 20 characters and start with "
+            f"{ACCESS_KEY_PREFIX}."
         )
     await _revoke(context, Scope.SESSION, access_key_id)
 
@@ -146,7 +147,8 @@ async def revoke_web_identity(context: ServiceContext, issuer: str, subject: str
         await _revoke(context, Scope.SUBJECT, _subject_id(issuer, subject))
     else:
         raise InvalidArgument(
-            "The subject must be the value of the `sub` claim in the issuer's tokens."
+            "The subject is invalid. It must be the value of the `sub` claim in the issuer's "
+            "tokens."
         )
 
 

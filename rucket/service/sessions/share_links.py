@@ -53,8 +53,8 @@ async def issue_link_session(
     _, limit_ms = session_requester(context, claims)
     if limit_ms < expires_ms:
         raise InvalidArgument(
-            f"Your credentials expire in {(limit_ms - now_ms) // 1000} seconds, and a link cannot "
-            "last longer. Choose a shorter time, or use a long-term access key.",
+            f"Your credentials expire in {(limit_ms - now_ms) // 1000} seconds, and a share link "
+            "cannot outlive them. Choose an earlier expiration, or use a long-term access key.",
             ArgumentName="expires",
         )
     return await issue(context, claims)

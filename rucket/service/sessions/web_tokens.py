@@ -102,8 +102,8 @@ class UnverifiedToken:
             raise InvalidIdentityToken("The web identity token is not a signed JWT.") from error
         if parts["header"].get("alg") not in _ACCEPTED or "crit" in parts["header"]:
             raise InvalidIdentityToken(
-                f"The token must be signed with one of {', '.join(_ACCEPTED)}, and its header "
-                "must not list critical extensions."
+                f"The token must be signed with one of the algorithms {', '.join(_ACCEPTED)}, "
+                "and its header must not list critical extensions."
             )
         return cls(text, parts["header"], claims)
 
@@ -174,8 +174,8 @@ def audiences_of(claims: dict[str, Any], accepted: Collection[str]) -> list[str]
     ]
     if not found:
         raise InvalidIdentityToken(
-            "Incorrect token audience. The `aud` claim must be one of the issuer's audiences in "
-            "the server's settings."
+            "Incorrect token audience. The `aud` claim must match an audience configured for "
+            "the issuer in the server's settings."
         )
     return found
 

@@ -305,8 +305,10 @@ def _parser() -> argparse.ArgumentParser:
     run.add_argument(
         "--short",
         action="store_true",
-        help="shorten the rebalancing scenarios by using fewer objects and not waiting for "
-        "surplus replicas to be deleted",
+        help=(
+            "shorten the rebalancing scenarios: use fewer objects, and do not wait for surplus "
+            "replicas to be deleted"
+        ),
     )
     run.add_argument(
         "--seed",

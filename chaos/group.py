@@ -250,8 +250,8 @@ class Group(Generic[_MemberT]):
             except (AdminApiError, ServerUnreachable) as error:
                 problem = str(error)
         raise TargetError(
-            f"cannot change the state of {member_name(number)}, because the request failed on "
-            f"every other node: {problem}"
+            f"cannot change the state of node {member_name(number)}, because the request failed "
+            f"on every other node: {problem}"
         )
 
     def _request_all(self, request: Callable[[AdminClient], _T]) -> list[_T]:

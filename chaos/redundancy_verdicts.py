@@ -35,7 +35,7 @@ def check_redundancy(
         verdict_of(
             "full redundancy",
             incomplete,
-            f"{len(incomplete)} objects lacked replicas or fragments at the end",
+            f"{len(incomplete)} objects were missing replicas or fragments at the end of the run",
         ),
         verdict_of("read back", unreadable, f"{count - len(unreadable)} of {count} objects"),
     )
@@ -84,8 +84,8 @@ def _check_redundancy_preserved(observations: Observations) -> Verdict:
     )
     if unsampled:
         problems.append(
-            f"the redundancy of {unsampled} objects was checked fewer than {SAMPLE_COUNT_MIN} "
-            "times, which is too few for a reliable result"
+            f"the redundancy check is unreliable: {unsampled} objects were sampled fewer than "
+            f"{SAMPLE_COUNT_MIN} times"
         )
     summary = (
         f"{sum(observations.sample_counts.values())} samples of {len(observations.objects)} "

@@ -289,7 +289,7 @@ _MACHINE = (
     ),
     Scenario(
         "clock-ahead",
-        "The server's clock jumps five minutes ahead and back. Timestamps never decrease.",
+        "The server's clock jumps five minutes ahead and is then reset. Timestamps never decrease.",
         (PlannedFault(ClockJump(300), 5, 5),),
         needs=frozenset({Requirement.OWN_SERVER, Requirement.FAKE_CLOCK}),
         hypothesis=_ALWAYS_AVAILABLE,
@@ -404,8 +404,8 @@ _CLUSTER = (
     ),
     Scenario(
         "region-split",
-        "The cluster is partitioned with no majority, and no node serves stale data. All nodes "
-        "resume when the partition heals.",
+        "The cluster is split so that no partition has a majority. No node serves stale data. "
+        "All nodes resume when the partition heals.",
         (PlannedFault(Split(), 5, 8),),
         duration_s=28,
         needs=_NEEDS_CLUSTER,
@@ -510,8 +510,8 @@ requests.
 _REBALANCING = (
     Scenario(
         "cluster-placement-change",
-        "Six nodes in three zones switch to zone-aware placement by a rolling restart. No object "
-        "loses a fragment or replica at any time.",
+        "Six nodes in three zones switch to zone-aware placement through a rolling restart. No "
+        "object loses a fragment or replica at any time.",
         (PlannedFault(SwitchPlacement("zone-aware"), 3, 0),),
         duration_s=8,
         needs=_NEEDS_CLUSTER,
@@ -522,8 +522,8 @@ _REBALANCING = (
     ),
     Scenario(
         "cluster-growth",
-        "A cluster grows from four nodes to six at once. No object loses a fragment or replica at "
-        "any time.",
+        "A cluster grows from four nodes to six in a single step. No object loses a fragment or "
+        "replica at any time.",
         (PlannedFault(Grow(), 3, 0),),
         duration_s=8,
         needs=_NEEDS_CLUSTER,

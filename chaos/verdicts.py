@@ -165,7 +165,10 @@ def _check_linearizability(histories: Mapping[str, Sequence[Operation]]) -> Verd
         try:
             check_key(key, ordered)
         except ConsistencyError as error:
-            problems.append(f"{key}: no valid order of operations explains {error.operation}")
+            problems.append(
+                f"the history of key {key} is not linearizable: no valid order of operations "
+                f"explains the result of {error.operation}"
+            )
             evidence += _surrounding_operations(error.operation, ordered)
         except HistoryTooComplexError as error:
             problems.append(f"the history of key {key} could not be checked: {error}")
@@ -208,7 +211,9 @@ def _check_monotonic_reads(records: ClientRecords) -> Verdict:
                     f"{newest_s - modified_s:.0f} s older than a version that had already been "
                     "read"
                 )
-    return verdict_of("monotone versions", problems, f"{count} reads compared by Last-Modified")
+    return verdict_of(
+        "monotone versions", problems, f"{count} reads were compared by their Last-Modified times"
+    )
 
 
 def _check_versions(records: ClientRecords) -> Verdict:
@@ -328,14 +333,14 @@ def _check_availability(scenario: Scenario, records: ClientRecords, healed_s: fl
     problems = []
     if not fault_free_share >= hypothesis.baseline_success_share_min:
         problems.append(
-            f"{fault_free_share:.1%} of requests succeeded while no fault was active (minimum "
-            f"{hypothesis.baseline_success_share_min:.0%})"
+            f"only {fault_free_share:.1%} of requests succeeded while no fault was active "
+            f"(minimum {hypothesis.baseline_success_share_min:.0%})"
         )
     if not fault_share >= hypothesis.fault_success_share_min and not (
         math.isnan(fault_share) and hypothesis.fault_success_share_min == 0
     ):
         problems.append(
-            f"{fault_share:.1%} of requests succeeded during faults (minimum "
+            f"only {fault_share:.1%} of requests succeeded during faults (minimum "
             f"{hypothesis.fault_success_share_min:.0%})"
         )
     # If the server hangs, clients may be blocked on earlier requests and start no new ones.

@@ -427,8 +427,8 @@ class _Client:
         value = write_id_of(body)
         if value is None:
             self._records.torn_reads.append(
-                f"{self._name} read {len(body)} bytes of {key}, but the data does not match any "
-                f"write. The data begins with {body[:40]!r}"
+                f"{self._name} read {len(body)} bytes from key {key}, but the data does not "
+                f"match any write. The data begins with {body[:40]!r}"
             )
         return value
 

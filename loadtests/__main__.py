@@ -184,7 +184,10 @@ def _parser() -> argparse.ArgumentParser:
         metavar="N",
         type=positive_int,
         default=16,
-        help="number of concurrent users. The spike shape peaks at five times this number",
+        help=(
+            "number of concurrent users. With `--shape spike`, the load peaks at five times "
+            "this number"
+        ),
     )
     run.add_argument(
         "--duration-s",

@@ -98,7 +98,7 @@ def deploy(topology: Topology, settings: AwsSettings) -> None:
     if settings.certificate is not None and public_url is None:
         raise TopologyError(
             "regions[0].settings.server.public_url",
-            "this field is missing. Set it to the URL that the certificate is valid for.",
+            "this field is missing. Set it to a URL whose host name matches the certificate.",
         )
     keeps_data = topology.data is DataRemoval.KEEP
     zones = [zone_of(host) for host in topology.hosts]

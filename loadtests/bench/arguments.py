@@ -101,7 +101,7 @@ def parse_size(text: str) -> int:
     """
     match = re.fullmatch(r"(\d+)\s*([A-Za-z]*)", text.strip())
     if match is None or match[2] not in SIZE_UNITS:
-        raise ValueError(f"{text!r} is not a size. Use a value such as 1KiB or 1MiB.")
+        raise ValueError(f"{text!r} is not a valid size. Use a value such as 1KiB or 1MiB.")
     size = int(match[1]) * SIZE_UNITS[match[2]]
     if not 0 < size <= SIZE_BYTES_MAX:
         raise ValueError(
@@ -217,7 +217,7 @@ def _parser() -> argparse.ArgumentParser:
         help="use this bucket for the listing workloads, and keep it for later runs",
     )
     parser.add_argument(
-        "--allow-remote", action="store_true", help="permit servers on other machines"
+        "--allow-remote", action="store_true", help="allow benchmarking servers on other machines"
     )
     _add_threshold_arguments(parser)
     return parser
@@ -227,8 +227,10 @@ def _add_threshold_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "--limits",
         action="store_true",
-        help="also measure this machine's maximum HTTP and synced disk throughput, for comparison "
-        "(needs nginx and wrk)",
+        help=(
+            "also measure this machine's maximum throughput for HTTP and for synced disk "
+            "writes, as a reference (needs nginx and wrk)"
+        ),
     )
     parser.add_argument(
         "--cpu-gate",

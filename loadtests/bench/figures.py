@@ -86,7 +86,10 @@ def percentile(values: Sequence[float], fraction: float) -> float:
         ValueError: There are no values, or the fraction is not between 0 and 1.
     """
     if not values or not 0 <= fraction <= 1:
-        raise ValueError(f"cannot compute the percentile {fraction} of {len(values)} values")
+        raise ValueError(
+            "cannot compute the percentile: expected at least one value and a fraction between "
+            f"0 and 1, but got {len(values)} values and the fraction {fraction}"
+        )
     ordered = sorted(values)
     rank = max(1, -(-int(fraction * 1_000_000) * len(ordered) // 1_000_000))
     return ordered[rank - 1]

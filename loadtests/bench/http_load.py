@@ -121,7 +121,10 @@ def _loop(
     while running:
         events = poller.poll(STALL_TIMEOUT_S)
         if not events:
-            raise LoadError(f"no response to {running} requests within {STALL_TIMEOUT_S} s")
+            raise LoadError(
+                f"the server did not respond to {running} pending requests within "
+                f"{STALL_TIMEOUT_S} s"
+            )
         for fileno, event in events:
             connection = connections[fileno]
             if event & select.EPOLLOUT:

@@ -40,7 +40,7 @@ class ProcessTree:
         try:
             self._roots = [psutil.Process(pid) for pid in pids]
         except psutil.NoSuchProcess as error:
-            raise EndpointError(f"there is no process {error.pid}") from error
+            raise EndpointError(f"there is no process with PID {error.pid}") from error
 
     def cpu_s(self) -> float:
         """Return the total user and system time, including processes that have exited."""

@@ -21,7 +21,9 @@ def find_violations(measured: Limits, limits: Limits, tolerance: float) -> list[
         for column, count in columns.items():
             limit = limits.get(kind, {}).get(column, 0.0)
             if count > max(limit * (1 + tolerance), limit + 1):
-                lines.append(f"{kind}: {count:.1f} {column}, but the budget is {limit:.1f}")
+                lines.append(
+                    f"{kind}: measured {count:.1f} {column}, but the budget is {limit:.1f}"
+                )
     return lines
 
 

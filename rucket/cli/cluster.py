@@ -301,7 +301,9 @@ def finish_upgrade(
     response = connect(endpoint, config).request(method, "upgrade", prefix=CLUSTER_PREFIX)
     exit_if_json(response, output)
     if response["is_finished"]:
-        typer.echo(f"the upgrade is finalized; cluster version {response['cluster_version']}")
+        typer.echo(
+            f"the upgrade is finalized, and the cluster version is {response['cluster_version']}"
+        )
     else:
         typer.echo(
             f"the upgrade isn't finalized: {response['hindrance'] or 'you can finalize it now'}"
@@ -408,12 +410,12 @@ def recover(
     if not is_confirmed:
         typer.echo("nothing was changed: pass --yes to proceed")
         raise typer.Exit(1)
-    typer.echo(f"done; the node's Raft log is kept in {recovery.journal}")
+    typer.echo(f"the recovery is complete. The node's Raft log is kept in {recovery.journal}")
     if recovery.has_only_share:
         typer.echo(
-            "This node has only its share of the objects. To recover the remaining objects, run "
-            "`rucket cluster keep-blobs` on the other surviving nodes, and then start all nodes "
-            "as a cluster."
+            "This node stores only some of the cluster's objects. To recover the remaining "
+            "objects, run `rucket cluster keep-blobs` on the other surviving nodes, and then "
+            "start all nodes as a cluster."
         )
 
 
@@ -437,7 +439,7 @@ def keep_blobs(
     if not is_confirmed:
         typer.echo("nothing was changed: pass --yes to proceed")
         raise typer.Exit(1)
-    typer.echo(f"done; the node's other files are kept in {archive_path}")
+    typer.echo(f"kept the node's blobs, and archived its other files in {archive_path}")
 
 
 def _format_missing(backlog: list[int] | None, *, is_counting: bool) -> str:

@@ -121,7 +121,10 @@ def join(
     if response["is_planned"]:
         typer.echo("nothing was changed: pass --yes to proceed")
         raise typer.Exit(1)
-    typer.echo("this region has joined. Run `rucket geo status` to follow the replication")
+    typer.echo(
+        "this region has joined multi-region replication. Run `rucket geo status` to follow its "
+        "progress"
+    )
 
 
 @app.command()
@@ -156,7 +159,7 @@ def conflicts(
         )
     for renamed in response.get("users", []):
         typer.echo(
-            f"two users were called {renamed['name']}, so the newer user was renamed to "
+            f"two users were both named {renamed['name']}, so the newer user was renamed to "
             f"{renamed['renamed_to']}"
         )
     if not versions:

@@ -53,7 +53,9 @@ def rebuild(
     ] = False,
     accept_loss: Annotated[
         bool,
-        typer.Option("--accept-loss", help="Rebuild even if acknowledged records are lost."),
+        typer.Option(
+            "--accept-loss", help="Rebuild the index even if acknowledged records would be lost."
+        ),
     ] = False,
 ) -> None:
     """Rebuild the index of a stopped server."""

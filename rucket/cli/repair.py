@@ -26,8 +26,8 @@ Without --yes, these commands only show their plan.
 app = command_group("repair", _HELP)
 app.command("log", help=repair_log.HELP)(repair_log.repair_log)
 
-_ACCEPT_HELP: Final = """Continue from the index after the log has lost records that the index has
-applied.
+_ACCEPT_HELP: Final = """Accept the index as the current state after applied records were lost from
+the log.
 
 The command first verifies the index. It then moves the old segments to wal-replaced/ and starts a
 new log after the last applied record. No sequence number is reused. Only records that the index has

@@ -69,7 +69,7 @@ def repair_log(
             typer.echo("nothing was changed: pass --yes to proceed")
             raise typer.Exit(_EXIT_NEEDS_REPAIR)
         repairer.execute(repair)
-        typer.echo(f"done; the old segments are in {repair.replaced}")
+        typer.echo(f"the log is repaired. The old segments are in {repair.replaced}")
 
 
 def _print(repair: LogRepair, salvage: SalvagePlan) -> None:

@@ -221,7 +221,9 @@ def _bucket_export(path: Path, files: dict[str, bytes]) -> BucketExport:
     for name, content in files.items():
         bucket, _, file = name.partition("/")
         if not bucket or not file or "/" in file:
-            raise ArchiveError(path, f"{name!r} is not a file of an IAM or bucket export")
+            raise ArchiveError(
+                path, f"the file {name!r} does not belong in an IAM or bucket export"
+            )
         if file == "quota.json":
             _decode(path, name, content, Quota)
         elif file == "policy.json":

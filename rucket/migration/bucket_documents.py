@@ -54,8 +54,8 @@ def _convert_versioning(root: Element, notes: list[str]) -> bool:
         if element.tag in ("ExcludedPrefixes", "ExcludeFolders"):
             excluded = element.findtext("Prefix") or "folders"
             notes.append(
-                f"Rucket cannot exclude {excluded} from versioning, so these objects get versions "
-                "too. A lifecycle rule can remove their old versions."
+                f"Rucket cannot exclude {excluded} from versioning, so these objects will also "
+                "be versioned. A lifecycle rule can remove their old versions."
             )
     return bool(root.findtext("Status"))
 
@@ -101,8 +101,8 @@ def _convert_notifications(root: Element, notes: list[str]) -> bool:
         target = rule.findtext("Queue", "")
         if target.rpartition(":")[2] not in _TARGET_TYPES:
             notes.append(
-                f"The rule for {target or rule.tag} was left out. Rucket supports only these "
-                f"targets: {', '.join(_TARGET_TYPES)}."
+                f"The notification rule for {target or rule.tag} was left out. Rucket supports "
+                f"only these targets: {', '.join(_TARGET_TYPES)}."
             )
             root.remove(rule)
             continue

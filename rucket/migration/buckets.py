@@ -113,8 +113,8 @@ class BucketImport:
         if existing is not None and setting == "encryption":
             raise NotImportedError(
                 Status.CONFLICT,
-                "The bucket has different encryption settings, which were not changed. Use `mc "
-                "encrypt set` to change them.",
+                "The bucket's existing encryption settings differ from the export and were left "
+                "unchanged. Use `mc encrypt set` to change them.",
             )
         if existing is not None and len(existing):
             raise conflict("different values")
@@ -149,7 +149,8 @@ class BucketImport:
         policy = translate_bucket_policy(original, item.name, item.notes)
         if policy is None:
             raise NotImportedError(
-                Status.SKIPPED, "After translation, the policy has no Allow statements left."
+                Status.SKIPPED,
+                "No Allow statements remain after translating the MinIO policy for Rucket.",
             )
         found = self._destination.find(f"/{item.name}", policy="")
         if found is None:

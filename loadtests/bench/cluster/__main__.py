@@ -95,7 +95,8 @@ def _bench(
     require_executable("--baseline", options.baseline)
     if not throughput_workloads(options.clients, options.workloads):
         raise EndpointError(
-            "--workloads matches no workload. Names look like: 16 clients PUT 1 KiB"
+            "--workloads matches no workload. An example of a workload name is '16 clients PUT "
+            "1 KiB'."
         )
     parts = frozenset(options.only or Part)
     if Part.LOSSES in parts:
@@ -292,14 +293,14 @@ def _add_throughput_arguments(parser: argparse.ArgumentParser) -> None:
         type=Path,
         metavar="FILE",
         default=shutil.which("minio"),
-        help="MinIO executable, which is run as four nodes (default: minio, if installed)",
+        help=("MinIO executable to run as a four-node cluster (default: minio, if installed)"),
     )
     parser.add_argument(
         "--garage",
         type=Path,
         metavar="FILE",
         default=shutil.which("garage"),
-        help="Garage executable, which is run as three nodes (default: garage, if installed)",
+        help=("Garage executable to run as a three-node cluster (default: garage, if installed)"),
     )
     parser.add_argument(
         "--baseline",

@@ -275,7 +275,7 @@ def _by_role(usages: Sequence[Usage], leader: int) -> tuple[Usage, Usage]:
 def _cores(text: str) -> float:
     cores = float(text)
     if not 0.1 <= cores <= 64:
-        raise argparse.ArgumentTypeError("the value must be between 0.1 and 64")
+        raise argparse.ArgumentTypeError("the number of cores must be between 0.1 and 64")
     return cores
 
 

@@ -104,7 +104,8 @@ def _measure(section: Section, command: Sequence[str], options: argparse.Namespa
     if process.returncode:
         tail = "\n".join(log.read_text(errors="replace").splitlines()[-LOG_TAIL_LINES:])
         _print_status(
-            f"{section.name}: failed with exit code {process.returncode}. {log} ends with:\n{tail}"
+            f"{section.name}: failed with exit code {process.returncode}. The log {log} ends "
+            f"with:\n{tail}"
         )
     else:
         _print_status(f"{section.name}: finished in {time.monotonic() - started_s:.0f} s")

@@ -109,7 +109,7 @@ def _verdict(lags: Sequence[Lag]) -> Verdict:
     relation = "above" if missed else "below"
     return Verdict(
         not missed,
-        f"With {rates} writes per second, the p99 replication lag is {relation} {LAG_S_MAX:g} s.",
+        f"At {rates} writes per second, the p99 replication lag is {relation} {LAG_S_MAX:g} s.",
     )
 
 

@@ -81,7 +81,8 @@ def problems(
             typer.echo("No problems were found.")
         elif not response["problems"]:
             typer.echo(
-                f"The state is {response['state']}. Run `rucket admin status` to see the reason."
+                f"The server's health state is {response['state']}. Run `rucket admin status` to "
+                "see the reason."
             )
     raise typer.Exit(int(response["state"] != "healthy" or bool(response["unchecked_nodes"])))
 

@@ -113,7 +113,7 @@ def empty(
 def share(
     place: Annotated[str, typer.Argument(metavar="BUCKET/KEY", help="The object to share.")],
     expires: Annotated[
-        int, typer.Option(metavar="SECONDS", help="How long the link works, up to 7 days.")
+        int, typer.Option(metavar="SECONDS", help="How long the link stays valid, up to 7 days.")
     ] = 24 * 3600,
     version_id: Annotated[
         str | None, typer.Option(metavar="ID", help="Share this version of the object.")

@@ -106,8 +106,9 @@ def pages(
             return
         if after in seen:
             raise OperatingError(
-                f"the listing of {'/'.join(path)} is incomplete: the server repeated a marker. "
-                "Check for a proxy that drops query parameters or caches responses."
+                f"the listing of {'/'.join(path)} is incomplete: the server returned the same "
+                "pagination marker twice. Check for a proxy that drops query parameters or "
+                "caches responses."
             )
         seen.add(after)
 

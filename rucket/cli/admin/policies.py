@@ -20,7 +20,8 @@ from rucket.cli.command_group import command_group
 from rucket.model.errors import ConfigurationError
 
 app = command_group(
-    "policy", "Check whether a request would be allowed, and show the policy or ACL responsible."
+    "policy",
+    "Check whether a request would be allowed, and show which policy or ACL decides the result.",
 )
 
 PolicyOption: TypeAlias = Annotated[

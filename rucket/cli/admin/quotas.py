@@ -23,7 +23,7 @@ from rucket.config.units import parse_quantity
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-app = command_group("quota", "Limit the size of a bucket and the number of its objects.")
+app = command_group("quota", "Limit a bucket's size and object count.")
 
 _NO_LIMIT: Final = "none"
 
@@ -118,7 +118,9 @@ def _limit(option: str, value: object, expected: str) -> int | None:
     if isinstance(value, str) and value.isascii() and value.isdecimal():
         return int(value)
     raise typer.BadParameter(
-        f"expected {expected}, or {_NO_LIMIT}, but got {value!r}", param_hint=option
+        f"{value!r} is not a valid limit. Specify {expected}, or use '{_NO_LIMIT}' to remove the "
+        "limit",
+        param_hint=option,
     )
 
 

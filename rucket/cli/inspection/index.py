@@ -129,7 +129,7 @@ def _print_summary(index: SqliteIndexReader, output: Format) -> None:
     if output is Format.JSON:
         print_json({"position": position, "time": time_of(hlc), "rows": counts})
         return
-    typer.echo(f"the index has applied the log up to record {position}, {time_of(hlc)}")
+    typer.echo(f"the index has applied the log up to record {position} (timestamp {time_of(hlc)})")
     rows = ({"name": name, "count": count} for name, count in counts.items())
     print_table(rows, {"TABLE": "name", "ROWS": "count"})
 

@@ -113,6 +113,6 @@ def _enlarge(change: Change, claim: dict[str, Any], size: str) -> None:
     if bytes_of(requested) < bytes_of(size):
         patch = {"spec": {"resources": {"requests": {"storage": size}}}}
         change.api.request("PATCH", f"persistentvolumeclaims/{name}", patch)
-        log(f"Volume claim {name} now requests {size}.")
+        log(f"Increased the requested size of volume claim {name} to {size}.")
     elif bytes_of(requested) > bytes_of(size):
         log(f"Volume claim {name} stays at {requested}, because volumes cannot shrink.")

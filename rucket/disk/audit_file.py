@@ -94,7 +94,7 @@ class AuditFile:
                     return
             finally:
                 os.close(descriptor)
-        raise OSError(f"another process has locked the file for {_LOCK_TIMEOUT_S:.0f} s")
+        raise OSError(f"another process has held the file lock for {_LOCK_TIMEOUT_S:.0f} s")
 
     def _try_lock(self, descriptor: int) -> bool:
         opened = os.fstat(descriptor)

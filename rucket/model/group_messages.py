@@ -101,7 +101,8 @@ def decode_digests(body: bytes | bytearray) -> list[GroupDigest]:
     """
     if not body or len(body) % _DIGEST.size:
         raise MalformedMessageError(
-            f"expected group digests of {_DIGEST.size} bytes each, got {len(body)} bytes"
+            f"invalid request size: expected placement group digests of {_DIGEST.size} bytes "
+            f"each, got {len(body)} bytes"
         )
     digests = [GroupDigest(*fields) for fields in _DIGEST.iter_unpack(body)]
     counts = [each.blob_count for each in digests]
@@ -135,7 +136,8 @@ def decode_confirmations(body: bytes, digests: Sequence[GroupDigest]) -> list[in
     """
     if len(body) != len(digests) * _NUMBER.size:
         raise MalformedMessageError(
-            f"expected confirmations for {len(digests)} groups, got a response of {len(body)} bytes"
+            f"invalid response size: expected confirmations for {len(digests)} placement groups, "
+            f"got {len(body)} bytes"
         )
     numbers = [None if each == UNCONFIRMED else each for (each,) in _NUMBER.iter_unpack(body)]
     for digest, number in zip(digests, numbers, strict=True):
@@ -166,7 +168,8 @@ def decode_bulk_read(body: bytes, blob_ids: Sequence[BlobId]) -> BulkRead:
     blobs = decode_batch(body[_HANDLED.size :])
     if not 1 <= handled_count <= len(blob_ids):
         raise MalformedMessageError(
-            f"the response reports on {handled_count} blobs, but {len(blob_ids)} were requested"
+            f"the bulk read response covers {handled_count} blobs, but {len(blob_ids)} were "
+            "requested"
         )
     if len(blobs) != len(set(blob_ids[:handled_count]).intersection(each for each, _ in blobs)):
         raise MalformedMessageError(

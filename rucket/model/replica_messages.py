@@ -108,8 +108,8 @@ def decode_ids(body: bytes | bytearray) -> list[BlobId]:
     """
     if not body or len(body) % ID_SIZE_BYTES or len(body) > IDS_PER_REQUEST_MAX * ID_SIZE_BYTES:
         raise MalformedMessageError(
-            f"expected 1 to {IDS_PER_REQUEST_MAX} blob IDs of {ID_SIZE_BYTES} bytes each, got "
-            f"{len(body)} bytes"
+            f"invalid request size: expected 1 to {IDS_PER_REQUEST_MAX} blob IDs of "
+            f"{ID_SIZE_BYTES} bytes each, got {len(body)} bytes"
         )
     return [
         BlobId(bytes(body[offset : offset + ID_SIZE_BYTES]))
@@ -130,6 +130,7 @@ def decode_sizes(body: bytes, count: int) -> list[int | None]:
     """
     if len(body) != count * NUMBER.size:
         raise MalformedMessageError(
-            f"expected the sizes of {count} blobs, got a response of {len(body)} bytes"
+            f"the response has an invalid length ({len(body)} bytes) for a list of {count} blob "
+            "sizes"
         )
     return [None if size == MISSING_SIZE else size for (size,) in NUMBER.iter_unpack(body)]

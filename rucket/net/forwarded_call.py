@@ -113,7 +113,9 @@ class ForwardedCall(ForwardedStream):
             with self._pooled.use() as connection:
                 connection.send(self._framed(data))
         except TimeoutError as error:
-            raise RegionUnreachableError("the other region stopped reading the body") from error
+            raise RegionUnreachableError(
+                "the other region stopped reading the request body"
+            ) from error
         except REQUEST_ERRORS:
             self._wants_body = False  # The region may have rejected the body with a response.
 

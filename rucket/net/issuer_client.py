@@ -85,7 +85,7 @@ class IssuerClient:
             raise IssuerError(f"the discovery document of {self.url} is missing the field {name}")
         if not is_secure_url(url) or not url.startswith(("https:", self.url[:5])):
             raise IssuerError(
-                f"the {name} in the discovery document of {self.url} is not an https URL"
+                f"the field {name} in the discovery document of {self.url} is not an https URL"
             )
         return url
 

@@ -217,9 +217,9 @@ def _decode_key(text: str) -> bytes:
     try:
         secret = base64.b64decode(text, validate=True)
     except (binascii.Error, TypeError) as error:
-        raise ValueError("the key is not valid base64") from error
+        raise ValueError("the key returned by Vault is not valid base64") from error
     if len(secret) != _KEY_SIZE_BYTES:
-        raise ValueError("the returned key is not 256 bits long")
+        raise ValueError("the key returned by Vault is not 256 bits long")
     return secret
 
 

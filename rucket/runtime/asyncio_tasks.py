@@ -173,7 +173,7 @@ def _exit_if_failed(task: asyncio.Task[Any]) -> None:
     if task.cancelled():
         if task.cancelling():
             return
-        error = asyncio.CancelledError("the operation that the task awaited was cancelled")
+        error = asyncio.CancelledError("the task was waiting for an operation that was cancelled")
     elif (error := task.exception()) is None:
         return
     _logger.critical(

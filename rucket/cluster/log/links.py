@@ -197,8 +197,8 @@ class Links:
                 for _, message in decode_envelopes(messages):
                     if not isinstance(message, Handshake) or node_of(message.name) != node:
                         raise ConnectionLostError(
-                            f"the peer that was expected to be node {node} reported a different "
-                            "node name. Check the node addresses"
+                            f"expected node {node}, but the peer reported a different node name. "
+                            "Check the node addresses"
                         )
                     self._handle_handshake(link, message)
                 messages = await self._receive_from(link, connection)
@@ -239,8 +239,8 @@ class Links:
                 if isinstance(message, Handshake):
                     if node_of(message.name) != node:
                         raise ConnectionLostError(
-                            f"the peer that was expected to be node {node} reported a different "
-                            "node name. Check the node addresses"
+                            f"expected node {node}, but the peer reported a different node name. "
+                            "Check the node addresses"
                         )
                     name = message.name
                     self._handler.handshake_received(message)

@@ -59,7 +59,8 @@ class Proposals:
         count = len(self._numbers)
         if count and (count >= PENDING_ENTRY_COUNT_MAX or size_bytes > PENDING_SIZE_BYTES_MAX):
             raise OverloadedError(
-                f"{count} commands ({self._size_bytes} bytes) are waiting to be written to the log"
+                f"the queue is full: {count} commands ({self._size_bytes} bytes) are waiting to "
+                "be written to the log"
             )
         self._last_number += 1
         self._numbers[payload] = self._last_number

@@ -80,7 +80,9 @@ class Ec2MemberFinder(MemberFinder):
         try:
             instances = self._instances()
         except _ApiError as error:
-            return FoundMembers({}, (f"the EC2 API at {self._client.host} {error}",))
+            return FoundMembers(
+                {}, (f"cannot discover nodes through {self._client.host}: {error}",)
+            )
         if not instances:
             problems.append(f"no running instance has the tag {ec2_query.tag}={ec2_query.value}")
         for instance in instances:
@@ -116,9 +118,11 @@ class Ec2MemberFinder(MemberFinder):
             if not token:
                 return sorted(instances.values(), key=lambda instance: instance.id)
             if token in tokens:
-                raise _ApiError("repeated a NextToken, so its list of instances is incomplete")
+                raise _ApiError(
+                    "the EC2 API repeated a NextToken, so its list of instances is incomplete"
+                )
             tokens.add(token)
-        raise _ApiError(f"returned more than {PAGES_MAX} pages of instances")
+        raise _ApiError(f"the EC2 API returned more than {PAGES_MAX} pages of instances")
 
     def _send_request(self, token: str) -> bytes:
         parameters = {
@@ -145,13 +149,17 @@ class Ec2MemberFinder(MemberFinder):
                 response_size_bytes_max=RESPONSE_SIZE_BYTES_MAX,
             )
         except REQUEST_ERRORS as error:
-            raise _ApiError(f"did not respond: {type(error).__name__} {error}") from error
+            raise _ApiError(
+                f"the EC2 API did not respond: {type(error).__name__} {error}"
+            ) from error
         finally:
             client.close()
         if status != HTTPStatus.OK:
-            raise _ApiError(f"responded with status {status}: {_reason(content)}")
+            raise _ApiError(f"the EC2 API responded with status {status}: {_reason(content)}")
         if not is_complete:
-            raise _ApiError(f"sent a response of more than {RESPONSE_SIZE_BYTES_MAX:,} bytes")
+            raise _ApiError(
+                f"the EC2 API sent a response of more than {RESPONSE_SIZE_BYTES_MAX:,} bytes"
+            )
         return content
 
 
@@ -202,13 +210,15 @@ class _Response:
         try:
             parser.Parse(content, True)  # noqa: FBT003 - the argument is positional-only
         except expat.ExpatError as error:
-            raise _ApiError(f"sent an invalid EC2 response: {error}") from error
+            raise _ApiError(f"the EC2 API sent an invalid response: {error}") from error
 
     def _on_element_start(self, name: str, _: dict[str, Any]) -> None:
         self._path.append(name.rpartition(":")[2])
         self._text = ""
         if len(self._path) == 1 and self._path[0] != "DescribeInstancesResponse":
-            raise _ApiError(f"sent an invalid EC2 response with the root element {name[:40]!r}")
+            raise _ApiError(
+                f"the EC2 API sent a response with the unexpected root element {name[:40]!r}"
+            )
         if tuple(self._path[1:]) == _INSTANCE:
             self.instances.append(_Instance())
 
@@ -240,4 +250,4 @@ class _Response:
 
 
 def _refuse_dtd(*_: object) -> None:
-    raise _ApiError("sent an invalid EC2 response that contains a DTD")
+    raise _ApiError("the EC2 API response contains a DTD, which is not allowed")

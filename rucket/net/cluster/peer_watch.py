@@ -103,7 +103,7 @@ class PeerMonitor:
             try:
                 is_any_down = Health.FAILED in self.check().values()
             except Exception:  # All timeouts depend on this thread.
-                _logger.exception("failed to check the other nodes")
+                _logger.exception("failed to check the health of the other nodes")
             else:
                 interval_s = DOWN_CHECK_S if is_any_down else CHECK_S
 

@@ -648,7 +648,10 @@ def _trace_of(span: Span) -> str:
 
 def _require_full_range(name: str, size_bytes: int, found: BlobHead) -> bytes:
     if len(found.data) != size_bytes:
-        raise DeviceError(f"the blob on node {name} has only {found.size_bytes} bytes")
+        raise DeviceError(
+            f"cannot read the requested range: the blob on node {name} has only "
+            f"{found.size_bytes} bytes"
+        )
     return found.data
 
 

@@ -63,8 +63,8 @@ async def read_proxy_header(peer: socket.socket, proxies: Sequence[Network]) -> 
         except MalformedProxyHeaderError as error:
             raise MalformedRequestError(
                 HTTPStatus.BAD_REQUEST,
-                f"The PROXY header is malformed: {error}. Configure the proxy to send version 1 "
-                "or 2.",
+                f"The connection was rejected: {error}. Configure the proxy to send a valid "
+                "PROXY protocol header (version 1 or 2).",
             ) from error
         if header is NO_HEADER:
             break

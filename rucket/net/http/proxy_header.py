@@ -100,7 +100,7 @@ def _parse_v1(data: bytes) -> ProxyHeader | None:
     if end < 0:
         if len(data) >= _LINE_BYTES_MAX:
             raise MalformedProxyHeaderError(
-                f"there is no CR LF in the first {_LINE_BYTES_MAX} bytes"
+                f"the PROXY header has no CR LF in the first {_LINE_BYTES_MAX} bytes"
             )
         return None
     client = None if data.startswith(_UNKNOWN) else _v1_client(data[:end].decode("latin-1"))
@@ -110,7 +110,9 @@ def _parse_v1(data: bytes) -> ProxyHeader | None:
 def _v1_client(line: str) -> tuple[str, int]:
     match = _LINE.fullmatch(line)
     if match is None:
-        raise MalformedProxyHeaderError("expected TCP4 or TCP6, two addresses and two ports")
+        raise MalformedProxyHeaderError(
+            "the PROXY header is malformed (expected TCP4 or TCP6, two addresses and two ports)"
+        )
     version, source, destination, source_port, destination_port = match.groups()
     kind = IPv4Address if version == "4" else IPv6Address
     try:
@@ -118,10 +120,12 @@ def _v1_client(line: str) -> tuple[str, int]:
         kind(destination)
     except ValueError:
         raise MalformedProxyHeaderError(
-            f"the header contains an invalid IPv{version} address"
+            f"the PROXY header contains an invalid IPv{version} address"
         ) from None
     if max(int(source_port), int(destination_port)) > PORT_MAX:
-        raise MalformedProxyHeaderError(f"a port number is greater than {PORT_MAX}")
+        raise MalformedProxyHeaderError(
+            f"the PROXY header contains a port number greater than {PORT_MAX}"
+        )
     return str(client_address(source)), int(source_port)
 
 
@@ -131,11 +135,11 @@ def _parse_v2(data: bytes) -> ProxyHeader | None:
     command, protocol, rest_bytes = _FIXED.unpack_from(data)
     if command not in (_LOCAL, _PROXY):
         raise MalformedProxyHeaderError(
-            f"the version and command byte has the unknown value {command:#04x}"
+            f"the PROXY header's version/command byte has the unknown value {command:#04x}"
         )
     size_bytes = _FIXED.size + rest_bytes
     if size_bytes > SIZE_BYTES_MAX:
-        raise MalformedProxyHeaderError(f"the header is longer than {SIZE_BYTES_MAX} bytes")
+        raise MalformedProxyHeaderError(f"the PROXY header is longer than {SIZE_BYTES_MAX} bytes")
     if len(data) < size_bytes:
         return None
     rest = data[_FIXED.size : size_bytes]
@@ -150,13 +154,13 @@ def _v2_client(protocol: int, rest: bytes) -> tuple[str, int] | None:
     family, transport = divmod(protocol, 16)
     if family > _FAMILY_MAX or transport > _TRANSPORT_MAX:
         raise MalformedProxyHeaderError(
-            f"the address family and transport byte has the unknown value {protocol:#04x}"
+            f"the PROXY header's family/transport byte has the unknown value {protocol:#04x}"
         )
     layout = _ADDRESS_LAYOUTS.get(family)
     if layout is None or not transport:
         return None
     if len(rest) < layout.size:
-        raise MalformedProxyHeaderError("the header is too short to contain its addresses")
+        raise MalformedProxyHeaderError("the PROXY header is too short to contain its addresses")
     source, port = layout.unpack_from(rest)
     return str(client_address(source)), port
 

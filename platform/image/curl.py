@@ -93,7 +93,9 @@ def _request(url: str, options: argparse.Namespace) -> tuple[http.client.HTTPRes
             response = connection.getresponse()
             body = response.read(_BODY_SIZE_BYTES_MAX)
             if response.read(1):
-                raise _TransferError(_WRITE_ERROR, "The response is too large for this program")
+                raise _TransferError(
+                    _WRITE_ERROR, "The response is too large for this image's minimal curl"
+                )
             return response, body
     except (OSError, ValueError, http.client.HTTPException) as error:
         codes = (

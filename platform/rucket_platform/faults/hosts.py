@@ -100,7 +100,7 @@ class BreakableHost:
             wait_until(
                 is_ready,
                 timeout_s=_RECOVERY_TIMEOUT_S,
-                description=f"the node of {title} to be ready",
+                description=f"the node on {title} to be ready",
             )
         except (SubstrateError, WaitTimeout) as error:
             raise FaultError(f"recovery from the fault '{fault}' failed: {error}") from error

@@ -81,7 +81,9 @@ def _process_tree(pid: int) -> list[psutil.Process]:
         supervisor = psutil.Process(pid)
         return [supervisor, *supervisor.children(recursive=True)]
     except psutil.NoSuchProcess as error:
-        raise FaultError(f"there is no process {pid}: the server exited unexpectedly") from error
+        raise FaultError(
+            f"the server exited unexpectedly: process {pid} no longer exists"
+        ) from error
 
 
 def _is_alive(process: psutil.Process) -> bool:

@@ -90,7 +90,8 @@ def build_regions(
     for name in proxy_protocol_regions:
         if name not in names:
             raise LoadBalancerError(
-                f"--proxy-protocol {name!r} is not a region. Choose from: {', '.join(names)}"
+                f"--proxy-protocol refers to the unknown region {name!r}. Choose from: "
+                f"{', '.join(names)}"
             )
         for node in declared[names.index(name)].nodes:
             node.receives_client_addresses = True

@@ -32,7 +32,8 @@ class ConsistencyError(Exception):
     def __init__(self, key: str, operation: Operation, operations: Sequence[Operation]) -> None:
         lines = "\n  ".join(str(known) for known in operations)
         super().__init__(
-            f"key {key}: no valid order of operations explains\n  {operation}\nin\n  {lines}"
+            f"the history of key {key} is not linearizable. No valid order explains the "
+            f"operation\n  {operation}\nin\n  {lines}"
         )
         self.key = key
         self.operation = operation
@@ -121,7 +122,8 @@ class _Search:
             count += 1
             if count > CONFIGURATION_COUNT_MAX:
                 raise HistoryTooComplexError(
-                    f"too many operations ({len(self._pending)}) are in progress at once"
+                    f"the history is too complex to check: {len(self._pending)} operations are "
+                    "in progress at once"
                 )
         del self._pending[target]
         self._configurations = found

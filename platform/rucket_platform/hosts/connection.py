@@ -392,6 +392,7 @@ def _socket_directory() -> Path:
     found = directory.lstat()
     if found.st_uid != os.getuid() or found.st_mode & 0o077:
         raise SubstrateError(
-            f"{directory} must be accessible only to your user. Remove the directory."
+            f"the SSH socket directory {directory} is not private to your user. Remove the "
+            "directory and try again."
         )
     return directory

@@ -37,7 +37,8 @@ def main(arguments: list[str] | None = None) -> int:
     added_bytes = image.size_bytes - image.base_size_bytes
     print(  # noqa: T201 -- a command's output
         f"{image.tag}: {image.size_bytes / _MEBIBYTE:.0f} MiB, including "
-        f"{added_bytes / _MEBIBYTE:.0f} MiB on top of the base image {options.base} ({image.id})"
+        f"{added_bytes / _MEBIBYTE:.0f} MiB added to the base image {options.base} (new image "
+        f"ID: {image.id})"
     )
     return 0
 

@@ -57,8 +57,9 @@ REGION_REMOVAL = Change(
 S3_REGION = Change(
     (f"{_REGION}.s3_region",),
     _REFUSED,
-    "You cannot change this name after you create a bucket or enable replication, because it is "
-    "stored with the data. Add a region with the new name, and copy or replicate the data to it.",
+    "You cannot change the S3 region name after you create a bucket or enable replication, "
+    "because the name is stored with the data. Add a region with the new name, and copy or "
+    "replicate the data to it.",
 )
 SUBSTRATE = Change(
     ("substrate",),
@@ -83,7 +84,7 @@ MEMBERSHIP = Change(
 HOST_MOVE = Change(
     (f"{_NODE}.host", *_field_paths("hosts[]", "name", "address", "port")),
     _REFUSED,
-    "A node's data stays on its machine. You can change a node's `host` only if "
+    "`up` cannot move a node's data to another host. You can change a node's `host` only if "
     "`RUCKET_LOST_HOSTS` lists the old host, and only for a minority of the nodes at a time. "
     "Otherwise, add a node on the new host and then remove the old node.",
 )
@@ -97,9 +98,9 @@ SINGLE_DATA_DIRECTORY = Change(
 BUCKET_MOVE = Change(
     (f"{_REGION}.buckets[].name",),
     _REFUSED,
-    "Moving the declaration of a bucket with `force_destroy` to another replicating region would "
-    "delete the bucket's objects in all regions. Declare the bucket in both regions, run `up`, "
-    "and then remove the old declaration.",
+    "If a bucket has `force_destroy` set, moving its declaration to another replicating region "
+    "would delete the bucket's objects in all regions. Declare the bucket in both regions, run "
+    "`up`, and then remove the old declaration.",
 )
 IDENTITY_MOVE = Change(
     (

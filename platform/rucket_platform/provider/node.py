@@ -283,8 +283,8 @@ def _imported(directory: Path) -> Properties:
             return sections[section].pop(key)
         except (KeyError, AttributeError):
             raise ResourceRefused(
-                f"cannot import the node, because {file} has no {section}.{key}. Add this setting "
-                "with the server's current value."
+                f"cannot import the node, because {file} does not set {section}.{key}. Add this "
+                "setting with the server's current value."
             ) from None
 
     certificate = read_certificate(directory)

@@ -95,7 +95,8 @@ def decommission_region(
         )
     _wait_for_peers(region, remaining, timeout_s)
     report_progress(
-        f"region {region.name}: all data has been replicated, and the region now refuses clients"
+        f"region {region.name}: all data has been replicated, and the region now refuses client "
+        "requests"
     )
     try:
         region.refuse_clients()

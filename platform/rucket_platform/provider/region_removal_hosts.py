@@ -103,7 +103,7 @@ def s3_regions(nodes: Sequence[Properties], stack: str) -> frozenset[str]:
     unresponsive = sorted({node["region"] for node in nodes} - known.keys())
     if unresponsive or not known:
         raise ResourceRefused(
-            "the region cannot be removed until its data has been replicated, but "
+            "a region cannot be removed until its data has been replicated, but "
             f"{', '.join(unresponsive) or 'its peers'} cannot be reached. Add the removed region "
             "back to the stack file and run `up`. When all regions are running, remove the "
             "region again."

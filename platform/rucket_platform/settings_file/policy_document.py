@@ -233,7 +233,7 @@ def _read_principals(value: object, path: str) -> Any:
     if not isinstance(value, Mapping) or not value:
         raise TopologyError(
             path,
-            f"the value must be '*' or a mapping with keys chosen from {', '.join(_PRINCIPALS)}",
+            f"the value must be '*' or a mapping. The valid keys are {', '.join(_PRINCIPALS)}",
         )
     _refuse_unknown(value, _PRINCIPALS, path)
     principals = {}

@@ -151,7 +151,9 @@ def _pem(text: str | None, path: str) -> str | None:
     if "\n" in text or "\0" in text:
         # This may be a damaged private key, so the message must not repeat it as a file name.
         raise TopologyError(
-            path, f"the value is neither a file name nor UTF-8 text that starts with {_PEM.strip()}"
+            path,
+            "the value is neither a file name nor PEM text. PEM text must be UTF-8 and start "
+            f"with {_PEM.strip()}",
         )
     try:
         content = read_text(Path(text).expanduser())
@@ -293,5 +295,8 @@ def _settings(sections: Mapping[str, Mapping[str, SettingValue]], path: str) -> 
                     "of other values are not supported.",
                 )
             if owner := _OWNED_SETTINGS.get((section, key)):
-                raise TopologyError(f"{path}.{section}.{key}", f"this setting is set by {owner}")
+                raise TopologyError(
+                    f"{path}.{section}.{key}",
+                    f"this setting cannot be set directly, because it is determined by {owner}",
+                )
     return {section: dict(values) for section, values in sections.items()}

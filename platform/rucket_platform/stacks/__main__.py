@@ -305,9 +305,11 @@ def _parser() -> argparse.ArgumentParser:
         subparser.add_argument(
             "--stack",
             metavar="NAME|FILE",
-            help=f"name or file of the stack. If omitted, ${STACK_VARIABLE} is used. If that "
-            f"variable is not set, the project's only stack is used, or {DEFAULT_STACK} if there "
-            "are several stacks",
+            help=(
+                f"stack name or path to a stack file (default: ${STACK_VARIABLE} if set). "
+                "Without either, a project with one stack uses that stack, and a project with "
+                f"several uses the stack {DEFAULT_STACK}"
+            ),
         )
         if name == "outputs":
             subparser.add_argument(

@@ -122,7 +122,8 @@ def find_region(regions: tuple[RegionOutputs, ...], name: str | None) -> RegionO
         if len(regions) == 1:
             return regions[0]
         raise StackError(
-            f"the stack has several regions. Set `--region` (or REGION with make) to one of {known}"
+            "the stack has several regions. Select one with `--region` (or `REGION=` if you use "
+            f"`make`). Choose from: {known}"
         )
     for region in regions:
         if region.name == name:

@@ -64,8 +64,9 @@ def _require_same_release(regions: Iterable[RegionOutputs]) -> None:
     outdated = [name for name, versions in known.items() if min(versions) < newest]
     if outdated:
         raise StackError(
-            f"nodes of {', '.join(outdated)} run an earlier release: run `{command('up')}` first. "
-            "The upgrade was not finalized, because all nodes must run the same release."
+            f"some nodes in {', '.join(outdated)} still run an earlier release. Run "
+            f"`{command('up')}` first. The upgrade was not finalized, because all nodes must run "
+            "the same release."
         )
 
 

@@ -163,8 +163,8 @@ class NodeFiles:
         if delete_data:
             if self.directory.is_relative_to(data_dir) or Path.home().is_relative_to(data_dir):
                 raise SubstrateError(
-                    f"refusing to delete {data_dir}: the directory holds more than a node's data. "
-                    "Set `data: keep`, and delete the unneeded files yourself."
+                    f"refusing to delete {data_dir}: the directory also contains files that are "
+                    "not node data. Set `data: keep`, and delete the unneeded files yourself."
                 )
             data_directories.delete(data_dir)
             data_directories.delete(self.directory)

@@ -51,8 +51,10 @@ def add_options(parser: argparse.ArgumentParser) -> None:
     group.add_argument(
         "--region",
         metavar="NAME",
-        help="name of the stack's region to test. For replicating regions, the default is the "
-        "shared endpoint if there is one, and otherwise the first region",
+        help=(
+            "region of the stack to test. If the regions replicate, the default is their shared "
+            "endpoint (or the first region if they have none)"
+        ),
     )
 
 

@@ -91,7 +91,9 @@ def _install(destination: Path, progress: Progress, releases_url: str) -> str:
         directory.mkdir()
         source = _download_or_build(directory, progress, releases_url)
         if not is_complete(directory):
-            raise ToolError(f"the {source} does not contain all required tools")
+            raise ToolError(
+                f"the Pulumi installation ({source}) does not contain all required tools"
+            )
         # Move the complete set into place atomically.
         shutil.rmtree(destination, ignore_errors=True)
         destination.mkdir()

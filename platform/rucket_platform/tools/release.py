@@ -63,7 +63,7 @@ def _published_digest(client: httpx.Client, releases_url: str, archive: str) -> 
         digest, _, name = line.partition(" ")
         if name.strip() == archive:
             return digest
-    raise ToolError(f"there is no official release {archive}")
+    raise ToolError(f"the official Pulumi release has no archive named {archive}")
 
 
 def _download(client: httpx.Client, url: str, path: Path, show: Callable[[str], None]) -> str:

@@ -98,7 +98,9 @@ def _check_endpoint_hosts(topology: Topology, with_nodes: Collection[str]) -> No
     for position, name in enumerate(names):
         path = f"endpoint.hosts[{position}]"
         if name not in with_nodes:
-            raise TopologyError(path, f"{name!r} does not run a node. Choose a host that does.")
+            raise TopologyError(
+                path, f"the host {name!r} does not run a node. Choose a host that runs one."
+            )
         if name in names[:position]:
             raise TopologyError(path, f"{name!r} is listed twice")
 

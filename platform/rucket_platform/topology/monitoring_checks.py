@@ -37,7 +37,8 @@ def check_monitoring(topology: Topology) -> None:
     check_port(monitoring.grafana_port, "monitoring.grafana_port")
     if not _DURATION.fullmatch(monitoring.retention):
         raise TopologyError(
-            "monitoring.retention", f"{monitoring.retention!r} is not a duration such as 15d or 12h"
+            "monitoring.retention",
+            f"{monitoring.retention!r} is not a valid duration. Use a value such as 15d or 12h",
         )
     for position, url in enumerate(monitoring.alertmanagers):
         _check_alertmanager(url, f"monitoring.alertmanagers[{position}]")
@@ -61,4 +62,6 @@ def _check_alertmanager(url: str, path: str) -> None:
     if "@" in url:
         raise TopologyError(path, "the URL must not contain a user name or password")
     if not is_valid or re.search(r"[^!-~]|[?#]", url):
-        raise TopologyError(path, f"{url!r} is not a URL such as http://alerts.example.com:9093")
+        raise TopologyError(
+            path, f"{url!r} is not a valid URL. Use a URL such as http://alerts.example.com:9093"
+        )

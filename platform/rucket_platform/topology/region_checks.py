@@ -65,8 +65,8 @@ def _check_node(node: Node, path: str, *, is_cluster: bool) -> None:
     if is_cluster and not 1 <= node.cluster_ports[0] < PORT_MAX:
         raise TopologyError(
             f"{path}.cluster_port",
-            f"{node.cluster_ports[0]} is not a port from 1 to {PORT_MAX - 1}. The cluster also "
-            "uses the next higher port.",
+            f"{node.cluster_ports[0]} is out of range. Use a port from 1 to {PORT_MAX - 1}, "
+            "because the cluster also uses the next higher port.",
         )
     _check_devices(node, f"{path}.devices")
 

@@ -38,7 +38,7 @@ def validate(topology: Topology) -> None:
         TopologyError: A field is invalid. The error names the first one.
     """
     if not topology.regions:
-        raise TopologyError("regions", "declare at least one region")
+        raise TopologyError("regions", "the list is empty. Declare at least one region")
     if topology.start_timeout_s <= 0:
         raise TopologyError("start_timeout_s", "the timeout must be greater than 0 seconds")
     if topology.bind != "localhost":

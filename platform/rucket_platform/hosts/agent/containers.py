@@ -112,6 +112,10 @@ def enter_host() -> None:
     host = os.open("/proc/1/ns/mnt", os.O_RDONLY)
     if ctypes.CDLL(None, use_errno=True).setns(host, 0) != 0:
         code = ctypes.get_errno()
-        raise OSError(code, f"{layout.ENGINE} denies access to the host: {os.strerror(code)}")
+        raise OSError(
+            code,
+            f"cannot enter the host's mount namespace from the {layout.ENGINE} container: "
+            f"{os.strerror(code)}",
+        )
     os.environ.clear()
     os.environ["PATH"] = layout.SEARCH_PATH

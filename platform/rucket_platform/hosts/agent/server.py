@@ -123,7 +123,7 @@ def _start_error(reason: str, started_s: float) -> Refused:
 def _server_section() -> dict[str, Any]:
     section = read_settings().get("server", {})
     if "bind" not in section:
-        raise Refused(f"{layout.SETTINGS / 'rucket.toml'} is missing or has no server.bind")
+        raise Refused(f"{layout.SETTINGS / 'rucket.toml'} is missing or does not set `server.bind`")
     return dict(section)
 
 

@@ -396,7 +396,7 @@ bench-budget: .venv/installed ## Count the system calls, messages and syncs of o
 
 .PHONY: budget-gate
 budget-gate: .venv/installed ## Fail if a request to a cluster exceeds the stored budget of system calls, messages and syncs (needs strace)
-	@.venv/bin/python -m loadtests.bench.request_budget --most loadtests/bench/request_budget.json $(ARGS)
+	@.venv/bin/python -m loadtests.bench.request_budget --limits loadtests/bench/request_budget.json $(ARGS)
 
 .PHONY: bench-regions
 bench-regions: .venv/installed ## Measure replication lag, catch-up and failover of two regions: make bench-regions ARGS="--minio FILE --mc FILE"

@@ -68,7 +68,7 @@ class RequestStart:
 
 
 def main(arguments: Sequence[str] | None = None) -> int:
-    """Print the counts. With `--most`, also check whether any request has become more expensive."""
+    """Print the counts. With `--limits`, check whether any request has become more expensive."""
     return run_command(_parser(), arguments)
 
 
@@ -92,9 +92,9 @@ def _run(options: argparse.Namespace) -> int:
         (options.report / "budget.json").write_text(json.dumps(budget, indent=2) + "\n")
     if options.write is not None:
         write_limits(options.write, totals(budget))
-    if options.most is None:
+    if options.limits is None:
         return ExitCode.PASSED
-    violations = find_violations(totals(budget), read_limits(options.most), options.tolerance)
+    violations = find_violations(totals(budget), read_limits(options.limits), options.tolerance)
     for line in violations or ["No request exceeds its budget."]:
         console.print(line, markup=False, highlight=False)
     return ExitCode.FAILED if violations else ExitCode.PASSED
@@ -266,6 +266,7 @@ def _parser() -> argparse.ArgumentParser:
         help="number of requests to send for each operation and object size (%(default)s)",
     )
     parser.add_argument(
+        "--limits",
         "--most",
         type=Path,
         metavar="FILE",

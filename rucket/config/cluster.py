@@ -46,7 +46,8 @@ _NAME = re.compile(r"[a-z0-9]([a-z0-9-]{0,38}[a-z0-9])?")
 def _name(text: str) -> str:
     if text and _NAME.fullmatch(text) is None:
         raise ValueError(
-            f"{text!r} is not a valid node name. Use 1 to 40 characters from a-z, 0-9 and -"
+            f"{text!r} is not a valid node name. Use 1 to 40 characters from a-z, 0-9 and -, "
+            "without a leading or trailing hyphen"
         )
     return text
 

@@ -107,7 +107,7 @@ class VaultTransit(KeyService):
         try:
             secret, sealed = _decode_key(generated["plaintext"]), generated["ciphertext"].encode()
         except (KeyError, AttributeError, ValueError) as error:
-            raise self._unavailable("the response from Vault contains no key") from error
+            raise self._unavailable("the response from Vault contains no valid key") from error
         return _derive_key(secret, key_id, context), sealed
 
     @override
@@ -118,7 +118,7 @@ class VaultTransit(KeyService):
         try:
             return _derive_key(_decode_key(decrypted["plaintext"]), key_id, context)
         except (KeyError, ValueError) as error:
-            raise self._unavailable("the response from Vault contains no key") from error
+            raise self._unavailable("the response from Vault contains no valid key") from error
 
     def _send_request(
         self, path: str, key_id: str, context: bytes, **fields: str

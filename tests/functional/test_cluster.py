@@ -499,7 +499,7 @@ def test_what_is_left_of_a_large_cluster_begins_anew(tmp_path: Path) -> None:
 
     left = {name: str(cluster.servers[name].data_dir) for name in (best, learner)}
     said = _run_offline("recover", "-d", left[best], "--yes")
-    assert "only its share" in said
+    assert "stores only some of the cluster's objects" in said
     _run_offline("keep-blobs", "-d", left[learner], "--yes")
     again = Cluster(tmp_path / "again", names=("new", best, learner))
     for name in (best, learner):

@@ -231,7 +231,10 @@ def test_an_upgrade_goes_back_until_it_is_finished(
             "rucket cluster finish-upgrade -c /etc/rucket/rucket.toml"
         )
 
-    assert f"the upgrade is finalized; cluster version {NEWEST_CLUSTER_VERSION + 1}" in finished.out
+    assert (
+        f"the upgrade is finalized, and the cluster version is {NEWEST_CLUSTER_VERSION + 1}"
+        in finished.out
+    )
     bodies |= written
     store.check(_PODS[1], bodies)
 

@@ -58,8 +58,8 @@ def test_stores_are_named_with_keys_and_processes() -> None:
         (["--peer", f"rucket={HERE},k,s"], "same name"),
         (["--pid", "other=1"], "not the name of a --target or --peer"),
         (["--pid", "rucket=me"], "Use the format NAME=PID"),
-        (["--sizes", "1KiB,huge"], "not a size"),
-        (["--sizes", "1GiB"], "not a size"),
+        (["--sizes", "1KiB,huge"], "not a valid size"),
+        (["--sizes", "1GiB"], "not a valid size"),
         (["--rounds", "0"], "must be between"),
         (["--seconds", "1e9"], "must be between"),
         (["--seconds", "soon"], "not a number"),
@@ -89,7 +89,7 @@ def test_sizes_are_read(text: str, size: int) -> None:
 @pytest.mark.parametrize("text", ["", "0", "-1", "65MiB", "1kb", "KiB"])
 def test_what_is_no_size_is_refused(text: str) -> None:
     """Nothing, too much, and other units."""
-    with pytest.raises(ValueError, match=r"not a size|must be between"):
+    with pytest.raises(ValueError, match=r"not a valid size|must be between"):
         parse_size(text)
 
 

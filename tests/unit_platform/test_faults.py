@@ -55,7 +55,7 @@ def test_a_group_is_killed_with_its_children(family: subprocess.Popen[str]) -> N
         process.is_running() and process.status() != psutil.STATUS_ZOMBIE for process in found
     )
     assert family.wait(10) == -signal.SIGKILL
-    with pytest.raises(FaultError, match="there is no process"):
+    with pytest.raises(FaultError, match=r"process \d+ no longer exists"):
         processes_with_role(family.pid, Role.GROUP)
 
 

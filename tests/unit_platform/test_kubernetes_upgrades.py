@@ -166,7 +166,7 @@ esac
     region = RegionOutputs("eu", ("http://eu.eu.svc",), (), "eu", "a", "b", pods=Pods("eu", "eu"))
     earlier = "echo 'No such option: --dry-run' >&2; exit 2"
     (helm / "kubectl_answer").write_text(script.replace("EARLIER", earlier))
-    with pytest.raises(StackError, match="nodes of eu run an earlier release"):
+    with pytest.raises(StackError, match="nodes in eu still run an earlier release"):
         list(finalize_upgrades([region]))
     assert not (helm / "finished").exists()
     (helm / "kubectl_answer").write_text(script.replace("pod/eu-0", "pod/none"))

@@ -274,7 +274,7 @@ def test_data_that_holds_more_than_a_node_is_not_deleted(plan: PlanMaker) -> Non
     substrate = LocalProcesses()
     substrate.ensure(plan())
 
-    with pytest.raises(SubstrateError, match="holds more than a node's data"):
+    with pytest.raises(SubstrateError, match="contains files that are not node data"):
         substrate.remove(plan().directory, plan().directory.parent, delete_data=True)
 
     assert plan().directory.exists()

@@ -186,7 +186,11 @@ def test_every_node_of_a_stack_is_watched() -> None:
     [
         ({"port": 9001}, "monitoring.port", "is already used as regions[0].nodes[0].metrics_port"),
         ({"port": 0}, "monitoring.port", "is not a valid port"),
-        ({"retention": "long"}, "monitoring.retention", "not a duration such as 15d"),
+        (
+            {"retention": "long"},
+            "monitoring.retention",
+            "not a valid duration. Use a value such as 15d",
+        ),
         ({"host": "eu-a"}, "monitoring.host", "requires `substrate: hosts`"),
         ({"prometheus": True}, "monitoring.prometheus", "is not a valid key"),
     ],

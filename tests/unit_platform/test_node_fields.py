@@ -80,7 +80,11 @@ def test_a_single_device_adds_nothing_to_the_configuration():
         ),
         (on_host(devices=[{"path": "/a", "draining": True}]), f"{NODE}.devices", "draining"),
         (node(devices=[{"path": "/a", "weight": 2}]), f"{NODE}.devices[0]", "substrate: hosts"),
-        (node(settings={"server": {"bind": "x"}}), f"{NODE}.settings.server.bind", "is set by"),
+        (
+            node(settings={"server": {"bind": "x"}}),
+            f"{NODE}.settings.server.bind",
+            "is determined by",
+        ),
         (
             contained(**node(settings={"storage.encryption": {"key_file": "/k"}})),
             f"{NODE}.settings.storage.encryption.key_file",
@@ -89,7 +93,7 @@ def test_a_single_device_adds_nothing_to_the_configuration():
         (
             topology(monitoring={"alertmanagers": ["alerts:9093"]}),
             "monitoring.alertmanagers[0]",
-            "not a URL",
+            "not a valid URL",
         ),
         (
             topology(monitoring={"alertmanagers": ["http://me:hush@alerts"]}),

@@ -52,7 +52,9 @@ def test_every_model_is_public_and_typed():
 
 
 def test_an_invalid_stack_is_reported_as_a_run_error():
-    with pytest.raises(pulumi.RunError, match="regions: declare at least one region"):
+    with pytest.raises(
+        pulumi.RunError, match=r"regions: the list is empty\. Declare at least one region"
+    ):
         rucket_platform.deploy(rucket_platform.Stack())
 
 

@@ -109,7 +109,7 @@ def test_a_release_for_another_machine_is_none(releases: tuple[Path, str], tmp_p
     directory, url = releases
     (directory / f"pulumi-{PULUMI_VERSION}-checksums.txt").write_text("00  other.tar.gz\n")
 
-    with pytest.raises(ToolError, match="there is no official release"):
+    with pytest.raises(ToolError, match="the official Pulumi release has no archive named"):
         download_release(tmp_path, lambda _: None, releases_url=url)
 
 

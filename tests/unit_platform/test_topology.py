@@ -347,13 +347,13 @@ def test_members_may_talk_elsewhere() -> None:
         pytest.param(
             region(settings={"server": {"bind": "0.0.0.0:1"}}),
             "regions[0].settings.server.bind",
-            "is set by the topology's bind",
+            "is determined by the topology's bind",
             id="owned-setting",
         ),
         pytest.param(
             region(settings={"cluster": {"secret": "hush"}}),
             "regions[0].settings.cluster.secret",
-            "is set by the region's nodes",
+            "is determined by the region's nodes",
             id="owned-cluster-setting",
         ),
         pytest.param(

@@ -55,7 +55,9 @@ def test_no_upgrade_is_finished_before_all_nodes_have_it(before: int | None) -> 
     finished: list[str] = []
     with node(4, finished) as new, node(before, finished) as old:
         for regions in ([region("eu", new), region("us", old)], [region("us", old, new)]):
-            with pytest.raises(StackError, match="nodes of us run an earlier release: run `make"):
+            with pytest.raises(
+                StackError, match=r"nodes in us still run an earlier release\. Run `make"
+            ):
                 list(finalize_upgrades(regions))
         assert finished == []
 

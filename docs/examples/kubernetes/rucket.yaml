@@ -443,7 +443,7 @@ data:
     GATE = "rucket/rollout-may-continue"
     """The readiness gate. Kubernetes restarts the next pod only after this condition is true."""
     STATE_LABEL = "rucket/state"
-    """Decides which PodDisruptionBudget covers a pod. Only the guard sets this label."""
+    """The label that assigns a pod to a PodDisruptionBudget. Only the guard sets this label."""
     
     
     @dataclass(frozen=True)
@@ -504,7 +504,7 @@ data:
             return next((pod for pod in self.pods if pod.name == name), None)
     
         def restarts_after(self, pod: Pod) -> Pod | None:
-            """Returns the pod that a rolling update restarts as soon as `pod` is ready."""
+            """Returns the next pod in a rolling update, which restarts as soon as `pod` is ready."""
             lower = [other for other in self.pods if other.ordinal < pod.ordinal]
             return next((other for other in reversed(lower) if other.revision != pod.revision), None)
     
@@ -909,7 +909,7 @@ data:
     
     
     class EvictionController:
-        """Keeps the labels of the pods current."""
+        """Keeps the pod labels up to date."""
     
         def __init__(
             self, api: KubernetesApi, admin: AdminApi, check: BackgroundCheck, warnings: Warnings
@@ -973,7 +973,7 @@ data:
             return bool(pod.is_serving and node and node["state"] == "member" and is_in_sync(node))
     
         def _block_for_nodes_without_pods(self, workload: Workload) -> str:
-            """Returns a warning if the cluster has nodes for which the StatefulSet runs no pod."""
+            """Returns a warning if any cluster node has no pod in the StatefulSet."""
             ordinals = [ordinal_of(workload.name, name) or 0 for name in self._nodes]
             stranded = sorted(ordinal for ordinal in ordinals if ordinal >= workload.replicas)
             message = ""
@@ -1088,7 +1088,7 @@ data:
             return verdict.is_safe
     
         def _add_volumes(self, workload: Workload, pod: Pod, now: float) -> None:
-            """Replaces the pod with the lowest ordinal among the pods that lack a volume.
+            """Replaces the lowest-numbered pod that is missing a volume.
     
             Kubernetes cannot add a volume to a pod, and the StatefulSet controller skips all pods with
             higher ordinals after that failure. The pods must therefore be replaced in ascending order.
@@ -1337,7 +1337,7 @@ spec:
         app.kubernetes.io/instance: rucket
         app.kubernetes.io/name: rucket-guard
       annotations:
-        checksum/scripts: a67297dfee600d4d848947d25595bd1d91c858126e5255ccd3db46d05de1867c
+        checksum/scripts: a917d3fcc75c114b760b78dea1647c4022b01bfd0bd19cbe7720a12aa1136aed
         checksum/credentials: f1cb6875583384f518539b2eef47afb6d8775c0458e1e00e70d79a4a9415438d
     spec:
       serviceAccountName: "rucket-guard"

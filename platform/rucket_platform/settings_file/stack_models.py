@@ -334,7 +334,7 @@ class Monitoring(Section):
     """Prometheus, and Grafana if it is installed. In Kubernetes, leave this mapping empty."""
 
     port: Integer = 9090
-    """The port of Prometheus."""
+    """The Prometheus port."""
     grafana_port: Integer = 3000
     """The port of Grafana."""
     retention: Text = "15d"

@@ -49,7 +49,7 @@ _OWN = "a"
 class _Peer:
     """The requests of `BlobPeer` that these jobs use."""
 
-    is_unreachable = is_unwell = False
+    is_unreachable = is_unhealthy = False
 
     def __init__(self, name: str, store: Any, groups: GroupDigestVerifier) -> None:
         self.name, self._store, self._groups = name, store, groups
@@ -57,7 +57,7 @@ class _Peer:
     def sizes(self, blob_ids: Sequence[BlobId]) -> list[int | None]:
         return [head and head.size_bytes for head in (self._store.head_of(x, 0) for x in blob_ids)]
 
-    def read_run(self, blob_ids: Sequence[BlobId]) -> BulkRead:
+    def read_bulk(self, blob_ids: Sequence[BlobId]) -> BulkRead:
         bodies = self._store.read_bulk(blob_ids, BULK_READ_SIZE_BYTES_MAX)
         return decode_bulk_read(encode_bulk_read(blob_ids, bodies), blob_ids)
 

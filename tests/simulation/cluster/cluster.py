@@ -268,7 +268,7 @@ class Cluster:
 
         async def send() -> bool:
             node = self.random.choice(list(self.running.values()))
-            backlog = SimpleNamespace(moved_share=lambda _: 0.0, work=dict)
+            backlog = SimpleNamespace(moved_share=lambda _: 0.0, backlogs=dict)
             # The command may be too early for this node, or an earlier attempt has succeeded.
             with node.onlooker() as gateway, suppress(InvalidRequest, NoSuchNode, RegionNeedsNode):
                 await command(replace(gateway, repair_backlog=backlog))

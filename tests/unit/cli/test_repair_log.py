@@ -81,7 +81,7 @@ def test_a_yes_repairs_and_keeps_the_old_log(command_line: CommandLine, data_dir
     ran = command_line.run("repair", "log", "-d", str(data_dir), "--yes")
 
     assert ran.exit_code == 0
-    assert "the old segments are in wal-replaced/1" in ran.output
+    assert "The old segments are in wal-replaced/1" in ran.output
     replaced = data_dir / "wal-replaced" / "1"
     assert {path.name: path.read_bytes() for path in replaced.iterdir()} == before
     assert command_line.run("verify", "-d", str(data_dir)).exit_code == 0

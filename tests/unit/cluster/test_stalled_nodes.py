@@ -157,7 +157,7 @@ def test_a_node_repeats_the_deletions_in_the_log(*, is_current: bool) -> None:
     def unreachable(_: int) -> list[LogEntry]:
         raise DeviceUnavailableError("unreachable")
 
-    peers = [SimpleNamespace(log=unreachable), SimpleNamespace(log=read)]
+    peers = [SimpleNamespace(read_log=unreachable), SimpleNamespace(read_log=read)]
     log = SimpleNamespace(read=read)
     job = MissedDeletions(world.gateway, log, lambda: peers, lambda: is_current)
     command_count = len(world.commits.commands)

@@ -57,7 +57,7 @@ def test_a_member_behind_another_address_listens_at_its_own() -> None:
         ({"peers": ("a=10.0.0.1:65535",)}, "two consecutive ports"),
         ({"secret": SECRET}, "`peers` is missing"),
         ({"peer_keys": [SECRET]}, "`peers` is missing"),
-        ({"peer_keys": []}, "has 0 keys. List 1 to 4"),
+        ({"peer_keys": []}, "0 peer keys are configured. Specify 1 to 4"),
         ({"peer_keys": [SECRET, "None"]}, "key 2 has 4 characters, but must have at least 32"),
         ({"discover": DNS}, "`secret` is missing"),
         ({"discover": DNS, "peers": PEERS, "secret": SECRET}, "Remove one of the two"),
@@ -74,7 +74,7 @@ def test_a_member_behind_another_address_listens_at_its_own() -> None:
         ({"discover": "ec2:a", "secret": SECRET}, "not a discovery source"),
         (
             {"discover": "ec2:a=b", "secret": SECRET},
-            r"needs \[cluster.ec2\]\. .* settings `url`, `access_key` and `secret_key`",
+            r"needs a \[cluster.ec2\] section\. .* settings `url`, `access_key` and `secret_key`",
         ),
         ({"dns_server": "127.0.0.1"}, "is not a valid HOST:PORT address"),
         ({"dns_server": "169.254.169.254:53"}, "is a cloud metadata service, which Rucket never"),

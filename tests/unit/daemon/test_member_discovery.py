@@ -213,7 +213,7 @@ def test_two_members_at_one_address_are_no_region(finder, tmp_path) -> None:
     finder.looks = [{**THREE, "node-1": THREE["node-2"]}]
 
     with pytest.raises(
-        ConfigurationError, match=r"are not a valid cluster: .*would use the same port"
+        ConfigurationError, match=r"do not form a valid cluster: .*would use the same port"
     ):
         _start(tmp_path)
 

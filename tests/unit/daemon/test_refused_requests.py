@@ -43,7 +43,8 @@ def test_one_line_names_key_operation_and_address(caplog: pytest.LogCaptureFixtu
         refused.record(_report(at_s=second))
     first, second_line = caplog.messages
     assert first.startswith(
-        "GetObject with access key ALICEKEY from 10.0.0.7 is refused with SignatureDoesNotMatch: "
+        "GetObject request with access key ALICEKEY from 10.0.0.7 was refused with error "
+        "SignatureDoesNotMatch: "
     )
     assert "59 similar messages were suppressed" in second_line
 
@@ -57,7 +58,7 @@ def test_keys_are_found_wherever_requests_have_them(caplog: pytest.LogCaptureFix
     )
     refused.record(_report(headers={}, target="/b/k?AWSAccessKeyId=DAVEKEY&Signature=ab"))
     refused.record(_report(headers={"authorization": "AWS4 Credential=a\x1b[31m/…"}))
-    keys = [message.split()[4] for message in caplog.messages]
+    keys = [message.split()[5] for message in caplog.messages]
     assert keys == ["BOBKEY", "EVEKEY", "DAVEKEY", "a\\x1b[31m"]
 
 
@@ -88,5 +89,5 @@ def test_an_unknown_key_is_shortened_because_it_may_be_a_secret(
     refused = AuthFailureLog()
     for key in ("my-secret-in-the-wrong-field", "RKIAVRGATQUCA3T6HKTL"):
         refused.record(_report("InvalidAccessKeyId", {"authorization": f"AWS {key}:x"}))
-    keys = [message.split()[4] for message in caplog.messages]
+    keys = [message.split()[5] for message in caplog.messages]
     assert keys == ["my-s...", "RKIAVRGATQUCA3T6HKTL"]

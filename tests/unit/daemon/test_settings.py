@@ -107,10 +107,10 @@ def test_wrong_values_are_refused(section: str, values: dict[str, Any], reason: 
 @pytest.mark.parametrize(
     ("other", "what"),
     [
-        ({"name": "alice", "access_key": "BOBKEY"}, "name 'alice'"),
-        ({"name": "bob", "access_key": "ALICEKEY"}, "access_key 'ALICEKEY'"),
-        ({"name": "bob", "access_key": "rucket"}, "access_key 'rucket'"),
-        ({"name": "root", "access_key": "BOBKEY"}, "name 'root'"),
+        ({"name": "alice", "access_key": "BOBKEY"}, "name setting, 'alice'"),
+        ({"name": "bob", "access_key": "ALICEKEY"}, "access_key setting, 'ALICEKEY'"),
+        ({"name": "bob", "access_key": "rucket"}, "access_key setting, 'rucket'"),
+        ({"name": "root", "access_key": "BOBKEY"}, "name setting, 'root'"),
         (
             {"name": "bob", "access_key": "BOBKEY", "canonical_id": canonical_id_of("alice")},
             "canonical_id",
@@ -123,7 +123,7 @@ def test_users_are_distinct(other: dict[str, str], what: str) -> None:
     """From each other, and from the root user."""
     users = [{**USER, "email": "a@example.com"}, {"secret_key": "12345678", **other}]
 
-    assert f"two users have the {what}" in refusal(auth={"users": users})
+    assert f"two users have the same {what}" in refusal(auth={"users": users})
 
 
 def test_canonical_ids_stay_the_same() -> None:

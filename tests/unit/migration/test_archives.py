@@ -23,7 +23,7 @@ _ENTITIES = '<!DOCTYPE Tagging [<!ENTITY a "b">]><Tagging>&a;</Tagging>'
         ({"photos/lifecycle.xml": "<LifecycleConfiguration>"}, "not a valid Lifecycle"),
         ({"photos/tagging.xml": _ENTITIES}, "not a valid Tagging"),
         ({"photos/quota.json": {"quota": "large"}}, "quota.json' is damaged"),
-        ({"../photos/quota.json": {}}, "not a file of an IAM or bucket export"),
+        ({"../photos/quota.json": {}}, "does not belong in an IAM or bucket export"),
         ({"holiday/beach.jpg": "x"}, "contains no bucket settings"),
     ],
 )

@@ -98,10 +98,10 @@ class Store:
 
     device_for_replica = device_of
 
-    def take_copy(self, name: BlobId, _: int | None) -> Writer:
+    def create_replica(self, name: BlobId, _: int | None) -> Writer:
         return Writer(self, name)
 
-    def take_copies(self, copies: Sequence[tuple[BlobId, bytes]]) -> None:
+    def store_replicas(self, copies: Sequence[tuple[BlobId, bytes]]) -> None:
         if self.is_full:
             raise StorageFullError("the device is full")
         self.blobs.update((name, bytes(data)) for name, data in copies)

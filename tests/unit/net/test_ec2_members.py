@@ -73,9 +73,9 @@ def test_keys_that_are_refused_are_told_without_them(api) -> None:
     ("body", "trouble"),
     [
         (b"<html><body>log in</body></html>", "root element 'html'"),
-        (b'{"instances": []}', "sent an invalid EC2 response"),
+        (b'{"instances": []}', "EC2 API sent an invalid response"),
         (b'<!DOCTYPE a [<!ENTITY b "c">]><a>&b;</a>', "contains a DTD"),
-        (b"<DescribeInstancesResponse><reservationSet>", "sent an invalid EC2 response"),
+        (b"<DescribeInstancesResponse><reservationSet>", "EC2 API sent an invalid response"),
         (b"<DescribeInstancesResponse/>", "no running instance has the tag rucket="),
         (
             b"<DescribeInstancesResponse><nextToken>1</nextToken></DescribeInstancesResponse>",

@@ -171,7 +171,7 @@ def test_maintenance_is_refused_of_nobody_and_for_ever() -> None:
         with pytest.raises(NoSuchNode):
             await announce_maintenance(gateway, "four", 60)
         for duration_s in (-1, MAINTENANCE_S_MAX + 1, float("nan")):
-            with pytest.raises(InvalidArgument, match="up to 30 days"):
+            with pytest.raises(InvalidArgument, match="between 0 and 30 days"):
                 await announce_maintenance(gateway, "two", duration_s)
 
     asyncio.run(scenario())

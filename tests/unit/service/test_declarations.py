@@ -404,7 +404,11 @@ async def test_a_node_is_not_ready_before_its_declarations_are_applied(sites: Si
         ('"Deny"', '"Refuse"', r"policies\[0\]\.document \(no-private\)"),
         ('["no-private"]', '["other"]', r"groups\[0\]\.policies \(limited\): .*'other'"),
         ('["limited"]', '["other"]', r"users\[0\]\.groups \(app\): .*'other'"),
-        (_SECRET, "tiny", r"users\[0\]\.secret_key \(app\): a secret key must have 8"),
+        (
+            _SECRET,
+            "tiny",
+            r"users\[0\]\.secret_key \(app\): the secret key is invalid: it must have 8",
+        ),
         (f'secret_key = "{_SECRET}"', 'secret_key_file = "/absent"', r"_file \(app\): /absent"),
         ('name = "app"', 'name = "app"\naccess_key = "rucket"', r"access_key \(app\): another"),
         ('name = "app"', 'name = "Root"', "reserved for the root user"),

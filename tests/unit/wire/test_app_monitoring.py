@@ -177,7 +177,7 @@ def test_an_older_release_and_an_outdated_status_are_unknown(run) -> None:
 
         region.advance(70, region.one)
         assert await region.states() == ["critical", "healthy", "unknown", "unknown"]
-        assert await region.problems() == ["Node three does not report its status"]
+        assert await region.problems() == ["Node three is not reporting its status"]
 
     run(scenario)
 

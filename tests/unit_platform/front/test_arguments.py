@@ -47,7 +47,10 @@ def test_a_wrong_word_is_told(
             ("--region", f"eu={_NODE}", "--bind", "127.0.0.1:9000"),
             "the load balancer's own address",
         ),
-        (("--region", f"eu={_NODE}", "--proxy-protocol", "us"), "not a region. Choose from: eu"),
+        (
+            ("--region", f"eu={_NODE}", "--proxy-protocol", "us"),
+            "unknown region 'us'. Choose from: eu",
+        ),
         (("--region", f"eu={_NODE}", "--clients-max", "1000000000"), "--clients-max"),
     ],
 )

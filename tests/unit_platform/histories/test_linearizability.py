@@ -94,7 +94,7 @@ def test_explicable_history_is_accepted(steps: list[Step]) -> None:
 @pytest.mark.parametrize("steps", REFUSED.values(), ids=REFUSED.keys())
 def test_inexplicable_history_is_refused(steps: list[Step]) -> None:
     """A history that no order explains is refused, with the operation that shows it."""
-    with pytest.raises(ConsistencyError, match="no valid order"):
+    with pytest.raises(ConsistencyError, match="No valid order"):
         check(steps)
 
 

@@ -46,7 +46,7 @@ groups:
         for: 2m
         labels: {severity: critical}
         annotations:
-          summary: Process {{ $labels.role }} of node {{ $labels.node }} in region {{ $labels.region }} is missing
+          summary: The {{ $labels.role }} process on node {{ $labels.node }} in region {{ $labels.region }} is not running
           description: The process keeps exiting or does not start. Check the server log for the cause.
           runbook: docs/operations/troubleshooting.md#it-runs-and-says
       - alert: RucketInternalErrors
@@ -117,7 +117,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: Garbage collection in region {{ $labels.region }} is stalled
-          description: Deleted data has waited for {{ $value | humanizeDuration }} and still uses disk space.
+          description: Deleted data has been awaiting garbage collection for {{ $value | humanizeDuration }} and still uses disk space.
           runbook: docs/operations/garbage-collection.md#when-garbage-is-old
       - alert: RucketDeviceUndrainable
         expr: rucket_storage_device_undrainable > 0
@@ -176,7 +176,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: Node {{ $labels.node }} of region {{ $labels.region }} cannot reach a quorum
-          description: The node reaches only {{ $value }} of the voters. Without a majority, it returns status 503.
+          description: The node can reach only {{ $value }} of the voters. Without a majority, it returns status 503.
           runbook: docs/operations/troubleshooting.md#alerts
       - alert: RucketVoterOutOfReach
         expr: max by (region) (rucket_cluster_voters - rucket_cluster_voters_in_reach) > 0
@@ -227,7 +227,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: Clock of node {{ $labels.exported_node }} in region {{ $labels.region }} is wrong
-          description: The clock differs from the majority of the cluster by {{ $value | humanizeDuration }}. Check NTP on the node.
+          description: The node's clock differs from most other clocks in the cluster by {{ $value | humanizeDuration }}. Check NTP on the node.
           runbook: docs/operations/troubleshooting.md#alerts
       - alert: RucketConnectionsRefused
         expr: increase(rucket_cluster_refused_connections_total[10m]) > 0
@@ -268,14 +268,14 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: Replication from region {{ $labels.region }} to {{ $labels.exported_region }} is lagging
-          description: Losing region {{ $labels.region }} would lose {{ $value | humanizeDuration }} of changes. Run `rucket geo status` in that region to find the cause.
+          description: If region {{ $labels.region }} failed permanently, the last {{ $value | humanizeDuration }} of changes would be lost. Run `rucket geo status` in that region to find the cause.
           runbook: docs/operations/regions.md#replicating-regions
       - alert: RucketRegionClockWrong
         expr: rucket_hlc_ahead_seconds > 0.5 and increase(rucket_hlc_waits_total[10m]) > 0
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: Clock of region {{ $labels.region }} is ahead of {{ $labels.exported_region }}
+          summary: The clock in region {{ $labels.region }} is ahead of the clock in region {{ $labels.exported_region }}
           description: The clock is ahead by {{ $value | humanizeDuration }}. Writes from this region replicate late and can override newer writes. Check NTP in both regions.
           runbook: docs/operations/regions.md#what-regions-promise
       - alert: RucketBucketReplicationBehind
@@ -346,15 +346,15 @@ groups:
             and on (instance) up{job="rucket"} offset 10m == 1
         labels: {severity: critical}
         annotations:
-          summary: Audit records of node {{ $labels.node }} were dropped
+          summary: Audit records from node {{ $labels.node }} were dropped
           description: The audit {{ $labels.sink }} is failing or too slow, and its queue of request records is full.
           runbook: docs/operations/audit-log.md#when-records-are-dropped-or-delayed
       - alert: RucketAuditChangesWait
         expr: min by (region, sink) (rucket_audit_oldest_change_age_seconds) > 600
         labels: {severity: warning}
         annotations:
-          summary: Audit records of region {{ $labels.region }} are not being delivered
-          description: Change records have waited for the audit {{ $labels.sink }} for more than ten minutes. They are kept until it accepts them.
+          summary: Audit records from region {{ $labels.region }} are not being delivered
+          description: Records of configuration changes have been queued for the audit {{ $labels.sink }} for more than ten minutes. They are kept until it accepts them.
           runbook: docs/operations/audit-log.md#when-records-are-dropped-or-delayed
       - alert: RucketAccessLogLinesLost
         expr: |
@@ -364,7 +364,7 @@ groups:
             and on (instance) up{job="rucket"} offset 10m == 1
         labels: {severity: warning}
         annotations:
-          summary: Access log lines of region {{ $labels.region }} were {{ $labels.outcome }}
+          summary: Access log lines from region {{ $labels.region }} were {{ $labels.outcome }}
           description: The target bucket rejected the lines, or the queue was full. Check the log of node {{ $labels.node }} for the cause.
           runbook: docs/operations/access-logs.md#what-is-promised
       - alert: RucketAccessLogsWait

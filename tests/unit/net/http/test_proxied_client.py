@@ -103,7 +103,7 @@ def test_the_client_is_whom_a_proxy_names_or_else_who_connects(port: Port) -> No
     [
         (STRANGER, line(CLIENT, 1), "add this address to server.proxy_networks"),
         (STRANGER, binary(CLIENT, 1), f"A PROXY header is not accepted from {STRANGER}"),
-        (PROXY, b"PROXY TCP4 nobody\r\n", "The PROXY header is malformed"),
+        (PROXY, b"PROXY TCP4 nobody\r\n", "the PROXY header is malformed"),
     ],
 )
 def test_a_header_that_is_not_taken_is_a_bad_request_and_logged(

@@ -14,7 +14,6 @@ because each node authenticates with the cluster secret.
 
 from __future__ import annotations
 
-import importlib
 import socket
 from contextlib import suppress
 from typing import TYPE_CHECKING, Final, NoReturn
@@ -60,9 +59,9 @@ class DiscoveredCluster(ClusterSettings):
     access, because the maintenance process updates them when a node moves.
     """
 
-    _register: MemberRegistry | None = PrivateAttr(None)
-    _last: MemberAddresses = PrivateAttr(default_factory=dict)
-    _asked: ClusterSettings | None = PrivateAttr(None)
+    _registry: MemberRegistry | None = PrivateAttr(None)
+    _cached_members: MemberAddresses = PrivateAttr(default_factory=dict)
+    _configured: ClusterSettings | None = PrivateAttr(None)
 
     @classmethod
     def of(
@@ -87,18 +86,18 @@ class DiscoveredCluster(ClusterSettings):
             raise ConfigurationError(
                 f"the nodes found by cluster.discover do not form a valid cluster: {reason}"
             ) from None
-        found._register, found._last, found._asked = registry, members, configured
+        found._registry, found._cached_members, found._configured = registry, members, configured
         return found
 
     @property
     @override
     def members(self) -> MemberAddresses:
-        if self._register is None:
+        if self._registry is None:
             return super().members  # during validation
         # If the registry is unreadable, keep the last known addresses.
         with suppress(OperatingError):
-            self._last = self._register.read() or self._last
-        return self._last
+            self._cached_members = self._registry.read() or self._cached_members
+        return self._cached_members
 
     def persist_members(self) -> None:
         """On the first start, durably records the discovered nodes for later starts.
@@ -106,9 +105,9 @@ class DiscoveredCluster(ClusterSettings):
         Raises:
             OperatingError: the node registry cannot be read or written.
         """
-        assert self._register is not None, "the constructor `of` sets this attribute"
-        if not self._register.read():
-            self._register.write(self._last)
+        assert self._registry is not None, "the constructor `of` sets this attribute"
+        if not self._registry.read():
+            self._registry.write(self._cached_members)
 
     def watch(self) -> MemberWatch:
         """Returns a watcher that detects changed node addresses.
@@ -116,9 +115,9 @@ class DiscoveredCluster(ClusterSettings):
         Raises:
             ConfigurationError: see `build_finder`.
         """
-        assert self._asked is not None, "the constructor `of` sets this attribute"
-        assert self._register is not None, "the constructor `of` sets this attribute"
-        return MemberWatch(build_finder(self._asked), self._register)
+        assert self._configured is not None, "the constructor `of` sets this attribute"
+        assert self._registry is not None, "the constructor `of` sets this attribute"
+        return MemberWatch(build_finder(self._configured), self._registry)
 
 
 def with_members(settings: Settings, clock: Clock, sleep: Callable[[float], None]) -> Settings:
@@ -184,12 +183,12 @@ def build_finder(cluster: ClusterSettings) -> MemberFinder:
     if isinstance(source, Ec2Source):
         return Ec2MemberFinder(cluster.ec2.build_query(source.tag, source.value))
     # Import lazily, so that the DNS library does not take up memory in every process.
-    module = importlib.import_module("rucket.net.cluster.dns_members")
+    from rucket.net.cluster.dns_members import DnsMemberFinder  # noqa: PLC0415
+
     server = cluster.dns_server_address
-    finder: MemberFinder = module.DnsMembers(
+    return DnsMemberFinder(
         source.name, source.port, None if server is None else (server.host, server.port)
     )
-    return finder
 
 
 def await_members(

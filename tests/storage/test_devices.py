@@ -223,7 +223,7 @@ def test_a_lost_device_takes_nothing_else_with_it(
         assert len(objects.readable()["ServiceUnavailable"]) == on_small
         objects.s3.delete_object(Bucket="bucket", Key=found["ServiceUnavailable"][0])
         server.stop()
-        assert "device 2: it is lost" in _verify(server.data_dir)
+        assert "device 2: the device is lost" in _verify(server.data_dir)
 
         small.attach()
         server.start()

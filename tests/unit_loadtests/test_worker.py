@@ -14,11 +14,11 @@ gevent.monkey.patch_all()
 from locust import task
 from locust.env import Environment
 from loadtests.users import S3User
-from loadtests.worker_context import Work
-from loadtests.worker import listen
+from loadtests.worker_context import WorkerContext
+from loadtests.worker import register_listeners
 from rucket_platform.clients.connection import Connection
 
-work = Work(Connection("http://127.0.0.1:1", "key", "secret", "us-east-1"), "bucket", 0.0)
+work = WorkerContext(Connection("http://127.0.0.1:1", "key", "secret", "us-east-1"), "bucket", 0.0)
 S3User.work = work
 
 
@@ -29,7 +29,7 @@ class Broken(S3User):
 
 
 environment = Environment(user_classes=[Broken])
-listen(environment, work)
+register_listeners(environment, work)
 environment.create_local_runner()
 environment.runner.start(1, 1)
 with gevent.Timeout(60):

@@ -126,9 +126,9 @@ def test_a_node_that_leaves_is_gone_once_nobody_needs_its_blobs_or_its_vote(
         command = ChangeClusterNode(bytes(16), "a", "10.0.0.1:9002", "", 1.0)
         await node.commits.commit(msgspec.structs.replace(command, state=NodeState.LEAVING))
 
-        async def state_after(*, has_nothing_left: bool, is_voter: bool) -> NodeState:
+        async def state_after(*, is_drained: bool, is_voter: bool) -> NodeState:
             region.is_voter = is_voter
-            surplus = SimpleNamespace(is_drained=has_nothing_left)
+            surplus = SimpleNamespace(is_drained=is_drained)
             describing = asyncio.ensure_future(
                 publish_node_settings(gateway, node.index, cluster, surplus)
             )

@@ -120,9 +120,9 @@ def test_spans_wait_for_a_collector_that_is_away(caplog: pytest.LogCaptureFixtur
     sender = asyncio.run(send())
 
     assert (sender.count("dropped"), sender.count("sent")) == (2, 3)
-    assert [record.getMessage().partition(": ")[2][:25] for record in caplog.records] == [
-        "127.0.0.1 is not acceptin",
-        "127.0.0.1 is accepting sp",
+    assert [record.getMessage().split(": ")[1] for record in caplog.records] == [
+        "collector 127.0.0.1 is not accepting spans",
+        "collector 127.0.0.1 is accepting spans again",
     ]
 
 

@@ -208,7 +208,7 @@ class LinkWorld:
         self.disk.append((Promise(), lambda: work(*arguments)))
         return self.disk[-1][0]
 
-    run_near_device = run_on_device
+    run_cacheable_on_device = run_on_device
 
     async def within(self, seconds: float, promise: Promise) -> Any:
         deadline_s = self.now_s + seconds
@@ -218,7 +218,7 @@ class LinkWorld:
             await _Turn()
         return await promise
 
-    async def result_of(self, _: int, promise: Promise) -> Any:
+    async def await_device(self, _: int, promise: Promise) -> Any:
         try:
             return await self.within(30.0, promise)
         except TimeoutError as error:

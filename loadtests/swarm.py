@@ -66,7 +66,7 @@ def run_swarm(
     worker_count: int,
     show_status: Callable[[str], None],
 ) -> SwarmResult:
-    """Run the users of a profile according to a shape, and return when the shape ends.
+    """Run a load test to completion, varying the number of simulated users by the load shape.
 
     Raises:
         LoadTestError: The workers did not start, or a worker exited during the run.

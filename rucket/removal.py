@@ -48,7 +48,7 @@ class Permit:
     is_cluster_wide: bool
 
     def by_device(self, device_of: Callable[[BlobId], int]) -> dict[int, Permit]:
-        """Splits the permit by device number."""
+        """Groups the blobs by device number, and returns a deletion permit for each device."""
         grouped: dict[int, list[BlobId]] = {}
         for blob_id in self.blob_ids:
             grouped.setdefault(device_of(blob_id), []).append(blob_id)

@@ -213,8 +213,10 @@ def _parser() -> argparse.ArgumentParser:
         "--members",
         type=int,
         choices=(3, 4, 5),
-        help="number of nodes (default: 3, or 4 for the node loss benchmark). In a three-node "
-        "cluster, a lost node is always replaced instead of removed",
+        help=(
+            "number of nodes (default: 3, or 4 for the node loss benchmark). With 3 nodes, the "
+            "benchmark always replaces the lost node instead of removing it"
+        ),
     )
     parser.add_argument(
         "--deaths",

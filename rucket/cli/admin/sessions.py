@@ -64,4 +64,4 @@ def revoke(
     )
     response = connect(endpoint, config).request("POST", "sessions", "revoke", body=selection)
     exit_if_json(response, output)
-    typer.echo("The matching sessions are revoked.")
+    typer.echo("The matching sessions have been revoked.")

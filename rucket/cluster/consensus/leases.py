@@ -49,7 +49,7 @@ class Leases:
 
     # --- Voter side
     def promise_no_vote(self) -> None:
-        """Promises not to vote for `PROMISE_S`."""
+        """Promises not to vote during the next `PROMISE_S` seconds."""
         self._promised_until_s = self._clock_s() + PROMISE_S
 
     @property

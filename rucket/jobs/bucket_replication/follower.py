@@ -180,7 +180,7 @@ class Follower:
         return {(bucket_id, pending.after) for _, bucket_id, pending in notes}
 
     async def _start_stream(self, applied: StreamPosition) -> int:
-        """Starts the stream if buckets have rules for the target but no stream exists."""
+        """Creates the target's missing replication stream if any bucket has a rule for it."""
         now_s = self._context.clock.monotonic_s()
         if self._buckets_scanned_at_s is not None and (
             now_s - self._buckets_scanned_at_s < _BUCKET_SCAN_INTERVAL_S

@@ -38,7 +38,8 @@ class Cursor(Record, frozen=True):
     Attributes:
         as_of: The HLC timestamp of the last change before the scan began.
         key, version: The last entry that was read. Without a version, the whole key is skipped.
-        is_last_pass: Whether emptying has finished with the noncurrent versions.
+        is_last_pass: When a prefix is being emptied, whether all noncurrent versions have been
+            processed.
     """
 
     as_of: Hlc

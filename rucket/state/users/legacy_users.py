@@ -45,7 +45,10 @@ _KINDS_WITH_RECEIPTS: Final = frozenset(
     kind.number for kind in (PATH, INLINE_POLICY, ATTACHED_POLICY, INACTIVE_KEY)
 )
 _RECEIPT: Final = re.compile(r"seen/([0-9]{1,5})/([0-9]{1,20})/(.*)", re.DOTALL)
-"""Matches the kind, timestamp and name in a receipt. No access key ID contains a slash."""
+"""Parses the kind, timestamp and name from a receipt (see `with_receipts`).
+
+A receipt cannot be mistaken for an access key ID, because those IDs never contain a slash.
+"""
 
 
 def with_receipts(user: User, facts: Sequence[Entity]) -> User:

@@ -122,8 +122,8 @@ def _unnamed_user(call: Call, policies: tuple[NamedPolicy, ...]) -> Requester:
 
 
 def _with_inputs(call: Call, requester: Requester) -> Requester:
-    """Returns the requester to simulate, after applying the additional policies, the permissions
-    boundary and the CallerArn from the request.
+    """Builds the simulated requester from the request's additional policies, permissions boundary
+    and CallerArn.
     """
     identity = requester.identity
     assert identity is not None, "only users, groups and roles are simulated"

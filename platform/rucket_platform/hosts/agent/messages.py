@@ -75,7 +75,7 @@ class Facts(TypedDict):
     """A host's system properties and deployment state.
 
     Attributes:
-        free_bytes: The free space for the releases directory and then for the data directory.
+        free_bytes: The free space in the releases directory and the data directory, in that order.
         release: The release that last became ready.
         disk_problems: Reasons why the node must not start, such as a disk that is not mounted.
         disk_warnings: Directories that are on the root disk, perhaps by mistake.

@@ -72,7 +72,7 @@ class ChangeCheckKind(_RecordKind):
 
 
 class RemovalGuardKind(_RecordKind):
-    """`rucket:platform:RemovalGuard`. `regions` holds the names of the deployment's regions."""
+    """The `rucket:platform:RemovalGuard` resource, which records the deployment's region names."""
 
     token = "rucket:platform:RemovalGuard"
     inputs: Mapping[str, bool] = {"regions": True}

@@ -54,8 +54,8 @@ def next_release(tmp_path_factory: pytest.TempPathFactory) -> Path:
     for module, before, after in (
         (
             "state/cluster_version.py",
-            f"NEWEST: Final = {NEWEST_CLUSTER_VERSION}",
-            f"NEWEST: Final = {NEWEST_CLUSTER_VERSION + 1}",
+            f"NEWEST_CLUSTER_VERSION: Final = {NEWEST_CLUSTER_VERSION}",
+            f"NEWEST_CLUSTER_VERSION: Final = {NEWEST_CLUSTER_VERSION + 1}",
         ),
         ("ports/index.py", "    REGISTERS = 22\n", "    REGISTERS = 22\n    PLANTED = 99\n"),
     ):

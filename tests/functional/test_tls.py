@@ -194,7 +194,11 @@ def test_a_renewed_certificate_is_shown_without_a_restart(tmp_path: Path) -> Non
             _ask_for_health(connected)
 
             files["cert.pem"].write_text(after[: len(after) // 2])
-            _wait_for_log(server, "the previous certificate stays in use", process_count=2)
+            _wait_for_log(
+                server,
+                "cannot load the new TLS certificate, so the previous certificate stays in use",
+                process_count=2,
+            )
             assert {_shown(server) for _ in range(8)} == {before}
 
             files["cert.pem"].write_text(after)

@@ -139,7 +139,7 @@ class Deployment:
         rules = f"/opt/rucket/{name}/app/rucket/state/cluster_version"
         plant = (
             f"cp -a /opt/rucket/{release_name()} /opt/rucket/{name} && "
-            f"sed -i 's/^NEWEST: Final = /&1 + /' {rules}.py && "
+            f"sed -i 's/^NEWEST_CLUSTER_VERSION: Final = /&1 + /' {rules}.py && "
             f"rm -f {rules.replace('state/', 'state/__pycache__/')}.*"
         )
         for address in self.host.values():

@@ -54,8 +54,8 @@ def _write_next_layer(context: Path, layer: Path) -> None:
     source = (context / module).read_text()
     files = {
         module: source.replace(
-            f"NEWEST: Final = {NEWEST_CLUSTER_VERSION}",
-            f"NEWEST: Final = {NEWEST_CLUSTER_VERSION + 1}",
+            f"NEWEST_CLUSTER_VERSION: Final = {NEWEST_CLUSTER_VERSION}",
+            f"NEWEST_CLUSTER_VERSION: Final = {NEWEST_CLUSTER_VERSION + 1}",
         ),
         # By this name a layer removes a file of those below: the module's bytecode.
         **{

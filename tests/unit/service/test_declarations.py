@@ -232,7 +232,12 @@ async def test_changes_by_an_operator_are_kept_and_reported(
 
     assert commits.count == 0
     assert find_credentials(gateway, "app") is None
-    for text in ("different policy", "different document", "different secret", "deactivated"):
+    for text in (
+        "policy configuration does not match",
+        "different document",
+        "different secret",
+        "deactivated",
+    ):
         assert text in caplog.text
     assert "a-new-secret" not in caplog.text
 

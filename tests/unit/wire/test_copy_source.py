@@ -86,3 +86,8 @@ def test_arbitrary_headers_only_raise_s3_errors(text: str) -> None:
 @pytest.mark.parametrize("key", ["cache/https://example.com/x", "HTTP://example.com/x"])
 def test_unencoded_url_inside_a_key_is_preserved(prefix, key):
     assert parse_copy_source(f"{prefix}bucket/{key}") == CopySource("bucket", key)
+
+
+@pytest.mark.parametrize("host", ["host%2Fbucket%2Fa", "host?a=", "host#"])
+def test_malformed_url_does_not_select_a_real_bucket(host):
+    assert parse_copy_source(f"http://{host}/bucket/x").bucket == "http:"

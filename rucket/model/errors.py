@@ -21,7 +21,7 @@
         ├── StorageFullError     a device is out of space
         ├── DeviceError          a read or write failed
         │   └── DeviceUnavailableError   no usable device (clients can retry)
-        │       ├── DeviceHungError       the device is unresponsive, so no I/O was attempted
+        │       ├── DeviceHungError      the device is unresponsive, so no I/O was attempted
         │       └── WriteQuorumError     too few nodes accepted a blob
         ├── OverloadedError      a queue is full and the request was not executed
         ├── LogFailedError       the log could not be made durable, so the node must stop

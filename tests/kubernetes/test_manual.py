@@ -284,7 +284,7 @@ def test_a_node_that_is_lost_with_its_disks_is_replaced(
     wait_until(
         lambda: store.identities().get("store-rucket-1") not in {None, pod["metadata"]["uid"]},
         timeout_s=WAIT_S_MAX,
-        description="the pod to be made anew",
+        description="the pod to be recreated",
     )
     shell.type("kubectl -n storage delete pvc/data-store-rucket-1 pod/store-rucket-1 --force")
 

@@ -4,16 +4,10 @@ caught by the power cuts.
 Every sync that the log, the blobs and the checkpoints call is left out in turn; the calls are found
 in the source, so that a new one is here by itself. The orderings are those of docs/architecture.md.
 
-Mutants that survive, and why:
-
-| left out                     | why no cut can tell                                             |
-|------------------------------|-----------------------------------------------------------------|
-| ``SegmentFiles._create_spare:  | `activate_spare` writes the header into the same file and
-| | sync_data``                  | syncs that, zeros included, before the file gets its name. The
-| |                              | earlier sync is there for its time and its errors: the zeros go
-| |                              | to the device while nobody waits, and a device that refuses them
-| |                              | costs a spare, not the node.
-|
+One mutant survives: omitting ``sync_data`` in `SegmentFiles._create_spare`. No power cut can detect
+it, because `activate_spare` writes the header and syncs the whole file before it renames the file.
+The earlier sync writes the zeros while no request is waiting. If the device rejects that write,
+only the spare segment is lost, and the node keeps running.
 """
 
 from __future__ import annotations

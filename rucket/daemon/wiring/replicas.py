@@ -3,7 +3,7 @@
 ::
 
     gateway       `connect_cluster` ──> `ReplicatedBlobs` on the local blobs, for all requests
-                  `serve_replicas`    ──> serves the local blobs to peers
+                  `serve_replicas`  ──> serves the local blobs to peers
     maintenance   `connect_cluster` ──> `ReplicatedBlobs`, `cluster_watermark`,
                                         `build_replica_repair`
 """

@@ -2,8 +2,7 @@
 
 ::
 
-    writes, reads       use the blob link (`rucket.net.cluster.link_client`) from cluster version 5
-    on.
+    writes, reads       use the blob link (`link_client`) from cluster version 5 on.
                         Before that, they are HTTPS requests on up to `THREAD_COUNT` threads each.
     queries             run in the caller's thread on a pooled HTTPS connection, within
                         `RESPONSE_TIMEOUT_S`

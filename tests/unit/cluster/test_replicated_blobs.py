@@ -226,7 +226,7 @@ def test_a_member_that_hangs_costs_one_short_wait(three: Cluster, *, shakes_hand
             silent.shutdown(socket.SHUT_RDWR)
             if shakes_hands:
                 shaking.join(WAIT_S_MAX)
-    assert first_s < SYNC_TIMEOUT_S, "nobody waits for its answer"
+    assert first_s < SYNC_TIMEOUT_S, "the request must not wait for the peer's response"
 
 
 @pytest.mark.parametrize(

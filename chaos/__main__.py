@@ -88,7 +88,9 @@ def _run(options: argparse.Namespace) -> int:
                     raise
                 has_failed = True  # The results of the remaining runs are still useful.
                 result = RunResult(
-                    planned, seed, skipped=f"the run ended without a pass or fail result: {error}"
+                    planned,
+                    seed,
+                    skipped=f"the run could not be evaluated because of an error: {error}",
                 )
             results.append(result)
             _print_status(result)
@@ -145,8 +147,8 @@ def _external_target(options: argparse.Namespace, progress: Progress) -> Target 
         target = endpoint_target(options.endpoint, options.s3_region, options.users)
     elif options.command is not None:
         raise ChaosError(
-            "--command requires --endpoint, which is the address of the server that the command "
-            "starts"
+            "--command requires --endpoint. Set --endpoint to the address of the server that the "
+            "command starts."
         )
     else:
         return None
@@ -251,12 +253,13 @@ def _print_status(result: RunResult) -> None:
         for event in result.events:
             ready_after_s = event.end_s - event.repair_start_s
             print(
-                f"    {event.name}: the node was ready {ready_after_s:.1f} s after the repair began"
+                f"    {event.name}: the node was ready {ready_after_s:.1f} s after recovery from "
+                "the fault began"
             )
     for verdict in result.verdicts:
         if verdict.guarantee == "recovery" and result.scenario.targets_stack and verdict.passed:
             print(
-                f"    all requests were succeeding again {verdict.observed} after the fault",
+                f"    requests stopped failing {verdict.observed} after the fault",
                 flush=True,
             )
         if not verdict.passed:
@@ -306,8 +309,8 @@ def _parser() -> argparse.ArgumentParser:
         "--short",
         action="store_true",
         help=(
-            "shorten the rebalancing scenarios: use fewer objects, and do not wait for surplus "
-            "replicas to be deleted"
+            "scenario names, or `all`. The host-* and pod-* scenarios inject faults into a "
+            "deployed stack, so `all` does not include them"
         ),
     )
     run.add_argument(

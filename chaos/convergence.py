@@ -177,7 +177,7 @@ def _differences(clients: Sequence[S3Client], views: Sequence[BucketView]) -> li
             first_value, other_value = first.get(name, "nothing"), other.get(name, "nothing")
             if first_value != other_value:
                 lines.append(
-                    f"{name} differs between the regions: {_truncate(first_value)} at "
+                    f"the regions have different values for {name}: {_truncate(first_value)} at "
                     f"{clients[0].meta.endpoint_url}, but {_truncate(other_value)} at "
                     f"{client.meta.endpoint_url}"
                 )

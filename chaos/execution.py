@@ -216,7 +216,7 @@ def _try_enable_versioning(client: S3Client, bucket: str) -> str:
     except BotoCoreError as error:
         raise ChaosError(f"cannot enable versioning on the server: {error}") from error
     return (
-        "" if response.get("VersionId") else "with success, but returns no version id for a write"
+        "" if response.get("VersionId") else "successfully, but returns no version id for a write"
     )
 
 

@@ -71,5 +71,5 @@ def run_overlapping(faults: Sequence[PlannedFault], stage: Stage, clients: Clien
                 threads.shutdown()
     found = [event for event in events if event is not None]
     if not found:
-        raise ChaosError("no fault could be injected, because no suitable node was available")
+        raise ChaosError("no fault was injected, because no suitable node was available")
     return sorted(found, key=lambda event: event.start_s)

@@ -190,7 +190,7 @@ def _latency_chart(result: RunResult) -> Chart:
     ]
     series.append(_points("failed", [attempt for attempt in chosen if attempt.error]))
     return Chart(
-        "Latency of each request, with the active faults",
+        "Request latency and fault periods",
         "seconds",
         "ms",
         tuple(series),

@@ -72,7 +72,7 @@ def _check_erasure_coding(observations: Observations) -> Verdict:
 def _check_redundancy_preserved(observations: Observations) -> Verdict:
     problems = [
         (
-            f"object {key} lost redundancy: its spare replicas or fragments dropped from "
+            f"object {key} lost redundancy: the number of spare replicas or fragments dropped from "
             f"{observations.objects[key].target_spare_count} to {spare_count} ({location})"
         )
         for key, (spare_count, location) in sorted(
@@ -84,8 +84,8 @@ def _check_redundancy_preserved(observations: Observations) -> Verdict:
     )
     if unsampled:
         problems.append(
-            f"the redundancy check is unreliable: {unsampled} objects were sampled fewer than "
-            f"{SAMPLE_COUNT_MIN} times"
+            f"the redundancy check is unreliable, because {unsampled} objects were checked too "
+            f"rarely (each needs at least {SAMPLE_COUNT_MIN} samples)"
         )
     summary = (
         f"{sum(observations.sample_counts.values())} samples of {len(observations.objects)} "

@@ -177,8 +177,8 @@ _NETWORK = (
     ),
     Scenario(
         "one-way",
-        "Requests arrive but responses are dropped. Completed writes persist, although no client "
-        "receives an acknowledgement.",
+        "Requests reach the server, but its responses are dropped. Completed writes are stored "
+        "even though clients receive no acknowledgement.",
         (
             PlannedFault(
                 NetworkFault("responses dropped", (Toxic("timeout", attributes={"timeout": 0}),)),
@@ -207,7 +207,7 @@ _PROCESSES = (
     ),
     Scenario(
         "restart-storm",
-        "The server is killed right after every start and still recovers all data.",
+        "The server is repeatedly killed right after it starts. No data is lost.",
         tuple(PlannedFault(KillAll(), 4 + 2.5 * number, 0.2) for number in range(5)),
         duration_s=26,
         needs=frozenset({Requirement.COMMAND}),
@@ -335,7 +335,8 @@ _VERSIONS = (
 _CLUSTER = (
     Scenario(
         "region-leader-kill",
-        "After kill -9 of the leader, the remaining nodes elect a new leader and lose no data.",
+        "The leader is killed with kill -9. The remaining nodes elect a new leader and lose no "
+        "data.",
         (
             PlannedFault(NodeFault(NodeRole.LEADER, KillAll()), 5, 6),
             PlannedFault(NodeFault(NodeRole.LEADER, KillAll()), 17, 3),
@@ -436,8 +437,8 @@ _CLUSTER = (
     ),
     Scenario(
         "region-node-removed",
-        "A healthy node is removed while another node is down, and then the leader is killed. "
-        "The cluster continues without data loss, and the removed node rejoins as a new node.",
+        "A healthy node is removed while another node is down. Then the leader is killed. No "
+        "data is lost, and the removed node can rejoin as a new node.",
         (
             PlannedFault(NodeFault(Members((4,)), KillAll()), 4, 12),
             PlannedFault(RemoveNode(Members((3,))), 7, 20),
@@ -476,8 +477,8 @@ _CLUSTER = (
     ),
     Scenario(
         "region-disk-full",
-        "The leader's disk is full. The cluster either keeps accepting writes or rejects them, "
-        "and loses no acknowledged write.",
+        "The leader's disk fills up. New writes may be rejected, but no acknowledged write is "
+        "lost.",
         (PlannedFault(NodeFault(NodeRole.LEADER, DiskFull()), 5, 8),),
         duration_s=28,
         needs=_NEEDS_CLUSTER | {Requirement.SMALL_DISK},
@@ -567,8 +568,8 @@ _DEPLOYMENT = (
     ),
     Scenario(
         "region-lost",
-        "After kill -9 of a whole region, clients of the shared endpoint fail over to another "
-        "region. The report shows how many writes had not been replicated.",
+        "A whole region is killed with kill -9. Clients of the shared endpoint fail over to "
+        "another region. The report shows how many writes had not been replicated.",
         (PlannedFault(NodeFault(NodeRole.NEAREST, KillAll()), 6, 8),),
         duration_s=26,
         needs=_NEEDS_REGIONS | {Requirement.FRONT},
@@ -578,7 +579,7 @@ _DEPLOYMENT = (
     Scenario(
         "region-lost-alone",
         "A region is isolated for a second and then killed with kill -9. Its unreplicated writes "
-        "reach the other regions when it returns.",
+        "reach the other regions after it restarts.",
         (
             PlannedFault(Isolate(NodeRole.NEAREST), 5, 10),
             PlannedFault(NodeFault(NodeRole.NEAREST, KillAll()), 6, 8),
@@ -595,8 +596,8 @@ _NEEDS_HOSTS = frozenset({Requirement.HOSTS})
 _HOSTS = (
     Scenario(
         "host-kill",
-        "After kill -9 of the leader on its host, systemd restarts the node while its peers keep "
-        "serving.",
+        "The leader is killed with kill -9, and systemd restarts it. The other nodes keep "
+        "serving requests.",
         (PlannedFault(BreakHost(HostFault.KILL), 4, 1),),
         needs=_NEEDS_HOSTS,
         hypothesis=_KEEPS_SERVING,
@@ -620,8 +621,8 @@ _HOSTS = (
     ),
     Scenario(
         "host-disk-full",
-        "The disk of the leader's host is full. The cluster either keeps accepting writes or "
-        "rejects them, and loses no acknowledged write.",
+        "The disk on the leader's host fills up. New writes may be rejected, but no acknowledged "
+        "write is lost.",
         (PlannedFault(BreakHost(HostFault.FILL), 4, 10),),
         duration_s=24,
         needs=_NEEDS_HOSTS,
@@ -644,8 +645,8 @@ _POD_RESTART_THRESHOLDS = replace(_KEEPS_SERVING, recovery_s_max=300)
 _PODS = (
     Scenario(
         "pod-kill",
-        "After kill -9 of the leader in its pod, Kubernetes restarts the node while its peers "
-        "keep serving.",
+        "The leader is killed with kill -9, and Kubernetes restarts it. The other nodes keep "
+        "serving requests.",
         (PlannedFault(BreakPod(PodFault.KILL), 4, 1),),
         needs=_NEEDS_PODS,
         hypothesis=_POD_RESTART_THRESHOLDS,
@@ -661,7 +662,7 @@ _PODS = (
     ),
     Scenario(
         "pod-cut-off",
-        "All outgoing packets of the leader's pod are dropped. The remaining nodes keep serving.",
+        "All outgoing packets from the leader's pod are dropped. The remaining nodes keep serving.",
         (PlannedFault(BreakPod(PodFault.CUT_OFF), 4, 30),),
         duration_s=44,
         needs=_NEEDS_PODS,
@@ -669,8 +670,8 @@ _PODS = (
     ),
     Scenario(
         "pod-disk-full",
-        "The volume of the leader's pod is full. The cluster either keeps accepting writes or "
-        "rejects them, and loses no acknowledged write.",
+        "The volume of the leader's pod fills up. New writes may be rejected, but no "
+        "acknowledged write is lost.",
         (PlannedFault(BreakPod(PodFault.FILL), 4, 10),),
         duration_s=24,
         needs=_NEEDS_PODS,

@@ -212,7 +212,9 @@ def _check_monotonic_reads(records: ClientRecords) -> Verdict:
                     "read"
                 )
     return verdict_of(
-        "monotone versions", problems, f"{count} reads were compared by their Last-Modified times"
+        "monotone versions",
+        problems,
+        f"{count} reads were checked for Last-Modified times that go backwards",
     )
 
 
@@ -238,7 +240,9 @@ def _check_node_agreement(records: ClientRecords) -> Verdict:
             text = ", ".join(f"{value} at {node}" for node, value in observed.items())
             problems.append(f"the nodes disagree on the value of key {key}: {text}")
     return verdict_of(
-        "same on all nodes", problems, f"{len(keys)} keys on {len(records.final_values)} nodes"
+        "same on all nodes",
+        problems,
+        f"{len(keys)} keys were compared across {len(records.final_values)} nodes",
     )
 
 
@@ -266,8 +270,8 @@ def _check_convergence(
     minimum = scenario.hypothesis.divergence_count_min
     if divergence_count < minimum:
         problems.append(
-            "the fault had too little effect: the regions' listings differed in only "
-            f"{divergence_count} entries (minimum {minimum})"
+            f"the fault had too little effect to test convergence: only {divergence_count} "
+            f"listing entries differed between the regions, but at least {minimum} must differ"
         )
     observed = (
         f"{convergence.entry_count} listing entries converged within {convergence.after_s:.1f} s, "
@@ -304,13 +308,13 @@ def _check_region_loss(
     problems = []
     if loss_s > hypothesis.loss_s_max:
         problems.append(
-            f"the region failure lost up to {loss_s:.1f} s of acknowledged writes (maximum "
-            f"{hypothesis.loss_s_max:.0f} s)"
+            f"the region failure lost the last {loss_s:.1f} s of acknowledged writes, but the "
+            f"limit is {hypothesis.loss_s_max:.0f} s"
         )
     if failover_s > hypothesis.failover_max_s:
         problems.append(
-            f"requests still failed {failover_s:.1f} s after the region was lost (maximum "
-            f"{hypothesis.failover_max_s:.0f} s)"
+            f"requests were still failing {failover_s:.1f} s after the region was lost, but the "
+            f"limit is {hypothesis.failover_max_s:.0f} s"
         )
     observed = (
         f"RPO {max(loss_s, 0):.2f} s, RTO {failover_s:.2f} s, {len(records.lost_writes)} "
@@ -334,13 +338,13 @@ def _check_availability(scenario: Scenario, records: ClientRecords, healed_s: fl
     if not fault_free_share >= hypothesis.baseline_success_share_min:
         problems.append(
             f"only {fault_free_share:.1%} of requests succeeded while no fault was active "
-            f"(minimum {hypothesis.baseline_success_share_min:.0%})"
+            f"(required: {hypothesis.baseline_success_share_min:.0%})"
         )
     if not fault_share >= hypothesis.fault_success_share_min and not (
         math.isnan(fault_share) and hypothesis.fault_success_share_min == 0
     ):
         problems.append(
-            f"only {fault_share:.1%} of requests succeeded during faults (minimum "
+            f"only {fault_share:.1%} of requests succeeded during faults (required: "
             f"{hypothesis.fault_success_share_min:.0%})"
         )
     # If the server hangs, clients may be blocked on earlier requests and start no new ones.
@@ -368,15 +372,15 @@ def _check_reads(scenario: Scenario, records: ClientRecords, events: Sequence[Ev
     problems = []
     if succeeded < hypothesis.fault_read_count_min:
         problems.append(
-            f"only {succeeded} reads succeeded during faults (minimum "
+            f"only {succeeded} reads succeeded during faults (required: "
             f"{hypothesis.fault_read_count_min})"
         )
     if succeeded < hypothesis.fault_read_share_min * len(reads):
         problems.append(
-            f"{succeeded} of {len(reads)} reads succeeded during faults (minimum "
+            f"{succeeded} of {len(reads)} reads succeeded during faults (required: "
             f"{hypothesis.fault_read_share_min:.0%})"
         )
-    return verdict_of("reads under fault", problems, f"{succeeded} of {len(reads)}")
+    return verdict_of("reads under fault", problems, f"{succeeded} of {len(reads)} reads succeeded")
 
 
 def _check_recovery(scenario: Scenario, records: ClientRecords, events: Sequence[Event]) -> Verdict:
@@ -396,7 +400,8 @@ def _check_recovery(scenario: Scenario, records: ClientRecords, events: Sequence
         problems.append("requests were still failing at the end of the run")
     elif slowest_s > limit_s:
         problems.append(
-            f"requests still failed {slowest_s:.1f} s after the fault (maximum {limit_s:.0f} s)"
+            f"requests were still failing {slowest_s:.1f} s after the fault, but the limit is "
+            f"{limit_s:.0f} s"
         )
     return verdict_of(
         "recovery", problems, "never" if slowest_s == math.inf else f"{slowest_s:.1f} s"
@@ -430,17 +435,18 @@ def _check_workload(
     problems = []
     if failed < hypothesis.fault_failure_count_min:
         problems.append(
-            f"only {failed} requests were affected by a fault (minimum "
-            f"{hypothesis.fault_failure_count_min})"
+            f"the faults had too little effect: only {failed} requests were affected, but the "
+            f"test needs at least {hypothesis.fault_failure_count_min}"
         )
     if succeeded < hypothesis.operation_count_min:
         problems.append(
-            f"only {succeeded} operations succeeded (minimum {hypothesis.operation_count_min})"
+            f"only {succeeded} operations succeeded (required: {hypothesis.operation_count_min})"
         )
     if overlap < hypothesis.overlap_min:
         problems.append(
-            "the workload had too little concurrency: each operation overlapped with an average "
-            f"of {overlap:.2f} operations on the same key (minimum {hypothesis.overlap_min:.2f})"
+            "the workload had too little concurrency: on average, each operation overlapped with "
+            f"{overlap:.2f} other operations on the same key, but the test needs at least "
+            f"{hypothesis.overlap_min:.2f}"
         )
     observed = (
         f"{succeeded} succeeded, each overlapping with {overlap:.2f} operations on the same key"

@@ -204,7 +204,10 @@ def _parser() -> argparse.ArgumentParser:
         "--expectations",
         metavar="FILE",
         type=Path,
-        help="file of known failures. The run fails on any result that differs from this file",
+        help=(
+            "file of known failures. The run fails if an unlisted test fails or a listed "
+            "test passes"
+        ),
     )
     run.add_argument(
         "--previous",
@@ -227,8 +230,8 @@ def _parser() -> argparse.ArgumentParser:
         type=positive_int,
         default=2,
         help=(
-            "length of a lifecycle day in seconds. Must match the server's "
-            "storage.lifecycle.day_s setting"
+            "number of seconds that the server treats as one day in lifecycle rules. Must "
+            "match its storage.lifecycle.day_s setting"
         ),
     )
     add_options(run)

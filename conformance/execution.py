@@ -321,9 +321,9 @@ class _PassRun:
             if idle_s > idle_max_s:
                 _kill_group(process.pid)
                 raise SuiteError(
-                    f"no test has finished for {idle_max_s} s, although each test has a "
-                    f"timeout of {self._options.test_timeout_s} s. The last output of pytest was: "
-                    f"{self._log.read_text(errors='replace')[-500:]}"
+                    f"the test suite is stuck: no test has finished for {idle_max_s} s, although "
+                    f"the timeout per test is {self._options.test_timeout_s} s. The last output "
+                    f"from pytest was: {self._log.read_text(errors='replace')[-500:]}"
                 )
             time.sleep(_POLL_INTERVAL_S)
         on_progress(self._lines())

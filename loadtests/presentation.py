@@ -310,7 +310,11 @@ def _server(outcome: Outcome) -> Section:
     if not found:
         return Section(
             "The server",
-            (Text("The server's processes and metrics are not available for this target."),),
+            (
+                Text(
+                    "Process statistics and server metrics could not be collected for this target."
+                ),
+            ),
         )
     return Section("The server", found)
 

@@ -66,12 +66,13 @@ def deploy(topology: Topology, settings: AwsSettings) -> None:
     """
     if len(topology.regions) != 1 or not topology.hosts:
         raise TopologyError(
-            "regions", "this program supports exactly one region, and requires `substrate: hosts`"
+            "regions",
+            "the AWS template supports exactly one region, and requires `substrate: hosts`",
         )
     if topology.endpoint_port is not None:
         raise TopologyError(
             "endpoint",
-            "this field cannot be set, because this program creates its own load balancer. "
+            "this field cannot be set, because the AWS template creates its own load balancer. "
             "Remove the field.",
         )
     if topology.monitoring is not None and topology.monitoring.host is None:
@@ -84,15 +85,15 @@ def deploy(topology: Topology, settings: AwsSettings) -> None:
         if len(node.devices) > 1:
             raise TopologyError(
                 f"regions[0].nodes[{position}].devices",
-                f"the node has {len(node.devices)} devices, but this program creates only one EBS "
-                "volume per node. Declare one device, and increase `disk_gib` for more space.",
+                f"the node has {len(node.devices)} devices, but the AWS template creates only one "
+                "EBS volume per node. Declare one device, and increase `disk_gib` for more space.",
             )
     node_hosts = {node.host for node in region.nodes}
     if topology.monitoring is not None and topology.monitoring.host not in node_hosts:
         raise TopologyError(
             "monitoring.host",
-            "the monitoring host must also run a node, because this program creates machines "
-            "only for nodes.",
+            "this host does not run a node. Choose a host that runs a node, because the AWS "
+            "template creates no other machines.",
         )
     public_url = region.settings.get("server", {}).get("public_url")
     if settings.certificate is not None and public_url is None:

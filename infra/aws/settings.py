@@ -65,7 +65,7 @@ class AwsSettings(BaseModel, extra="forbid", frozen=True):
         for principal in value:
             if not _PRINCIPAL.fullmatch(principal):
                 raise ValueError(
-                    f"{principal!r} is not the ARN of a user or role, such as "
+                    f"{principal!r} is not the ARN of a user or role. Use a value such as "
                     "arn:aws:iam::123456789012:role/operators"
                 )
         return value

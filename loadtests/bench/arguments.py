@@ -88,7 +88,8 @@ def parse_options(arguments: Sequence[str]) -> Options:
     unknown = sorted(set(options.pids) - set(names))
     if unknown:
         parser.error(
-            f"--pid refers to {', '.join(unknown)}, which is not the name of a --target or --peer"
+            f"--pid refers to the unknown store {', '.join(unknown)}. Use a name that you passed "
+            "to --target or --peer."
         )
     return options
 
@@ -195,7 +196,7 @@ def _parser() -> argparse.ArgumentParser:
         "--data-dir",
         type=Path,
         metavar="DIR",
-        help="directory for the data of the servers that the benchmark starts",
+        help="data directory for the servers that the benchmark starts",
     )
     parser.add_argument(
         "--listed",
@@ -228,15 +229,15 @@ def _add_threshold_arguments(parser: argparse.ArgumentParser) -> None:
         "--limits",
         action="store_true",
         help=(
-            "also measure this machine's maximum throughput for HTTP and for synced disk "
-            "writes, as a reference (needs nginx and wrk)"
+            "also measure this machine's maximum HTTP throughput and disk sync rate for "
+            "comparison (needs nginx and wrk)"
         ),
     )
     parser.add_argument(
         "--cpu-gate",
         type=Path,
         metavar="FILE",
-        help="exit with code 3 if the target uses more CPU time per request than FILE allows",
+        help=("exit with code 3 if the target's CPU time per request exceeds the baseline in FILE"),
     )
     parser.add_argument(
         "--write-cpu-baseline",

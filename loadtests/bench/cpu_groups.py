@@ -90,5 +90,6 @@ def _find_parent(root: Path) -> tuple[Path, bool]:
         return root / "cpu", False
     raise EndpointError(
         f"cannot find a cgroup CPU controller in {root}. Run the benchmark as root and outside a "
-        "container. `ip netns exec` hides cgroups, so use `nsenter --net=FILE` instead."
+        "container. To enter a network namespace, use `nsenter --net=FILE`, because `ip netns "
+        "exec` hides cgroups."
     )

@@ -87,8 +87,8 @@ def percentile(values: Sequence[float], fraction: float) -> float:
     """
     if not values or not 0 <= fraction <= 1:
         raise ValueError(
-            "cannot compute the percentile: expected at least one value and a fraction between "
-            f"0 and 1, but got {len(values)} values and the fraction {fraction}"
+            f"cannot compute a percentile of {len(values)} values with fraction={fraction}. The "
+            "list must not be empty, and the fraction must be between 0 and 1"
         )
     ordered = sorted(values)
     rank = max(1, -(-int(fraction * 1_000_000) * len(ordered) // 1_000_000))

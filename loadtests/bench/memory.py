@@ -111,7 +111,7 @@ def wait_idle(processes: ProcessTree) -> None:
         time.sleep(IDLE_POLL_S)
         if processes.cpu_s() - before < IDLE_CPU_SHARE * IDLE_POLL_S:
             return
-    raise EndpointError(f"the server was not idle within {IDLE_TIMEOUT_S} s")
+    raise EndpointError(f"the server did not become idle within {IDLE_TIMEOUT_S} s")
 
 
 def _open_connection(endpoint: Endpoint, stack: ExitStack) -> None:

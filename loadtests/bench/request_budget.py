@@ -291,7 +291,7 @@ def _parser() -> argparse.ArgumentParser:
         help="allowed increase over the limits in the budget file, as a fraction (%(default)s)",
     )
     parser.add_argument(
-        "--data-dir", type=Path, metavar="DIR", help="directory for the data of the nodes"
+        "--data-dir", type=Path, metavar="DIR", help="directory in which the nodes store their data"
     )
     return parser
 

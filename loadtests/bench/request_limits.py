@@ -22,7 +22,8 @@ def find_violations(measured: Limits, limits: Limits, tolerance: float) -> list[
             limit = limits.get(kind, {}).get(column, 0.0)
             if count > max(limit * (1 + tolerance), limit + 1):
                 lines.append(
-                    f"{kind}: measured {count:.1f} {column}, but the budget is {limit:.1f}"
+                    f"{kind} is over budget: measured {count:.1f} {column}, but the limit is "
+                    f"{limit:.1f}"
                 )
     return lines
 

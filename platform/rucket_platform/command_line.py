@@ -50,7 +50,7 @@ def run_command(parser: argparse.ArgumentParser, arguments: Sequence[str] | None
         _notify(f"error: {error}")
         return ExitCode.UNJUDGED
     except KeyboardInterrupt:
-        _notify("interrupted: cleanup is complete, and no report was written")
+        _notify("the run was interrupted. Cleanup is complete, and no report was written")
         return ExitCode.INTERRUPTED
     except OSError as error:
         _notify(f"error: an operating system call failed: {error}")

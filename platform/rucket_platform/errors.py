@@ -85,8 +85,8 @@ class PortInUse(SubstrateError):
 
     def __init__(self, address: str, port: int, holder: str) -> None:
         super().__init__(
-            f"port {port} on {address} is in use by {holder}. Stop that process, or give the node "
-            "another port in the stack file."
+            f"port {port} on {address} is in use by {holder}. Stop that process, or set a "
+            "different port for the node in the stack file."
         )
         self.port = port
         self.holder = holder

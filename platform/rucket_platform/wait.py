@@ -20,7 +20,7 @@ def wait_until(condition: Callable[[], bool], *, timeout_s: float, description: 
     Args:
         condition: The check to poll, at increasing intervals.
         timeout_s: The maximum time to wait.
-        description: Completes the error message "waited N s for …".
+        description: Completes the error message "timed out after N s waiting for …".
 
     Raises:
         WaitTimeout: The condition was not met in time.
@@ -29,6 +29,6 @@ def wait_until(condition: Callable[[], bool], *, timeout_s: float, description: 
     pause_s = _FIRST_PAUSE_S
     while not condition():
         if time.monotonic() >= deadline:
-            raise WaitTimeout(f"waited {timeout_s:g} s for {description}")
+            raise WaitTimeout(f"timed out after {timeout_s:g} s waiting for {description}")
         time.sleep(pause_s)
         pause_s = min(pause_s * 1.5, _LONGEST_PAUSE_S)

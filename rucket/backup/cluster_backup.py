@@ -201,9 +201,9 @@ def _dump_index(index_path: str, scratch: str, has_backups: bool) -> CheckpointF
             )
         if has_backups and not snapshot.scan(Table.BUCKETS, b"", None, 1):
             raise BackupTargetError(
-                "no backup was created, because this store has no buckets. The target contains "
-                "earlier backups, so the store may have lost its data. Restore a backup or "
-                "choose another target"
+                "no backup was created, because this store has no buckets. The store may have "
+                "lost its data, because the backup target contains earlier backups. Restore a "
+                "backup or choose another target"
             )
         return write_checkpoint(OsDisk(), scratch, snapshot)
 
@@ -366,7 +366,8 @@ def verify_cluster_backup(location: str, target: BackupTarget, progress: Progres
                 report.add(Area.BLOBS, f"backup {name}: {subject}", reason)
     if report.problems:
         report.repairs.append(
-            "Backup: delete the damaged files listed above, then run `rucket backup` to copy "
-            "them again. If an older backup is still damaged after that, it cannot be repaired."
+            "To repair the backup, delete the damaged files listed above and run `rucket backup` "
+            "to copy them again. If an older backup is still damaged after that, it cannot be "
+            "repaired."
         )
     return report

@@ -80,9 +80,9 @@ def restore(
     manifest = _manifest_of(disk, source)
     if data_dir.exists() and {path.name for path in data_dir.iterdir()} - {LOCK_NAME}:
         raise ConfigurationError(
-            f"{data_dir} isn't empty: restore into a new directory, or move this directory away. "
-            "You can delete the directory if it is left over from an interrupted restore and "
-            "has no rucket.json"
+            f"{data_dir} isn't empty: restore into a new directory, or move this directory "
+            "elsewhere. You can delete the directory if it is left over from an interrupted "
+            "restore and has no rucket.json"
         )
     check_mounts(data_dir, devices)
     directory = DataDirectory(str(data_dir), disk)
@@ -202,12 +202,12 @@ def verify_backup(source: Path, progress: Progress, disk: Disk | None = None) ->
     if manifest.missing_blobs:
         count = len(manifest.missing_blobs)
         report.notes.append(
-            f"{count} blobs were unreadable when the backup was created and were skipped"
+            f"{count} blobs were skipped because they were unreadable when the backup was created"
         )
     if report.problems:
         report.repairs.append(
-            "Backup: delete the files of the damaged blobs and run the backup again to replace "
-            "them."
+            "To repair the backup, delete the damaged blob files from the backup directory and "
+            "run `rucket backup` again."
         )
     return report
 

@@ -89,8 +89,8 @@ class RestoredDevices:
                 continue
             if names and _RESTORING not in names:
                 raise ConfigurationError(
-                    f"the device {path} isn't empty, but a restore needs empty devices. Move "
-                    "its contents away, or remove it from storage.devices. If another server "
+                    f"the device {path} isn't empty, but a restore needs empty devices. Move its "
+                    "contents elsewhere, or remove it from storage.devices. If another server "
                     "uses the device, restore to a different data directory (-d)"
                 )
 

@@ -71,8 +71,10 @@ def backup(
         bool,
         typer.Option(
             "--recheck",
-            help="Check each blob on the target individually, instead of trusting the target's "
-            "listing.",
+            help=(
+                "Check that each blob exists on the backup target, instead of relying on the "
+                "target's file listing."
+            ),
         ),
     ] = False,
 ) -> None:
@@ -101,9 +103,9 @@ def backup(
         )
     manifest = report.manifest
     typer.echo(
-        f"backed up the store at log record {manifest.position} to {target}. The backup has "
-        f"{manifest.blob_count} blobs ({manifest.blob_bytes} bytes), and {report.copied_count} "
-        "blobs were newly copied"
+        f"backed up the store to {target} (up to log record {manifest.position}). The backup has "
+        f"{manifest.blob_count} blobs ({manifest.blob_bytes} bytes). This run copied "
+        f"{report.copied_count} blobs"
     )
     if report.forgotten_count:
         typer.echo(

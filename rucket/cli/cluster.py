@@ -86,7 +86,8 @@ _SECONDS: Final = {"s": 1, "m": 60, "h": 60 * 60, "d": 24 * 60 * 60}
 
 NodeArgument: TypeAlias = Annotated[str, typer.Argument(metavar="NAME", help="The node's name.")]
 DryRunOption: TypeAlias = Annotated[
-    bool, typer.Option("--dry-run", help="Show how much data would move, and change nothing.")
+    bool,
+    typer.Option("--dry-run", help="Show how much data would move, without changing anything."),
 ]
 
 
@@ -103,7 +104,7 @@ def status(
     response = connect(endpoint, config).request("GET", "status", prefix=CLUSTER_PREFIX)
     exit_if_json(response, output)
     fields = {
-        "asked": response["node"],
+        "queried": response["node"],
         "leader": response["leader"] or _NO_LEADER,
         "term": str(response["term"]),
         "version": str(response.get("cluster_version", "")),
@@ -224,7 +225,7 @@ def remove_node(
     )
     _print_change(
         response,
-        "has been removed" if is_lost else "is leaving; its data is moving to other nodes",
+        "has been removed" if is_lost else "is leaving the cluster",
         output,
     )
     if not (is_lost or response.get("is_there", True)):
@@ -288,7 +289,8 @@ def finish_upgrade(
     dry_run: Annotated[
         bool,
         typer.Option(
-            "--dry-run", help="Check whether the upgrade can be finalized, and change nothing."
+            "--dry-run",
+            help="Check whether the upgrade can be finalized, without changing anything.",
         ),
     ] = False,
 ) -> None:
@@ -474,9 +476,9 @@ def _print_change(response: dict[str, Any], outcome: str, output: Format) -> Non
         return
     share = f"{response['moved_share']:.0%} of all data"
     if response["is_planned"]:
-        typer.echo(f"nothing was changed; {share} would move")
+        typer.echo(f"nothing was changed. This operation would move {share}")
     else:
-        typer.echo(f"{response['name']} {outcome}; {share} will move")
+        typer.echo(f"{response['name']} {outcome}, and {share} will move")
 
 
 def _format_clock_offset(member: dict[str, Any]) -> str:

@@ -60,8 +60,9 @@ def safe_to_destroy(
         bool,
         typer.Option(
             "--strict",
-            help="Also check that every object would keep full redundancy if these nodes' disks "
-            "were erased.",
+            help=(
+                "Also check that every object would keep full redundancy without these nodes' data."
+            ),
         ),
     ] = False,
     endpoint: EndpointOption = None,

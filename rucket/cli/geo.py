@@ -122,8 +122,8 @@ def join(
         typer.echo("nothing was changed: pass --yes to proceed")
         raise typer.Exit(1)
     typer.echo(
-        "this region has joined multi-region replication. Run `rucket geo status` to follow its "
-        "progress"
+        "this region has joined the deployment. Run `rucket geo status` to follow the progress "
+        "of replication"
     )
 
 
@@ -159,8 +159,8 @@ def conflicts(
         )
     for renamed in response.get("users", []):
         typer.echo(
-            f"two users were both named {renamed['name']}, so the newer user was renamed to "
-            f"{renamed['renamed_to']}"
+            f"two users were created with the name {renamed['name']}, so the newer user was "
+            f"renamed to {renamed['renamed_to']}"
         )
     if not versions:
         typer.echo("No conflicting object versions.")

@@ -47,7 +47,8 @@ def import_settings(
     ],
     *,
     dry_run: Annotated[
-        bool, typer.Option("--dry-run", help="Show what would be imported, and change nothing.")
+        bool,
+        typer.Option("--dry-run", help="Show what would be imported, without changing anything."),
     ] = False,
     root_user: Annotated[
         str | None,

@@ -19,7 +19,8 @@ from rucket.net.issuer_client import is_secure_url
 from rucket.ports.issuers import IssuerError
 from rucket.runtime.system import SystemClock
 
-_EPILOG: Final = """The options are saved with the profile, so later sign-ins need none. Examples:
+_EPILOG: Final = """The options are saved with the profile, so you can omit them next time.
+Examples:
 
 \b
   rucket login --issuer https://login.example.com --client-id rucket -e https://s3.example.com
@@ -140,9 +141,11 @@ def _sign_in(cache: LoginCache, options: LoginOptions) -> None:
     credentials = flow.exchange(tokens.id_token)
     with cache.locked():
         cache.write(SavedLogin(options, tokens.refresh_token, credentials))
-    renewal = "are renewed automatically" if tokens.refresh_token else "cannot be renewed"
+    renewal = (
+        "They are renewed automatically." if tokens.refresh_token else "They cannot be renewed."
+    )
     typer.echo(f"Signed in as {credentials.arn}.")
-    typer.echo(f"The credentials expire at {_expiration(credentials)} and {renewal}.")
+    typer.echo(f"The credentials expire at {_expiration(credentials)}. {renewal}")
 
 
 def _check(options: LoginOptions) -> None:

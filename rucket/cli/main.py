@@ -138,8 +138,7 @@ def translate_minio_arguments(arguments: list[str]) -> list[str]:
         return rest
     if "server" not in rest:
         raise ConfigurationError(
-            "Rucket supports only one of MinIO's commands, `minio server`. See `rucket server "
-            "--help`"
+            "`server` is the only MinIO command that Rucket supports. See `rucket server --help`"
         )
     rest.remove("server")
     return ["server", *rest]

@@ -26,8 +26,9 @@ Without --yes, these commands only show their plan.
 app = command_group("repair", _HELP)
 app.command("log", help=repair_log.HELP)(repair_log.repair_log)
 
-_ACCEPT_HELP: Final = """Accept the index as the current state after applied records were lost from
-the log.
+_ACCEPT_HELP: Final = """Keep the index and start a new log.
+
+Use this command if the log has lost records that the index has already applied.
 
 The command first verifies the index. It then moves the old segments to wal-replaced/ and starts a
 new log after the last applied record. No sequence number is reused. Only records that the index has
@@ -68,9 +69,9 @@ def _print(acceptance: AcceptResult) -> None:
     if acceptance.last_discarded:
         first = acceptance.position + 1
         typer.echo(
-            f"LOST records {first} to {acceptance.last_discarded}: these acknowledged writes are "
-            "not in the index, and damage to the log prevents replaying them. Run `rucket "
-            "inspect log` to see which records are still readable"
+            f"LOST records {first} to {acceptance.last_discarded}: these writes were "
+            "acknowledged, but are not in the index and cannot be replayed from the damaged log. "
+            "Run `rucket inspect log` to see which records are still readable"
         )
     typer.echo(f"{acceptance.segment_count} segments will be moved to wal-replaced/")
     typer.echo(f"the new log begins with record {acceptance.next_sequence_number}")

@@ -98,7 +98,10 @@ def _print(repair: LogRepair, salvage: SalvagePlan) -> None:
             f"{repair.discarded[-1].sequence_number}"
         )
     if not salvage.lost and not repair.discarded and repair.applied is not None:
-        typer.echo("          the index already contains every record that the repair discards")
+        typer.echo(
+            "          no data is lost, because the discarded log records have already been "
+            "applied to the index"
+        )
 
 
 def _describe(entry: LogEntry) -> str:

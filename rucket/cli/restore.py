@@ -27,11 +27,11 @@ A cluster backup, or a backup in another S3 store, is restored into a running cl
 a standalone server. The server must run on this machine and have no buckets or users yet. To resume
 an interrupted restore, run the command again.
 
-A backup of a standalone server is restored into an empty data directory. Devices that
-storage.devices lists at their original paths get their blobs back and must also be empty. All other
-blobs go to the data directory. If -d differs from the configured data directory, all blobs go
-there, because the configured devices belong to the other server. A server does not start on a
-partially restored directory.
+A backup of a standalone server is restored into an empty data directory. If storage.devices lists a
+device at its original path, that device's blobs are restored to it, and the device must be empty.
+All other blobs are restored to the data directory. If -d differs from the configured data
+directory, the configured devices are not used, because they belong to another server. A server does
+not start on a partially restored directory.
 """
 
 _EPILOG: Final = """Exit codes: 0 on success, 1 if a read or write failed or versions were skipped,

@@ -119,8 +119,10 @@ def serve(
         bool,
         typer.Option(
             "--console",
-            help="Enable the web console (console.enabled). Its default port is the S3 port plus "
-            "80.",
+            help=(
+                "Enable the web console (console.enabled). By default, its port number is 80 "
+                "higher than the S3 port."
+            ),
         ),
     ] = False,
     check: Annotated[

@@ -86,7 +86,9 @@ def server(
     ] = False,
     check: Annotated[
         bool,
-        typer.Option("--check", help="Check whether a server could start, and change nothing."),
+        typer.Option(
+            "--check", help="Check whether the server could start, without changing anything."
+        ),
     ] = False,
 ) -> None:
     """Start a single server with MinIO's arguments and environment variables."""

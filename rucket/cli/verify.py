@@ -28,8 +28,8 @@ _EXIT_PROBLEMS: Final = 1
 
 _HELP: Final = """Read a whole data directory and report any corruption.
 
-Stop the server first. A running server verifies itself (see storage.scrub). This command changes
-and repairs nothing. It checks:
+Stop the server first. A running server verifies itself (see storage.scrub). This command does not
+change or repair anything. It checks:
 
 \b
   log     that every segment and record is present and decodes to a command

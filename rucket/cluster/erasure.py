@@ -155,7 +155,8 @@ class Coder:
         stripe_size_bytes = self.parse_header(last_header).stripe_size_bytes
         if self.piece_size_bytes(stripe_size_bytes) != size_bytes:
             raise CorruptionError(
-                "a fragment", f"the last piece has an unexpected size of {size_bytes} bytes"
+                "a fragment",
+                f"its size does not match its header (the last stripe occupies {size_bytes} bytes)",
             )
         return offset // self.piece_size_bytes(STRIPE_SIZE_BYTES) * STRIPE_SIZE_BYTES + (
             stripe_size_bytes
@@ -203,7 +204,7 @@ class Coder:
         return piece
 
     def _invalid_fragment(self, pieces: Sequence[bytes]) -> CorruptionError:
-        detail = f"the {len(pieces)} pieces are inconsistent or too few"
+        detail = f"it cannot be decoded from the {len(pieces)} available pieces"
         return CorruptionError(f"a stripe with erasure coding profile {self.profile}", detail)
 
 

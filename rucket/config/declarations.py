@@ -184,7 +184,9 @@ def _lifecycle(document: dict[str, Any], settings: Settings) -> bytes:
             declared_rule, id=declared_rule.id or f"declared-{number + 1}"
         )
         if rule.filter is None and rule.prefix is None:
-            raise ValueError(f"Rules[{number}] has no Filter. Use an empty Filter for all objects")
+            raise ValueError(
+                f"Rules[{number}] has no Filter. Use an empty Filter to match all objects"
+            )
         classes = {each.storage_class for each in rule.transition}
         classes |= {each.storage_class for each in rule.noncurrent_version_transition}
         if unknown := classes - available_classes:

@@ -65,7 +65,10 @@ class Ec2Settings(Section):
         if not self.url:
             return self
         if _ACCESS_KEY.fullmatch(self.access_key) is None:
-            raise ValueError("if url is set, access_key and a secret key must be set too")
+            raise ValueError(
+                "if `url` is set, you must also set `access_key` and either `secret_key` or "
+                "`secret_key_file`"
+            )
         if bool(self.secret_key.get_secret_value()) == (self.secret_key_file is not None):
             raise ValueError(
                 "if url is set, exactly one of secret_key and secret_key_file must be set"

@@ -225,8 +225,9 @@ def _refuse_unsupported(variables: _Variables) -> None:
         ]
         if names:
             raise ConfigurationError(
-                f"Rucket does not support MinIO's variables for {subject}, and ignoring them would "
-                f"be unsafe. Remove {', '.join(names)}, and configure {replacement} instead"
+                f"Rucket does not support MinIO's environment variables for {subject}, and "
+                f"ignoring them would be unsafe. Remove {', '.join(names)}, and configure "
+                f"{replacement} instead"
             )
     if values.get("MINIO_API_ROOT_ACCESS", "").lower() in _OFF:
         raise ConfigurationError(
@@ -239,8 +240,8 @@ def _refuse_unsupported(variables: _Variables) -> None:
 
 def _distributed_mode_error(cause: str) -> ConfigurationError:
     return ConfigurationError(
-        f"{cause} describes a distributed MinIO deployment, but this command starts only a single "
-        "server. To run a Rucket cluster, start each node with `rucket serve --peers`. See "
+        f"this command starts only a single server, but {cause} describes a distributed MinIO "
+        "deployment. To run a Rucket cluster, start each node with `rucket serve --peers`. See "
         "docs/operations/cluster.md"
     )
 
@@ -360,7 +361,9 @@ def _with_credentials(
         )
     user, password = credentials
     if any(other.access_key == user for other in auth.users):
-        raise ConfigurationError("a user in auth.users has the root user's access key")
+        raise ConfigurationError(
+            "a user in auth.users has the same access key as the root user. Choose another key"
+        )
     if password in ("minioadmin", DEFAULT_SECRET_ACCESS_KEY):
         warnings.append(
             "The root password is a publicly known default. Change it before other people can "
@@ -419,9 +422,9 @@ def _tls(command: MinioCommand, variables: _Variables) -> Values:
         return {"server": {"tls_cert": certificate, "tls_key": key}}
     if command.certs_dir is None and os.geteuid() != 0 and _has_mount_in(_ROOT_CERTS_DIRECTORY):
         raise ConfigurationError(
-            "the server's user cannot read the volume mounted in MinIO's TLS certificate "
-            f"directory, {_ROOT_CERTS_DIRECTORY}. Mount the certificates at /certs and add "
-            "--certs-dir /certs. If you do not use TLS, remove the mount"
+            "the server does not have permission to read the TLS certificates mounted at "
+            f"{_ROOT_CERTS_DIRECTORY}. Mount the certificates at /certs and add --certs-dir "
+            "/certs. If you do not use TLS, remove the mount"
         )
     return {}
 

@@ -23,7 +23,9 @@ _UNSET: Final = SecretStr("")
 
 def _name(name: str) -> str:
     if _NAME.fullmatch(name) is None:
-        raise ValueError("a target name must have 1 to 64 characters from A-Z a-z 0-9 _ -")
+        raise ValueError(
+            "a target name must consist of 1 to 64 letters, digits, underscores and hyphens"
+        )
     return name
 
 

@@ -28,8 +28,8 @@ _SECRET: Final = re.compile(r"[\x21-\x7e]{8,128}")
 def _name(name: str) -> str:
     if _NAME.fullmatch(name) is None or name == LOCAL:
         raise ValueError(
-            "a target name must have 1 to 32 characters from a-z 0-9 -, must not start or end "
-            f"with a hyphen, and must not be {LOCAL}"
+            "a target name must consist of 1 to 32 lowercase letters, digits and hyphens, and "
+            f"must not start or end with a hyphen. The name `{LOCAL}` is reserved"
         )
     return name
 

@@ -55,8 +55,8 @@ def _check_peer_keys(keys: tuple[SecretStr, ...]) -> tuple[SecretStr, ...]:
         if len(key) < _SECRET_LENGTH_MIN and key.get_secret_value() != NO_PEER_KEY:
             raise ValueError(
                 f"key {number} has {len(key)} characters, but must have at least "
-                f"{_SECRET_LENGTH_MIN} (generate a key with `openssl rand -hex 32`). The only "
-                f'exception is the special value "{NO_PEER_KEY}"'
+                f'{_SECRET_LENGTH_MIN} or be the special value "{NO_PEER_KEY}". Generate a key '
+                "with `openssl rand -hex 32`"
             )
     return keys
 

@@ -138,8 +138,8 @@ def _access_key_id(text: str) -> str:
 def _secret(secret: SecretStr) -> SecretStr:
     if not SECRET_LENGTH_MIN <= len(secret) <= SECRET_LENGTH_MAX:
         raise ValueError(
-            f"the secret has {len(secret)} characters, but needs {SECRET_LENGTH_MIN} to "
-            f"{SECRET_LENGTH_MAX}"
+            f"the secret has {len(secret)} characters, but must be between {SECRET_LENGTH_MIN} "
+            f"and {SECRET_LENGTH_MAX} characters long"
         )
     if _SECRET.fullmatch(secret.get_secret_value()) is None:
         raise ValueError(
@@ -556,7 +556,7 @@ class Settings(BaseSettings):
             if address.overlaps(other):
                 raise ValueError(
                     f"{name} conflicts with the geo.regions entry for region {region}, because "
-                    f"both use port {address.port}"
+                    f"both use port {address.port}. Choose another port"
                 )
         return self
 

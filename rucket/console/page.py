@@ -235,8 +235,12 @@ class Page:
                         body += chunk
                         if len(body) > limit:
                             size = format_bytes(limit)
-                            raise FormError(f"The form is larger than {size}. Shorten it.")
+                            raise FormError(
+                                f"The submitted data is larger than {size}. Shorten your input."
+                            )
             except TimeoutError as error:
-                raise FormError("The form did not arrive within a minute. Try again.") from error
+                raise FormError(
+                    "Submitting the form timed out after one minute. Try again."
+                ) from error
             self._body = bytes(body)
         return self._body

@@ -41,7 +41,9 @@ def submitted_policy(text: str) -> str:
             f"The JSON is invalid at line {error.lineno}, column {error.colno}: {error.msg}."
         ) from error
     except (ValueError, RecursionError, msgspec.DecodeError) as error:
-        raise FormError("The policy is not valid JSON. Check its values and nesting.") from error
+        raise FormError(
+            "The policy is not valid JSON. Check it for invalid values and excessive nesting."
+        ) from error
     if not isinstance(document, dict):
         raise FormError("A policy must be a JSON object with a Statement list.")
     return text.lstrip()

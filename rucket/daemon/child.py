@@ -107,7 +107,9 @@ async def _with_stop_signal(spec: ChildSpec, main: ChildMain, supervisor_pipe: i
 
 
 def _ignore_sigterm() -> None:
-    _log.debug("ignored SIGTERM: the supervisor stops this process last")
+    _log.debug(
+        "ignored SIGTERM, because the supervisor will stop this process after all other processes"
+    )
 
 
 def _redirect_standard_streams() -> None:

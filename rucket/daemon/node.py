@@ -148,8 +148,8 @@ def _warn_of_weak_durability(settings: Settings) -> None:
     strategy = sync.strategy(sync.data)
     if not strategy.is_always:
         _logger.warning(
-            "storage.sync.data is %s: a power failure may damage acknowledged objects (%s). "
-            "Each gateway process can lose that much on each device. Reading a damaged object "
+            "storage.sync.data is %s: a power failure may damage acknowledged objects. For each "
+            "gateway process and device, the data at risk is %s. Reading a damaged object "
             "returns an error, never wrong data",
             strategy.mode,
             strategy.loss_window()

@@ -282,11 +282,11 @@ class DataDirectory:
     def _check_key_matches(self, key: bytes, shared: bytes | None) -> None:
         if shared is not None and key != shared:
             raise ConfigurationError(
-                f"the sealing key of this node, {self._sealing_key}, does not match the "
-                "cluster's key. Check that cluster.secret is the same as on the other nodes. A "
-                "node that used to be a standalone server has its own key. If such a node is "
-                "empty, give it a new data_dir. If it has data, set auth.sealing_key on all "
-                f"nodes to the output of `xxd -p -c 32 {self._sealing_key}`"
+                f"this node's sealing key ({self._sealing_key}) does not match the cluster's key. "
+                "Check that cluster.secret is the same on all nodes. If this node used to be a "
+                "standalone server, it still has its old key. To keep its data, set "
+                "auth.sealing_key on all nodes to the output of `xxd -p -c 32 "
+                f"{self._sealing_key}`. If it has no data, use a new data_dir instead"
             )
 
     def read_sealing_key(self) -> bytes:

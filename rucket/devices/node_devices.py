@@ -242,8 +242,8 @@ async def watch_devices(
             if is_hanging and number not in hanging:
                 hanging.add(number)
                 _logger.error(
-                    "device %d (%s) hangs: no response for %.0f s. Until it responds, its blobs "
-                    "cannot be read and new blobs go to other devices",
+                    "device %d (%s) has not responded for %.0f s. Until it recovers, its blobs "
+                    "cannot be read and new blobs are stored on other devices",
                     number,
                     path,
                     DEVICE_TIMEOUT_S,

@@ -179,7 +179,7 @@ class AccessLogDelivery:
         except (S3Error, EncryptionKeyError) as error:
             self._observer.refused(len(lines))
             _logger.warning(
-                "dropped %d access log lines of bucket %s: %s",
+                "dropped %d access log lines for bucket %s: %s",
                 len(lines),
                 group.bucket,
                 error,

@@ -235,8 +235,8 @@ async def _remove_unreferenced(context: ServiceContext, blob_ids: Sequence[BlobI
         )
     if search.has_unreadable_rows:
         _logger.error(
-            "keeping %d possibly orphaned blobs, because some index rows are unreadable. Run "
-            "`rucket verify`",
+            "%d blobs that appear to be orphaned were not deleted, because some index rows are "
+            "unreadable. Run `rucket verify`",
             len(blob_ids),
         )
         return 0

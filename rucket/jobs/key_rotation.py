@@ -89,8 +89,8 @@ class KeyRotation:
         """
         names = ", ".join(key_id.hex() for key_id in previous_key_ids)
         _logger.info(
-            "key rotation: rewrapping the data keys that use master key %s with the active "
-            "master key",
+            "key rotation: rewrapping data keys from the old master key %s to the active master "
+            "key",
             names,
         )
 

@@ -199,8 +199,8 @@ class NotificationDelivery:
             self._refusal_logged_s = now_s
             _logger.warning(
                 "Notifications from bucket %s to target %s are dropped, because the bucket's "
-                "owner may not use the target. Add the owner to the target's `users` setting, "
-                "or remove the bucket's rule.",
+                "owner is not allowed to use the target. Add the owner to the target's `users` "
+                "setting, or remove the bucket's rule.",
                 notification.event.bucket,
                 self._id,
             )

@@ -253,7 +253,8 @@ class ReencodeJob:
         self._has_changed = self._has_skipped = False
         if count:
             _logger.info(
-                "re-encoding %d blobs, because the cluster has too few nodes for their fragments",
+                "re-encoding %d blobs, because the cluster no longer has enough nodes to spread "
+                "their fragments safely",
                 count,
             )
         if count or self._is_widening:

@@ -244,8 +244,8 @@ class RegionStream:
             )
         if handshake.region != name:
             raise RegionRejectedError(
-                f"the server at the address of region {name} belongs to region {handshake.region}. "
-                "Correct geo.regions"
+                f"the address configured for region {name} points to a server in region "
+                f"{handshake.region}. Correct geo.regions"
             )
         if not handshake.joined_as:
             raise RegionRejectedError(
@@ -597,7 +597,7 @@ class RegionStream:
             raise _ClockAheadError(response.ahead_ms)
         if Result.NOT_NOW in response.results:
             raise RegionRejectedError(
-                f"region {self._ports.other.name} is not ready to receive a bucket"
+                f"region {self._ports.other.name} is not ready to apply the replicated changes yet"
             )
         return [index for index, each in enumerate(response.results) if each is Result.WANTED]
 

@@ -332,8 +332,8 @@ class Scrubber:
         )
         if duration_s > self._pace.cycle_s:
             _logger.warning(
-                "a scrub cycle took longer than storage.scrub.cycle_days. Increase "
-                "storage.scrub.max_bytes_per_s"
+                "a scrub cycle took longer than storage.scrub.cycle_days allows. Increase "
+                "storage.scrub.max_bytes_per_s to speed it up"
             )
 
     def _report_progress(self, cursor: ScrubCursor) -> None:

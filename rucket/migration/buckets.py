@@ -134,7 +134,10 @@ class BucketImport:
             item.notes.append("Rucket does not support per-bucket bandwidth or request limits.")
         limit = quota.size or quota.quota
         if not limit or quota.quotatype not in ("", "hard"):
-            raise NotImportedError(Status.SKIPPED, "Only hard size quotas are imported.")
+            raise NotImportedError(
+                Status.SKIPPED,
+                "The quota was not imported, because Rucket supports only hard size limits.",
+            )
         path = f"/_admin/v1/buckets/{item.name}/quota"
         found = self._destination.find(path)
         existing = None if found is None else json.loads(found)["max_bytes"]

@@ -224,13 +224,13 @@ class IdentityImport:
             owner = f"{destination.account_id}/{parent}"
         elif parent in self._export.users:
             raise _failed(
-                f"The service account's user {parent} was not imported. Fix that user first."
+                f"The service account's owner, {parent}, was not imported. Fix that user first."
             )
         elif parent == self._root_user:
             owner = "root"
         else:
             raise _failed(
-                f"The service account's user {parent} is not in the export. If that is MinIO's "
+                f"The service account's owner, {parent}, is not in the export. If that is MinIO's "
                 f"root user, pass --root-user {parent} to give the key to Rucket's root user."
             )
         import_service_account(destination, item, account, owner)

@@ -128,7 +128,7 @@ def _applies_to_anonymous(statement: dict[str, Any]) -> bool:
     principal = statement.get("Principal")
     names = _as_list(principal.get("AWS") if isinstance(principal, dict) else principal)
     if not names:
-        raise MalformedPolicy("A statement of the bucket policy has no principal.")
+        raise MalformedPolicy("A statement in the bucket policy has no principal.")
     return any(isinstance(name, str) and set(name) <= {"*"} for name in names)
 
 

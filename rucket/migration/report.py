@@ -60,8 +60,8 @@ def conflict(difference: str) -> NotImportedError:
     """Returns the error for an existing item that differs from the export."""
     return NotImportedError(
         Status.CONFLICT,
-        f"This item already exists with {difference}, and was not changed. Delete the item or "
-        "update it to match the export, and run the import again.",
+        f"This item was not imported, because it already exists with {difference}. Delete the "
+        "existing item or update it to match the export, and run the import again.",
     )
 
 

@@ -26,7 +26,10 @@ _SITE_REPLICATOR: Final = "site-replicator-0"
 def check_importable(key_id: str, account: ServiceAccount, now_ms: int) -> None:
     """Raises NotImportedError if the service account must not be imported as a usable key."""
     if key_id == _SITE_REPLICATOR:
-        raise NotImportedError(Status.SKIPPED, "MinIO uses this key for site replication.")
+        raise NotImportedError(
+            Status.SKIPPED,
+            "This key was skipped, because MinIO uses it internally for site replication.",
+        )
     if not _EXTERNAL_CLAIMS.isdisjoint(account.claims or {}):
         raise NotImportedError(
             Status.SKIPPED,

@@ -101,8 +101,8 @@ def decode_digests(body: bytes | bytearray) -> list[GroupDigest]:
     """
     if not body or len(body) % _DIGEST.size:
         raise MalformedMessageError(
-            f"invalid request size: expected placement group digests of {_DIGEST.size} bytes "
-            f"each, got {len(body)} bytes"
+            f"the request has an invalid size of {len(body)} bytes for a list of "
+            f"{_DIGEST.size}-byte placement group digests"
         )
     digests = [GroupDigest(*fields) for fields in _DIGEST.iter_unpack(body)]
     counts = [each.blob_count for each in digests]
@@ -136,8 +136,8 @@ def decode_confirmations(body: bytes, digests: Sequence[GroupDigest]) -> list[in
     """
     if len(body) != len(digests) * _NUMBER.size:
         raise MalformedMessageError(
-            f"invalid response size: expected confirmations for {len(digests)} placement groups, "
-            f"got {len(body)} bytes"
+            f"the response has an invalid size of {len(body)} bytes for {len(digests)} placement "
+            "groups"
         )
     numbers = [None if each == UNCONFIRMED else each for (each,) in _NUMBER.iter_unpack(body)]
     for digest, number in zip(digests, numbers, strict=True):

@@ -156,8 +156,8 @@ class FrameReader:
         remaining_bytes = message_bytes - len(message)
         if not 0 < payload_bytes <= min(remaining_bytes, PAYLOAD_SIZE_BYTES_MAX):
             raise MalformedMessageError(
-                f"a frame has an invalid payload size of {payload_bytes} bytes ({remaining_bytes} "
-                "bytes of its message remain to be received)"
+                f"a frame has an invalid payload size of {payload_bytes} bytes (the rest of the "
+                f"message is {remaining_bytes} bytes long)"
             )
         self._sizes_bytes[lane] = message_bytes
         self._lane, self._payload_remaining_bytes = lane, payload_bytes

@@ -159,7 +159,7 @@ def decode_message(
     view = memoryview(message)
     end = _HEADER_SIZE.size + int.from_bytes(view[: _HEADER_SIZE.size], "big")
     if end > len(view):
-        raise MalformedMessageError("a message from another node is truncated inside its header")
+        raise MalformedMessageError("a message from another node has a truncated header")
     try:
         return decoder.decode(view[_HEADER_SIZE.size : end]), view[end:]
     except UNDECODABLE as error:

@@ -91,11 +91,15 @@ def decode_batch(body: bytes | bytearray | memoryview) -> list[tuple[BlobId, mem
     while offset < len(content):
         start = offset + BATCH_OVERHEAD_BYTES
         if start > len(content):
-            raise MalformedMessageError("a batch of blobs is truncated inside a blob header")
+            raise MalformedMessageError(
+                "a batch of blobs is truncated: the last blob's header is incomplete"
+            )
         blob_id = BlobId(bytes(content[offset : offset + ID_SIZE_BYTES]))
         offset = start + _SIZE.unpack_from(content, offset + ID_SIZE_BYTES)[0]
         if offset > len(content):
-            raise MalformedMessageError("a batch of blobs is truncated inside a blob")
+            raise MalformedMessageError(
+                "a batch of blobs is truncated: the last blob's data is incomplete"
+            )
         replicas.append((blob_id, content[start:offset]))
     return replicas
 
@@ -130,7 +134,7 @@ def decode_sizes(body: bytes, count: int) -> list[int | None]:
     """
     if len(body) != count * NUMBER.size:
         raise MalformedMessageError(
-            f"the response has an invalid length ({len(body)} bytes) for a list of {count} blob "
-            "sizes"
+            f"the response has an invalid length of {len(body)} bytes for a size query about "
+            f"{count} blobs"
         )
     return [None if size == MISSING_SIZE else size for (size,) in NUMBER.iter_unpack(body)]

@@ -57,8 +57,8 @@ class AuthorizationCodeClient:
     async def _run(self, work: Callable[[], _T]) -> _T:
         if self._waiting_count >= _WAITING_MAX:
             raise IssuerError(
-                f"{_WAITING_MAX} sign-ins are already waiting for the identity provider at "
-                f"{self._issuer.url}"
+                f"too many sign-ins ({_WAITING_MAX}) are already waiting for the identity "
+                f"provider at {self._issuer.url}"
             )
         self._waiting_count += 1
         try:

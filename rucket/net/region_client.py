@@ -224,9 +224,9 @@ class RegionClient(PeerRegion):
             raise RegionRejectedError(
                 f"the server at {node.host_header} isn't region {self._name} of this deployment, "
                 f"or its certificate has expired ({_cause(error)}). Check that geo.secret is the "
-                "same in all regions. Check that geo.peer_keys in every region includes the "
-                "first key of all other regions. Check that the regions' clocks are less than a "
-                "year apart"
+                "same in all regions. Check that each region's first key in geo.peer_keys is "
+                "also listed in the other regions. Check that the regions' clocks are less than "
+                "a year apart"
             ) from error
 
 

@@ -256,7 +256,7 @@ class RemoteCommits(Commits, Cluster):
                 promise.set_result(decode_outcome(encoded))
             except (ConnectionLostError, MalformedOutcomeError) as error:
                 promise.set_exception(
-                    CommitUnknownError(f"cannot decode the response of the node process: {error}")
+                    CommitUnknownError(f"cannot decode the response from the node process: {error}")
                 )
         elif request.is_repeated:
             # The refusal covers only this attempt. The first attempt may still be in a Raft log.

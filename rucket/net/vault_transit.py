@@ -187,7 +187,8 @@ class VaultTransit(KeyService):
             raise AccessDenied(f"This server isn't allowed to use the KMS key '{key_id}'.")
         if status == _BAD_REQUEST and fields:
             raise CorruptionError(
-                "a sealed key", f"Vault cannot decrypt it with the key {key_id!r}: {text}"
+                "an encrypted data key",
+                f"Vault failed to decrypt it with KMS key {key_id!r}: {text}",
             )
         if status == _SEALED:
             text = f"Vault is sealed, or has no leader: unseal it ({text})"

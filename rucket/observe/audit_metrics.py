@@ -30,8 +30,8 @@ class AuditMetrics:
         ).labels(sink)
         self._age = gauge(
             "rucket_audit_oldest_change_age_seconds",
-            "Age of the oldest configuration change that has not been delivered to the audit "
-            "log, or 0 if there is none.",
+            "Age of the oldest configuration change that is waiting to be written to the audit "
+            "log, or 0 if none is waiting.",
             "sink",
         )
 

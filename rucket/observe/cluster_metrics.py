@@ -74,8 +74,8 @@ class QuorumMetrics:
         )
         self._clock = gauge(
             "rucket_cluster_clock_deviation_seconds",
-            "Offset of each node's clock from the time that most voters agree on. Positive means "
-            "ahead.",
+            "Difference between each node's clock and the clocks of the majority of voters. A "
+            "positive value means that the node's clock is ahead.",
             "node",
         )
 

@@ -142,7 +142,7 @@ RULES: Final = (
         _CRITICAL,
         _MINUTE,
         above("rucket_storage_device_state", 0, state=("failed", "lost")),
-        "Device {path} of node {here} is marked as {state}",
+        "Device {path} on node {here} is marked as {state}",
         "A failed device is read-only. Objects on a lost device are available only if other nodes "
         "store them.",
     ),
@@ -151,15 +151,15 @@ RULES: Final = (
         _CRITICAL,
         _MINUTE,
         above("rucket_storage_device_hanging", 0),
-        "Device {device} of node {here} is unresponsive",
-        "I/O on the device does not complete, so its data cannot be read.",
+        "Device {device} on node {here} is unresponsive",
+        "I/O requests to the device are not completing, so its data cannot be read.",
     ),
     Rule(
         "RucketDeviceNearlyFull",
         _WARNING,
         10 * _MINUTE,
         _free_share_below(0.15),
-        "Device {path} of node {here} is nearly full",
+        "Device {path} on node {here} is nearly full",
         "The device has {percent} free space.",
     ),
     Rule(
@@ -167,7 +167,7 @@ RULES: Final = (
         _CRITICAL,
         _MINUTE,
         _free_share_below(0.03),
-        "Device {path} of node {here} is full",
+        "Device {path} on node {here} is full",
         "The device has {percent} free space. Writes fail with status 503 when no space is left.",
     ),
     Rule(
@@ -184,7 +184,7 @@ RULES: Final = (
         _WARNING,
         0,
         above("rucket_storage_device_undrainable", 0),
-        "Device {device} of node {here} cannot be drained",
+        "Device {device} on node {here} cannot be drained",
         "Damaged blobs or segments on the device: {count}. Do not remove the device yet.",
     ),
     Rule(
@@ -298,7 +298,7 @@ RULES: Final = (
         6 * _HOUR,
         above("rucket_repair_unfit_blobs", 0),
         "Some blobs have more fragments than the cluster has nodes",
-        "Erasure-coded blobs that have not been re-encoded for the smaller cluster: {count}.",
+        "The cluster has shrunk, and {count} erasure-coded blobs still need to be re-encoded.",
     ),
     Rule(
         "RucketBlobsLost",
@@ -395,7 +395,7 @@ RULES: Final = (
         0,
         increased("rucket_audit_records_dropped_total", 10 * _MINUTE),
         "Audit records from node {here} were dropped",
-        "The audit {sink} is failing or too slow, and its queue of request records is full.",
+        "The audit {sink} is failing or too slow, so the queue of audit records is full.",
     ),
     Rule(
         "RucketAuditChangesWait",

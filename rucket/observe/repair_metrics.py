@@ -77,7 +77,7 @@ class RepairMetrics:
         )
         self._lost = counter(
             "rucket_repair_lost_blobs_total",
-            "Referenced blobs that were found to have no replica on any node.",
+            "Blobs that are still in use but were not found on any node.",
         )
         self._unrecoverable = gauge(
             "rucket_repair_unrecoverable_blobs",

@@ -68,8 +68,8 @@ RUNBOOKS: Final = {
         "Check that the node's machine is running and that the Rucket service is active.",
         "If the server does not start, read the last line of its log. Run `rucket serve --check` "
         "to validate its settings.",
-        "If the server is running, check that the firewall allows the port in `cluster.peers` and "
-        "the next higher port.",
+        "If the server is running, check that the firewall allows both cluster ports: the port "
+        "in `cluster.peers` and that port plus one.",
         "Do not stop another node until this node is back, unless `rucket cluster ok-to-stop "
         "NODE` allows it.",
     ),

@@ -146,8 +146,9 @@ def _plan(disk: Disk, directory: DataDirectory, position: int, newest: int) -> A
             log_last = extent.last_sequence_number
             if log_last >= position:
                 raise DataDirectoryError(
-                    f"the index (at record {position}) is not ahead of the log (at record "
-                    f"{log_last}), so this repair is not needed. Start the server normally"
+                    "this repair is not needed, because the index is not ahead of the log. The "
+                    f"index is at record {position}, and the log is at record {log_last}. Start "
+                    "the server normally"
                 )
     count = len(segment_names(disk, directory.log))
     return AcceptResult(position, log_last, damage, newest if newest > position else 0, count)

@@ -146,10 +146,10 @@ def _choose_checkpoint(
             raise ConfigurationError(f"there is no checkpoint {choice.checkpoint}") from error
         if log is not None and not is_replayable_from(chosen, log) and not choice.accept_loss:
             raise ConfigurationError(
-                f"cannot rebuild from {choice.checkpoint}: the log does not continue from that "
-                f"checkpoint. The checkpoint is at record {chosen.position}, but the log contains "
-                f"records {log.first_sequence_number} to {log.last_sequence_number}. Specify "
-                "another checkpoint"
+                f"cannot rebuild from {choice.checkpoint}: the checkpoint and the log do not line "
+                f"up. The checkpoint is at record {chosen.position}, but the log contains records "
+                f"{log.first_sequence_number} to {log.last_sequence_number}. Specify another "
+                "checkpoint"
             )
         verify_checkpoint(disk, chosen.path)
         return chosen

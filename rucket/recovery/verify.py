@@ -138,7 +138,7 @@ def _open_devices(directory: DataDirectory, disk: Disk, report: VerifyReport) ->
             continue
         if (identity.number, identity.device_id) != (known.number, known.device_id):
             report.add(
-                Area.DIRECTORY, f"device {known.number}", f"{path} belongs to another device"
+                Area.DIRECTORY, f"device {known.number}", f"a different device is mounted at {path}"
             )
     return open_node_devices(directory)
 
@@ -249,9 +249,9 @@ _REPAIRS: Final = {
         "blobs cannot be read until then. Damaged blobs are listed separately."
     ),
     Area.DIRECTORY: (
-        "Directory: restore the file from a backup. If the sealing key is lost, you must "
-        "re-create the access keys that were created through the admin API. You can delete "
-        "keys/encryption.json: the next start then requires no particular master key and "
+        "Directory: restore the file from a backup. If the sealing key is lost, you must re-create "
+        "the access keys that were created through the admin API. You can delete "
+        "keys/encryption.json: the server then skips the master key check at its next start and "
         "registers the configured key."
     ),
 }

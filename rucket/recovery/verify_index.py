@@ -190,8 +190,9 @@ class IndexCheck:
             stored, actual = counters.quota, recount_quota(snapshot, bucket_id, counters.quota)
             if stored is not None and actual is not None and stored != actual:
                 detail = (
-                    f"the counter has {stored.upload_bytes} bytes in parts, but the index contains "
-                    f"{actual.upload_bytes}. Clear the bucket's quota and set it again to recount"
+                    f"the counter shows {stored.upload_bytes} bytes of multipart uploads, but "
+                    f"the index contains {actual.upload_bytes}. Clear the bucket's quota and set "
+                    "it again to recount"
                 )
                 self._report.add(Area.INDEX, f"the counters of bucket {bucket_id}", detail)
 

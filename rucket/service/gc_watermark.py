@@ -81,8 +81,8 @@ async def publish_watermark(
         await context.tasks.run_blocking(publisher.publish, watermark_hlc)
     except OperatingError as error:
         _logger.warning(
-            "this process cannot publish its garbage collection watermark, which delays the "
-            "removal of deleted blobs: %s. Retrying",
+            "this process cannot publish its garbage collection watermark and will retry. Until "
+            "then, the space of deleted blobs cannot be freed: %s",
             error,
         )
 

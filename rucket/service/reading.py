@@ -142,7 +142,8 @@ def _inline_bytes(inline: bytes, span: ByteSpan, opener: ContentOpener | None) -
         return opener.open_inline(inline, span)
     if len(inline) < span.end:
         raise CorruptionError(
-            "an inline body", f"{span.end} bytes are needed, but only {len(inline)} are present"
+            "an object's inline data",
+            f"expected at least {span.end} bytes, but found only {len(inline)}",
         )
     return inline[span.offset : span.end]
 
@@ -245,7 +246,7 @@ class ContentStream:
         try:
             piece = await self._take()
         except FileNotFoundError as error:
-            raise CorruptionError("an object", f"one of its blobs is missing: {error}") from error
+            raise CorruptionError("an object", f"a referenced blob is missing: {error}") from error
         self._read_ahead()
         return piece
 

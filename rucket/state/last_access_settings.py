@@ -91,7 +91,7 @@ def corrected_documents(state: BucketState) -> dict[str, bytes]:
     An access setting that was carried over when the bucket was restored gets its last known value.
     """
     bucket = state.bucket
-    assert bucket is not None, "only a bucket that exists has documents"
+    assert bucket is not None, "the bucket must exist"
     documents = dict(bucket.configurations)
     for name in ACCESS_DOCUMENTS:
         hlc, document = state.last_access_settings.get(f"{bucket.owner_id}/{name}", (0, None))

@@ -496,7 +496,8 @@ def applied_position(snapshot: Snapshot) -> tuple[int, int]:
         if snapshot.scan(Table.OUTCOMES, b"", None, 1):
             raise CorruptionError(
                 "the index",
-                "command results are stored, but the applied log position is missing",
+                "the position of the last applied log record is missing, although records have "
+                "been applied",
             )
         return 0, 0
     sequence_number, hlc = _APPLIED_VALUE.unpack(value)
@@ -519,7 +520,9 @@ def next_bucket_id(snapshot: Snapshot) -> int:
     if value is not None:
         return int(_U64.unpack(value)[0])
     if snapshot.scan(Table.BUCKETS, b"", None, 1):
-        raise CorruptionError("the index", "buckets exist, but the next bucket ID is missing")
+        raise CorruptionError(
+            "the index", "the bucket ID counter is missing, although buckets exist"
+        )
     return 1
 
 

@@ -146,8 +146,8 @@ class CheckpointSource:
         if log.first_sequence_number > 1:
             raise CorruptionError(
                 "the log",
-                f"its first record is number {log.first_sequence_number}, and no checkpoint "
-                "covers the earlier records. Restore a backup",
+                f"the records before number {log.first_sequence_number} are missing, and no "
+                "checkpoint covers them. Restore a backup",
             )
         clear_rows(transaction)
 

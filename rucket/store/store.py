@@ -161,8 +161,8 @@ class Store:
         """Reloads the index from a checkpoint and returns the new applied position."""
         extent = LogExtent(self._log.first_sequence_number(), self._log.last_sequence_number())
         _logger.error(
-            "LOST: records %d to %d were acknowledged but not yet synced (storage.sync.metadata) "
-            "when the power failed. The index is being rebuilt without them",
+            "LOST: records %d to %d were acknowledged but not yet synced when the power failed "
+            "(see storage.sync.metadata). The index is being rebuilt without them",
             extent.last_sequence_number + 1,
             applied,
         )
@@ -189,15 +189,15 @@ class Store:
                 repair = "restore a backup, or see `rucket rebuild-index --help`"
             raise CorruptionError(
                 "the log",
-                f"the log {log_state}, but {index_state}, so acknowledged records are lost. "
-                "Nothing was changed. If segments were moved, put them back into wal/ and "
-                f"restart. Otherwise, {repair}",
+                f"acknowledged records are lost. The log {log_state}, but {index_state}. Nothing "
+                "was changed. If segments were moved, put them back into wal/ and restart. "
+                f"Otherwise, {repair}",
             )
         if applied + 1 < first:
             raise CorruptionError(
                 "the index",
-                f"its last applied record is {applied}, but the log starts at record {first}. "
-                "Run `rucket rebuild-index` to rebuild the index from a checkpoint and the log",
+                f"the last applied record is {applied}, but the log starts at record {first}. Run "
+                "`rucket rebuild-index` to rebuild the index from a checkpoint and the log",
             )
 
     async def run(self) -> None:
@@ -484,5 +484,6 @@ async def _notify(awaited: Awaitable[None], done: Callable[[OperatingError | Non
 
 def _unapplied_error() -> CommitUnknownError:
     return CommitUnknownError(
-        "the command is in the log, but there is no disk space to apply it to the index"
+        "the command was written to the log, but cannot be applied to the index because the disk "
+        "is full"
     )

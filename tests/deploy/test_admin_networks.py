@@ -29,6 +29,6 @@ def test_the_endpoint_lets_no_stranger_reach_the_admin_api(project: Project) -> 
             return f"{answer.status} {answer.read().decode()}"
 
     assert f"does not accept requests from {STRANGER}" in get(STRANGER, "/_admin/v1/users")
-    assert "Only the root user can use" in get(LOOPBACK, "/_admin/v1/users")
+    assert "You do not have permission to use" in get(LOOPBACK, "/_admin/v1/users")
     assert get(STRANGER, "/minio/health/live").startswith("200")
-    assert "is up already" in project.run("up").out
+    assert "is already up" in project.run("up").out

@@ -38,7 +38,7 @@ def test_the_example_does_what_it_says(project: Project) -> None:
     page = httpx.get(home["endpoints"][0], headers={"Host": "site.s3-website.localhost"})
     alice.put_object(Bucket="inbox", Key="letter", Body=b"2")
 
-    assert "test is up already" in again.out
+    assert "test is already up" in again.out
     assert root.get_object(Bucket="inbox", Key="letter")["Body"].read() == b"2"
     assert page.text == "welcome"
     assert root.get_bucket_tagging(Bucket="site")["TagSet"] == [{"Key": "team", "Value": "web"}]

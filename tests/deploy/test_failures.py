@@ -77,7 +77,7 @@ def test_an_interrupted_up_can_be_repeated(project: Project) -> None:
     assert "operations from an interrupted run" in repeated.err
     assert "stack test is up" in repeated.out
     assert started == {project.pid("eu", "eu-1"), project.pid("us", "us-1")}
-    assert "up already" in again.out
+    assert "already up" in again.out
 
 
 @pytest.mark.slow

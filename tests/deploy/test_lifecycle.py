@@ -41,7 +41,7 @@ def test_a_second_up_changes_nothing_and_nodes_outlive_the_command(project: Proj
     console = f"http://127.0.0.1:{console_port}"
     assert f"web console {console}" in first.out
     assert "Sign in" in httpx.get(f"{console}/sign-in", trust_env=False, timeout=60).text
-    assert "test is up already" in second.out
+    assert "test is already up" in second.out
     assert before == {name: project.pid(name, f"{name}-1") for name in ("eu", "us")}
     assert all(psutil.Process(pid).is_running() for pid in before.values())
     assert terminal.type("make status").out.count("running") == 2

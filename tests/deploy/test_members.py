@@ -42,7 +42,7 @@ def test_members_share_what_they_are_told_and_nobody_else_learns_it(project: Pro
     said += [" ".join(process.cmdline()) for process in project.processes()]
     said += [checkpoint.read_text(), (project.state / STACK / "engine.log").read_text()]
 
-    assert "test is up already" in again.out
+    assert "test is already up" in again.out
     for section, key in (("cluster", "secret"), ("auth", "secret_key")):
         (shared,) = {one[section][key] for one in settings}
         assert not any(shared in text for text in said)
@@ -94,7 +94,7 @@ def test_a_single_node_becomes_three(project: Project) -> None:
 
     after = project.regions()["home"]
     assert "home-home-2" in preview
-    assert "test is up already" in again.out
+    assert "test is already up" in again.out
     assert after["users"] == before["users"]
     for endpoint in after["endpoints"]:
         client = s3_client({**after, "endpoints": [endpoint]})

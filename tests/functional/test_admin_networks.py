@@ -28,7 +28,9 @@ def test_other_networks_get_s3_and_no_admin_api(tmp_path):
         assert b"does not accept requests from 127.0.0.1" in answer.body
         for path in ("/_cluster/status", "/_geo/status"):
             assert "server.admin_networks" in _refusal(server, "127.0.9.1", path)
-        assert "Only the root user can use" in _refusal(server, "127.0.8.1", "/_admin/v1/users")
+        assert "You do not have permission to use" in _refusal(
+            server, "127.0.8.1", "/_admin/v1/users"
+        )
         assert client_of(server).list_buckets()["Buckets"] == []
 
 

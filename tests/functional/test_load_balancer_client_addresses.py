@@ -24,7 +24,7 @@ if TYPE_CHECKING:
 
 OPERATOR, STRANGER = "127.0.8.1", "127.0.9.1"
 _ADMIN = "/_admin/v1/users"
-_PASSED = b"Only the root user can use the admin API"
+_PASSED = b"You do not have permission to use the admin API"
 """What a request without a key is told once its address is accepted."""
 
 

@@ -53,7 +53,8 @@ def test_a_server_restored_from_a_copy_doesnt_cost_a_write(tmp_path: Path) -> No
         copied.spawn()
         cluster.servers[away].spawn()
         await_that(
-            lambda: "earlier state of its data directory" in copied.log_tail(200), "it says so"
+            lambda: "outdated copy or snapshot of its data directory" in copied.log_tail(200),
+            "it says so",
         )
         cluster.servers[away].wait_live()
         with pytest.raises(ClientError, match="ServiceUnavailable"):

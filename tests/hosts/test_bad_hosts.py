@@ -182,4 +182,4 @@ def test_the_node_of_a_lost_host_is_filled_on_another_one(region: Deployment) ->
     assert clients[1].meta.endpoint_url == f"http://{spare}:9000"
     assert clients[1].get_object(Bucket=_BUCKET, Key="cat.jpg")["Body"].read() == bytes(100_000)
     assert is_one_store(clients, _BUCKET)
-    assert "test is up already" in region.terminal.type("make up").out
+    assert "test is already up" in region.terminal.type("make up").out

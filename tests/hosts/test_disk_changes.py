@@ -46,7 +46,7 @@ def test_two_regions_change_their_disks_under_load_and_keep_every_object(tmp_pat
         keys = [*before, *in_eu.keys, *in_us.keys]
         for client in (eu[0], us[0]):
             _wait_for_objects(client, keys)
-        assert "is up already" in deployment.terminal.type("make up").out
+        assert "is already up" in deployment.terminal.type("make up").out
 
         # One host that is off blocks the restarts in its own region, and nothing else.
         deployment.machines.cut_power(deployment.machines.addresses[2])

@@ -71,7 +71,7 @@ def test_a_colleague_needs_no_file_of_the_first_machine(deployment: Deployment) 
     """The state has all, and nothing has to be done."""
     colleague = deployment.terminal_of(deployment.colleague("second"))
 
-    assert "test is up already" in colleague.type("make up STACK=hosts").out
+    assert "test is already up" in colleague.type("make up STACK=hosts").out
 
 
 def test_what_differs_on_hosts_is_told_and_mended(deployment: Deployment) -> None:

@@ -126,7 +126,7 @@ def _kill(process: subprocess.Popen[str]) -> None:
 
 def test_the_bucket_has_all_that_a_colleague_needs_and_no_secret_in_clear(team: Team) -> None:
     """For `make`, and for Pulumi itself."""
-    assert "test is up already" in team.second.type("make up STACK=hosts").out
+    assert "test is already up" in team.second.type("make up STACK=hosts").out
     said = team.second.type(
         '( eval "$(make -s env)"; cd infra; pulumi login "$RUCKET_BACKEND_URL"; pulumi stack ls )'
     )

@@ -82,7 +82,7 @@ def test_the_server_runs_in_a_container_after_a_power_cut_as_well(deployment: De
     known = machines.run(address, "podman inspect rucket; ps ax")
     assert '"ReadonlyRootfs": true' in known
     assert deployment.outputs()["regions"]["eu"]["secret_access_key"] not in known
-    assert "test is up already" in terminal.type("make up").out
+    assert "test is already up" in terminal.type("make up").out
 
 
 def test_options_of_the_engine_reach_the_container(deployment: Deployment) -> None:

@@ -73,7 +73,7 @@ def test_three_commands_install_and_try_it(
     tried = shell.type("helm test store -n storage --logs")
 
     assert "http://store-rucket.storage.svc" in notes.out
-    assert "an object was written, read five times, and removed" in tried.out
+    assert "the test object was written, read five times, and deleted" in tried.out
     assert shell.type("kubectl -n storage get pods").out.count("1/1") == len([*_PODS, "guard"])
     with store.client_of_service() as client:
         client.create_bucket(Bucket=BUCKET)

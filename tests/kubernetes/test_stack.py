@@ -61,7 +61,7 @@ def test_two_regions_replicate(shell: Terminal) -> None:
     """Each has what was written to the other, and `status` asks both by their pods."""
     shell.type("make up STACK=kubernetes")
 
-    assert "test is up already" in shell.type("make up").out
+    assert "test is already up" in shell.type("make up").out
     with closing(_client(shell, "eu")) as eu, closing(_client(shell, "us")) as us:
         create_bucket(eu, BUCKET)
         await_objects(us, write_objects(eu, "eu", 9))

@@ -84,7 +84,7 @@ def test_a_fault_that_finds_nobody_begins_later_or_not_at_all() -> None:
     assert event.start_s > 0.2
     assert late.steps == ["tried", "tried", "tried", "end"]
     assert never.steps == []
-    with pytest.raises(ChaosError, match="no fault could be injected"):
+    with pytest.raises(ChaosError, match="no fault was injected"):
         execute(PlannedFault(never, 0, 0.1))
 
 

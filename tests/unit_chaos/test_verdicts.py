@@ -171,7 +171,7 @@ def test_a_fault_that_hardly_anybody_met_proves_nothing() -> None:
         verdicts = evaluate(replace(SCENARIO, hypothesis=hypothesis), good_notes(), EVENTS)
         problems = [problem for verdict in verdicts for problem in verdict.problems]
         assert len(problems) == broken_promises
-        assert all("only 10 requests were affected by a fault" in problem for problem in problems)
+        assert all("only 10 requests were affected" in problem for problem in problems)
 
 
 def reads_under_fault(*reads: Attempt) -> list[str]:

@@ -93,7 +93,7 @@ def test_aims_that_are_missed_are_marked(tmp_path: Path) -> None:
     page = " ".join((tmp_path / "new" / "index.html").read_text().split())
     assert "p99 latency at least doubles while a lost node is replaced" in page
     assert "when a follower dies" in page
-    assert "PUT: requests completed within a given time" in page
+    assert "PUT: cumulative distribution of request latency" in page
     data = json.loads((tmp_path / "new" / "cluster.json").read_text())
     assert data["losses"][0]["whole_after_s"] == 5.0
 

@@ -35,7 +35,7 @@ def test_percentile_is_the_smallest_value_that_covers_the_fraction(
 @pytest.mark.parametrize(("values", "fraction"), [([], 0.5), ([1.0], -0.1), ([1.0], 1.1)])
 def test_percentile_of_nothing_is_refused(values: list[float], fraction: float) -> None:
     """There is no percentile of no values or outside of 0 and 1."""
-    with pytest.raises(ValueError, match="cannot compute the percentile"):
+    with pytest.raises(ValueError, match="cannot compute a percentile"):
         percentile(values, fraction)
 
 

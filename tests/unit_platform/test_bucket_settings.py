@@ -78,12 +78,12 @@ REFUSED_BY_S3 = [
     (
         rule(Filter=TAGGED, AbortIncompleteMultipartUpload={"DaysAfterInitiation": 1}),
         f"{RULE}.AbortIncompleteMultipartUpload",
-        "only a Prefix",
+        "nothing but a Prefix",
     ),
     (
         rule(Filter={"And": SMALL}, Expiration={"ExpiredObjectDeleteMarker": True}),
         f"{RULE}.Expiration.ExpiredObjectDeleteMarker",
-        "only a Prefix",
+        "nothing but a Prefix",
     ),
     (cors(AllowedMethods=["FETCH"]), "cors.CORSRules[0].AllowedMethods[0]", "GET, PUT"),
     (

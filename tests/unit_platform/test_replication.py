@@ -97,9 +97,9 @@ def test_a_region_that_replicates_keeps_its_name(tmp_path: Path) -> None:
     resource_id, made = kind.create(declared(tmp_path, "eu=eu-central-1"))
     renamed = declared(tmp_path, "eu=eu-west-1")
 
-    with pytest.raises(ResourceRefused, match="s3_region cannot be changed"):
+    with pytest.raises(ResourceRefused, match=r"s3_region of region .* cannot be changed"):
         kind.preview(made, renamed)
-    with pytest.raises(ResourceRefused, match="s3_region cannot be changed"):
+    with pytest.raises(ResourceRefused, match=r"s3_region of region .* cannot be changed"):
         kind.update(resource_id, made, renamed)
 
 

@@ -285,7 +285,7 @@ def test_members_may_talk_elsewhere() -> None:
         pytest.param(
             replicating(replicate=False, endpoint={"port": 9300}),
             "endpoint",
-            "different objects",
+            "requires replication",
             id="endpoint-of-independent-regions",
         ),
         pytest.param(
@@ -318,7 +318,7 @@ def test_members_may_talk_elsewhere() -> None:
             "processes, containers, hosts or",
             id="bad-substrate",
         ),
-        pytest.param(topology(image="rucket:1"), "image", "can be set only", id="image-of-process"),
+        pytest.param(topology(image="rucket:1"), "image", "applies only to", id="image-of-process"),
         pytest.param(contained(image=""), "image", "not be empty", id="empty-image"),
         pytest.param(
             contained(regions=[{**REGION, "credentials": DEFAULT_CREDENTIALS}]),

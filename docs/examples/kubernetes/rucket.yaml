@@ -724,7 +724,7 @@ data:
         """Adds the failure domain, and listens on IPv6 if that is the pod's primary address family."""
         if location and "\nlocation = " not in template:
             template = template.replace("[cluster]\n", f'[cluster]\nlocation = "{location}"\n', 1)
-            log(f"The failure domain is {location}.")
+            log(f"This node's failure domain is {location}.")
         if ":" in address:
             template = re.sub(r'(?m)^bind = "0\.0\.0\.0:', 'bind = "[::]:', template)
             template = re.sub(r'(?m)^bind = "0\.0\.0\.0"', 'bind = "::"', template)
@@ -761,7 +761,7 @@ data:
                 except AdminError as error:
                     problem = str(error)
                 else:
-                    log("This node belongs to the cluster.")
+                    log("This node is already a member of the cluster.")
                     return
             if terms == [0] * len(bootstrap_pods):
                 log("This node is one of the initial nodes that bootstrap the cluster.")
@@ -803,8 +803,8 @@ data:
         next_pod = workload.restarts_after(pod)
         if next_pod and next_pod.ordinal == pod.ordinal - 1 and not next_pod.is_held:
             log(
-                "This pod will become ready when the guard controller confirms that "
-                f"{next_pod.name} can be stopped safely."
+                "This pod is waiting to be marked as ready. The guard controller must first confirm "
+                f"that the next pod, {next_pod.name}, can be stopped safely."
             )
             # The pod with the next higher ordinal may still be waiting for the old instance of this
             # pod. Open its gate, because this pod now pauses the update.
@@ -996,7 +996,7 @@ data:
             message = ""
             if crowded:
                 message = (
-                    f"A majority of the Raft voters runs on {crowded[0]}, so the cluster does not "
+                    f"A majority of the Raft voters run on {crowded[0]}, so the cluster would not "
                     "survive the loss of that machine. Add machines and move a pod."
                 )
             self._warnings.report(workload, "VotersShareMachine", message)
@@ -1337,7 +1337,7 @@ spec:
         app.kubernetes.io/instance: rucket
         app.kubernetes.io/name: rucket-guard
       annotations:
-        checksum/scripts: a917d3fcc75c114b760b78dea1647c4022b01bfd0bd19cbe7720a12aa1136aed
+        checksum/scripts: 7c58a4dba9d8e9187d896fb650d9ac39f48d20c19556d6e01bdc9ce26ac58495
         checksum/credentials: f1cb6875583384f518539b2eef47afb6d8775c0458e1e00e70d79a4a9415438d
     spec:
       serviceAccountName: "rucket-guard"

@@ -214,8 +214,8 @@ def _parser() -> argparse.ArgumentParser:
         type=int,
         choices=(3, 4, 5),
         help=(
-            "number of nodes (default: 3, or 4 for the node loss benchmark). With 3 nodes, the "
-            "benchmark always replaces the lost node instead of removing it"
+            "number of nodes (default: 4 for the node loss benchmark, otherwise 3). In a "
+            "3-node cluster, a lost node is always replaced rather than removed"
         ),
     )
     parser.add_argument(
@@ -247,7 +247,7 @@ def _parser() -> argparse.ArgumentParser:
         type=Part,
         choices=tuple(Part),
         action="append",
-        help="measure only this part. Can be repeated (default: all parts)",
+        help="run only this part of the benchmark. Can be repeated (default: all parts)",
     )
     _add_throughput_arguments(parser)
     parser.add_argument(
@@ -257,7 +257,7 @@ def _parser() -> argparse.ArgumentParser:
         help="directory in which to write index.html and cluster.json",
     )
     parser.add_argument(
-        "--data-dir", type=Path, metavar="DIR", help="directory for the data of the nodes"
+        "--data-dir", type=Path, metavar="DIR", help="directory in which the nodes store their data"
     )
     return parser
 

@@ -175,6 +175,6 @@ def _await_repair(
                 return tuple(progress)
         if now_s > REPAIR_TIMEOUT_S:
             raise LoadError(
-                f"{REPAIR_TIMEOUT_S:.0f} s after a node was lost, the remaining nodes are still "
-                f"missing data: {totals}"
+                f"the repair did not finish within {REPAIR_TIMEOUT_S:.0f} s of the node failure. "
+                f"The remaining nodes are still missing data: {totals}"
             )

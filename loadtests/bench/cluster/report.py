@@ -43,10 +43,10 @@ LOSS_METHOD = (
     "disappeared, the node neither responds nor refuses connections. The failure counts as "
     "detected when `rucket cluster list-nodes` reports it. Then either an empty node with the "
     "same name replaces the lost node, or the cluster continues without it. Repair is complete "
-    "when no node has reported missing data for five seconds, which are not counted. Half of "
-    "the bytes are in 1 MiB objects, which are erasure-coded with four or more nodes. The rest "
-    "are in 256 KiB objects with three replicas. Users send requests for 1 KiB and 64 KiB "
-    "objects throughout."
+    "when no node has reported missing data for five seconds. These five seconds are not "
+    "included in the repair time. Half of the bytes are in 1 MiB objects, which are "
+    "erasure-coded with four or more nodes. The rest are in 256 KiB objects with three "
+    "replicas. Users send requests for 1 KiB and 64 KiB objects throughout."
 )
 THROUGHPUT_METHOD = (
     "The connections are spread over all nodes of a store. Every store syncs its writes, and "
@@ -151,7 +151,7 @@ def _verdict(report: ClusterReport) -> Verdict:
 def failover_table(report: ClusterReport) -> Table:
     """Build the failover table, with a row for each role."""
     return Table(
-        f"failure of one of {report.member_count} nodes",
+        f"impact of one node failing in a {report.member_count}-node cluster",
         (
             "killed node",
             "kills",
@@ -329,7 +329,7 @@ def _latency_charts(summaries: Sequence[Summary]) -> list[Chart]:
     shares = tuple(100 * share for share in DISTRIBUTION_SHARES)
     return [
         Chart(
-            f"{workload}: requests completed within a given time",
+            f"{workload}: cumulative distribution of request latency",
             "ms",
             "% of requests",
             tuple(

@@ -307,8 +307,10 @@ def _parser() -> argparse.ArgumentParser:
         "--connections",
         type=positive_int,
         default=32,
-        help="total number of connections to all nodes (%(default)s). The small-PUT workload "
-        f"is repeated with {CONNECTION_MULTIPLIER} times as many connections",
+        help=(
+            "total number of client connections (%(default)s). The small-object PUT workload "
+            f"is also run with {CONNECTION_MULTIPLIER} times as many connections"
+        ),
     )
     parser.add_argument(
         "--seconds", type=positive_int, default=5, help="duration of each workload (%(default)s)"
@@ -320,7 +322,7 @@ def _parser() -> argparse.ArgumentParser:
         help="directory in which to write index.html and growth.json",
     )
     parser.add_argument(
-        "--data-dir", type=Path, metavar="DIR", help="directory for the data of the nodes"
+        "--data-dir", type=Path, metavar="DIR", help="directory in which the nodes store their data"
     )
     return parser
 

@@ -61,7 +61,8 @@ def _run(options: argparse.Namespace) -> int:
     _print_status(f"wrote {target}")
     for name, reason in missing.items():
         _print_status(
-            f"section {name} is missing, because {reason}. Run again with --resume to measure it."
+            f"benchmark section {name} has no results, because {reason}. Run again with --resume "
+            "to measure it."
         )
     return ExitCode.FAILED if missing else ExitCode.PASSED
 
@@ -147,27 +148,34 @@ def _parser() -> argparse.ArgumentParser:
     parser.add_argument(
         "--resume",
         action="store_true",
-        help="resume an earlier run, and measure only the sections that are missing from the "
-        "report directory",
+        help=(
+            "resume an earlier run, skipping the benchmarks that already have results in the "
+            "report directory"
+        ),
     )
     parser.add_argument(
         "--only",
         choices=[section.name for section in SECTIONS],
         action="append",
-        help="measure only this section. Can be repeated. Add --resume to keep the other sections",
+        help=(
+            "run only the benchmark for this section of the page. Can be repeated. Add "
+            "--resume to keep the results of the other sections"
+        ),
     )
     parser.add_argument(
         "--quick",
         action="store_true",
-        help="run minimal workloads as a smoke test. The results go to the --report directory "
-        "instead of the manual",
+        help=(
+            "run minimal workloads as a smoke test. The results are written to the --report "
+            "directory, and the performance page is not updated"
+        ),
     )
     parser.add_argument(
         "--timeout",
         type=positive_int,
         default=420,
         metavar="SECONDS",
-        help="time limit for each section (%(default)s)",
+        help="time limit for each benchmark (%(default)s)",
     )
     parser.add_argument(
         "--page", type=Path, default=PAGE, metavar="FILE", help="the page to update (%(default)s)"
@@ -177,10 +185,13 @@ def _parser() -> argparse.ArgumentParser:
         type=Path,
         default=DEFAULT_REPORT,
         metavar="DIR",
-        help="directory for the reports and logs of the sections (%(default)s)",
+        help="directory for benchmark reports and logs (%(default)s)",
     )
     parser.add_argument(
-        "--data-dir", type=Path, metavar="DIR", help="directory for the data of the servers"
+        "--data-dir",
+        type=Path,
+        metavar="DIR",
+        help="directory in which the servers store their data",
     )
     return parser
 

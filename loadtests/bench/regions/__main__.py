@@ -158,7 +158,7 @@ def _parser() -> argparse.ArgumentParser:
         "--seconds",
         type=positive_int,
         default=30,
-        help="how long to run each write rate, in seconds (%(default)s)",
+        help="duration of the test at each write rate, in seconds (%(default)s)",
     )
     parser.add_argument(
         "--deaths",
@@ -182,15 +182,20 @@ def _parser() -> argparse.ArgumentParser:
         "--away-objects",
         type=_object_count,
         metavar="N",
-        help="number of objects to write while a region is down. The benchmark runs once with 1 "
-        "KiB objects and once with 1 MiB objects (default: write for one minute, up to 1 GiB)",
+        help=(
+            "number of objects to write while a region is down. By default, the benchmark "
+            "writes for one minute or until it has written 1 GiB. It tests both 1 KiB and 1 MiB "
+            "objects"
+        ),
     )
     parser.add_argument(
         "--patience",
         type=positive_int,
         default=300,
         metavar="SECONDS",
-        help="time after which a missing object counts as lost (%(default)s)",
+        help=(
+            "how long to wait for an object to replicate before counting it as lost (%(default)s)"
+        ),
     )
     parser.add_argument(
         "--minio", type=Path, metavar="FILE", help="MinIO executable to start and compare with"
@@ -203,7 +208,10 @@ def _parser() -> argparse.ArgumentParser:
     )
     parser.add_argument("--report", type=Path, metavar="DIR", default=DEFAULT_REPORT)
     parser.add_argument(
-        "--data-dir", type=Path, metavar="DIR", help="directory for the data of the regions"
+        "--data-dir",
+        type=Path,
+        metavar="DIR",
+        help="directory in which the regions store their data",
     )
     return parser
 

@@ -106,7 +106,7 @@ class Writers:
         """
         if self._errors:
             raise LoadError(
-                f"a benchmark client failed to write: {self._errors[0]}"
+                f"a benchmark client failed to write an object: {self._errors[0]}"
             ) from self._errors[0]
 
     def _run(self, client: int) -> None:
@@ -206,7 +206,7 @@ class Readers:
         while len(self.arrived_s) < len(self.expected) and time.monotonic() < deadline_s:
             if self._errors:
                 raise LoadError(
-                    f"a benchmark client failed to read: {self._errors[0]}"
+                    f"a benchmark client failed to read an object: {self._errors[0]}"
                 ) from self._errors[0]
             time.sleep(CHECK_PAUSE_S)
 

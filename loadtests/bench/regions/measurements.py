@@ -257,7 +257,8 @@ def _await_failover(writers: Writers, killed_s: float) -> None:
             return
         time.sleep(0.05)
     raise LoadError(
-        f"some clients still cannot write {FAILOVER_TIMEOUT_S} s after the region was killed"
+        f"failover did not finish within {FAILOVER_TIMEOUT_S} s after the region was killed: some "
+        "clients are still unable to write"
     )
 
 
@@ -281,7 +282,7 @@ def _await_all(pair: RegionPair, prefix: str, numbers: set[int], wait_timeout_s:
             return
         if time.monotonic() > deadline_s:
             raise LoadError(
-                f"the regions have not converged {wait_timeout_s:.0f} s after the restart: "
+                f"the regions did not converge within {wait_timeout_s:.0f} s of the restart: "
                 f"{missing[0]} acknowledged objects are missing from the restarted region, and "
                 f"{missing[1]} are missing from the other region"
             )

@@ -53,7 +53,8 @@ def inject_fault(request: InjectRequest) -> Boot:
     """Inject a fault. A transient systemd unit clears it later, even if the caller has exited."""
     if current_owner() != request["owner"]:
         raise Refused(
-            f"the host is not running {describe_owner(request['owner'])}, so no fault was injected"
+            "no fault was injected, because the host is not running "
+            f"{describe_owner(request['owner'])}"
         )
     boot: Boot = {"boot_id": system.boot_id()}
     engine, service = layout.ENGINE, layout.SERVICE
@@ -135,7 +136,8 @@ def partition_commands(ports: list[int]) -> tuple[list[list[str]], str]:
     if shutil.which("nft") is not None:
         return [["nft", nftables_rules(ports)]], f"nft delete table inet {_FAULT}"
     raise Refused(
-        "a network partition requires iptables or nftables. Install either package on the host."
+        "simulating a network partition requires iptables or nftables. Install either package on "
+        "the host."
     )
 
 

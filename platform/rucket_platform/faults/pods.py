@@ -149,9 +149,9 @@ class BreakablePod:
                 raise
             context_option = "" if self.pods.context is None else f" --context {self.pods.context}"
             raise SubstrateError(
-                f"namespace {namespace} does not admit containers with NET_ADMIN, which a "
-                "network partition requires. To allow such containers during the test, run: "
-                f"kubectl label --overwrite namespace {namespace} "
+                "simulating a network partition requires the NET_ADMIN capability, which "
+                f"namespace {namespace} does not allow. To allow it during the test, run: kubectl "
+                f"label --overwrite namespace {namespace} "
                 f"pod-security.kubernetes.io/enforce=privileged{context_option}"
             ) from error
 

@@ -110,8 +110,8 @@ def _raise_file_limit(count: int) -> None:
     if hard_limit != resource.RLIM_INFINITY and hard_limit < count:
         clients = (hard_limit - _OTHER_FILES) // _FILES_PER_CLIENT
         raise LoadBalancerError(
-            f"the limit of {hard_limit} open files per process (ulimit -Hn) is enough for only "
-            f"{clients} clients. Raise the limit, or lower --clients-max."
+            f"the open file limit of {hard_limit} (ulimit -Hn) allows only {clients} client "
+            "connections. Raise the limit, or lower --clients-max."
         )
     resource.setrlimit(resource.RLIMIT_NOFILE, (count, hard_limit))
 

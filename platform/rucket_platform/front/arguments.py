@@ -33,7 +33,10 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         type=_region,
         action="append",
         required=True,
-        help="a region and its nodes. Repeat for each region, nearest first",
+        help=(
+            "name and node URLs of a region. Repeat this option for each region, starting "
+            "with the nearest"
+        ),
     )
     parser.add_argument(
         "--proxy-protocol",

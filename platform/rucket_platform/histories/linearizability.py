@@ -32,8 +32,8 @@ class ConsistencyError(Exception):
     def __init__(self, key: str, operation: Operation, operations: Sequence[Operation]) -> None:
         lines = "\n  ".join(str(known) for known in operations)
         super().__init__(
-            f"the history of key {key} is not linearizable. No valid order explains the "
-            f"operation\n  {operation}\nin\n  {lines}"
+            f"the history of key {key} is not linearizable. No valid order of operations explains "
+            f"this result:\n  {operation}\nThe history is:\n  {lines}"
         )
         self.key = key
         self.operation = operation

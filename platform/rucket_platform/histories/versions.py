@@ -104,8 +104,8 @@ def _content_mismatches(versions: Versions) -> Iterator[str]:
             )
         elif read.write_id != expected:
             yield (
-                f"{read.client} read {read.write_id} from version {read.version_id} of "
-                f"{read.key}, which belongs to write {expected}"
+                f"{read.client} read version {read.version_id} of {read.key}, but got the data "
+                f"of write {read.write_id} instead of write {expected}"
             )
 
 
@@ -118,7 +118,8 @@ def _out_of_order(writes: Sequence[VersionWrite]) -> Iterator[str]:
     for write in writes:
         if newer is not None and newer.ended_s < write.started_s:
             yield (
-                f"{write.key} lists {newer.write_id} as newer than {write.write_id}, which began "
+                f"the versions of {write.key} are out of order: write {newer.write_id} is listed "
+                f"as newer than write {write.write_id}, which began "
                 f"{write.started_s - newer.ended_s:.3f} s after the former write ended"
             )
         if newer is None or write.ended_s < newer.ended_s:

@@ -324,7 +324,7 @@ def _parse_response(host: Host, code: int, out: bytes, lines: list[str]) -> dict
 
 def _missing_runtime_message(runtime: str | None) -> str:
     python = (
-        "apt install python3.11, or dnf install python3.11, which keeps an older python3 in place"
+        "apt install python3.11, or dnf install python3.11. Neither replaces the system's python3"
     )
     if runtime == "python":
         return f"the host has no Python 3.11 or newer. Install it ({python})."

@@ -149,6 +149,6 @@ class HostPeers:
 def replacement_advice(host: Host) -> str:
     """Return advice on how to proceed without an unreachable host."""
     return (
-        "Switch the host on. If it will not return, give its node another `host` or remove the "
-        f"node, and run `up` with {LOST_HOSTS}={host.name} in the environment."
+        "Switch the host on. If it is permanently lost, give its node another `host` or remove "
+        f"the node, and run `up` with {LOST_HOSTS}={host.name} in the environment."
     )

@@ -47,10 +47,10 @@ def image_archive(machine: str) -> Path:
             return _save_image(name, architecture)
     except (EngineUnavailable, DockerException) as error:
         raise SubstrateError(
-            f"hosts without Python 3.11 need the image {name}, which cannot be pulled on this "
-            f"machine: {error}\n  Export the image on another machine (docker pull --platform "
-            f"linux/{architecture} {name}; docker save -o python.tar {name}), copy the file to "
-            f"this machine, and run: {IMAGE}=$PWD/python.tar {command('up')}"
+            f"the image {name} cannot be pulled on this machine, but is required for hosts that "
+            f"lack Python 3.11: {error}\n  Export the image on another machine (docker pull "
+            f"--platform linux/{architecture} {name}; docker save -o python.tar {name}), copy the "
+            f"file to this machine, and run: {IMAGE}=$PWD/python.tar {command('up')}"
         ) from error
 
 

@@ -36,9 +36,9 @@ def main(arguments: list[str] | None = None) -> int:
         return 1
     added_bytes = image.size_bytes - image.base_size_bytes
     print(  # noqa: T201 -- a command's output
-        f"{image.tag}: {image.size_bytes / _MEBIBYTE:.0f} MiB, including "
-        f"{added_bytes / _MEBIBYTE:.0f} MiB added to the base image {options.base} (new image "
-        f"ID: {image.id})"
+        f"built image {image.tag} with ID {image.id}. Its size is "
+        f"{image.size_bytes / _MEBIBYTE:.0f} MiB, which is {added_bytes / _MEBIBYTE:.0f} MiB more "
+        f"than the base image {options.base}"
     )
     return 0
 

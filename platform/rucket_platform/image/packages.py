@@ -72,8 +72,8 @@ def server_files() -> dict[str, Path]:
     spec = find_spec("rucket")
     if spec is None or spec.origin is None or not spec.submodule_search_locations:
         raise ImageError(
-            f"{sys.executable} cannot find the package rucket. Reinstall Rucket, and check that "
-            f"your project has no module named rucket.py."
+            f"the Python interpreter {sys.executable} cannot find the `rucket` package. Reinstall "
+            "Rucket, and check that your project has no module named rucket.py."
         )
     package = Path(spec.origin).parent
     return {

@@ -77,16 +77,16 @@ KUBERNETES_LOCATION = Change(
 MEMBERSHIP = Change(
     (f"{_NODE}.name", f"{_PODS}.replicas"),
     _REFUSED,
-    "Each change must keep at least three of a cluster's existing nodes. A single-server region "
-    "must keep its existing node. Add the new nodes first, and remove the old nodes with a "
-    "second `up`.",
+    "A cluster must keep at least three of its existing nodes in each update, and a "
+    "single-server region must keep its only node. Add the new nodes first, and remove the old "
+    "nodes with a second `up`.",
 )
 HOST_MOVE = Change(
     (f"{_NODE}.host", *_field_paths("hosts[]", "name", "address", "port")),
     _REFUSED,
-    "`up` cannot move a node's data to another host. You can change a node's `host` only if "
-    "`RUCKET_LOST_HOSTS` lists the old host, and only for a minority of the nodes at a time. "
-    "Otherwise, add a node on the new host and then remove the old node.",
+    "`up` cannot move a node's data to another host. Add a node on the new host, and then remove "
+    "the old node. If the old host is permanently lost, list it in `RUCKET_LOST_HOSTS`. Only a "
+    "minority of the nodes can be declared lost at a time.",
 )
 SINGLE_DATA_DIRECTORY = Change(
     (f"{_DEVICE}.path",),
@@ -98,9 +98,9 @@ SINGLE_DATA_DIRECTORY = Change(
 BUCKET_MOVE = Change(
     (f"{_REGION}.buckets[].name",),
     _REFUSED,
-    "If a bucket has `force_destroy` set, moving its declaration to another replicating region "
-    "would delete the bucket's objects in all regions. Declare the bucket in both regions, run "
-    "`up`, and then remove the old declaration.",
+    "Moving a bucket with `force_destroy` to another region in the stack file would delete its "
+    "objects in all replicating regions. Declare the bucket in both regions, run `up`, and then "
+    "remove the old declaration.",
 )
 IDENTITY_MOVE = Change(
     (
@@ -108,9 +108,9 @@ IDENTITY_MOVE = Change(
         f"{_REGION}.oidc_providers[].url",
     ),
     _REFUSED,
-    "Moving the declaration of an IAM resource to another replicating region would delete the "
-    "resource in all regions. Remove the declaration and run `up`. Then declare the resource in "
-    "the other region and run `up` again.",
+    "Moving an IAM resource to another region in the stack file would delete it in all "
+    "replicating regions. To move it, remove the resource and run `up`. Then declare it in the "
+    "other region and run `up` again.",
 )
 
 CHANGES = (
@@ -159,8 +159,8 @@ CHANGES = (
     Change(
         _field_paths(f"{_REGION}.users[]", "iam", "policies", "boundary", "tags"),
         _IN_PLACE,
-        "Attached policies, permissions boundaries and tags are updated in place. Switching "
-        "between an IAM user and a separate account creates a new user with new keys.",
+        "Attached policies, permissions boundaries and tags are updated in place. If you convert "
+        "an IAM user to a separate account or vice versa, the user is re-created with new keys.",
     ),
     Change(
         (

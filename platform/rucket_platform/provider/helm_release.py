@@ -106,7 +106,10 @@ class HelmReleaseKind:
     def read(self, resource_id: str, state: Properties, inputs: Properties) -> ReadResult | None:
         """Check whether the release exists and its last upgrade succeeded."""
         if not state:
-            raise ResourceRefused(f"{resource_id} can't be imported. Declare the region instead.")
+            raise ResourceRefused(
+                f"{resource_id} can't be imported. Declare the region in the stack file, and run "
+                "`up` instead."
+            )
         status = self._releases.status(release_plan(state))
         return None if status is NodeStatus.ABSENT else ReadResult(_state(state, status), inputs)
 

@@ -134,7 +134,7 @@ def _wait_until_safe_to_destroy(client: AdminClient, name: str) -> None:
         wait_timeout_s=_SAFETY_TIMEOUT_S,
         refuse=lambda reason: ResourceRefused(
             f"The data of node {name} was not deleted, because the cluster still needs it. "
-            f"{reason} If the node is down, declare it again and run `up`, so that it can be "
-            "drained."
+            f"{reason} If the node is down, add it back to the stack file and run `up`, so that "
+            "it can be drained."
         ),
     )

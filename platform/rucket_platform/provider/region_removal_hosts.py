@@ -103,10 +103,10 @@ def s3_regions(nodes: Sequence[Properties], stack: str) -> frozenset[str]:
     unresponsive = sorted({node["region"] for node in nodes} - known.keys())
     if unresponsive or not known:
         raise ResourceRefused(
-            "a region cannot be removed until its data has been replicated, but "
-            f"{', '.join(unresponsive) or 'its peers'} cannot be reached. Add the removed region "
-            "back to the stack file and run `up`. When all regions are running, remove the "
-            "region again."
+            "a region was deleted from the stack file, but replication of its data cannot be "
+            f"confirmed because {', '.join(unresponsive) or 'its peers'} cannot be reached. Add "
+            "the region back to the stack file and run `up`. When all regions are running, "
+            "remove the region again."
         )
     return frozenset(known.values())
 

@@ -154,8 +154,9 @@ def _require_same_s3_regions(state: Properties, inputs: Properties) -> None:
         name, _, s3_region = region.partition("=")
         if before.get(name, s3_region) != s3_region:
             raise ResourceRefused(
-                f"region {name} replicates under the name {before[name]}, so its s3_region "
-                "cannot be changed. Add a new region instead, and then remove this region."
+                f"the s3_region of region {name} cannot be changed, because the other regions "
+                f"know it as {before[name]}. Add a new region instead, and then remove this "
+                "region."
             )
 
 

@@ -292,7 +292,9 @@ def _check_lifecycle_filter(rule: Document, path: str) -> None:
     ):
         if is_requested:
             raise TopologyError(
-                f"{path}.{field_path}", "this action requires a Filter that contains only a Prefix"
+                f"{path}.{field_path}",
+                "this lifecycle action can be used only if the rule's Filter contains nothing "
+                "but a Prefix",
             )
 
 

@@ -113,7 +113,8 @@ def _read_document(
     size_bytes = len(json.dumps(policy, default=str).encode())
     if size_bytes > SIZE_BYTES_MAX:
         raise TopologyError(
-            path, f"this policy has {size_bytes} bytes, but S3 allows at most {SIZE_BYTES_MAX}"
+            path,
+            f"this policy is {size_bytes} bytes long, but S3 allows at most {SIZE_BYTES_MAX} bytes",
         )
     return policy
 
@@ -162,7 +163,8 @@ def _read_trust_statement(value: object, path: str) -> dict[str, Any]:
             if kind == "AWS" and not _TRUSTED.fullmatch(name) and not _is_iam_arn(name):
                 raise TopologyError(
                     item_path,
-                    f"{name!r} is not root, user/NAME, role/NAME, an account ID or an ARN",
+                    f"{name!r} is not a valid principal. Use root, user/NAME, role/NAME, an "
+                    "account ID or an ARN",
                 )
     action = _one_of(statement, "Action", path)
     for item_path, text in _strings(statement[action], f"{path}.{action}"):

@@ -110,8 +110,8 @@ def _image(stack: declared.Stack) -> str | None:
         if stack.image is not None:
             raise TopologyError(
                 "image",
-                "this field can be set only for Kubernetes regions or with `substrate: "
-                "containers`. Remove this field.",
+                "this field applies only to `substrate: containers` and to Kubernetes regions. "
+                "Remove this field.",
             )
         return None
     if stack.image == "":

@@ -84,9 +84,9 @@ class Commands:
         self._require_remaining_region()
         changes = self._engine.up()
         _print(
-            f"{changes} resource(s) changed; stack {stack} is up"
+            f"stack {stack} is up (resources changed: {changes})"
             if changes
-            else f"{stack} is up already"
+            else f"{stack} is already up"
         )
         deployment = read_outputs(self._engine.outputs())
         write_ca_file(deployment, self._workspace.ca_file)
@@ -106,7 +106,7 @@ class Commands:
         self._require_remaining_region()
         changes = self._engine.preview()
         _print(
-            f"{changes} resource(s) would change in stack {stack}"
+            f"resources that would change in stack {stack}: {changes}"
             if changes
             else f"{stack} is up to date"
         )
@@ -190,7 +190,7 @@ class Commands:
         """Destroy the stack, keeping or deleting its data as declared."""
         removed = self._engine.destroy()
         self._workspace.ca_file.unlink(missing_ok=True)
-        _print(f"{removed} resource(s) removed; stack {self._workspace.stack} is down")
+        _print(f"stack {self._workspace.stack} is down (resources removed: {removed})")
         return 0
 
     def status(self) -> int:
@@ -306,9 +306,9 @@ def _parser() -> argparse.ArgumentParser:
             "--stack",
             metavar="NAME|FILE",
             help=(
-                f"stack name or path to a stack file (default: ${STACK_VARIABLE} if set). "
-                "Without either, a project with one stack uses that stack, and a project with "
-                f"several uses the stack {DEFAULT_STACK}"
+                f"stack name or path to a stack file. The default is ${STACK_VARIABLE} if "
+                "that variable is set. Otherwise, the default is the project's only stack, or "
+                f"`{DEFAULT_STACK}` if the project has several"
             ),
         )
         if name == "outputs":

@@ -200,7 +200,7 @@ class Engine:
         with _as_stack_error():
             dropped = drop_pending_operations(self._workspace, stack)
         if dropped:
-            self._progress.log(f"restarting {dropped} operations from an interrupted run")
+            self._progress.log(f"retrying {dropped} operations from an interrupted run")
         log = EngineLog(self._workspace.engine_log)
         step = self._progress.step(
             f"{title} {self._workspace.stack}", typical_duration=typical_duration

@@ -24,8 +24,8 @@ def deployment_lines(deployment: DeploymentOutputs) -> list[str]:
     if deployment.replicates and len(names) > 1:
         region_list = f"{', '.join(names[:-1])} and {names[-1]}"
         lines.append(
-            f"{region_list} replicate to each other: objects written to any region are readable in "
-            "all regions"
+            f"regions {region_list} replicate to each other: objects written to any region are "
+            "readable in all regions"
         )
     if deployment.endpoint is not None:
         lines.append(

@@ -143,6 +143,6 @@ def _default_stack(directory: Path, files: Path) -> str:
     if DEFAULT_STACK in names:
         return DEFAULT_STACK
     raise StackError(
-        f"choose a stack with --stack or {STACK_VARIABLE}. Stack files in {files}: "
-        f"{', '.join(names) or 'none'}."
+        f"choose a stack with --stack or {STACK_VARIABLE}. The directory {files} contains these "
+        f"stacks: {', '.join(names) or 'none'}."
     )

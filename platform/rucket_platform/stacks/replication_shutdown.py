@@ -54,8 +54,7 @@ def require_remaining_region(deployment: DeploymentOutputs, declared: frozenset[
     if deployment.replicates and not declared & {*names} and {*names} - lost_regions():
         raise StackError(
             f"this change would lose the data in {', '.join(names)}, because no region would "
-            "remain to receive it. Make the change in two steps. First, keep at least one of "
-            "these regions, keep `replicate: true`, and run `up`. Then make the rest of the "
-            "change. To discard the data instead, run: "
-            f"{LOST_REGIONS}={shlex.quote(' '.join(names))} {command('up')}"
+            "remain to receive it. First run `up` with `replicate: true` and at least one of "
+            "these regions still in the stack file. Then make the rest of the change. To discard "
+            f"the data instead, run: {LOST_REGIONS}={shlex.quote(' '.join(names))} {command('up')}"
         )

@@ -83,7 +83,9 @@ class RedundancyCheck:
         relevant = {name: backlogs[name] for name in repaired if name in backlogs}
         if counting := [name for name, backlog in relevant.items() if backlog.is_counting]:
             self._smallest_backlog = None
-            return Blocker(f"Missing blobs are still being counted on {', '.join(counting)}.", 0)
+            return Blocker(
+                f"These nodes are still counting their missing blobs: {', '.join(counting)}.", 0
+            )
         missing = sum(backlog.missing_blobs for backlog in relevant.values())
         repairing = Blocker(
             f"{missing} blobs are still missing on {', '.join(relevant)}. "

@@ -133,8 +133,8 @@ def finish_disk_change(plan: NodePlan, disks: NodeDisks, peers: Peers) -> None:
                     admin.forget_device(device.number)
     except (AdminApiError, ServerUnreachable) as error:
         raise SubstrateError(
-            f"Node {plan.region}/{plan.name} runs on its new disks, but its old devices could not "
-            f"be checked: {error}. Run `up` again."
+            f"Node {plan.region}/{plan.name} is running on its new disks, but its old disks could "
+            f"not be checked: {error}. Run `up` again."
         ) from error
     if plan.deletes_data:
         disks.erase(released, keep=planned)
@@ -201,7 +201,8 @@ class _DiskChange:
             if self._contents[path] not in (EMPTY, RETIRED):
                 problem = "cannot be read" if self._contents[path] == UNREADABLE else "is not empty"
                 raise self._refusal(
-                    f"The new directory {path} {problem}. Choose an empty directory."
+                    f"The new directory {path} cannot be used, because it {problem}. Choose an "
+                    "empty directory."
                 )
 
     def _drain(self) -> None:
@@ -288,8 +289,8 @@ class _DiskChange:
     def _refusal(self, reason: str) -> SubstrateError:
         return SubstrateError(
             f"The disk change on node {self._plan.region}/{self._plan.name} was stopped. No data "
-            f"was deleted. {reason} Then run `up` again, or restore the previous value of "
-            "`devices`."
+            f"was deleted. {reason} Then run `up` again. To cancel the change instead, restore "
+            "the previous value of `devices`."
         )
 
 
@@ -301,7 +302,7 @@ def _was_interrupted(current: DiskLayout, members: Sequence[str], disks: NodeDis
 def _wait_for_backfill(plan: NodePlan, members: Sequence[str], peers: Peers) -> None:
     def refuse(reason: str) -> SubstrateError:
         return SubstrateError(
-            f"Node {plan.region}/{plan.name} runs on its new disks, but the cluster has not "
+            f"Node {plan.region}/{plan.name} is running on its new disks, but the cluster has not "
             f"regained full redundancy. {reason} Run `up` again to continue."
         )
 

@@ -112,8 +112,8 @@ class MonitoringProcesses:
                 raise SubstrateError(
                     "Prometheus isn't installed, but `monitoring` in the stack file requires it. "
                     "Run `sudo apt install prometheus` on Debian and Ubuntu or `brew install "
-                    "prometheus` on macOS, or put a release on PATH "
-                    "(https://prometheus.io/download)."
+                    "prometheus` on macOS, or download the binary from "
+                    "https://prometheus.io/download and put it on PATH."
                 )
             program.files.prepare()
             with program.files.locked():

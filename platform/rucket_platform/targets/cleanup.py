@@ -32,11 +32,12 @@ def remove_buckets(connections: Iterable[Connection], prefix: str, progress: Pro
             try:
                 names = [name for name in buckets.names() if name.startswith(prefix)]
             except ServerUnreachable as error:
-                progress.log(f"cannot check for data that was left behind: {error}")
+                progress.log(f"cannot check whether test data was left behind: {error}")
                 break
             except PlatformError as error:
                 progress.log(
-                    f"cannot check for data that was left behind on {connection.endpoint}: {error}"
+                    f"cannot check whether test data was left behind on {connection.endpoint}: "
+                    f"{error}"
                 )
                 continue
         # Accounts may see each other's buckets. Report each bucket at most once.

@@ -46,14 +46,14 @@ def add_options(parser: argparse.ArgumentParser) -> None:
         "--s3-region",
         metavar="NAME",
         default="us-east-1",
-        help="region that requests are signed for",
+        help="S3 region name to use when signing requests",
     )
     group.add_argument(
         "--region",
         metavar="NAME",
         help=(
-            "region of the stack to test. If the regions replicate, the default is their shared "
-            "endpoint (or the first region if they have none)"
+            "region of the stack to test. For a replicated stack, the default is the shared "
+            "endpoint, falling back to the first region"
         ),
     )
 

@@ -51,7 +51,8 @@ def download_release(
         raise ToolError(f"{releases_url} can't be reached ({error})") from error
     if digest != published:
         raise ToolError(
-            f"{archive} has SHA-256 {digest}, but the published checksum is {published}"
+            f"checksum mismatch: {archive} has SHA-256 {digest}, but the published checksum is "
+            f"{published}"
         )
     _unpack(path, destination)
 

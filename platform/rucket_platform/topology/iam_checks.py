@@ -113,7 +113,7 @@ def _check_role(region: Region, role: Role, path: str) -> None:
             raise TopologyError(
                 f"{path}.trust_policy",
                 f"{name!r} is not an IAM user, role or OIDC provider of this region. Declare it, "
-                "or write its ARN.",
+                "or specify its ARN.",
             )
 
 
@@ -153,7 +153,7 @@ def _check_reference(region: Region, reference: str, path: str) -> None:
             raise TopologyError(
                 path,
                 f"the policy {reference!r} is not declared in this region. Declare it in "
-                "`policies`, or write an ARN such as arn:aws:iam::aws:policy/RucketOperator.",
+                "`policies`, or specify an ARN such as arn:aws:iam::aws:policy/RucketOperator.",
             )
     elif f":policy{IAM_PATH}" in reference:
         raise TopologyError(

@@ -118,7 +118,7 @@ def _check_credentials(credentials: Credentials, path: str, *, loopback: bool) -
         raise TopologyError(
             path,
             "the default credentials are allowed only if the nodes listen on a loopback address. "
-            "Omit them to generate random credentials.",
+            "Omit `credentials` to generate random credentials.",
         )
 
 
@@ -144,8 +144,8 @@ def _check_buckets(region: Region, path: str) -> None:
             if any(user.name == name and user.is_iam for user in region.users):
                 raise TopologyError(
                     field_path,
-                    f"a bucket's settings cannot refer to {name!r}, because that user is an IAM "
-                    "user or has a `policy`. Grant the access in an IAM policy instead.",
+                    f"a bucket's settings cannot refer to the user {name!r}. For an IAM user or a "
+                    "user with a `policy`, grant access in an IAM policy instead.",
                 )
 
 

@@ -81,8 +81,9 @@ def check_kubernetes(topology: Topology) -> None:
                     continue
                 raise TopologyError(
                     f"{path}.settings.{section}.{key}",
-                    "this secret would be readable in a ConfigMap. Load the value from a Secret "
-                    "with the chart's existingSecret or extraEnv in kubernetes.values.",
+                    "this secret would be readable in a ConfigMap. Store the value in a "
+                    "Kubernetes Secret, and refer to it with existingSecret or extraEnv in "
+                    "kubernetes.values.",
                 )
         _check_target_secrets(region.settings.get("notifications", {}), path)
 

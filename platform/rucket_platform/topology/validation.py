@@ -71,14 +71,14 @@ def _check_replication(topology: Topology) -> None:
         if first < position:
             raise TopologyError(
                 f"{path}.s3_region",
-                f"{region.s3_region!r} is also the S3 region of regions[{first}]. Replicating "
-                "regions need different S3 regions.",
+                f"{region.s3_region!r} is also the S3 region of regions[{first}]. With "
+                "replication, each region needs a unique `s3_region`.",
             )
         if region.credentials is not None and region.credentials != given:
             raise TopologyError(
                 f"{path}.credentials",
-                "replicating regions must have the same root credentials. Omit them to generate "
-                "random credentials.",
+                "all regions must have the same root credentials when replication is enabled. "
+                "Omit `credentials` to generate random credentials.",
             )
         for field_path, section, key, _ in settings_in(region, path):
             if section == "geo" and key in _GEO_SETTINGS:
@@ -94,8 +94,8 @@ def _check_endpoint(topology: Topology) -> None:
     if len(topology.regions) > 1 and not topology.replicate:
         raise TopologyError(
             "endpoint",
-            "an endpoint cannot be shared by regions that do not replicate, because they store "
-            "different objects. Set `replicate: true`, or declare one region.",
+            "a shared endpoint requires replication, so that all regions serve the same objects. "
+            "Set `replicate: true`, or declare only one region.",
         )
 
 
@@ -112,8 +112,8 @@ def _check_tls(topology: Topology) -> None:
     if topology.image is not None and not topology.hosts:
         raise TopologyError(
             "tls",
-            "this field applies only to processes and hosts. Terminate TLS in a proxy in front "
-            "of the containers.",
+            "this field applies only to processes and hosts. For containers, terminate TLS in a "
+            "reverse proxy.",
         )
     if (tls.certificate is None) != (tls.key is None):
         missing = "certificate" if tls.certificate is None else "key"

@@ -27,7 +27,7 @@ if TYPE_CHECKING:
 _EXIT_NOT_CONFIRMED: Final = 1
 _GIB: Final = 1 << 30
 
-_FORGET_HELP: Final = """Forget a failed device.
+_FORGET_HELP: Final = """Declare a device permanently lost.
 
 The command lists the objects that were lost with the device. It changes nothing unless you pass
 --yes. Metrics, `rucket verify` and `rucket backup` ignore a forgotten device. Lost objects stay in
@@ -86,7 +86,7 @@ def forget(
     config: ConfigOption = None,
     output: FormatOption = Format.TEXT,
 ) -> None:
-    """Forget a failed device."""
+    """Declare a device permanently lost."""
     client = connect(endpoint, config)
     number = _number_of(client, name)
     lost: list[dict[str, Any]] = []

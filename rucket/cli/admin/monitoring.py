@@ -133,7 +133,10 @@ def history(
     print_table((row for row in rows if row["requests_per_s"] is not None), columns)
     if response["missing_nodes"]:
         names = ", ".join(response["missing_nodes"])
-        typer.echo(f"These nodes sent no history and are not included above: {names}", err=True)
+        typer.echo(
+            f"The figures above exclude these nodes, which did not report their history: {names}",
+            err=True,
+        )
 
 
 def _number(field: str, factor: float = 1) -> Column:

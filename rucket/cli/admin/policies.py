@@ -46,7 +46,10 @@ def simulate(
         str, typer.Argument(metavar="ACTION", help="S3 action, such as s3:GetObject.")
     ],
     resource: Annotated[
-        str, typer.Argument(metavar="BUCKET[/KEY]", help="The bucket or object of the request.")
+        str,
+        typer.Argument(
+            metavar="BUCKET[/KEY]", help="Bucket or object that the simulated request accesses."
+        ),
     ],
     *,
     user: Annotated[

@@ -17,7 +17,7 @@ from rucket.cli.admin.options import (
 )
 from rucket.cli.command_group import command_group
 
-_EPILOG: Final = """Sessions that were derived from a revoked session end too. Examples:
+_EPILOG: Final = """Revoking a session also revokes the sessions derived from it. Examples:
 
 \b
   rucket admin session revoke --access-key-id ASIAZ3K7QW2MXN4PL6RT

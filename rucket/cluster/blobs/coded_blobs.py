@@ -226,13 +226,16 @@ class FragmentReader:
         self._peers.append(peer)
 
     def _too_few_fragments_error(self, found_count: int, unresponsive: Sequence[str]) -> Exception:
-        needed = f"{found_count} of {self._coder.profile.data_count} required fragments"
+        needed = f"{found_count} of {self._coder.profile.data_count}"
         if unresponsive:
             return DeviceUnavailableError(
-                f"only {needed} of blob {self._blob_id.hex()} are available. More fragments may "
-                f"be on nodes that cannot be reached: {', '.join(unresponsive)}"
+                f"only {needed} required fragments of blob {self._blob_id.hex()} are available. "
+                "More fragments may be on nodes that cannot be reached: "
+                f"{', '.join(unresponsive)}"
             )
-        return CorruptionError(f"blob {self._blob_id.hex()}", f"only {needed} are readable")
+        return CorruptionError(
+            f"blob {self._blob_id.hex()}", f"only {needed} required fragments are readable"
+        )
 
     def close(self) -> None:
         """Closes the local fragment."""

@@ -104,9 +104,9 @@ class LostBlobs:
 
 def _log_loss(object_description: str, blob_id: BlobId, present_count: int) -> None:
     _logger.error(
-        "%s is LOST: its blob %s requires %d distinct fragments or replicas, but the cluster has "
-        "only %d. Remount any missing device, or restore the object from a backup. `rucket "
-        "cluster lost-objects` lists all such objects",
+        "%s is LOST: its blob %s requires %d distinct fragments or replicas, but only %d remain. "
+        "Remount any missing device, or restore the object from a backup. `rucket cluster "
+        "lost-objects` lists all such objects",
         object_description,
         blob_id.hex(),
         required_count(blob_id),

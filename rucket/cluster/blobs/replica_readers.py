@@ -189,7 +189,10 @@ class LocalBlobs:
         if self._needs_complete_blobs and coding_of(blob_id) is not None:
             raise DeviceUnavailableError(f"blob {blob_id.hex()} is erasure-coded")
         if not self._is_holder(blob_id):
-            raise DeviceUnavailableError(f"blob {blob_id.hex()} is assigned to other nodes")
+            raise DeviceUnavailableError(
+                f"blob {blob_id.hex()} cannot be read locally, because it is assigned to other "
+                "nodes"
+            )
         try:
             return self._local.open(blob_id)
         except FileNotFoundError as error:

@@ -216,7 +216,7 @@ class _JournalView(EngineJournal):  # type: ignore[misc]  # it has no types
     def add(self, command: bytes, idx: int, term: int) -> None:
         self._require(
             term >= self._raft_log.last_term,
-            "an entry must not be appended to the Raft log after an entry from a newer term",
+            "the terms of Raft log entries must never decrease",
         )
         self._raft_log.append(command, idx, term)
 

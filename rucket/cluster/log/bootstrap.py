@@ -37,9 +37,10 @@ def choose_bootstrap_node(handshakes: Sequence[Handshake], node_count: int) -> t
     with_data = [each.name for each in handshakes if each.sequence_number > each.had_data]
     if lost and (len(with_data) != 1 or with_data[0] in lost):
         return "", (
-            f"cannot form a cluster: {_format_nodes(lost)} belonged to a cluster and lost its "
-            "Raft log. Start the other nodes of that cluster with their data. If none of them "
-            "has any data, see “When a majority is lost for good” in disaster-recovery.md"
+            "cannot form a cluster: the Raft log of an existing cluster has been lost on "
+            f"{_format_nodes(lost)}. Start the other nodes of that cluster with their data. If "
+            "none of them has any data, see “When a majority is lost for good” in "
+            "disaster-recovery.md"
         )
     if len(handshakes) < node_count:
         return "", ""

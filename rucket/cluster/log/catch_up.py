@@ -178,7 +178,7 @@ class CatchUp:
             return None
         if fetched.anchor.sequence_number != self._commands.last:
             raise CorruptionError(
-                "the response of another node",
+                "the response from another node",
                 "the received commands do not end at the expected log position",
             )
         self._requested_s = 0.0
@@ -261,18 +261,18 @@ def _read_chunk(tail: LogTail, request: Fetch, last: int) -> list[LogEntry]:
     """
     if request.after > last:
         raise CorruptionError(
-            "the data of this node",
-            f"this node has {request.after} commands, but its cluster has only {last}. Either "
-            "the data belongs to another cluster, or this cluster has lost commands. Determine "
-            f"the cause before you change anything. Then {BACKFILL_ADVICE}",
+            "this node's log",
+            f"it ends at command {request.after}, but the cluster's log ends at command {last}. "
+            "Either the data belongs to another cluster, or this cluster has lost commands. "
+            f"Determine the cause before you change anything. Then {BACKFILL_ADVICE}",
         )
     if request.after:
         (last_common,) = tail.read(request.after - 1, request.after, 1)
         if last_common.hlc != request.hlc:
             raise CorruptionError(
-                "the data of this node",
-                f"command {request.after} differs from the cluster's command with the same "
-                f"number. To recover, {BACKFILL_ADVICE}",
+                "this node's log",
+                f"command {request.after} differs between this node and the rest of the cluster. "
+                f"To recover, {BACKFILL_ADVICE}",
             )
     if request.after == last:
         return []

@@ -176,7 +176,7 @@ class ClusterClock:
             _logger.warning("the clock of node %s is correct again", self._node)
             return
         _logger.error(
-            "the clock of node %s is %.1f s %s the clocks of the other voters. This node cannot "
+            "the clock of node %s is %.1f s %s the clocks of the other voters. The node cannot "
             "be the leader until its clock is corrected. Check NTP with `chronyc tracking` or "
             "`timedatectl`",
             self._node,

@@ -368,13 +368,13 @@ class DivergenceDetector:
         for node, peer in self._peers.items():
             if peer.rejects_this_node:
                 raise DivergedHistoryError(
-                    "this node has a different history from the majority of its cluster, led by "
-                    f"node {node} (this node has {self._ports.commands.last} commands, and the "
-                    f"leader has {peer.history.tip.sequence_number}). Either a node was restored "
-                    "from a snapshot while this node was down, or this data_dir belongs to "
-                    "another cluster. This node has stopped and has kept its data, which may "
-                    "include acknowledged writes that the cluster has lost. Do not delete the "
-                    "data_dir. To read those writes, run `rucket cluster recover` on a copy of "
-                    "the data_dir. To rejoin the cluster, start this node with an empty "
-                    f"data_dir. {_SEE_MANUAL}"
+                    "this node has stopped, because its log has a different history from the "
+                    f"majority of its cluster. The local log has {self._ports.commands.last} "
+                    f"entries, and the log of the leader ({node}) has "
+                    f"{peer.history.tip.sequence_number}. Either a node was restored from a "
+                    "snapshot while this node was down, or this data_dir belongs to another "
+                    "cluster. Do not delete the data_dir, which may hold acknowledged writes "
+                    "that the cluster has lost. To read those writes, run `rucket cluster "
+                    "recover` on a copy of it. To rejoin the cluster, point data_dir at a new, "
+                    f"empty directory. {_SEE_MANUAL}"
                 )

@@ -100,7 +100,7 @@ class _Link:
     def record_success(self, node: str) -> None:
         """Records a successful connection."""
         if self._logged_error:
-            _logger.warning("the metadata connection to node %s is restored", node)
+            _logger.warning("the metadata connection to node %s has been restored", node)
         self._failure_count, self._logged_error = 0, ""
 
 

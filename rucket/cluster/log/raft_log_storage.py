@@ -196,8 +196,8 @@ class RaftLogStorage:
         self.raft_log.mark_rolled_back(known_record_number)
         await self.write()
         raise RolledBackStateError(
-            f"node {local_name} was started with an earlier state of its data directory, from a "
-            f"copy or a snapshot. Its Raft log ends with record {record_number}, but node {node} "
-            f"has seen record {known_record_number}. Because acknowledged commands are missing, "
-            f"node {local_name} will rejoin as a non-voter and catch up from the other nodes"
+            f"node {local_name} was started from an outdated copy or snapshot of its data "
+            f"directory. Its Raft log ends with record {record_number}, but node {node} has seen "
+            f"record {known_record_number}. Because acknowledged commands are missing, node "
+            f"{local_name} will rejoin as a non-voter and catch up from the other nodes"
         )

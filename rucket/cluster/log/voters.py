@@ -189,8 +189,8 @@ def _quorum_recovery_advice(voters: AbstractSet[str], available: AbstractSet[str
     advice = ""
     if wiped := sorted((absent & running) - set(map(node_of, voters & available))):
         advice += (
-            f". {' and '.join(wiped)} came back without the Raft log and cannot vote until a "
-            "leader has promoted the node again"
+            f". {' and '.join(wiped)} came back without the Raft log and cannot vote until "
+            "promoted by a leader"
         )
     if down := sorted(absent - running):
         return f"{advice}. Start {' or '.join(down)} with its data, or check the network"

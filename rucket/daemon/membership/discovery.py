@@ -218,10 +218,10 @@ def await_members(
                 "looking for the nodes of the cluster",
                 found=sorted(members),
                 missing=max(0, expected - len(members)),
-                **({"trouble": "; ".join(problems)} if problems else {}),
+                **({"reason": "; ".join(problems)} if problems else {}),
             )
         if clock.monotonic_s() >= deadline_s:
-            found = f"found {len(members)} ({', '.join(members) or 'none'})"
+            found = f"{len(members)} ({', '.join(members) or 'none'})"
             if len(members) > expected:
                 reason = (
                     "remove the extra nodes from the discovery source, or raise "
@@ -230,8 +230,8 @@ def await_members(
             else:
                 reason = "; ".join(problems) or "start the missing nodes and check their logs"
             raise OperatingError(
-                f"cluster.discover expected {expected} nodes but {found} within {timeout_s:g} s: "
-                f"{reason}"
+                f"cluster.discover expected {expected} nodes but found {found} within "
+                f"{timeout_s:g} s: {reason}"
             )
         sleep(POLL_INTERVAL_S)
 
@@ -257,7 +257,7 @@ class MemberWatch:
         known = self._registry.read()
         found, problems = _poll(self._finder)
         if problems:
-            _log.debug("discovery has not found all nodes yet", trouble="; ".join(problems))
+            _log.debug("discovery has not found all nodes yet", reason="; ".join(problems))
         unknown_nodes = sorted(found.keys() - known.keys() - set(added))
         if unknown_nodes and unknown_nodes != self._unknown_nodes:
             _log.warning(

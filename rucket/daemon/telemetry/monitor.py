@@ -94,7 +94,7 @@ class Monitor:
         settled_s = clock.monotonic_s() + _STARTUP_S
         is_due = False
         while True:
-            with self._log_failures("measure the status of this node"):
+            with self._log_failures("collect this node's status"):
                 devices = await list_devices(self._context)
                 await tasks.run_blocking(partial(self.sample, devices, is_due=is_due))
             wait_s = INTERVAL_S - clock.wall_ms() / _MS_PER_S % INTERVAL_S

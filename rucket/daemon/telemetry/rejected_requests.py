@@ -69,8 +69,8 @@ class AuthFailureLog:
         self._line_count += 1
         if self._line_count == LINES_MAX:
             _logger.warning(
-                "logged %d refused requests within a minute. Logging of refused requests is "
-                "temporarily suspended",
+                "refused requests will not be logged for a short time, because %d have already "
+                "been logged within a minute",
                 LINES_MAX,
             )
         if self._line_count >= LINES_MAX:

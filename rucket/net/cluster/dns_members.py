@@ -73,8 +73,8 @@ class DnsMemberFinder(MemberFinder):
                     )
                 elif name == address.replace(".", "-").replace(":", "-"):
                     problems.append(
-                        f"the pod {host} has no stable host name: use a StatefulSet with this "
-                        "service as its serviceName"
+                        f"the pod {host} has no stable host name: run it in a StatefulSet, and "
+                        "set serviceName to the service that is used for discovery"
                     )
                 elif len(ports) > 1 or name in seen:
                     problems.append(

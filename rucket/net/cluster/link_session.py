@@ -180,7 +180,7 @@ class LinkSession(DuplexHandler):
             call = self._calls.pop(header.call, None)
             if call is None:
                 raise MalformedMessageError(
-                    f"received a reply to request {header.call}, which is not pending"
+                    f"received an unexpected reply: request {header.call} is not pending"
                 )
             call.on_done(header, body)
 

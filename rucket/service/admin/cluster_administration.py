@@ -304,9 +304,9 @@ async def remove_node(
     unreachable = [node.name for node in remaining if node.name not in reachable]
     if is_lost and name in reachable and len(remaining) - len(unreachable) < NODE_COUNT_MIN:
         raise RegionNeedsNode(
-            f"Node {name} is still running, but {' and '.join(unreachable)} cannot be reached. A "
-            "forced removal would leave fewer than three working nodes. Start or replace the "
-            f"unreachable nodes first, or remove node {name} without the force option."
+            f"Node {name} is still running, and forcing its removal would leave fewer than three "
+            f"working nodes. These nodes cannot be reached: {' and '.join(unreachable)}. Start or "
+            f"replace them first, or remove node {name} without the force option."
         )
     if is_lost and name in reachable:
         departed = _departed(context)
@@ -341,8 +341,8 @@ async def _require_safe_to_destroy(
         )
         raise RegionNeedsNode(
             f"Node {name} is still running, and the cluster still needs it. "
-            f"{' '.join(verdict.reasons)} {note}To move its data to other nodes first, remove "
-            f"node {name} without the force option."
+            f"{' '.join(verdict.reasons)} {note}Remove node {name} without the force option, so "
+            "that its data is moved to other nodes first."
         )
 
 

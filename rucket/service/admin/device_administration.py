@@ -69,7 +69,7 @@ async def _require_lost(context: ServiceContext, number: int) -> None:
     state = views[number].state
     if state != LOST:
         raise InvalidRequest(
-            f"Device {number} is {state}, not lost. This operation applies only to lost devices. "
-            "To retire this device, drain it by setting draining = true in storage.devices. Then "
-            "remove the device and restart the server."
+            f"This operation applies only to lost devices, but the state of device {number} is "
+            f"{state}. To retire this device, drain it by setting draining = true in "
+            "storage.devices. Then remove the device and restart the server."
         )

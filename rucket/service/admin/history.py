@@ -80,7 +80,9 @@ async def get_history(context: ServiceContext, range_name: str, node: str = "") 
     monitoring = monitoring_of(context)
     names = monitoring.nodes()
     if node and node not in names:
-        raise NoSuchNode(f"There is no node {node!r}. The nodes are {', '.join(sorted(names))}.")
+        raise NoSuchNode(
+            f"There is no node named {node!r}. Available nodes: {', '.join(sorted(names))}."
+        )
     names = [node] if node else names
     responses = await query_nodes(context, names, lambda name: monitoring.samples(name, range_name))
     recorded = {name: each for name, each in responses.items() if each is not None}

@@ -71,7 +71,8 @@ async def run_job(context: ServiceContext, name: str) -> None:
     """
     if _parse_job_name(name) is JobName.REBALANCE:
         raise InvalidRequest(
-            "The rebalance job has no schedule. It runs continuously unless it is paused."
+            "The rebalance job cannot be started manually, because it runs continuously unless "
+            "it is paused."
         )
     with context.index.snapshot() as snapshot:
         is_paused = name in read_job_controls(snapshot).paused
@@ -86,4 +87,4 @@ def _parse_job_name(name: str) -> JobName:
         return JobName(name)
     except ValueError:
         names = ", ".join(JobName)
-        raise InvalidArgument(f"There is no job {name!r}. The jobs are {names}.") from None
+        raise InvalidArgument(f"There is no job named {name!r}. Available jobs: {names}.") from None

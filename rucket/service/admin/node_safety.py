@@ -162,7 +162,7 @@ async def _missing_quorum(context: ServiceContext, names: Collection[str]) -> tu
         f"Start {unwritable} with a working device first." if unwritable else "Name fewer nodes."
     )
     reason = (
-        f"Only {remaining_count} of the nodes would accept replicas, and a write needs {majority}."
+        f"Only {remaining_count} of the nodes would accept replicas, but a write needs {majority}."
     )
     return (f"{reason} {remedy}",)
 

@@ -169,7 +169,7 @@ def _state_of(
     problems: Sequence[Problem],
 ) -> tuple[State, str]:
     if name not in statuses:
-        return State.UNREACHABLE, "The node does not respond."
+        return State.UNREACHABLE, "The node is not responding."
     status = statuses[name]
     if status is None:
         return State.UNKNOWN, "The node runs an older release, which does not report its status."

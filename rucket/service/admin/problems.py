@@ -68,7 +68,7 @@ def _node_down(node: str, since_ms: int | None) -> Problem:
         severity=Severity.WARNING,
         is_confirmed=True,
         summary=f"Node {node} is down",
-        description="The node does not respond, so any other problems on it are unknown.",
+        description="The node is not responding, so it could not be checked for other problems.",
         node=node,
         since_ms=since_ms,
         runbook=RUNBOOKS[NODE_DOWN],

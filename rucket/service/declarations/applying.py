@@ -96,8 +96,9 @@ async def _apply(context: ServiceContext, title: str, review_item: Callable[[], 
             if not review.steps:
                 for difference in review.differences:
                     _logger.warning(
-                        "Declared %s differs from the stored state. %s The stored state is kept. "
-                        "Change the declaration, or change the stored state through the API.",
+                        "The existing %s differs from its declaration in the settings and was "
+                        "left unchanged. %s Update the declaration, or make the change through "
+                        "the API.",
                         title,
                         difference,
                     )

@@ -47,7 +47,9 @@ def review_policy(context: ServiceContext, root: Requester, declared: DeclaredPo
         stored = None if found is None else kinds.DEFAULT_VERSION.get(snapshot, found.record_id)
     if found is not None:
         is_equal = stored and json.loads(stored.document) == json.loads(declared.document)
-        return Review(differences=[] if is_equal else ["The policy has a different document."])
+        return Review(
+            differences=[] if is_equal else ["The policy's content does not match the declaration."]
+        )
     # Regions that create the same policy concurrently must create the same version.
     nonce = hashlib.sha256(declared.document).hexdigest()[:_NONCE_LENGTH]
     version = PolicyVersion(1, nonce, declared.document, context.clock.wall_ms())
@@ -134,7 +136,8 @@ def _review_key(context: ServiceContext, user: User, key: NewAccessKey, review: 
     else:
         if not _has_secret(context, stored, key.secret_access_key):
             review.differences.append(
-                "The stored key has a different secret, so the declared secret does not work."
+                "The access key already exists with a different secret, so the declared secret "
+                "will not work."
             )
         if user.iam is not None and key.access_key_id in user.iam.inactive_access_key_ids:
             review.differences.append("The access key has been deactivated.")

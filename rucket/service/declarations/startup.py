@@ -58,7 +58,9 @@ async def apply_at_startup(
             if context.clock.monotonic_s() - reported_s >= _REPORT_INTERVAL_S:
                 reported_s = context.clock.monotonic_s()
                 _logger.warning(
-                    "The declarations have not been applied yet and will be retried: %s", error
+                    "The declared buckets, users and policies have not been applied yet and will "
+                    "be retried: %s",
+                    error,
                 )
             await context.tasks.sleep(_POLL_INTERVAL_S)
         else:
@@ -77,9 +79,9 @@ async def _await_version(context: ServiceContext, allow_readiness: Callable[[], 
     if (version := context.index.read(cluster_version)) >= IAM_VERSION:
         return
     _logger.error(
-        "Declarations require cluster version %d, but version %d is active. They will be "
-        "applied when the upgrade is finalized. Upgrade all nodes. If storage.finish_upgrades "
-        "is manual, also run `rucket cluster finish-upgrade`.",
+        "The [declare] section requires cluster version %d, but version %d is active. The "
+        "section will be applied when the upgrade is finalized. Upgrade all nodes. If "
+        "storage.finish_upgrades is manual, also run `rucket cluster finish-upgrade`.",
         IAM_VERSION,
         version,
     )
@@ -114,8 +116,9 @@ async def _await_regions(
         if overdue and is_due:
             reported_s = now_s
             _logger.warning(
-                "The declarations will be applied when the changes from these regions have "
-                "arrived: %s. Run `rucket geo status` in each region to check the replication.",
+                "The [declare] section will be applied after this region has caught up with "
+                "these regions: %s. Run `rucket geo status` in each region to check on "
+                "replication.",
                 ", ".join(overdue),
             )
             allow_readiness()

@@ -78,7 +78,7 @@ class StreamSealer:
         A chunk that might be the last is held back until that is known, because the tag covers the
         last-chunk flag.
         """
-        assert not self._is_ended, "a second body under this key would use its nonces twice"
+        assert not self._is_ended, "encrypting a second body with this key would reuse nonces"
         pieces = self._split_plaintext(memoryview(plain), is_last=is_last)
         size_bytes = sum(map(len, pieces)) + TAG_SIZE_BYTES * len(pieces)
         sealed = memoryview(bytearray(size_bytes))

@@ -173,8 +173,7 @@ class KeyRing:
             # This is the only unauthenticated bit that could have been flipped.
             raise CorruptionError(
                 "an encryption record",
-                "the bucket key flag is set, which is not valid for data that is encrypted with "
-                "a master key",
+                "the bucket key flag cannot be combined with a master key",
             )
         return master_key.unwrap(record)
 

@@ -148,7 +148,7 @@ class RegionCoordinator(Commits):
                 return outcome
         except OperatingError as error:
             raise CommitUnknownError(
-                f"region {home.name} may or may not have committed the conditional write: {error}"
+                f"it is unknown whether region {home.name} committed the conditional write: {error}"
             ) from error
         with suppress(OperatingError):  # The loser usually reads the winner's version next.
             await self.keys.pull(home, bucket.name, refs_of(command))

@@ -141,7 +141,7 @@ class HomeRegionWrites:
         stored = await self._incoming.store(sent)
         if stored is None:
             raise RegionRejectedError(
-                "the object's data transfer expired before the write was committed"
+                "the uploaded data was discarded, because the write was not committed in time"
             )
         metadata, content = stored
         group = placement_group(command.bucket_id, command.key)

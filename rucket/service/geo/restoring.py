@@ -349,7 +349,7 @@ class Restore:
             for change, result in zip(batch.changes, response.results, strict=True):
                 if result in _REFUSED:
                     raise ConfigurationError(
-                        f"the cluster rejected {_name_of(batch, change)} ({result.name}), because "
+                        f"cannot restore {_name_of(batch, change)} ({result.name}), because "
                         "clients have written to the cluster. Restore into an empty, unused "
                         "cluster"
                     )

@@ -164,14 +164,16 @@ class _Translator:
         keys = KeyTranslation(original, allows=allows)
         if keys.claims:
             self.notes.append(
-                f"Statement {self._number} uses {', '.join(sorted(keys.claims))}, which Rucket "
-                "never sets. Use the claims of an OpenID Connect provider instead."
+                f"Statement {self._number} uses the claims {', '.join(sorted(keys.claims))}, "
+                "which are not available in Rucket. Use the claims of an OpenID Connect provider "
+                "instead."
             )
         if keys.unknown:
             result = "grants nothing" if allows else "denies more than it does on MinIO"
             self.losses.append(
-                f"Statement {self._number} uses {', '.join(sorted(keys.unknown))}, which Rucket "
-                f"cannot evaluate in the same way as MinIO. As a result, the statement {result}."
+                f"Statement {self._number} uses condition keys that Rucket cannot evaluate as "
+                f"MinIO does: {', '.join(sorted(keys.unknown))}. As a result, the statement "
+                f"{result}."
             )
         return None if keys.unknown and allows else keys.statement
 
@@ -320,7 +322,9 @@ def _elements(value: object, names: str) -> dict[str, Any]:
     their names.
     """
     if not isinstance(value, dict):
-        raise MalformedPolicy("A policy and each of its statements must be a JSON object.")
+        raise MalformedPolicy(
+            "The policy must be a JSON object, and so must each of its statements."
+        )
     known = {name.lower(): name for name in names.split()}
     if unknown := [name for name in value if name.lower() not in known]:
         raise MalformedPolicy(f"The policy has the unknown element {unknown[0]}.")

@@ -108,7 +108,7 @@ def _raise_for_missing_blob(
     if found is None or found[1] != content:
         raise ConditionalRequestConflict from error
     raise CorruptionError(
-        f"object {version_ref[1]}", f"one of its blobs is missing: {error}"
+        f"object {version_ref[1]}", f"a referenced blob is missing: {error}"
     ) from error
 
 

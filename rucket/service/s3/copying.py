@@ -401,5 +401,5 @@ class _SourceReader:
     def _record_missing(self, content: Content, error: FileNotFoundError) -> None:
         blob_ids = {extent.blob_id for extent in content.extents}
         if blob_ids & self._missing_blob_ids:
-            raise CorruptionError("an object", f"one of its blobs is missing: {error}") from error
+            raise CorruptionError("an object", f"a referenced blob is missing: {error}") from error
         self._missing_blob_ids |= blob_ids

@@ -122,9 +122,8 @@ def _check_keeps_older_versions(
     with context.index.snapshot() as snapshot:
         if has_other_null_version(snapshot, bucket.bucket_id, entry.key, entry.metadata):
             raise InvalidBucketState(
-                "Versioning is suspended, so deleting this object would also permanently delete "
-                "an older version that has the version ID 'null'. Enable versioning, or delete "
-                "all versions."
+                "Deleting this object would permanently delete its older 'null' version, because "
+                "versioning is suspended. Enable versioning, or delete all versions."
             )
 
 

@@ -237,8 +237,8 @@ async def commit_new_blobs(context: ServiceContext, command: Record, content: Co
     if outcome == UPLOAD_EXPIRED:
         raise DeviceUnavailableError(
             f"blob {content.extents[0].blob_id.hex()} was removed as an orphan before the write "
-            "was committed, because of a long pause or a clock jump. Nothing was stored, so "
-            "retry the write"
+            "was committed. The likely cause is a long process pause or a clock jump. Nothing "
+            "was stored, so retry the write"
         )
     return outcome
 

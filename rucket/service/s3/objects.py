@@ -315,7 +315,7 @@ async def _open_object(
             blob_ids = {extent.blob_id for extent in content.extents}
             if blob_ids & missing_blob_ids or len(missing_blob_ids) >= OPEN_ATTEMPTS_MAX:
                 raise CorruptionError(
-                    "an object", f"one of its blobs is missing: {error}"
+                    "an object", f"a referenced blob is missing: {error}"
                 ) from error
             missing_blob_ids |= blob_ids
             continue

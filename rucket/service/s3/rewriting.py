@@ -92,8 +92,8 @@ def _command(
     is_suspended = bucket.versioning == VERSIONING_SUSPENDED
     if is_suspended and has_other_null_version(snapshot, bucket.bucket_id, key, source):
         raise InvalidBucketState(
-            "Versioning is suspended, so this change would permanently replace the version that "
-            "has the version ID 'null'. Enable versioning, or delete that version first."
+            "This change would permanently overwrite the object's 'null' version, because "
+            "versioning is suspended. Enable versioning, or delete that version first."
         )
     retention = active_retention(source, context.clock.wall_ms())
     defaults = new_metadata(context, bucket, requester, ObjectDescription(retention=retention))

@@ -63,8 +63,8 @@ class IssuerKeys:
             return
         if self._is_failing:
             raise IDPCommunicationError(
-                f"The keys of the issuer {self._issuer.url} cannot be fetched. The server's log "
-                "has the reason. Try again."
+                f"Cannot fetch the signing keys from the issuer {self._issuer.url}. Try again, or "
+                "see the server log for details."
             )
         raise InvalidIdentityToken(
             "The token's signature cannot be verified with any of the issuer's keys."
@@ -80,7 +80,7 @@ class IssuerKeys:
         except IssuerError as error:
             self._is_failing = True
             _logger.warning(
-                "The keys of the OpenID Connect issuer %s cannot be fetched: %s",
+                "Cannot fetch the signing keys from the OpenID Connect issuer %s: %s",
                 self._issuer.url,
                 error,
             )

@@ -61,7 +61,7 @@ class SessionRequest:
             )
         if len(self.policy) > POLICY_LENGTH_MAX:
             raise ValidationError(
-                f"The session policy has {len(self.policy)} characters, but may have at most "
+                f"The session policy has {len(self.policy)} characters, but the limit is "
                 f"{POLICY_LENGTH_MAX}. Use PolicyArns for larger policies."
             )
         if len(self.policy_arns) > POLICY_ARNS_MAX:

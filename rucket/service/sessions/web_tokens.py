@@ -59,7 +59,9 @@ def parse_key_set(document: bytes) -> list[PublicKey]:
     except (*UNDECODABLE, RecursionError):
         entries = None
     if not isinstance(entries, list) or len(entries) > _KEYS_MAX:
-        raise IssuerError(f"the response is not a JSON Web Key Set of at most {_KEYS_MAX} keys")
+        raise IssuerError(
+            f"the response is not a valid JSON Web Key Set, or contains more than {_KEYS_MAX} keys"
+        )
     return [key for key in map(_public_key, entries) if key is not None]
 
 

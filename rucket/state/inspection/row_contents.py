@@ -306,7 +306,10 @@ def _bucket_problems(snapshot: Snapshot, row: DecodedRow) -> list[str]:
         )
     try:
         if rows.next_bucket_id(snapshot) <= bucket.bucket_id:
-            problems.append("the bucket ID counter is too low, so this bucket's ID could be reused")
+            problems.append(
+                "this bucket's ID could be assigned to another bucket, because the bucket ID "
+                "counter is too low"
+            )
     except CorruptionError as error:
         problems.append(error.detail)
     owner_key = rows.owner_prefix(bucket.owner_id) + bucket.name.encode()

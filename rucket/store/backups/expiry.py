@@ -133,8 +133,8 @@ def _read_manifests(
     for name in sorted({*known, *markers} - set(names)):
         if name in known or _exists(target, f"{COMPLETE}/{name}"):
             raise BackupTargetError(
-                f"the target's listing omits backup {name}, so the listing may be incomplete. "
-                "The cleanup will be retried after the next backup."
+                "the backup target's file listing may be incomplete, because it omits backup "
+                f"{name}. The cleanup will be retried after the next backup."
             )
     try:
         complete = [read_backup(target, name) for name in names]

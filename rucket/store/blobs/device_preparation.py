@@ -354,16 +354,14 @@ class _Preparation:
             )
         if may_predate_restore and (known is None or known.device_id != identity.device_id):
             raise DataDirectoryError(
-                f"cannot use the device {path}, because {self._paths.root} was restored from a "
-                "backup and the device may hold newer objects from the original server. List an "
-                "empty device in storage.devices, or clear that setting "
-                "(RUCKET__STORAGE__DEVICES='[]')"
+                f"cannot use the device {path}, because it may hold objects that are newer than "
+                f"the backup that was restored to {self._paths.root}. Specify an empty device in "
+                "storage.devices, or clear that setting (RUCKET__STORAGE__DEVICES='[]')"
             )
         if known is not None and known.device_id not in ("", identity.device_id):
             raise DataDirectoryError(
-                f"the device {path} has device number {number}, but that number is already "
-                f"assigned to device {known.device_id} at {known.path}. Remove the path from "
-                "storage.devices"
+                f"the device {path} has the same device number ({number}) as device "
+                f"{known.device_id} at {known.path}. Remove {path} from storage.devices"
             )
         if known is not None and known.path != path:
             message = f"device {number} has moved from {known.path} to {path}"

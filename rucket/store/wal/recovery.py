@@ -111,8 +111,8 @@ def check_frames(
     ):
         raise CorruptionError(
             name,
-            "the end of this log segment does not match the next segment's header (expected "
-            f"end: byte {successor.previous_end}); {_ADVICE}",
+            f"this log segment should end at byte {successor.previous_end} according to the next "
+            f"segment's header, but does not; {_ADVICE}",
         )
     yield None, end
 

@@ -193,8 +193,8 @@ class LogTail:
         if ends != (segment.offset, segment.chain) and not self._has_moved(segment):
             raise CorruptionError(
                 segment.name,
-                "the end of this log segment does not match the next segment's header (expected "
-                f"end: byte {ends[0]})",
+                f"this log segment should end at byte {ends[0]} according to the next segment's "
+                "header, but does not",
             )
         try:
             successor = self._open(segment_name(segment.next_header.segment_number))

@@ -132,9 +132,8 @@ def authorize_route(
             refusal = Decision(is_allowed=False, reason=Reason.NOT_IN_ROOT_ACCOUNT)
             request.trail.record(action, "*", refusal)
         raise AccessDenied(
-            "Only the root user can use the admin API without an explicit permission. Any other "
-            "user or role must belong to the root user's account and have a policy that allows "
-            "the admin action."
+            "You do not have permission to use the admin API. Use the root user, or a user or "
+            "role in the root user's account whose policy allows this admin action."
         )
 
 

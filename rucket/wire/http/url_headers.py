@@ -99,7 +99,7 @@ def headers_from_query(raw_query: bytes) -> dict[str, str]:
             continue
         if not _NAME.fullmatch(name) or not is_header_value(value):
             raise InvalidArgument(
-                "A query parameter that represents an HTTP header has an invalid name or value.",
+                "An HTTP header that was passed as a query parameter has an invalid name or value.",
                 ArgumentName=name,
                 ArgumentValue=value,
             )

@@ -84,8 +84,8 @@ async def _get_details(call: Call) -> Value:
     filters, (first, _, after) = call.members("Filter") or [*_SECTIONS], marker.partition(":")
     if {*filters, first or "User"} - _SECTIONS.keys():
         raise ValidationError(
-            "The Filter or Marker parameter is invalid. Both must refer to one of these entity "
-            f"types: {', '.join(_SECTIONS)}."
+            "The Filter or Marker parameter is invalid. Use the Marker from the previous "
+            f"response. The valid Filter values are {', '.join(_SECTIONS)}."
         )
     limit = min(limit, _DETAILS_PER_PAGE_MAX)
     lists: dict[str, list[Value]] = {name: [] for _, name in _SECTIONS.values()}

@@ -185,8 +185,8 @@ class S3BackupLock:
         if not found:
             raise self._bucket.error(
                 f"the lock object {_CLAIM} was written, but cannot be read back. Either another "
-                "backup has just finished, or the backup store did not keep the object. Run the "
-                "backup again."
+                "backup deleted the lock when it finished, or the backup store did not keep the "
+                "object. Run the backup again."
             )
         if found != claim:
             raise self._bucket.error(_BUSY)

@@ -230,10 +230,7 @@ def test_who_has_lost_its_journal_founds_no_cluster_with_new_nodes() -> None:
 
         assert not any(node.log.members for node in cluster.nodes.values())
         for node in cluster.nodes.values():
-            assert (
-                f"{last.name} belonged to a cluster and lost its Raft log"
-                in node.log.view().trouble
-            )
+            assert f"has been lost on {last.name}" in node.log.view().trouble
         assert _value(last, "x") == "10"
 
     run_scenario(0, scenario)

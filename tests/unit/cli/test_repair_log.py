@@ -69,7 +69,7 @@ def test_nothing_is_changed_without_a_yes(
     assert (ran.exit_code, _log(data_dir)) == (1, before)
     assert f"record {number} at byte" in ran.output
     assert f"kept      records {number + 1} to 71" in ran.output
-    assert "already contains every record that the repair discards" in ran.output
+    assert "records have already been applied to the index" in ran.output
     assert "pass --yes to proceed" in ran.output
 
 

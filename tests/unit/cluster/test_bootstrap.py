@@ -25,14 +25,12 @@ LOST_ITS_JOURNAL = Handshake("f/1", (), 7, had_data=True)
         pytest.param(
             [EMPTY, LOST],
             "",
-            "e belonged to a cluster and lost its Raft log",
+            "has been lost on e",
             id="one has lost its cluster",
         ),
+        pytest.param([LOST], "", "has been lost on e", id="nobody else is there"),
         pytest.param(
-            [LOST], "", "e belonged to a cluster and lost its Raft log", id="nobody else is there"
-        ),
-        pytest.param(
-            [EMPTY, LOST_ITS_JOURNAL], "", "f belonged to a cluster", id="one has lost its journal"
+            [EMPTY, LOST_ITS_JOURNAL], "", "has been lost on f", id="one has lost its journal"
         ),
         pytest.param([LOST, WITH_DATA], "c/1", "", id="another one was recovered"),
     ],

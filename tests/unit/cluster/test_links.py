@@ -127,7 +127,7 @@ def test_why_a_member_cant_be_reached_is_said_once(caplog: pytest.LogCaptureFixt
     assert [record.getMessage().rpartition(": ")[2] for record in caplog.records] == [
         "can't connect to b",
         "b has another secret",
-        "the metadata connection to node b is restored",
+        "the metadata connection to node b has been restored",
     ]
 
 

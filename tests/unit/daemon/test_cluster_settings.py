@@ -80,7 +80,7 @@ def test_a_member_behind_another_address_listens_at_its_own() -> None:
         ({"dns_server": "169.254.169.254:53"}, "is a cloud metadata service, which Rucket never"),
         ({"ec2": {"url": "http://169.254.169.254/"}}, "A cloud metadata service is not allowed"),
         ({"ec2": {"url": "ftp://ec2.test"}}, "a URL such as"),
-        ({"ec2": {"url": "https://ec2.test"}}, "access_key and a secret key must be set"),
+        ({"ec2": {"url": "https://ec2.test"}}, "must also set `access_key` and"),
         (
             {"ec2": {"url": "https://ec2.test", "access_key": "KEY"}},
             "one of secret_key and secret_key",

@@ -43,7 +43,7 @@ def settings_with(kind, **changes):
         ("webhook", {"url": "http://a:hunter2@example.com"}, "set auth_token instead"),
         ("webhook", {"secret": "hunter2", "secret_file": "/s"}, "not both"),
         ("webhook", {"auth_token": "hunter2\r\nx: y"}, "printable"),
-        ("webhook", {"name": "a:b"}, "1 to 64 characters"),
+        ("webhook", {"name": "a:b"}, "1 to 64 letters"),
         ("webhook", {"client_cert": "/c"}, "both client_cert and client_key"),
         ("kafka", {"brokers": ["kafka"]}, "a host and a port"),
         ("kafka", {"password": "hunter2"}, "needs `username`"),

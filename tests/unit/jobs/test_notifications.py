@@ -355,7 +355,7 @@ async def test_a_bucket_whose_owner_lost_the_permission_sends_nothing(caplog):
     sink = await world.delivered(replace(HOOK, users=frozenset()))
 
     assert (sink.keys, sink.counts["refused"]) == ([], 1)
-    assert "may not use the target" in caplog.text
+    assert "is not allowed to use the target" in caplog.text
 
 
 @in_loop

@@ -65,7 +65,7 @@ def test_a_host_with_several_addresses_has_the_same_one_for_all(dns) -> None:
         ("node-1.test", "", "no address for node-1.test"),
         ("node-1.test", "169.254.7.7", "not a valid node address"),
         ("node-1.test", "0.0.0.0", "not a valid node address"),
-        ("10-1-0-7.rucket.test", "10.1.0.7", "use a StatefulSet"),
+        ("10-1-0-7.rucket.test", "10.1.0.7", "run it in a StatefulSet"),
         ("node-2.elsewhere.test", "10.0.0.7", "more than one host or port for node node-2"),
     ],
 )

@@ -234,7 +234,7 @@ async def test_changes_by_an_operator_are_kept_and_reported(
     assert find_credentials(gateway, "app") is None
     for text in (
         "policy configuration does not match",
-        "different document",
+        "content does not match",
         "different secret",
         "deactivated",
     ):
@@ -268,7 +268,7 @@ async def test_a_key_that_cannot_be_decrypted_does_not_block_the_start(
 
     await apply_declarations(replace(gateway, settings=settings), _declared())
 
-    assert "the declared secret does not work" in caplog.text
+    assert "the declared secret will not work" in caplog.text
 
 
 @with_sites

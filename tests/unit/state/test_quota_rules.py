@@ -339,4 +339,4 @@ def test_verification_finds_a_wrong_size_of_parts() -> None:
         SimpleNamespace(structure_problems=list, snapshot=index.snapshot)
     )
 
-    assert "the counter has 3 bytes in parts, but the index contains 7" in str(report)
+    assert "the counter shows 3 bytes of multipart uploads, but the index contains 7" in str(report)

@@ -100,11 +100,11 @@ def test_every_row_of_every_table_can_be_taken_apart(index: FakeIndex) -> None:
         ),
         (
             lambda index: index.delete(Table.META, NEXT_BUCKET_ID),
-            "BUCKETS: buckets exist, but the next bucket ID is missing",
+            "BUCKETS: the bucket ID counter is missing, although buckets exist",
         ),
         (
             _drop_first(Table.META),
-            "OUTCOMES: command results are stored, but the applied log position is missing",
+            "OUTCOMES: the position of the last applied log record is missing",
         ),
         (
             lambda index: put_applied_position(index, 70, 1),

@@ -335,12 +335,12 @@ def test_an_index_without_room_takes_what_is_in_the_log_later(tmp_path: Path) ->
         index.trouble = StorageFullError("no room left")
         only_if_new = WriteCondition(if_none_match=("*",))
 
-        with pytest.raises(CommitUnknownError, match="no disk space"):
+        with pytest.raises(CommitUnknownError, match="the disk is full"):
             await store.commit(_put(2, "key", only_if_new))
         with pytest.raises(StorageFullError):
             await store.commit(_put(3, "other"))
         with pytest.raises(
-            CommitUnknownError, match="no disk space"
+            CommitUnknownError, match="the disk is full"
         ):  # it is in the log, and will happen
             await store.commit(_put(2, "key", only_if_new))
         with pytest.raises(StorageFullError):

@@ -105,7 +105,7 @@ def _require_drained(
             ) from error
         for device in found["devices"]:
             if device["path"].startswith(f"/devices/{volume}/") and device["state"] != "drained":
-                raise RefusedError(f"Volume {volume} of {name} is not drained. {advice}")
+                raise RefusedError(f"Volume {volume} of pod {name} has not been drained. {advice}")
 
 
 def _enlarge(change: Change, claim: dict[str, Any], size: str) -> None:
@@ -115,4 +115,7 @@ def _enlarge(change: Change, claim: dict[str, Any], size: str) -> None:
         change.api.request("PATCH", f"persistentvolumeclaims/{name}", patch)
         log(f"Increased the requested size of volume claim {name} to {size}.")
     elif bytes_of(requested) > bytes_of(size):
-        log(f"Volume claim {name} stays at {requested}, because volumes cannot shrink.")
+        log(
+            f"Volume claim {name} keeps its current size of {requested}, because volumes cannot "
+            "shrink."
+        )

@@ -125,7 +125,7 @@ class EvictionController:
         message = ""
         if crowded:
             message = (
-                f"A majority of the Raft voters runs on {crowded[0]}, so the cluster does not "
+                f"A majority of the Raft voters run on {crowded[0]}, so the cluster would not "
                 "survive the loss of that machine. Add machines and move a pod."
             )
         self._warnings.report(workload, "VotersShareMachine", message)

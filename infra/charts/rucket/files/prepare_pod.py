@@ -53,7 +53,7 @@ def pod_settings(template: str, address: str, location: str) -> str:
     """Adds the failure domain, and listens on IPv6 if that is the pod's primary address family."""
     if location and "\nlocation = " not in template:
         template = template.replace("[cluster]\n", f'[cluster]\nlocation = "{location}"\n', 1)
-        log(f"The failure domain is {location}.")
+        log(f"This node's failure domain is {location}.")
     if ":" in address:
         template = re.sub(r'(?m)^bind = "0\.0\.0\.0:', 'bind = "[::]:', template)
         template = re.sub(r'(?m)^bind = "0\.0\.0\.0"', 'bind = "::"', template)
@@ -90,7 +90,7 @@ def join(admin: AdminApi, bootstrap_pods: list[Pod], name: str, address: str) ->
             except AdminError as error:
                 problem = str(error)
             else:
-                log("This node belongs to the cluster.")
+                log("This node is already a member of the cluster.")
                 return
         if terms == [0] * len(bootstrap_pods):
             log("This node is one of the initial nodes that bootstrap the cluster.")
@@ -132,8 +132,8 @@ def open_gate_outside_rollouts(api: KubernetesApi, set_name: str, name: str) -> 
     next_pod = workload.restarts_after(pod)
     if next_pod and next_pod.ordinal == pod.ordinal - 1 and not next_pod.is_held:
         log(
-            "This pod will become ready when the guard controller confirms that "
-            f"{next_pod.name} can be stopped safely."
+            "This pod is waiting to be marked as ready. The guard controller must first confirm "
+            f"that the next pod, {next_pod.name}, can be stopped safely."
         )
         # The pod with the next higher ordinal may still be waiting for the old instance of this
         # pod. Open its gate, because this pod now pauses the update.

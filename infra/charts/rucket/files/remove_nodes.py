@@ -34,7 +34,7 @@ def remove_nodes(change: Change) -> None:
     if workload.is_cluster != (change.replicas > 1):
         raise RefusedError(
             f"StatefulSet {change.name} cannot switch between a single server and a cluster. "
-            "Install another release, and copy the objects with an S3 client."
+            "Install a separate Helm release, and copy the objects with an S3 client."
         )
     if workload.replicas > change.replicas and workload.is_cluster:
         change.wait(_Drain(change).step)

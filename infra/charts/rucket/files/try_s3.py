@@ -26,7 +26,7 @@ def main() -> int:
         request("DELETE", f"/{bucket}/object")
     finally:
         request("DELETE", f"/{bucket}")
-    print("an object was written, read five times, and removed")
+    print("the test object was written, read five times, and deleted successfully")
     return 0
 
 

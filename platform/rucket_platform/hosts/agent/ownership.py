@@ -21,9 +21,9 @@ def require_owner(owner: Owner) -> None:
     found = current_owner()
     if found is not None and found != owner:
         raise Refused(
-            f"the host already runs {describe_owner(found)}, and deploying here would destroy "
-            "that node's data. Choose another host, or remove that node first by deleting "
-            f"rucket.service, {layout.SETTINGS} and the node's data"
+            f"the host already runs {describe_owner(found)}. Deploying here would destroy the "
+            "existing data. Choose another host, or uninstall the existing server first by "
+            f"deleting rucket.service, {layout.SETTINGS} and the data directory"
         )
 
 

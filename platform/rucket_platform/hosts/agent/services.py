@@ -53,8 +53,8 @@ def start(request: StartServicesRequest) -> ServiceStates:
     if _find_program(request["services"][0]) is None:
         missing = request["services"][0]["programs"][0][0]
         raise Refused(
-            f"{missing} does not exist: the release has no load balancer, so the running load "
-            "balancer is kept"
+            "the running load balancer was not updated, because the release has no load "
+            f"balancer ({missing} does not exist)"
             if is_load_balancer
             else "`monitoring` needs Prometheus on this host. Run: apt install prometheus && "
             "systemctl disable --now prometheus"

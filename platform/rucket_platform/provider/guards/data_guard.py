@@ -220,7 +220,11 @@ def _check_identities(old: RegionLayout, regions: Sequence[RegionLayout]) -> Non
     for region in regions:
         moved = sorted({*old.identities} & {*region.identities})
         if moved and region.name != old.name and old.replicas and region.replicas:
-            raise _refusal(old, rows.IDENTITY_MOVE, f"The change would move {', '.join(moved)}.")
+            raise _refusal(
+                old,
+                rows.IDENTITY_MOVE,
+                f"The change would move these IAM resources: {', '.join(moved)}.",
+            )
 
 
 def _refusal(region: RegionLayout, row: Change, advice: str) -> ResourceRefused:

@@ -85,7 +85,9 @@ class HostCheckKind:
     def read(self, resource_id: str, state: Properties, inputs: Properties) -> ReadResult | None:
         """Check whether all hosts are reachable and have the release."""
         if not state:
-            raise ResourceRefused(f"{resource_id} can't be imported. Declare the hosts instead.")
+            raise ResourceRefused(
+                f"{resource_id} can't be imported. Declare the hosts in the stack file instead."
+            )
         requirements = _requirements(inputs)
         found, unresponsive = gather_facts(requirements)
         problems = [*unresponsive, *find_problems(requirements, found, inputs["release"])]
@@ -169,9 +171,10 @@ def _install(missing: list[HostFacts], inputs: Properties) -> None:
     release = inputs["release"]
     if missing and release != release_name():
         raise ResourceRefused(
-            f"{', '.join(entry.host.name for entry in missing)}: release {release} is no longer "
-            "installed, and this checkout builds a different release. Check out the revision "
-            "that the release was built from, and run `up`."
+            f"release {release} is no longer installed on "
+            f"{', '.join(entry.host.name for entry in missing)}, and cannot be rebuilt from the "
+            "current source code. Check out the revision that the release was built from, and "
+            "run `up`."
         )
     archives = {
         platform: build_archive(release, platform[0], platform[1])

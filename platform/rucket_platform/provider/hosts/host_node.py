@@ -110,7 +110,8 @@ class HostNodeKind:
         """Check whether the node is running as declared."""
         if not state:
             raise ResourceRefused(
-                f"{resource_id} can't be imported. Declare the node on its host instead."
+                f"{resource_id} can't be imported. Declare the node and its host in the stack "
+                "file instead."
             )
         observed = self._nodes.observe(host_plan(state))
         if observed.observation.status is NodeStatus.ABSENT:

@@ -188,10 +188,10 @@ def _require_same_hosts(state: Properties, inputs: Properties) -> None:
         host = before.get(name, after)
         if host != after and host not in lost_hosts():
             raise ResourceRefused(
-                f"node {name} has its data on host {host}. If that host is permanently lost, run "
-                f"this command to rebuild the data on {after} from the remaining nodes: "
-                f"{LOST_HOSTS}={host} {command('up')}. Otherwise, declare a node with a new name "
-                f"on {after}, run `up`, and then remove {name}."
+                f"node {name} has its data on host {host}, so it cannot move to host {after}. Add "
+                f"a new node on host {after}, run `up`, and then remove the old node. If the old "
+                "host is permanently lost, rebuild the node from the rest of the cluster by "
+                f"running: {LOST_HOSTS}={host} {command('up')}"
             )
 
 

@@ -28,9 +28,9 @@ def require_managed(title: str, name: str, stored_name: str, *, is_managed: bool
     if stored_name != name:
         # The engine would adopt the record under the new name, and delete it under the old name.
         raise ResourceRefused(
-            f"the {title} name {name} differs only in case from the existing name {stored_name}. "
-            "Keep the old name, or remove the entry from the stack file, run `up`, and then add "
-            "the entry with the new name."
+            f"the {title} name {name} differs only in case from the existing name {stored_name}, "
+            "so it cannot be renamed in place. To change the name, remove the entry from the "
+            "stack file, run `up`, and then add the entry again."
         )
 
 

@@ -176,7 +176,7 @@ EDITORS: Final = (
     DocumentEditor(
         "logging",
         Subresource("logging", "BucketLoggingStatus"),
-        "Writes a record of each request to another bucket.",
+        "Logs each request, and stores the logs in another bucket.",
         "<LoggingEnabled><TargetBucket>log-bucket</TargetBucket>"
         "<TargetPrefix>access/</TargetPrefix></LoggingEnabled>",
     ),

@@ -23,7 +23,7 @@ _API: Final = "/_admin/v1/users"
 def _segment(text: str) -> str:
     """Checks that a value from the query cannot select another admin route."""
     if not text or "/" in text:
-        raise FormError("The URL is invalid. Return to the list and choose an entry.")
+        raise FormError("The URL is invalid. Return to the list of accounts and try again.")
     return text
 
 

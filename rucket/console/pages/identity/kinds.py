@@ -93,7 +93,9 @@ def entity_name(page: Page) -> str:
     """
     name: str = page.query.get("name", "")
     if not name:
-        raise FormError("The URL does not contain a name. Return to the list and choose an entry.")
+        raise FormError(
+            "The URL does not specify which item to open. Return to the list and choose an item."
+        )
     return name
 
 

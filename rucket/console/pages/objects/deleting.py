@@ -48,8 +48,7 @@ async def delete_selected(page: Page) -> Response:
     if refused:
         deleted_count = len(keys) - len(refused)
         raise FormError(
-            f"Deleted {deleted_count} of {len(keys)} objects. Could not delete the object "
-            f"{refused[0]}"
+            f"Deleted {deleted_count} of {len(keys)} objects. The first failure was {refused[0]}"
         )
     toast = f"{len(keys)} objects were deleted." if len(keys) > 1 else "The object was deleted."
     return page.redirect(location.url(prefix=location.prefix), toast=toast)
@@ -76,6 +75,9 @@ async def empty_step(page: Page) -> Response:
     The token from the counting step ensures that objects written after the count are kept.
     """
     if not page.query.get("token"):
-        raise FormError("The objects have not been counted yet. Reload the page.")
+        raise FormError(
+            "The deletion cannot start until the page has counted the objects to delete. Reload "
+            "the page."
+        )
     query = {"x-rucket-empty": "", **step_parameters(page)}
     return page.json_response((await page.api.s3("POST", page.params["bucket"], query=query)).json)

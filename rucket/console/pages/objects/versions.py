@@ -64,8 +64,8 @@ async def undelete(page: Page) -> Response:
     markers = list(takewhile(lambda entry: entry.is_delete_marker, found))
     if len(markers) == len(found):
         raise FormError(
-            "The deleted object cannot be restored, because no version with data was found "
-            f"among its {_MARKERS_MAX} newest versions. Check its list of versions."
+            f"The deleted object cannot be restored, because none of its {_MARKERS_MAX} newest "
+            "versions contains data. Look for an older version in the version list."
         )
     for marker in reversed(markers):
         await delete_version(page, location, marker.version, '""')

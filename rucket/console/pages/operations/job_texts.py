@@ -61,7 +61,7 @@ JOB_TEXTS: Final = {
         "its limit.",
     ),
     "audit": JobText(
-        "Delivers the audit records of changes to identities and settings.",
+        "Delivers audit records for changes to identities and settings.",
         "While the job is paused, records are queued and none are lost.",
     ),
     "access-logs": JobText(
@@ -83,7 +83,8 @@ JOB_TEXTS: Final = {
     ),
     "region-replication": JobText(
         "Sends changes to other regions.",
-        "While the job is paused, changes are queued. A long pause requires a full sync.",
+        "While the job is paused, changes are queued. After a long pause, the regions need a "
+        "full sync.",
     ),
     "history": JobText(
         "Removes obsolete tombstones and old conflict versions.",

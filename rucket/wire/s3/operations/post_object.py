@@ -66,8 +66,11 @@ async def post_object(request: S3Request, context: ServiceContext) -> S3Response
     await form.read_fields()
     fields = form.fields
     if not fields.get("key"):
-        message = "Bucket POST must contain a field named 'key'.  If it is specified, please check "
-        raise InvalidArgument(f"{message}the order of the fields.", ArgumentName="key")
+        raise InvalidArgument(
+            "Bucket POST must contain a field named 'key'.  If it is specified, please check "
+            "the order of the fields.",
+            ArgumentName="key",
+        )
     for name, value in fields.items():
         if name not in _SIGNED_FIELDS:
             fields[name] = value.replace(_FILE_NAME, form.file_name)
@@ -168,7 +171,7 @@ def _headers(fields: Mapping[str, str]) -> dict[str, str]:
             # User metadata may contain any text, because it is encoded on output.
             if not (is_header_value(value) or name.startswith(PREFIX)):
                 raise InvalidArgument(
-                    "A form field that represents an HTTP header has an invalid value.",
+                    "An HTTP header that was passed as a form field has an invalid value.",
                     ArgumentName=name,
                     ArgumentValue=value,
                 )

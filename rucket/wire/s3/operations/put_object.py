@@ -45,7 +45,7 @@ async def put_object(request: S3Request, context: ServiceContext) -> S3Response:
 
     async def renew() -> WritePlan:
         nonlocal bucket
-        assert guard is not None, "only a guarded request is renewed"
+        assert guard is not None, "only a request with a guard can be renewed"
         reauthenticated = msgspec.structs.replace(request, requester=guard.authenticate())
         default = bucket.configurations.get(BUCKET_CONFIGURATION)
         bucket, renewed_metadata = await _check(reauthenticated, context)

@@ -361,8 +361,12 @@ def _context(headers: Mapping[str, str]) -> bytes:
         or not isinstance(context, dict)
         or not all(isinstance(value, str) for value in context.values())
     ):
-        message = "The header 'x-amz-server-side-encryption-context' shall be Base64-encoded UTF-8 "
-        raise _invalid(_KMS_CONTEXT, text, f"{message}string holding JSON which represents a map")
+        raise _invalid(
+            _KMS_CONTEXT,
+            text,
+            "The header 'x-amz-server-side-encryption-context' shall be Base64-encoded UTF-8 "
+            "string holding JSON which represents a map",
+        )
     return json.dumps(context, sort_keys=True).encode()
 
 

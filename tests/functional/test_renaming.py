@@ -67,3 +67,24 @@ def test_what_cannot_be_renamed(s3, stranger_s3, bucket):
     s3.put_bucket_versioning(Bucket=bucket, VersioningConfiguration={"Status": "Enabled"})
     with pytest.raises(ClientError, match="InvalidBucketState"):
         rename(s3, bucket, "old", "new")
+
+
+@pytest.mark.parametrize(
+    ("new_key", "condition", "header"),
+    [
+        ("b", {"DestinationIfMatch": '"other"'}, "If-Match"),
+        ("b", {"DestinationIfNoneMatch": "*"}, "If-None-Match"),
+        ("b", {"DestinationIfUnmodifiedSince": "2020-01-01"}, "If-Unmodified-Since"),
+        ("missing", {"DestinationIfMatch": "*"}, "If-Match"),
+        ("missing", {"DestinationIfModifiedSince": "2020-01-01"}, "If-Modified-Since"),
+        ("b", {"SourceIfNoneMatch": "*"}, "x-amz-rename-source-If-None-Match"),
+    ],
+)
+def test_a_refused_rename_names_the_failed_condition(s3, bucket, new_key, condition, header):
+    for key in ("a", "b"):
+        s3.put_object(Bucket=bucket, Key=key, Body=b"x")
+
+    with pytest.raises(ClientError, match="PreconditionFailed") as refused:
+        rename(s3, bucket, "a", new_key, **condition)
+
+    assert refused.value.response["Error"]["Condition"] == header

@@ -61,8 +61,8 @@ async def rename_object(request: S3Request, context: ServiceContext) -> S3Respon
             return RenameTargets(bucket, None, target)
         source = accessible_metadata(snapshot, read_access, bucket, None)
         authorize_copied_tags(request, bucket, "RenameObject", source.tags)
-        _check(source_conditions, source, _SOURCE)
-        _check(target_conditions, target, "If-Match")
+        _check(source_conditions, source, RENAME_SOURCE)
+        _check(target_conditions, target)
         return RenameTargets(bucket, source, target)
 
     await rename(context, plan_rename, source_key, key, token)
@@ -82,14 +82,19 @@ def _source_key(request: S3Request) -> str:
     return source.key
 
 
-def _check(conditions: Preconditions, found: ObjectMetadata | None, name: str) -> None:
+def _check(
+    conditions: Preconditions, found: ObjectMetadata | None, header_prefix: str = ""
+) -> None:
     """Checks the preconditions. If the object does not exist, If-Match and If-Modified-Since
     conditions fail.
     """
+    failed = None
     if found is not None:
-        verdict = conditions.evaluate_copy(found.etag, modified_ms(found))
-    else:
-        requires_object = conditions.if_match or conditions.if_modified_since_ms is not None
-        verdict = Verdict.FAILED if requires_object else Verdict.PROCEED
-    if verdict is not Verdict.PROCEED:
-        raise PreconditionFailed(Condition=name)
+        if conditions.evaluate_copy(found.etag, modified_ms(found)) is not Verdict.PROCEED:
+            failed = conditions.failed_condition(found.etag, modified_ms(found))
+    elif conditions.if_match is not None:
+        failed = "If-Match"
+    elif conditions.if_modified_since_ms is not None:
+        failed = "If-Modified-Since"
+    if failed is not None:
+        raise PreconditionFailed(Condition=header_prefix + failed)

@@ -349,3 +349,10 @@ def test_a_second_apply_changes_nothing_of_an_object(s3: Any, new_bucket_name: s
     assert {name: head[name] for name in sent} == sent
     assert (head["ETag"], head["VersionId"]) == (put["ETag"], put["VersionId"])
     assert s3.get_object_tagging(Bucket=bucket, Key="key")["TagSet"] == [TEAM]
+
+
+def test_the_error_for_too_many_bucket_tags_refers_to_the_bucket(s3, bucket):
+    tags = [{"Key": str(number), "Value": ""} for number in range(51)]
+
+    with pytest.raises(ClientError, match="Bucket tag count cannot be greater than 50"):
+        s3.put_bucket_tagging(Bucket=bucket, Tagging={"TagSet": tags})

@@ -80,7 +80,8 @@ def check_tags(tags: Sequence[Tag], count_max: int) -> dict[str, str]:
         InvalidTag: there are too many tags, a key is repeated, or a key or value is invalid.
     """
     if len(tags) > count_max:
-        raise InvalidTag(f"Object tags cannot be greater than {count_max}")
+        subject = "Bucket tag count" if count_max == BUCKET_TAGS_MAX else "Object tags"
+        raise InvalidTag(f"{subject} cannot be greater than {count_max}")
     checked: dict[str, str] = {}
     for tag in tags:
         if not tag.key or len(tag.key) > _TAG_KEY_LENGTH_MAX or not _is_tag_text(tag.key):

@@ -167,7 +167,8 @@ def _parts(transaction: Transaction, upload_id: bytes, expected_count: int) -> _
     parts: _Parts = {}
     position, stop = parts_range(upload_id)
     while True:
-        limit = min(max(expected_count - len(parts), 0) + 1, _PARTS_PER_SCAN)
+        # If the upload has more parts than expected, the size of each further scan doubles.
+        limit = min(abs(expected_count - len(parts)) + 1, _PARTS_PER_SCAN)
         rows = transaction.scan_with_attachments(Table.PARTS, position, limit)
         for row_key, value, attachment in rows:
             if row_key >= stop:

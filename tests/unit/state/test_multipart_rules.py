@@ -326,3 +326,17 @@ def test_nothing_happens_in_a_bucket_that_is_not_there(log: AppliedLog) -> None:
     ]
 
     assert outcomes == [Rejected("NoSuchBucket")] * 2
+
+
+def test_completion_reads_unselected_parts_in_batches(log, monkeypatch):
+    parts = [_put_part(log, number, 1000 + number) for number in range(1, 301)]
+    scan, scans = log.index.scan_with_attachments, []
+
+    def count_scan(*arguments):
+        scans.append(arguments)
+        return scan(*arguments)
+
+    monkeypatch.setattr(log.index, "scan_with_attachments", count_scan)
+
+    assert isinstance(_complete(log, parts[-1:], in_blobs(1300)), Committed)
+    assert 0 < len(scans) < 20

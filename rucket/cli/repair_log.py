@@ -56,7 +56,7 @@ def repair_log(
     if is_confirmed and is_dry_run:
         raise typer.BadParameter("--yes and --dry-run cannot be combined")
     storage = load_settings(config, {"storage": {"data_dir": data_dir}}).storage
-    with offline(storage.data_dir, "this command requires a stopped server"):
+    with offline(storage.data_dir):
         repairer = LogRepairer(
             OsDisk(), str(storage.data_dir), SystemRandom(), storage.wal.segment_size_bytes
         )

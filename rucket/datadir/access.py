@@ -39,6 +39,10 @@ _POLL_INTERVAL_S: Final = 0.05
 _log = get_logger(__name__)
 
 
+class DataDirectoryInUseError(DataDirectoryError):
+    """A running server has locked the data directory."""
+
+
 def prepare_data_directory(path: Path) -> int:
     """Creates the data directory if necessary and locks it.
 
@@ -167,7 +171,7 @@ def _lock(descriptor: int, path: Path) -> None:
         except BlockingIOError:
             holder = os.pread(descriptor, 32, 0).decode(errors="replace").strip()
             if _is_alive(holder):
-                raise DataDirectoryError(
+                raise DataDirectoryInUseError(
                     f"the data directory {path} is in use by another server (pid {holder}): stop "
                     "that server, or choose another storage.data_dir (-d)"
                 ) from None

@@ -75,7 +75,7 @@ def accept_index(
         DataDirectoryError: the log contains every applied record, so there is nothing to repair.
         StorageFullError, DeviceError: a disk operation failed.
     """
-    with offline(data_dir, "this command requires a stopped server"):
+    with offline(data_dir):
         disk = OsDisk()
         directory = DataDirectory(str(data_dir), disk)
         finish_replacement(disk, directory.index)

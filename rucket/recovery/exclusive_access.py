@@ -6,7 +6,7 @@ import os
 from contextlib import contextmanager, suppress
 from typing import TYPE_CHECKING
 
-from rucket.datadir.access import prepare_data_directory
+from rucket.datadir.access import DataDirectoryInUseError, prepare_data_directory
 from rucket.datadir.data_directory import DataDirectory
 from rucket.disk.os_disk import OsDisk
 from rucket.model.errors import ConfigurationError, CorruptionError, DataDirectoryError
@@ -17,7 +17,9 @@ if TYPE_CHECKING:
 
 
 @contextmanager
-def offline(data_dir: Path, advice: str) -> Iterator[None]:
+def offline(
+    data_dir: Path, advice: str = "This command cannot run while the server is running"
+) -> Iterator[None]:
     """Locks a data directory for the duration of the context.
 
     Args:
@@ -31,8 +33,10 @@ def offline(data_dir: Path, advice: str) -> Iterator[None]:
         raise ConfigurationError(f"no data directory found at {data_dir}")
     try:
         lock_descriptor = prepare_data_directory(data_dir)
+    except DataDirectoryInUseError as error:
+        raise ConfigurationError(f"{error}. {advice}") from error
     except DataDirectoryError as error:
-        raise ConfigurationError(f"{error}; {advice}") from error
+        raise ConfigurationError(str(error)) from error
     try:
         with suppress(CorruptionError, FileNotFoundError):  # reported by callers that need it
             DataDirectory(str(data_dir), OsDisk()).read_identity()

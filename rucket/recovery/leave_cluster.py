@@ -66,7 +66,7 @@ def leave_cluster(data_dir: Path, *, is_confirmed: bool) -> LeaveResult:
         ConfigurationError: the path is not a cluster node's data directory, or it is in use.
         CorruptionError: the Raft log or the WAL cannot be read.
     """
-    with offline(data_dir, "this command requires a stopped server"):
+    with offline(data_dir):
         return asyncio.run(_leave(data_dir, is_confirmed=is_confirmed))
 
 
@@ -127,7 +127,7 @@ def keep_only_blobs(data_dir: Path, *, is_confirmed: bool) -> str:
     """
     disk, random = OsDisk(), SystemRandom()
     directory = DataDirectory(str(data_dir), disk)
-    with offline(data_dir, "this command requires a stopped server"):
+    with offline(data_dir):
         if not segment_names(disk, directory.raft_log):
             raise ConfigurationError(f"{data_dir} is not the data directory of a cluster node")
         destination = posixpath.join(directory.root, f"forgotten-{random.token_bytes(4).hex()}")

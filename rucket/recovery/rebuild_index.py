@@ -40,8 +40,6 @@ if TYPE_CHECKING:
     from rucket.recovery.report import Progress
     from rucket.store.checkpoints.files import CheckpointFile
 
-_STOP_SERVER_ADVICE = "this command requires a stopped server"
-
 
 @dataclass(frozen=True, slots=True)
 class RebuildOptions:
@@ -83,7 +81,7 @@ def rebuild_index(data_dir: Path, choice: RebuildOptions, progress: Progress) ->
             writes. Nothing was changed.
         StorageFullError, DeviceError: a disk operation failed. Nothing was changed.
     """
-    with offline(data_dir, _STOP_SERVER_ADVICE):
+    with offline(data_dir):
         return rebuild_locked_index(DataDirectory(str(data_dir), OsDisk()), choice, progress)
 
 

@@ -69,7 +69,7 @@ def verify_data_directory(
     Raises:
         ConfigurationError: the path is not a data directory, or a server is using it.
     """
-    with offline(data_dir, "a running server verifies its data in the background"):
+    with offline(data_dir, "A running server verifies its data in the background"):
         return _verify(data_dir, sealing_key, progress)
 
 

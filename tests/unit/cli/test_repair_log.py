@@ -111,7 +111,7 @@ def test_a_log_in_use_is_not_repaired(command_line: CommandLine, data_dir: Path)
         os.close(lock)
 
     assert ran.exit_code == 2
-    assert "this command requires a stopped server" in ran.errors
+    assert "This command cannot run while the server is running" in ran.errors
     assert command_line.run("repair", "log", "-d", str(data_dir.parent)).exit_code == 2
 
 
@@ -120,3 +120,14 @@ def test_yes_and_dry_run_contradict_each_other(command_line: CommandLine, data_d
     ran = command_line.run("repair", "log", "-d", str(data_dir), "--yes", "--dry-run")
 
     assert ran.exit_code == 2
+
+
+def test_an_unusable_directory_is_not_blamed_on_a_running_server(command_line, data_dir):
+    (data_dir / "LOCK").unlink(missing_ok=True)
+    (data_dir / "LOCK").mkdir()
+
+    ran = command_line.run("repair", "log", "-d", str(data_dir))
+
+    assert ran.exit_code == 2
+    assert "can't be used" in ran.errors
+    assert "server" not in ran.errors.replace(str(data_dir), "")

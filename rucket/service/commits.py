@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING
 from rucket.model.commit_ids import ranked_id, unreplicated_id
 from rucket.model.errors import ConditionalRequestConflict, s3_error_by_code
 from rucket.model.names import ID_SIZE_BYTES
+from rucket.service.rejection_messages import client_message
 from rucket.state.outcomes import Committed, Conflicted, Rejected
 
 if TYPE_CHECKING:
@@ -41,7 +42,7 @@ def committed_or_conflicted(outcome: Record) -> Committed | Conflicted:
         case Committed() | Conflicted():
             return outcome
         case Rejected():
-            raise s3_error_by_code(outcome.code)(outcome.message, **outcome.details)
+            raise s3_error_by_code(outcome.code)(client_message(outcome.message), **outcome.details)
         case _:
             raise TypeError(f"{type(outcome).__name__} is not an outcome")
 

@@ -49,9 +49,8 @@ def check_replication_shutdown(before: Properties, inputs: Properties) -> dict[s
     return {
         "": (
             f"without `replicate`, the data in {', '.join(leaving)} would not be transferred to "
-            "the "
-            "remaining regions. First leave `replicate: true` in the stack file and run `up`, and "
-            "then remove the setting. To discard the unreplicated data instead, run: "
+            "the remaining regions. First leave `replicate: true` in the stack file and run `up`, "
+            "and then remove the setting. To discard the unreplicated data instead, run: "
             f"{LOST_REGIONS}={shlex.quote(' '.join(leaving))} {command('up')}"
         )
     }

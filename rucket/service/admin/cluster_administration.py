@@ -22,6 +22,7 @@ from rucket.service.admin.node_safety import Check, check_nodes
 from rucket.service.admin.upgrades import upgrade_of
 from rucket.service.commits import committed, new_commit_id
 from rucket.service.node_versions import require_version
+from rucket.service.rejection_messages import client_message
 from rucket.state.cluster_version import cluster_version
 from rucket.state.commands import ChangeClusterNode, PauseMoving
 from rucket.state.rows import REBALANCE_PAUSED, agreed_placement, cluster_nodes
@@ -295,7 +296,8 @@ async def remove_node(
     with context.index.snapshot() as snapshot:
         version = cluster_version(snapshot)
     if refusal := removal_refusal(present.values(), present[name], version):
-        raise RegionNeedsNode(refusal)  # `apply` checks too, but a dry run needs this.
+        # `apply` makes the same check, but a dry run does not reach `apply`.
+        raise RegionNeedsNode(client_message(refusal))
     remaining = [
         node for node in present.values() if node.name != name and node.state is NodeState.MEMBER
     ]

@@ -97,7 +97,7 @@ def test_a_node_that_answers_isnt_dropped_for_one_that_doesnt() -> None:
         with pytest.raises(RegionNeedsNode, match=r"needs 3\. Start four first"):
             await remove_node(gateway, "three", is_lost=False, is_planned=True)
         await _start(gateway, "four", "10.0.0.4:9002")
-        with pytest.raises(RegionNeedsNode, match="four cannot be"):
+        with pytest.raises(RegionNeedsNode, match="cannot be reached: four"):
             await remove_node(gateway, "three", is_lost=True, is_planned=False)
 
         assert (await remove_node(gateway, "three", is_lost=False, is_planned=True)).is_there

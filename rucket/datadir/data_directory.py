@@ -80,8 +80,8 @@ class NodeIdentity:
     """The content of ``rucket.json``.
 
     Attributes:
-        made_for: the newest cluster version of the release that created the directory, if that
-            release did not use its own format immediately. Otherwise 0.
+        made_for: 0, unless a release created the directory in an older format to allow a rollback.
+            In that case, this is the newest cluster version supported by that release.
     """
 
     format_version: int

@@ -77,7 +77,7 @@ def locked_for_backup(directory: str, busy_error: OperatingError) -> Iterator[No
     """Locks a directory so that only one backup can use it at a time.
 
     Raises:
-        OperatingError: the error `busy_error`, if another process holds the lock.
+        OperatingError: another process holds the lock. The exception raised is `busy_error`.
     """
     flags = os.O_RDWR | os.O_CREAT | os.O_CLOEXEC
     with device_errors(directory):

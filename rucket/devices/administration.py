@@ -37,7 +37,7 @@ class DeviceAdministration(Devices):
     """Administers the devices registered in a data directory.
 
     Args:
-        rows_per_scan: the number of index rows scanned for each page of losses.
+        rows_per_scan: the number of index rows scanned for each page of lost objects.
     """
 
     def __init__(self, directory: DataDirectory, rows_per_scan: int = _ROWS_PER_SCAN) -> None:

@@ -156,7 +156,7 @@ def scrub_blobs(
 def scrub_unlisted(
     index: IndexReader, blobs: BlobSource, blob_id: BlobId, result: ScrubStepResult
 ) -> None:
-    """Reports a blob that cannot be opened. Such a blob may be missing from `HeldBlobs`."""
+    """Reports a blob that cannot be opened. `HeldBlobs` might not list such a blob."""
     _verify_range(index, blobs, blob_id, 0, result)
 
 

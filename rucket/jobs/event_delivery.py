@@ -155,7 +155,8 @@ class EventDelivery:
 def end_event_stream_job(context: ServiceContext) -> Job:
     """Returns a job that releases the retained log once event delivery has been disabled.
 
-    In a cluster, the job first waits, because new settings reach the nodes in a rolling restart.
+    In a cluster, the job starts after a delay, because a rolling restart takes time to apply the
+    new settings to every node.
     """
 
     async def end() -> int:

@@ -352,8 +352,9 @@ class LifecyclePass:
         return await removal()
 
     async def _expire(self, bucket: BucketInfo, version: RankedVersion) -> str:
-        """Expires a version like a client delete, which adds a delete marker in a versioned
-        bucket.
+        """Expires a version as if a client had deleted the object.
+
+        In a versioned bucket, this adds a delete marker.
         """
         if not bucket.versioning:
             return await self._remove(bucket, version, "expired")

@@ -200,7 +200,7 @@ class LogFollower:
         """Migrates the position from a local file written by an earlier release, if there is such a
         file.
 
-        Call this on every node of a cluster, because only the first node may have the file.
+        Call this on every node of a cluster, because the file might exist only on the first node.
 
         Args:
             keeps_file: Whether a rollback to that release is still possible. If so, the file is

@@ -54,7 +54,7 @@ class Destination:
 
     Attributes:
         batch_size_max: The number of messages that may be unacknowledged at a time.
-        tasks: Runs the calls of the sink. It must be a dedicated thread, because a call may hang.
+        tasks: Runs calls to the sink. It needs a dedicated thread, because a call may hang.
     """
 
     target: NotificationTarget

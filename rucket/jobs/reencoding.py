@@ -4,14 +4,14 @@ The job handles blobs that have too many fragments for the number of nodes ("too
 cluster is stable, it also handles blobs that would benefit from more fragments ("too narrow"). It
 scans all rows and does the following for each affected extent:
 
-1. Copy the extent like a new object.
+1. Write a copy of the extent, as if it were a new object.
 2. Wait until the copy is as redundant as the original.
 3. Commit `MoveExtent`, which applies only if the row is unchanged. The original becomes garbage.
 
 The data, whether encrypted or not, and all metadata stay the same. Rows that share a blob also
 share its copy. Each extent is committed separately, so a restart or a new leader repeats almost no
 work. Checks become less frequent over time. The early checks find blobs that were being written
-during the change, and the later checks retry unreadable blobs.
+while the cluster was changing, and the later checks retry unreadable blobs.
 """
 
 from __future__ import annotations
@@ -104,7 +104,7 @@ class Widening(Protocol):
         """Returns a value that identifies the cluster's current period of stability, or None if
         blobs must not be re-encoded with more fragments yet.
 
-        Call this regularly, because it also observes the nodes.
+        Call this regularly, because each call also samples the state of the nodes.
         """
         ...
 

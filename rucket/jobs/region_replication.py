@@ -279,8 +279,8 @@ class RegionStream:
     async def _record_sent(self, sent_hlcs: dict[str, int]) -> None:
         """Periodically records the other region's replication progress.
 
-        For each of that region's peers, the record holds the timestamp of the changes replicated so
-        far.
+        For each of that region's peers, the record holds the timestamp up to which changes have
+        been replicated.
 
         See `rucket.service.geo.watermarks`.
         """

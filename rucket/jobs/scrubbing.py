@@ -90,8 +90,8 @@ class ScrubPace:
 
     Attributes:
         cycle_s: The time between the starts of consecutive cycles.
-        bytes_per_s_max: The read rate limit. Each row and each opened file also counts as a fixed
-            size.
+        bytes_per_s_max: The read rate limit. Each row and each opened file also counts toward the
+            limit as a fixed number of bytes.
         throttle: The I/O budget shared with other jobs.
     """
 
@@ -157,8 +157,9 @@ class ScrubPorts:
             means all blobs.
         replace: Requests a new replica or fragment for a quarantined blob, without blocking. None
             if no other node has the data.
-        start_fraction: The fraction of all blobs, from 0 to 1, that is scrubbed last. Nodes use
-            different values, so that they do not read the replicas of a blob at the same time.
+        start_fraction: Where the scan starts among all blobs, from 0 to 1. The blobs before that
+            point are scrubbed last. Nodes use different values, so that they do not read the
+            replicas of a blob at the same time.
         index_repair: None if index damage is only reported.
         held: The blobs of a cluster node. None means all referenced blobs.
         may_be_unlisted: Returns whether a damaged blob could be missing from the `held` listing.

@@ -70,8 +70,8 @@ def _convert_lifecycle(root: Element, notes: list[str]) -> bool:
 def _convert_rule(rule: Element, notes: list[str]) -> bool:
     """Removes unsupported actions from a lifecycle rule, and returns whether to keep the rule.
 
-    A rule with an unknown filter is skipped, because it would delete more objects without the
-    filter.
+    A rule with an unknown filter is skipped, because dropping the filter would make the rule delete
+    more objects.
     """
     name = f"Rule {rule.findtext('ID', '')}"
     for path, consequence in _LIFECYCLE_EXTENSIONS.items():

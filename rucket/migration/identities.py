@@ -271,7 +271,10 @@ class IdentityImport:
         return {self._policy_arns[name] for name in names}
 
     def _attached(self, kind: str, name: str) -> set[str]:
-        """Returns the managed policies of an existing user or group that has no inline policies."""
+        """Returns the managed policies of an existing user or group.
+
+        Reports a conflict if the user or group has inline policies.
+        """
         parameters = {f"{kind}Name": name}
         if self._destination.iam_texts(
             f"List{kind}Policies", ".//PolicyNames/member", **parameters

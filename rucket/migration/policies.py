@@ -80,10 +80,10 @@ def translate_bucket_policy(
 
     The result never allows more than the original.
 
-    MinIO applies a bucket policy only to anonymous requests, and Rucket applies it to all requests.
-    The difference is harmless if the policy only allows what anyone could do without a signature.
-    Such a policy keeps its form, so that ``mc anonymous`` still recognizes it. Every statement of
-    any other policy gets a condition that limits it to anonymous requests.
+    MinIO applies a bucket policy only to anonymous requests, whereas Rucket applies it to all
+    requests. The difference is harmless if the policy only allows what anyone could do without a
+    signature. Such a policy keeps its form, so that ``mc anonymous`` still recognizes it. In all
+    other policies, each statement gets a condition that limits it to anonymous requests.
 
     Raises:
         MalformedPolicy: The policy cannot be translated.

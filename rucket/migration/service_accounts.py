@@ -49,7 +49,7 @@ def import_service_account(
     """Creates the key named by `item` with all of its restrictions in a single request.
 
     Args:
-        owner: The name of the key's user in the admin API.
+        owner: The user who owns the key, as named in the admin API.
     """
     check_field("access_key_id", item.name)
     check_field("secret_access_key", account.secret_key)

@@ -20,7 +20,7 @@ class Denial(msgspec.Struct, frozen=True):
         reason: A stable name for the deciding rule, as in the audit log.
         policy: The name of the deciding policy. Empty if no policy matched.
         statement: The Sid of the deciding statement, or else its 1-based position.
-        message: The same facts as complete sentences.
+        message: The same information, written out in complete sentences.
     """
 
     action: str

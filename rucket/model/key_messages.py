@@ -6,7 +6,7 @@
     POST  /regions/writes    ConditionalWrite    WriteDecision
 
 The encoding is described in `rucket.model.region_messages`. A region that runs an earlier release
-responds to both requests with 404, and still replicates.
+responds to both requests with 404, but replication still works.
 """
 
 from __future__ import annotations

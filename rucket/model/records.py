@@ -229,7 +229,7 @@ class BucketState(Record, frozen=True):
         hlc: the time of creation or deletion.
         versioning_hlc: the time of the last change to the versioning state.
         changed: the time at which each configuration was last changed or deleted.
-        removed: for each owner, the last time that the owner's bucket of this name was deleted.
+        removed: for each owner, when that owner's bucket with this name was last deleted.
         last_access_settings: see `rucket.state.last_access_settings`.
     """
 

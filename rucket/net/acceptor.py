@@ -81,6 +81,7 @@ def detach_for_transport(client: socket.socket) -> socket.socket:
     """Detaches a socket, so that only its new transport can close it.
 
     Otherwise, cancelling a handshake that has just finished could close the descriptor of a live
-    transport. That transport would then act on the next connection to reuse the descriptor.
+    transport. If another connection then reused the descriptor, the transport would act on the
+    wrong connection.
     """
     return socket.socket(client.family, client.type, client.proto, client.detach())

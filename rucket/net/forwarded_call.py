@@ -77,7 +77,7 @@ class ForwardedCall(ForwardedStream):
         self._response: http.client.HTTPResponse | None = None
 
     def send_buffered(self) -> None:
-        """Send the request together with its body."""
+        """Sends the request together with its body."""
         body = self._request.body
         if not self._is_chunked:
             self._headers["content-length"] = str(len(body))
@@ -86,7 +86,7 @@ class ForwardedCall(ForwardedStream):
             connection.send(self._framed(body))
 
     def await_continue(self) -> None:
-        """Send the headers, and wait for ``100 Continue`` or for an early response."""
+        """Sends the headers and waits for ``100 Continue`` or for an early response."""
         self._headers.setdefault("expect", "100-continue")
         with self._connection() as connection:
             self._send_headers(connection)

@@ -203,9 +203,9 @@ class HttpClient:
         clock: used to expire idle connections. Callers that use `acquire` need a clock. Without a
             clock, connections never expire, which is safe for `send_request` because it retries if
             the connection was closed.
-        request_s_max: the limit for the whole of `send_request` after connecting. Without a limit,
-            a response that keeps arriving slowly never times out. The limit costs a timer thread
-            per request.
+        request_s_max: the total time that `send_request` may take after connecting. Without a
+            limit, a response that keeps arriving slowly never times out. The limit costs a timer
+            thread per request.
 
     Attributes:
         host: the host name or address.

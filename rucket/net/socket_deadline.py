@@ -21,7 +21,7 @@ def shutdown_at_deadline(deadline_s: float, sock: socket.socket) -> Iterator[Non
     The descriptor is duplicated, because `http.client` may close its socket at any time.
 
     Args:
-        deadline_s: A time on the clock of `time.perf_counter`.
+        deadline_s: The deadline, as a `time.perf_counter` value.
     """
     with socket.socket(fileno=socket.dup(sock.fileno())) as duplicate:
 

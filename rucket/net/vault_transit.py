@@ -72,8 +72,8 @@ class VaultTarget:
 class VaultTransit(KeyService):
     """Generates and decrypts data keys with Vault.
 
-    Calls share threads with blob I/O. After Vault fails to respond, only a single call at a time
-    probes it, and concurrent calls fail immediately.
+    Calls share threads with blob I/O. If Vault stops responding, only one call at a time is
+    therefore allowed to probe it, and the other calls fail immediately.
     """
 
     def __init__(self, target: VaultTarget) -> None:

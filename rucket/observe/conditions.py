@@ -32,8 +32,8 @@ class EvaluationContext:
 
     Attributes:
         uptime_s: the time since the server started.
-        counters: the counters that conditions have examined, by series. Conditions update it.
-        trends: the recent values of the gauges whose trend matters. Conditions update it.
+        counters: the counters that conditions have examined, by series. Updated by the conditions.
+        trends: the recent values of the gauges whose trend matters. Updated by the conditions.
     """
 
     readings: Readings

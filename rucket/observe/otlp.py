@@ -36,8 +36,9 @@ def encode_spans(resource: Mapping[str, Attribute], spans: Sequence[FinishedSpan
 
 
 def refused_count(response: bytes) -> int:
-    """Returns the number of spans that an ``ExportTraceServiceResponse`` rejects, or 0 if
-    absent.
+    """Returns the number of rejected spans reported in an ``ExportTraceServiceResponse``.
+
+    Returns 0 if the response does not include that number.
     """
     try:
         return int(msgspec.json.decode(response, type=_Response).partial_success.rejected_spans)

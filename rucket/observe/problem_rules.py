@@ -2,9 +2,10 @@
 
 Each node evaluates these rules locally.
 
-A test keeps the two sets of rules in step. Texts may contain the labels of the matching series,
-``{here}`` for the evaluating node, and the value as ``{count}``, ``{duration}`` or ``{percent}``. A
-summary identifies its problem across nodes and over time, so it must not contain the value.
+A test keeps the two sets of rules in sync. A rule's messages may contain the labels of the matching
+series, ``{here}`` for the evaluating node, and the value as ``{count}``, ``{duration}`` or
+``{percent}``. A summary identifies its problem across nodes and over time, so it must not contain
+the value.
 """
 
 from __future__ import annotations

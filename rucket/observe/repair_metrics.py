@@ -150,8 +150,9 @@ class RepairMetrics:
             self._publish(down=tuple(sorted(down)), has_storage=has_storage)
 
     def is_behind_by(self, record_count: int) -> None:
-        """Records the number of log records that repair has not checked yet. The number is
-        increased by 1 until the full comparison of expected and stored blobs has finished.
+        """Records the number of log records that repair has not checked yet.
+
+        A pending full comparison of expected and stored blobs counts as one extra record.
         """
         self._backlog.set(record_count)
         self._update_backlog(unseen_records=record_count)

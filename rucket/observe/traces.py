@@ -204,7 +204,7 @@ class Tracer:
     """Decides which requests are traced.
 
     Args:
-        sample_ratio: the fraction of requests without a parent trace that start a trace, 0 to 1.
+        sample_ratio: the probability, from 0 to 1, that a request with no parent starts a trace.
     """
 
     def __init__(self, clock: Clock, random: Random, queue: SpanQueue, sample_ratio: float) -> None:

@@ -73,8 +73,8 @@ class NodeWork(msgspec.Struct, frozen=True, array_like=True):
         missing_blobs, missing_bytes: the data that the node is known to lack. The leader also
             includes the blobs that it must re-encode for the cluster.
         surplus_blobs: the blobs on this node that belong on other nodes.
-        unseen_records: the number of unchecked log records, plus 1 until the full comparison of
-            expected and stored blobs has finished.
+        unseen_records: the number of unchecked log records. A pending full comparison of expected
+            and stored blobs counts as one extra record.
     """
 
     missing_blobs: int = 0
@@ -104,7 +104,7 @@ class Backlog(msgspec.Struct, frozen=True):
     """The repair backlog of a node.
 
     Attributes:
-        is_counting: whether the node has not finished counting its missing blobs.
+        is_counting: whether the node is still counting its missing blobs.
     """
 
     work: NodeWork
@@ -112,7 +112,7 @@ class Backlog(msgspec.Struct, frozen=True):
 
     @property
     def is_known(self) -> bool:
-        """Whether the count in `work` has finished or has already found missing blobs."""
+        """Whether the node has finished counting or has already found missing blobs."""
         return not self.is_counting or self.work.missing_blobs > 0
 
 
@@ -188,8 +188,8 @@ class RepairBacklog(Protocol):
     def backlogs(self) -> dict[str, Backlog]:
         """The backlog of each node, by name. Blocks.
 
-        This node counts the missing blobs of an unreachable node. The unreachable node is left out
-        until that count is complete.
+        If a peer is unreachable, this node counts the missing blobs on the peer's behalf. The peer
+        is omitted from the result until that count is complete.
         """
         ...
 

@@ -32,7 +32,7 @@ class Commits(Protocol):
     async def sync(self) -> None:
         """Waits until everything in the index at the time of the call is durable.
 
-        Returns immediately if commits already wait for a sync.
+        Returns immediately if every commit is already synced before it is acknowledged.
 
         Raises:
             CommitUnknownError: the request timed out.

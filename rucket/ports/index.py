@@ -175,8 +175,8 @@ class Index(IndexReader, Protocol):
     def transaction(self) -> AbstractContextManager[Transaction]:
         """Opens a transaction that commits when the context exits and rolls back on an exception.
 
-        Committed rows are visible to every later snapshot in every process. They survive a process
-        crash immediately, and a power failure after `sync`.
+        Committed rows are visible to every later snapshot in every process. They always survive a
+        process crash, but are safe from a power failure only after `sync`.
         """
         ...
 

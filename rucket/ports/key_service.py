@@ -1,6 +1,6 @@
 """The port for a key management service (KMS).
 
-A KMS encrypts keys under named keys that never leave the service.
+A KMS holds named keys that never leave the service, and uses them to encrypt other keys.
 """
 
 from __future__ import annotations

@@ -55,7 +55,7 @@ class Log(Protocol):
     """An ordered, durable sequence of commands.
 
     By default, an entry is durable before it is applied. With a relaxed sync strategy, an entry is
-    durable no later than the return of `sync`.
+    durable by the time `sync` returns.
     """
 
     def submit(self, payload: bytes) -> None:

@@ -41,7 +41,8 @@ class Traffic(msgspec.Struct, frozen=True, array_like=True):
     """Request counters.
 
     Attributes:
-        latencies: the number of requests in each bucket of `LATENCY_BOUNDS_S`, and above them.
+        latencies: the number of requests in each bucket of `LATENCY_BOUNDS_S`, followed by the
+            number that exceeded the highest bound.
     """
 
     requests: int = 0

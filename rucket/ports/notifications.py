@@ -27,7 +27,7 @@ class MessageSink(Protocol):
         """Sends messages with distinct keys, and waits until all of them are acknowledged.
 
         Raises:
-            DeliveryFailedError: Any subset of the messages may have arrived.
+            DeliveryFailedError: The delivery failed, but some or all messages may have arrived.
         """
         ...
 

@@ -69,15 +69,15 @@ class ForwardedStream(Protocol):
         ...
 
     def write(self, data: Buffer) -> None:
-        """Send the next chunk of the body."""
+        """Sends the next chunk of the body."""
         ...
 
     def finish(self) -> ForwardedResponse:
-        """End the body and wait for the response."""
+        """Ends the body and waits for the response."""
         ...
 
     def abort(self) -> None:
-        """Close the connection. A call that is in progress in another thread fails."""
+        """Closes the connection. A call that is in progress in another thread fails."""
         ...
 
 
@@ -127,7 +127,7 @@ class PeerRegion(Protocol):
         ...
 
     def open_stream(self, request: ForwardedRequest) -> ForwardedStream:
-        """Forward the headers of a client's request, and wait until the region accepts the body."""
+        """Forwards a client's request headers and waits until the region accepts the body."""
         ...
 
     def close(self) -> None:

@@ -42,7 +42,7 @@ class ReplicaStore(Blobs, Protocol):
     def create_replica(self, blob_id: BlobId, size_bytes: int | None) -> BlobWriter:
         """Starts writing a replica or fragment of a blob that already has an ID.
 
-        Stored blobs are immutable. If an intact file with this id exists when the writer finishes,
+        Stored blobs are immutable. If an intact file with this ID exists when the writer finishes,
         that file is kept and the new bytes are discarded.
 
         Raises:

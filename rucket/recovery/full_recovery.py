@@ -71,8 +71,9 @@ def run_full_check(disk: Disk, directory: DataDirectory, sealing_key: bytes) -> 
 
 
 def _compare(disk: Disk, directory: DataDirectory, snapshot: Snapshot) -> list[tuple[str, str]]:
-    """Checks that the index holds a command result for each of the newest log records that it
-    claims to have applied.
+    """Compares the newest log records with the index.
+
+    If the index claims to have applied a record, it must hold the result of that record's command.
     """
     applied, _ = applied_position(snapshot)
     entries: deque[LogEntry] = deque(maxlen=_RECORDS_COMPARED_MAX)

@@ -1,9 +1,9 @@
 """Turns a node into a standalone server after its cluster has permanently lost its majority.
 
-A cluster node's WAL and index have the same format as a standalone server's, up to the last command
-known to be committed. Later acknowledged writes may exist only in the Raft log, so the whole Raft
-log is applied. Its last entries may never have been acknowledged, but that can no longer be
-determined.
+A cluster node's WAL and index have the same format as a standalone server's, but they end at the
+last command known to be committed. Later acknowledged writes may exist only in the Raft log, so the
+whole Raft log is applied. Its last entries may never have been acknowledged, but that can no longer
+be determined.
 """
 
 from __future__ import annotations

@@ -20,7 +20,10 @@ TRACKED_CLIENTS_MAX: Final = 1000
 """The maximum number of key, address and reason combinations that are tracked at once."""
 
 LINES_MAX: Final = 100
-"""The line limit per `LOG_INTERVAL_S`, because a client may try many different keys."""
+"""The maximum number of lines per `LOG_INTERVAL_S`.
+
+Without this limit, a client that tries many different keys could flood the log.
+"""
 
 _REASONS: Final = {
     "SignatureDoesNotMatch": "the client's secret key is wrong, or a proxy modified the request",

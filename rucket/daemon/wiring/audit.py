@@ -30,7 +30,7 @@ def build_request_queues(settings: Settings) -> list[RequestQueue]:
 def build_audit_deliveries(
     settings: Settings, context: ServiceContext, resources: JobResources
 ) -> list[AuditDelivery]:
-    """Builds an `AuditDelivery` for each audit sink, to send change records to the sink."""
+    """Builds one `AuditDelivery` per audit sink to deliver change records."""
     deliveries = []
     for name, sink in _sinks(settings).items():
         tasks = AsyncioTasks(1)

@@ -27,7 +27,7 @@ if TYPE_CHECKING:
     from rucket.service.context import ServiceContext
 
 LARGE_OBJECT_CONCURRENCY: Final = 2
-"""The number of large objects that are sent to a target concurrently with small objects."""
+"""How many large objects can be sent to a target at once, in addition to small objects."""
 
 
 def build_replication(

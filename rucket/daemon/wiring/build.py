@@ -351,8 +351,8 @@ def build_maintenance(
 ) -> GatewayParts:
     """Builds the maintenance process. The node must already have prepared the data directory.
 
-    Maintenance always syncs its writes, so that moving data never reduces its durability. Row
-    caching is disabled without `row_versions`, through which the node announces changes.
+    Maintenance always syncs its writes, so that moving data never reduces its durability. Rows are
+    cached only if `row_versions` is given, because the node uses it to announce changes.
     """
     return _build_client(settings, row_versions, thread_count, ALWAYS, serves_requests=False)
 

@@ -3,7 +3,7 @@
 ::
 
     gateway       `serve_regions` ──> receives changes from other regions
-    maintenance   `build_streams` ──> sends local changes to each other region
+    maintenance   `build_streams` ──> sends local changes to each peer region
 """
 
 from __future__ import annotations
@@ -58,7 +58,7 @@ def region_identity(settings: Settings) -> MemberIdentity:
 
 
 def connect_regions(settings: Settings) -> dict[str, RegionClient]:
-    """Creates a client for each other region, by name."""
+    """Creates a client for each peer region, keyed by region name."""
     if not settings.geo.is_enabled:
         return {}
     tls = region_identity(settings).client
@@ -78,8 +78,9 @@ def connect_regions(settings: Settings) -> dict[str, RegionClient]:
 
 
 def build_peers(settings: Settings, clients: Mapping[str, RegionClient]) -> list[Peer]:
-    """Builds a `Peer` with dedicated thread pools for each other region. Threads start on
-    demand.
+    """Builds a `Peer` with dedicated thread pools for each peer region.
+
+    Threads start on demand.
     """
     make_pool = settings.tracing.create_tasks
     return [

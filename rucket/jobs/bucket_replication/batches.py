@@ -133,7 +133,7 @@ class Batch:
     async def _skip_delivered(self, name: KeyName, changes: deque[LoggedChange]) -> None:
         """Skips any of a key's changes that have already reached the target.
 
-        Changes are sent in order, so these are the changes up to the newest version at the target.
+        Changes are sent in order, so every change up to the target's newest version has arrived.
         """
         sender, new_versions = self._sender, {}
         with sender.context.index.snapshot() as snapshot:

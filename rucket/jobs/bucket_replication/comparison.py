@@ -108,7 +108,7 @@ async def scan_next(sender: Sender, until_hlc: int) -> list[StreamNote]:
 async def _next_keys(
     sender: Sender, bucket: BucketInfo, pending: PendingComparison
 ) -> tuple[list[str], str | None]:
-    """Returns the next keys and the key after which to resume, which is None at the end."""
+    """Returns the next page of keys and the key to resume after (None on the last page)."""
     if pending.is_of_failures:
         return _keys_with_failures(sender, bucket, pending)
     query = VersionQuery(bucket.bucket_id, key_marker=pending.after, limit=_VERSIONS_PER_PAGE)
@@ -134,7 +134,8 @@ class MissingVersions(NamedTuple):
     """Describes which versions of a key may be missing at the target.
 
     Attributes:
-        sent_until_hlc: See `PendingComparison`. Rejected versions may be older.
+        sent_until_hlc: See `PendingComparison`. Versions older than this timestamp may still need
+            to be sent if the target rejected them.
         refreshes: Whether in-place changes may also be missing.
         changed: The attributes changed in place, keyed by the HLC timestamp of the version.
         has_successor: Whether a newer version will be sent immediately afterwards.

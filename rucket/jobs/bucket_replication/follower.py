@@ -180,7 +180,7 @@ class Follower:
         return {(bucket_id, pending.after) for _, bucket_id, pending in notes}
 
     async def _start_stream(self, applied: StreamPosition) -> int:
-        """Creates the target's missing replication stream if any bucket has a rule for it."""
+        """Creates the replication stream once any bucket has a rule for the target."""
         now_s = self._context.clock.monotonic_s()
         if self._buckets_scanned_at_s is not None and (
             now_s - self._buckets_scanned_at_s < _BUCKET_SCAN_INTERVAL_S

@@ -228,8 +228,8 @@ async def run_all(sender: Sender, operations: Iterable[Callable[[], Awaitable[No
     """Runs tasks with bounded concurrency. No new task starts once the target is unavailable.
 
     Raises:
-        TargetUnavailableError: The target was unavailable for some work. All running work has
-            finished.
+        TargetUnavailableError: A task failed because the target was unavailable. The error is
+            raised after all running tasks have finished.
     """
     waiting = deque(operations)
     errors: list[TargetUnavailableError] = []

@@ -138,7 +138,7 @@ class LinkSession(DuplexHandler):
             self.abort(may_retry=False)
 
     def abort(self, *, may_retry: bool) -> None:
-        """Ends the session. Its calls fail, unless they may be repeated on another connection."""
+        """Ends the session. Its calls fail, unless they can be retried on another connection."""
         if self.is_closed:
             return
         self.is_closed = True

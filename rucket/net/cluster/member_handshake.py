@@ -10,7 +10,8 @@ level before it sends anything new.
 
 From level 3 on, the feature level is the newest cluster version that the node allows
 (`rucket.state.cluster_version`). Nodes at level 1 support version 2. `newest_version` is the newest
-version that the node supports, which is higher while its upgrade is not finalized.
+version that the node supports. It exceeds the feature level until the node's upgrade has been
+finalized.
 """
 
 from __future__ import annotations

@@ -32,8 +32,9 @@ if TYPE_CHECKING:
     from rucket.ports.clock import Clock
 
 CLOCK_SKEW_DAYS_MAX: Final = 365
-"""The amount by which certificates are backdated. A node rejects a new certificate if its clock is
-behind by more than this amount.
+"""The amount by which certificates are backdated.
+
+A node whose clock is behind by more than this amount rejects new certificates.
 """
 
 CERTIFICATE_LIFETIME_DAYS: Final = 10 * 365
@@ -114,8 +115,8 @@ def _derive(secret: str, info: str, salt: bytes | None = None) -> bytes:
 def _ca_key(secret: str, purpose: str, peer_key: str) -> Ed25519PrivateKey:
     """Derives the private key of a CA.
 
-    The cluster secret is always one of the inputs, because the key that encrypts stored credentials
-    is derived from the same secret.
+    The cluster secret is always one of the inputs, so a node with a different secret cannot
+    connect. Such a node would encrypt stored credentials under a different key.
     """
     salt = None if peer_key == NO_PEER_KEY else peer_key.encode()
     return Ed25519PrivateKey.from_private_bytes(

@@ -1,4 +1,4 @@
-"""Implements the `BlobPeer` port. `rucket.wire.internode` has the servers.
+"""Implements the `BlobPeer` port. The servers are in `rucket.wire.internode`.
 
 ::
 
@@ -13,8 +13,8 @@
     heartbeat           every second, feeds the failure detector (`rucket.model.health`). Only one
                         process per node sends heartbeats (`rucket.net.cluster.peer_watch`).
 
-A dead or hung peer therefore costs the first callers a short wait and later callers nothing. A peer
-that is slow on a single request but responds to the probe is not marked as down.
+If a peer dies or hangs, the first callers therefore wait briefly, and later callers do not wait at
+all. A peer that is slow on a single request but responds to the probe is not marked as down.
 """
 
 from __future__ import annotations

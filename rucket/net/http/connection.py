@@ -96,7 +96,7 @@ class ConnectionOwner(Protocol):
     date: DateHeader
 
     def opened(self, connection: Connection) -> bool:
-        """Registers a connection after accept or after its handshake.
+        """Registers a connection that has just been accepted or has completed its handshake.
 
         Returns whether to keep it.
         """

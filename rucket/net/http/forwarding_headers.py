@@ -125,6 +125,6 @@ def _address(text: str) -> tuple[str, int] | None:
 def _trusted_value(values: list[str], proxy_count: int) -> str:
     """Returns the value that was added by the trusted proxy nearest to the client.
 
-    The proxies after it may not have added a value.
+    Later proxies in the chain do not always add a value of their own.
     """
     return values[-proxy_count:][0] if values else ""

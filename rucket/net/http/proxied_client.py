@@ -1,8 +1,9 @@
 """Reads the PROXY header from a connection without consuming any byte after it.
 
-The following bytes may be TLS, which the event loop must read from the socket itself. The PROXY
-specification makes the header mandatory on a port. Rucket makes it optional, because commands and
-health checks also connect from proxy hosts. The source address decides whether a header is trusted.
+The bytes after the header may be a TLS handshake, which the event loop must read directly from the
+socket. The PROXY specification requires the header on every connection to a port that uses it.
+Rucket makes it optional, because CLI commands and health checks also connect from proxy hosts. The
+source address determines whether a header is trusted.
 """
 
 from __future__ import annotations
@@ -35,8 +36,8 @@ class ProxyHeaderResult:
 
     Attributes:
         client: the host and port from the header.
-        consumed: bytes that were consumed because they could have started a header, such as the P
-            of PUT, but that belong to the request.
+        consumed: request bytes that were consumed because they looked like the start of a PROXY
+            header, such as the P of PUT.
         tls: the client's TLS connection, if the header says that the proxy has terminated it.
         is_from_proxy: whether the requests come from a trusted proxy, in which case their
             forwarding headers are used. A TCP proxy relays a client's headers unchanged, so after a

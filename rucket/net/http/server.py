@@ -140,7 +140,7 @@ class HttpServer:
             self._timer.cancel()
 
     def opened(self, connection: Connection) -> bool:
-        """Registers a connection after accept or after its handshake.
+        """Registers a connection that has just been accepted or has completed its handshake.
 
         Returns:
             Whether to keep the connection.

@@ -17,8 +17,8 @@ class ReopeningSink:
     """Wraps a sink, and replaces it with a new one after a failure.
 
     Args:
-        create: Builds a sink without connecting it. It reads the files with secrets and
-            certificates, so a rotated credential is used as soon as the old credential is refused.
+        create: Builds a sink without connecting it. It reads the secret and certificate files, so a
+            rotated credential is used as soon as the old credential is refused.
     """
 
     def __init__(self, create: Callable[[], MessageSink]) -> None:
@@ -48,8 +48,8 @@ class ReopeningSink:
     def close(self) -> None:
         """Closes an idle connection.
 
-        A call that is running in another thread is not awaited, and its connection is closed when
-        the process exits.
+        If another thread is using the connection, this method returns without waiting, and the
+        connection is closed when the process exits.
         """
         if self._in_use.acquire(blocking=False):
             try:

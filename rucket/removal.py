@@ -7,7 +7,7 @@ other call that deletes or replaces blob bytes, and `docs/architecture.md` lists
 
 A reason that depends on the index takes two steps, because the index is read on the event loop and
 blobs are deleted on the threads of their device. The first step checks a snapshot and returns a
-`Permit`, and `remove` carries it out. A condition that has passed a check stays true permanently,
+`Permit`, and `remove` carries it out. Once a blob has passed the check, it stays safe to delete,
 so the delay between the steps does not matter. All functions that delete data are blocking.
 """
 
@@ -269,7 +269,7 @@ def remove_replaced_record(files: BlobSource, mirrors: Mirrors, blob_id: BlobId)
     This is safe because the record has failed its checksums and the caller has synced the file.
 
     Raises:
-        FileNotFoundError: that file does not exist. The record is kept.
+        FileNotFoundError: the replacement file does not exist. The record is kept.
     """
     files.open(blob_id).close()
     mirrors.delete(blob_id, is_synced=True)
@@ -284,7 +284,7 @@ def remove_quarantined_record(
     `quarantine_path` is the path of that file.
 
     Raises:
-        FileNotFoundError: that file does not exist. The record is kept.
+        FileNotFoundError: the quarantine file does not exist. The record is kept.
     """
     disk.open(quarantine_path).close()
     packed.delete(blob_id)

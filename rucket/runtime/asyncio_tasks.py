@@ -19,8 +19,10 @@ if TYPE_CHECKING:
 T = TypeVar("T")
 
 DEVICE_TIMEOUT_S: Final = 30.0
-"""The device timeout. Retrying a bad sector or resetting a disk takes several seconds, and clients
-time out after a minute.
+"""The device timeout.
+
+It allows for retrying a bad sector or resetting a disk, which takes several seconds, but is shorter
+than the one-minute timeout of clients.
 """
 
 _logger = logging.getLogger(__name__)

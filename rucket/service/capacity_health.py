@@ -1,8 +1,8 @@
-"""Reports a full cluster node as not ready, so that clients use a node that has free space.
+"""Reports a cluster node as not ready when it is full, so that clients use a node with free space.
 
 A readiness probe does not wait for the capacity check, because devices and other nodes may be slow.
-The check also runs on its own schedule. A probe reaches only one of many gateways, so a check per
-probe would leave the rest with stale results.
+The check runs on its own schedule instead. Each probe reaches only one of many gateways, so if
+probes triggered the check, the other gateways would be left with stale results.
 """
 
 from __future__ import annotations

@@ -157,7 +157,8 @@ class ServiceContext:
         monitoring: The status and history that each node records.
         is_full_unlike_peers: Returns whether this node is full while most other nodes are not.
             Blocks.
-        has_declared_state: Returns whether readiness no longer waits for the declarations.
+        has_declared_state: Returns True once the node's readiness no longer depends on the
+            declarations being applied.
     """
 
     index: IndexReader

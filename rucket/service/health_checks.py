@@ -1,7 +1,7 @@
 """The checks behind the health routes.
 
-The routes need no credentials and are never shed. Checks that contact a device or another node
-therefore run only once for all concurrent requests.
+The routes need no credentials and are exempt from load shedding. Checks that contact a device or
+another node therefore run only once for all concurrent requests.
 """
 
 from __future__ import annotations

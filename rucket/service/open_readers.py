@@ -1,10 +1,10 @@
 """Tracks reads in progress, so that garbage collection does not remove their blobs.
 
-An object with many blobs is opened blob by blob, for as long as the client takes. Each process
-therefore publishes a garbage collection watermark every second. The watermark is a log timestamp.
-All current and future reads use snapshots that are at least that new. No such read can see a blob
-that became garbage before the watermark. Maintenance removes only garbage that is at or before
-every watermark and its own snapshot.
+An object's blobs are opened one at a time as the client reads, which can take a long time. Each
+process therefore publishes a garbage collection watermark every second. The watermark is a log
+timestamp. All current and future reads use snapshots that are at least that new. No such read can
+see a blob that became garbage before the watermark. The maintenance process removes only garbage
+that is at least as old as every watermark and as its own snapshot.
 
 A watermark that stops advancing, for example in a suspended process, only delays removal. The
 watermark of a dead process disappears (`rucket.store.watermark_files`).

@@ -21,8 +21,9 @@ async def permit_peer_deletion(
 ) -> removal.Permit:
     """Permits the deletion of the requested blobs, except those that the index still references.
 
-    If the node cannot bring its index up to date, it deletes all requested blobs. If its disk is
-    full, the node needs the space before it can apply the commands that dropped the references.
+    If the node cannot bring its index up to date, it deletes all requested blobs. This is necessary
+    because a node with a full disk must free space before it can apply the commands that dropped
+    the references.
     """
     assert context.cluster is not None, "only nodes of a cluster have peers"
     with context.index.snapshot() as snapshot:

@@ -1,9 +1,9 @@
 """Determines whether a cluster node can serve requests, by testing that it can reach a quorum.
 
-A node may receive the leader's messages while its own are lost, or may have lost the leader
-although its data is intact. Such a node would appear ready while its clients time out. Each
-readiness probe therefore starts a read barrier. The probe does not wait for the barrier, because a
-leader election also takes time and is no reason to send clients elsewhere.
+A node may receive the leader's messages while its own are dropped, or may be cut off from the
+leader even though its data is intact. Such a node would appear ready while its clients time out.
+Each readiness probe therefore starts a read barrier. The probe does not wait for the barrier,
+because a leader election also takes time and is no reason to send clients elsewhere.
 """
 
 from __future__ import annotations

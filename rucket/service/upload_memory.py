@@ -4,9 +4,9 @@ A buffer of up to 128 KiB is not counted, and a request holds one such buffer at
 memory is available, an upload uses larger buffers and receives the next buffer while the previous
 buffer is processed. Otherwise the upload uses small buffers sequentially.
 
-Requests never wait for memory, so slow clients cannot starve other clients. Only a document, which
-must fit in memory as a whole, is rejected when memory is exhausted, and the client may retry. A
-share of the memory is reserved for documents.
+Requests never wait for memory, so slow clients cannot starve other clients. When memory is
+exhausted, only documents (bodies that must be buffered in full, such as XML) are rejected, and the
+client may retry. A share of the memory is reserved for documents.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ _STREAMING_SHARE: Final = 7 / 8
 
 
 class UploadMemory:
-    """Tracks the total size of the body buffers. The user of each buffer must release the buffer.
+    """Tracks the total size of the body buffers. Callers must release their buffers.
 
     Args:
         size_bytes_max: The limit for all buffers together.
@@ -46,7 +46,7 @@ class UploadMemory:
         return self.held_bytes >= self._streaming_bytes_max
 
     def acquire(self, size_bytes: int) -> bool:
-        """Reserves memory for a buffer. Returns False if the limit does not allow the buffer."""
+        """Reserves memory for a buffer. Returns False if that would exceed the limit."""
         if self.held_bytes + _counted(size_bytes) > self._streaming_bytes_max:
             return False
         self.held_bytes += _counted(size_bytes)

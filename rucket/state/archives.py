@@ -2,7 +2,7 @@
 
 An object in an archive storage class is readable only while it is restored. The gateway determines
 when a restore completes and when it expires. Another request before the expiry changes the expiry
-time. The current time is the timestamp of the log entry.
+time. These rules use the log entry's timestamp as the current time.
 
 Source: S3 API Reference, "RestoreObject", and S3 User Guide, "Working with archived objects".
 """

@@ -1,4 +1,4 @@
-"""The authorization epoch, which tells whether a permission check is still current. No I/O.
+"""The authorization epoch, which shows whether a permission check is still current. No I/O.
 
 Whether a write is accepted can depend on users, access keys, entities, buckets, the cluster's
 membership and the cluster version. The epoch is the timestamp of the last log entry that changed

@@ -70,7 +70,7 @@ class WriteCondition(Record, frozen=True):
 
 
 class DeleteCondition(Record, frozen=True):
-    """The preconditions of a delete. A field of None imposes no condition.
+    """The preconditions of a delete. Fields that are None impose no condition.
 
     Source: S3 API, DeleteObject (If-Match, x-amz-if-match-size, x-amz-if-match-last-modified-time).
     """
@@ -144,8 +144,8 @@ class DeleteObject(Record, frozen=True, tag=4):
 
     `bypasses_governance` indicates that the requester is allowed to bypass governance retention and
     has asked to do so. `asked_at_ms` is the wall-clock time of the request, or 0 if no version is
-    permanently deleted. A retention expires only when both this time and the HLC timestamp have
-    passed it, because the HLC stays ahead after a clock error.
+    permanently deleted. A retention period expires only when both this time and the HLC timestamp
+    are past its end, because the HLC stays ahead after a clock error.
     """
 
     commit_id: Id
@@ -310,7 +310,7 @@ class PutBucketVersioning(Record, frozen=True, tag=16):
 
 
 class ObjectChanges(Record, frozen=True):
-    """In-place changes to a version. A field of None leaves the attribute unchanged.
+    """In-place changes to a version. A value of None leaves the attribute unchanged.
 
     A `retention` without a mode removes the retention.
     """
@@ -393,7 +393,7 @@ class RenameObject(Record, frozen=True, tag=20):
 
 
 class ChangeClusterNode(Record, frozen=True, tag=21):
-    """Adds a node to the cluster or updates a node. A field of None is left unchanged.
+    """Adds a node to the cluster or updates a node. Fields that are None are left unchanged.
 
     For a removed node, only the state can be changed. When a node registers itself, the command has
     an address and no state. The last two fields require cluster version 3.

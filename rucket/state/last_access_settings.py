@@ -2,7 +2,7 @@
 
 A deleted bucket is restored if another region has written to it in the meantime. The bucket's
 documents then get a new timestamp, although they are just the versions that the writing region
-happened to have. A policy that the deleting region had removed or narrowed would return.
+happened to have. A policy that the deleting region had removed or narrowed would take effect again.
 
 Once a bucket has been deleted, each access setting is therefore also kept as an entity with its
 true timestamp. A document that was *carried over*, meaning that it got a new timestamp in the

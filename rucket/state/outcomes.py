@@ -37,7 +37,7 @@ expired, the result is reported as unknown (`rucket.store.store`).
 """
 
 NOOP_COUNT_MIN = 4_194_304
-"""The index records whether a command had an effect for at least this many recent commands.
+"""For at least this many recent commands, the index records whether each one had an effect.
 
 Consumers that read the log later need this information (`rucket.state.delivery.events`).
 """

@@ -1,11 +1,12 @@
 """Measures the usage of a bucket, and decides whether a write fits in the bucket's quota. No I/O.
 
-The usage consists of all versions and all unfinished uploads. An upload counts as one object from
-its creation, and its parts count as bytes, so its completion never increases the usage. Delete
-markers do not count, so a delete never increases the usage either.
+The usage consists of all versions and all unfinished uploads. An upload counts as one object as
+soon as it is created, and its parts count as bytes, so its completion never increases the usage.
+Delete markers do not count, so a delete never increases the usage either.
 
-A write is refused only if it increases a quantity and leaves that quantity above its limit. A
-bucket that is over its quota therefore still accepts overwrites that do not make it larger.
+A write is refused only if it increases the size or the object count and leaves that value above its
+limit. A bucket that is over its quota therefore still accepts overwrites that do not make it
+larger.
 """
 
 from __future__ import annotations

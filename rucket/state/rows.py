@@ -488,8 +488,8 @@ def applied_position(snapshot: Snapshot) -> tuple[int, int]:
     """Returns the sequence number and timestamp of the last applied entry, or zeros if none.
 
     Raises:
-        CorruptionError: The position row is missing although outcomes exist. Every entry would
-            otherwise be applied again.
+        CorruptionError: The position row is missing although outcomes exist. Continuing would apply
+            every entry again.
     """
     value = snapshot.get(Table.META, APPLIED)
     if value is None:
@@ -513,8 +513,8 @@ def next_bucket_id(snapshot: Snapshot) -> int:
     """Returns the next unused bucket ID. IDs start at 1.
 
     Raises:
-        CorruptionError: The counter row is missing although buckets exist. An ID would otherwise be
-            reused.
+        CorruptionError: The counter row is missing although buckets exist. Continuing would reuse
+            an ID.
     """
     value = snapshot.get(Table.META, NEXT_BUCKET_ID)
     if value is not None:

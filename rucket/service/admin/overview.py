@@ -85,7 +85,7 @@ class Overview(msgspec.Struct, frozen=True):
         has_quorum: Whether that node can serve requests. Always true on a standalone server.
         bucket_count, object_count, stored_bytes: The totals, or None if no node has reported them.
         missing_blobs: The under-replicated blobs that the responding nodes have counted.
-        regions: The replication to each other region.
+        regions: The status of replication to each of the other regions.
         target_lag_s: The bucket replication lag of each target.
     """
 

@@ -76,7 +76,7 @@ def _node_down(node: str, since_ms: int | None) -> Problem:
 
 
 def _no_status(node: str, status: NodeStatus) -> Problem:
-    """Describes a node whose status is missing, which is normal just after its start."""
+    """Describes a node whose status is missing, which is normal just after the node starts."""
     if status.age_ms is None:
         period = "since it started"
     else:

@@ -25,7 +25,10 @@ if TYPE_CHECKING:
     from rucket.service.context import ServiceContext
 
 BUCKETS_PER_PAGE: Final = 1000
-"""How many buckets `list_quotas` examines per page. A page is empty if none has a quota."""
+"""How many buckets `list_quotas` examines per page.
+
+The page is empty if none of these buckets has a quota.
+"""
 
 _COUNTING_STEPS_MAX: Final = 200
 """The number of counting steps that `set_quota` waits for. The garbage job performs the rest."""

@@ -27,7 +27,7 @@ LOST_BLOBS_PER_PAGE: Final = 1000
 RECHECK_DELAYS_S: Final = (0.25, 1.0)
 """The delays before a problem is checked again.
 
-A new blob may reach some of its nodes only shortly after its commit.
+A new blob may not reach all of its nodes until shortly after it is committed.
 """
 
 _BLOBS_PER_BATCH: Final = 200

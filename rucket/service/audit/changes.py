@@ -29,11 +29,11 @@ class AuditedRequest(Protocol):
     """A request that is being served while the audit log is on."""
 
     def authenticated(self, requester: Requester, access_key_id: str) -> None:
-        """Records who has signed the request."""
+        """Records who signed the request."""
         ...
 
     def issued(self, requester: Requester, access_key_id: str) -> None:
-        """Records the temporary credentials that the request has obtained."""
+        """Records the temporary credentials that were issued in response to the request."""
         ...
 
     def describe(self) -> dict[str, object]:
@@ -44,7 +44,10 @@ class AuditedRequest(Protocol):
 
 
 AUDITED_REQUEST: Final[ContextVar[AuditedRequest | None]] = ContextVar("audited", default=None)
-"""The request that the current task serves. None in background work and if auditing is off."""
+"""The request that the current task is serving.
+
+The value is None in background tasks and when auditing is off.
+"""
 
 _OBJECT_COMMANDS: Final = (
     commands.PutObject,

@@ -1,6 +1,6 @@
 """The actions that S3 policies support, and the ACL permissions that correspond to them.
 
-Any other action in a policy is a typo and would protect nothing.
+Any other action in a policy is assumed to be a typo. Denying it would protect nothing.
 
 Source: Service Authorization Reference, "Actions, resources, and condition keys for Amazon S3", and
 S3 User Guide, "Access control list (ACL) overview" and "Mapping of ACL permissions and access

@@ -23,7 +23,10 @@ if TYPE_CHECKING:
 
 GRANT_ADMIN_ACTIONS: Final = "admin:GrantAdminActions"
 ADMIN_RESOURCE: Final = "arn:aws:s3:::*"
-"""The resource ARN of every admin action. It matches both ``*`` and the form in MinIO policies."""
+"""The resource ARN of every admin action.
+
+It matches both ``*`` and the resource ARN used in MinIO policies.
+"""
 
 
 def is_in_root_account(settings: ServiceSettings, requester: Requester) -> bool:

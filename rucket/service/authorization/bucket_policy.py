@@ -426,8 +426,8 @@ def principals_of(value: Any) -> Principals:
 def _is_principal(kind: str, name: str) -> bool:
     """Returns whether a principal is valid.
 
-    Wildcards are rejected, apart from a lone ``*`` as an AWS principal, because a Deny statement
-    with such a principal would match no user.
+    Wildcards are rejected, because a Deny statement with such a principal would match no user. The
+    exception is a lone ``*`` as an AWS principal.
     """
     if kind != "AWS":
         return bool(name) and name != "*"

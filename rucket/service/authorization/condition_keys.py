@@ -44,9 +44,7 @@ PROVIDED_KEYS: Final = _keys(
     x-amz-website-redirect-location
     """,
 )
-"""The lowercase condition keys that Rucket sets for a request in the same situations as AWS
-does.
-"""
+"""The supported condition keys, in lowercase. Rucket sets them in the same situations as AWS."""
 
 ABSENT_KEYS: Final = _keys(
     "aws",

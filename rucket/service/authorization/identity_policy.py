@@ -211,8 +211,8 @@ def _collect_statements(policies: Iterable[NamedPolicy], action: str) -> _Action
 def read_identity_policy(document: bytes) -> BucketPolicy:
     """Parses a stored identity policy.
 
-    Condition keys are not validated here. A stored statement may have any key if its actions were
-    unknown to the release that stored it.
+    Condition keys are not validated here. If the release that stored a statement did not recognize
+    its actions, the statement may contain arbitrary keys.
 
     Raises:
         MalformedPolicy: The document is invalid. The message gives the reason.

@@ -1,9 +1,9 @@
 """Matches policy patterns that contain ``*``, ``?`` and variables.
 
-``*`` matches any string and ``?`` matches a single character. ``${aws:username}`` expands to that
-value of the request, and ``${aws:username, 'nobody'}`` adds a default. ``${*}``, ``${?}`` and
-``${$}`` are the literal characters. A variable's value is matched literally, even if it contains
-wildcards.
+``*`` matches any string and ``?`` matches a single character. ``${aws:username}`` expands to the
+request's value for that key, and ``${aws:username, 'nobody'}`` adds a default. ``${*}``, ``${?}``
+and ``${$}`` are the literal characters. A variable's value is matched literally, even if it
+contains wildcards.
 
 After each ``*``, the first match is always the correct choice, so the matcher never backtracks. The
 cost is at most the pattern length times the string length.

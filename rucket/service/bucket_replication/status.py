@@ -95,7 +95,7 @@ def awaits_replication_elsewhere(
 ) -> bool:
     """Returns whether another region still has to replicate a version that was written there.
 
-    `replicated` is that region's progress report (`RegionHandshake`), if there is any.
+    `replicated` is that region's progress report (`RegionHandshake`), if there is one.
     """
     rules = rules_of(bucket)
     if rules is None or replicated is None:

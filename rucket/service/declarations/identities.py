@@ -41,7 +41,7 @@ _NONCE_LENGTH: Final = 8
 
 
 def review_policy(context: ServiceContext, root: Requester, declared: DeclaredPolicy) -> Review:
-    """Returns a step to create the policy if missing, or reports that its document differs."""
+    """Returns a step that creates a missing policy, or reports that the stored policy differs."""
     with context.index.snapshot() as snapshot:
         found = find_by_name(snapshot, root.account_id, RecordType.POLICY, declared.name)
         stored = None if found is None else kinds.DEFAULT_VERSION.get(snapshot, found.record_id)
@@ -95,8 +95,8 @@ def review_group(context: ServiceContext, root: Requester, declared: DeclaredGro
 def review_user(context: ServiceContext, root: Requester, declared: DeclaredUser) -> Review:
     """Compares a user and the user's key with the declaration, and returns the differences.
 
-    The key is created last, so that it never works without the Deny statements of the user's
-    policies.
+    The key is created last, so that it cannot be used before the Deny statements in the user's
+    policies are in effect.
 
     Raises:
         NoSuchEntity: A policy or group does not exist.

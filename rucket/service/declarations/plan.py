@@ -80,7 +80,8 @@ class Review:
 
     Attributes:
         steps: The changes to commit, in order. A step may depend on the steps before it.
-        differences: Sentences about stored state that contradicts the declaration and is kept.
+        differences: Sentences that describe how the stored state contradicts the declaration. That
+            state is left unchanged.
     """
 
     steps: list[Step] = field(default_factory=list)

@@ -27,10 +27,10 @@ NEW_CLUSTER_WAIT_S: Final = 60.0
 
 UNREACHABLE_WAIT_S: Final = 10.0
 SYNC_WAIT_S: Final = 60.0
-"""How long readiness waits for an unreachable region and for a reachable region, respectively."""
+"""How long an unreachable region and a reachable region, respectively, may delay readiness."""
 
 _CONFIRMATIONS: Final = 2
-"""Each region is polled twice, because a full sync shows in its handshake only after a delay."""
+"""Each region is polled twice, because its handshake does not report a full sync immediately."""
 
 _logger = logging.getLogger(__name__)
 
@@ -98,9 +98,9 @@ async def _await_regions(
 ) -> None:
     """Waits until nothing is missing, or until this region has the changes of all other regions.
 
-    The last write wins between regions. A region that created a declared item again would
-    therefore undo what an operator has changed elsewhere, such as the deactivation of a key. For
-    that reason, only readiness has a time limit.
+    Across regions, the last write wins. Recreating a declared item here would therefore undo an
+    operator's changes elsewhere, such as the deactivation of a key. For that reason, the wait has
+    no time limit, although the node may report itself as ready after a timeout.
     """
     started_s, reported_s = context.clock.monotonic_s(), None
     peers = [_RegionProgress(context, region) for region in regions]
@@ -135,7 +135,7 @@ class _RegionProgress:
 
     @property
     def wait_s(self) -> float:
-        """How long readiness waits for the region."""
+        """How long to wait for the region before this node may report itself as ready."""
         return UNREACHABLE_WAIT_S if self._needed_hlc is None else SYNC_WAIT_S
 
     async def has_delivered(self) -> bool:

@@ -75,7 +75,7 @@ class StreamSealer:
     def seal(self, plain: Buffer, *, is_last: bool) -> memoryview:
         """Appends `plain` to the buffered data and encrypts all complete chunks.
 
-        A chunk that might be the last is held back until that is known, because the tag covers the
+        A chunk is held back until it is known whether more data follows, because the tag covers the
         last-chunk flag.
         """
         assert not self._is_ended, "encrypting a second body with this key would reuse nonces"

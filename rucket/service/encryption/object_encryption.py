@@ -211,8 +211,9 @@ class ObjectEncryption:
         return self._require_ring(record).unwrap(record)
 
     def wrap_with_active_key(self, data_key: DataKey, random: Random) -> bytes | None:
-        """Wraps an imported data key with the active master key. Returns None if there is no such
-        key.
+        """Wraps an imported data key with the active master key.
+
+        Returns None if no master key is configured.
         """
         return None if self._ring is None else self._ring.active.wrap(data_key, random)
 

@@ -59,8 +59,9 @@ class RenamedBucket(msgspec.Struct, frozen=True):
 
 
 class RenamedUser(msgspec.Struct, frozen=True):
-    """A user who was renamed because two regions each had a user with that name before they
-    joined.
+    """A user who was renamed because of a name conflict.
+
+    Two regions each had a user with this name before they joined multi-region replication.
     """
 
     name: str

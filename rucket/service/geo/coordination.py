@@ -5,8 +5,8 @@
 - A delete of a missing object first fetches the object if a client could know about it.
 
 The region that receives a request authorizes it, verifies and encrypts the body, and builds the
-command. Only the command and the data are sent. A copy can therefore use a source, and a completion
-can use parts, that the home region does not have.
+command. Only the command and the data are sent. The home region therefore does not need to have the
+source of a copy or the parts of a multipart upload.
 """
 
 from __future__ import annotations
@@ -62,7 +62,7 @@ if TYPE_CHECKING:
 _DECISION_TIMEOUT_S: Final = 45.0
 """How long to wait for the home region's decision.
 
-The value exceeds that region's combined timeouts to read, replicate and confirm a write.
+The value exceeds the sum of that region's timeouts for reading, replicating and confirming a write.
 """
 
 _NO_WRITE_CONDITION: Final = WriteCondition()

@@ -1,4 +1,4 @@
-"""Sends changes to another region at once, without waiting for the replication stream.
+"""Sends changes to another region immediately, without waiting for the replication stream.
 
 The stream sends the same changes again, which is harmless because merging is idempotent.
 """

@@ -86,8 +86,8 @@ class FullSync(Record, frozen=True):
         after: The last row key, name or object key that was processed.
         knows_removals: Whether tombstones have been sent. A sync started by an earlier release
             sends them last.
-        since_hlc: The time since which the other region lacks changes that the log no longer has.
-            This is 0 if an earlier release started the sync.
+        since_hlc: The other region is missing changes from this time on, and they are no longer in
+            the log. This is 0 if an earlier release started the sync.
         told_from_hlc: The log stream sends versions after this timestamp. This is also 0 if an
             earlier release started the sync.
     """

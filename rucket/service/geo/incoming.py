@@ -1,8 +1,8 @@
 """Receives changes from another region, which `rucket.state.rules.version_merging` then merges.
 
 A batch is applied in this order: deletions, buckets, users and access keys, entities, and finally
-versions, which are merged concurrently. Deletions come first, because a non-empty bucket survives
-its deletion in another region.
+versions, which are merged concurrently. Deletions come first, because a bucket that was deleted in
+another region is kept here unless it is empty.
 
 A small version arrives with its data. If the data is missing, the result is WANTED and the sender
 transfers it in pieces. If a change is ahead of the local clock, the result is AHEAD and the sender

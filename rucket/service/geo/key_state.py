@@ -1,4 +1,4 @@
-"""Reads the replicated rows of individual keys, which determine the result of a request."""
+"""Reads the replicated rows that determine the result of a request for a given key."""
 
 from __future__ import annotations
 

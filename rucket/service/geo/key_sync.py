@@ -9,8 +9,8 @@ Both directions use the normal replication messages and merge rules. They apply 
 the replication stream, but sooner. A pull includes small bodies and waits for the stream to deliver
 large bodies.
 
-A stream carries only its own region's writes, and that region may be down. A pull therefore asks
-the peer to relay a large version from a third region.
+A stream carries only its own region's writes, and that region may be down. If a large version was
+written in a third region, a pull therefore asks the peer to relay it.
 """
 
 from __future__ import annotations
@@ -383,7 +383,7 @@ def _is_known(snapshot: Snapshot, change: SentChange) -> bool:
 def _written_elsewhere(
     merged: Sequence[tuple[SentChange, Result]], region: str
 ) -> tuple[ObjectRef, ...]:
-    """Return the versions whose data is missing and that the stream of `region` will not send."""
+    """Return the versions whose data is missing and will not arrive in the stream from `region`."""
     return tuple(
         ObjectRef(change.key, name_of(change.metadata))
         for change, result in merged

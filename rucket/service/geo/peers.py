@@ -47,7 +47,7 @@ class Peer:
 
         Raises:
             RegionUnreachableError: the call timed out, and may still take effect. Also raised
-                without a call if too many earlier calls are pending.
+                without making the call if too many earlier calls are pending.
         """
         if self._pending_count >= _PENDING_CALLS_MAX:
             raise RegionUnreachableError(f"too many calls to region {self.name} are pending")
@@ -85,7 +85,8 @@ async def reach_quorum(
 ) -> bool:
     """Run `work` for all peers at once, and return whether `needed` of them succeeded in time.
 
-    An `OperatingError` counts as a failure. Work that is unfinished on return keeps running.
+    An `OperatingError` counts as a failure. Unfinished work keeps running after this function
+    returns.
     """
     if needed <= 0 or not peers:
         return needed <= 0

@@ -22,7 +22,7 @@ def sent_user(snapshot: Snapshot, change: UserChange) -> SentUser | None:
 
     The message has the whole record for regions with earlier cluster versions, and the individually
     replicated attributes (`facts`) for newer regions. The receiver merges the attributes in a
-    single command, so the user never exists there without the restrictions that apply to the user.
+    single command, so the user never exists there without their restrictions.
     """
     name = find_user_name(snapshot, "canonical_id", change.canonical_id) or change.name
     if change.access_key_id and (key := find_access_key(snapshot, change.access_key_id)):

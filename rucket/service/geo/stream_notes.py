@@ -14,7 +14,7 @@ STATE_KEY: Final = b"state"
 FULL_SYNC_KEY: Final = b"filling"
 SENT_KEY: Final = b"told"
 WITHHELD_KEY: Final = b"withheld"
-"""The other region's cluster version at the time when entities were first withheld from it."""
+"""The other region's cluster version when entities were first withheld from it."""
 
 
 class StreamState(Record, frozen=True):

@@ -48,7 +48,7 @@ def unwrap_key(wrapped: bytes, sealing_key: bytes) -> bytes:
 
 
 def export_entity(entity: Entity, sealing_key: bytes) -> Entity:
-    """Converts any stored entity to the form used for transfer to another region.
+    """Converts a stored entity of any kind to the form used for transfer to another region.
 
     Raises:
         CorruptionError: See `unwrap_key`.
@@ -57,7 +57,7 @@ def export_entity(entity: Entity, sealing_key: bytes) -> Entity:
 
 
 def import_entity(entity: Entity, sealing_key: bytes) -> Entity:
-    """Converts any received entity to the form used for storage in this region.
+    """Converts a received entity of any kind to the form used for storage in this region.
 
     Raises:
         RegionRejectedError: The entity is a malformed session key or service key.

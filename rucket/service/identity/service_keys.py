@@ -130,7 +130,7 @@ async def update_service_key(
 
 
 async def delete_service_key(context: ServiceContext, key: ServiceKey) -> None:
-    """Deletes a key, which also ends the sessions that it has started."""
+    """Deletes a key, which also ends the sessions that were started with it."""
     key_id = key.access_key_id
     with context.index.snapshot() as snapshot:
         regions = [entity.key.name for entity in KEY_USE.entities_of(snapshot, key_id)]

@@ -47,9 +47,9 @@ class Translation(NamedTuple):
     """A translated policy.
 
     Attributes:
-        notes: Describe the actions that have no equivalent and therefore grant nothing.
-        losses: Describe the statements that were dropped or that deny more than before, because a
-            condition key or a variable has no equivalent.
+        notes: Messages about the actions that have no equivalent and therefore grant nothing.
+        losses: Messages about the statements that were dropped or that deny more than before,
+            because a condition key or a variable has no equivalent.
     """
 
     document: bytes
@@ -318,8 +318,9 @@ def _statements_of(document: bytes) -> list[Statement]:
 
 
 def _elements(value: object, names: str) -> dict[str, Any]:
-    """Returns the elements of a JSON object that are not null or empty. MinIO ignores the case of
-    their names.
+    """Returns the elements of a JSON object, omitting null and empty values.
+
+    As in MinIO, element names are case-insensitive.
     """
     if not isinstance(value, dict):
         raise MalformedPolicy(

@@ -77,8 +77,9 @@ def granted_by(texts: Iterable[str], *, covers_buckets: bool) -> frozenset[str]:
     """Returns the actions that the Action element of an Allow statement grants on MinIO.
 
     Args:
-        covers_buckets: Whether the statement applies to whole buckets. Otherwise, its holder cannot
-            publish objects on MinIO, and must not be able to publish them with an ACL either.
+        covers_buckets: Whether the statement applies to whole buckets. If it does not, MinIO does
+            not let the user make objects public, so the user must not be able to do so with an ACL
+            in Rucket either.
     """
     texts = list(texts)
     matched, named = matched_by(texts), {text.lower() for text in texts}

@@ -111,8 +111,8 @@ async def ensure_user(context: ServiceContext, requester: Requester, name: str) 
 async def put_access_key(context: ServiceContext, user: User, key: NewAccessKey) -> None:
     """Gives an IAM user an access key, or replaces the secret of that key.
 
-    A replacement deletes the key and creates it again, which ends the key's sessions. The key is
-    unknown between the two commits.
+    A replacement deletes the key and creates it again, which ends the key's sessions. The key does
+    not exist between the two commits.
 
     Raises:
         InvalidArgument: The ID or the secret is invalid.

@@ -6,7 +6,7 @@ the meantime, `apply` returns `Conflicted` and the copy is retried. Inline data 
 
 The data is read, verified and rewritten in these cases:
 
-- Exactly one of the source and the copy is encrypted.
+- Either the source or the copy is encrypted, but not both.
 - The copy is an encrypted part, which needs its own stream.
 - The copy's storage class uses different devices.
 
@@ -305,8 +305,8 @@ async def _copy_part_content(
 ) -> tuple[Part, Content, Ingested | None] | None:
     """Shares or rewrites the data of a part. Returns None if the source has changed.
 
-    A part must have its own stream if encrypted, is never inline, and must be on the devices of its
-    storage class.
+    A part is never inline, and must be on the devices for its storage class. An encrypted part also
+    needs its own stream.
     """
     context, (source, content) = reader.context, found
     computation = plan.new_checksum()

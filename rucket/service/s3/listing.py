@@ -6,7 +6,8 @@ byte order.
 
 The cost of a page depends on its entries and not on the number of keys rolled up, because only the
 first key of each common prefix is read. Rows are read in slices with separate snapshots, and other
-requests can run in between. Each part of a listing is therefore as current as its slice.
+requests can run in between. Different parts of a listing may therefore reflect different points in
+time.
 
 Source: S3 API, ListObjectsV2, and S3 User Guide, "Organizing objects using prefixes".
 """

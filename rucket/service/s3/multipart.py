@@ -363,7 +363,8 @@ def _previous_completion(snapshot: Snapshot, name: UploadName, parts_digest: byt
 def _deduplicate_parts(requested: Sequence[RequestedPart]) -> list[RequestedPart]:
     """Validates the order of the parts and removes duplicates.
 
-    A client that uploaded a part twice may list it twice. As with the uploads, the last entry wins.
+    A client that uploaded a part twice may list it twice. The last entry wins, just as the last
+    upload of the part does.
     """
     for part, following in itertools.pairwise(requested):
         if part.part_number > following.part_number:

@@ -221,7 +221,7 @@ def _unchanged_condition(newest: ObjectMetadata | None) -> WriteCondition:
 def find_existing_replica(
     context: ServiceContext, bucket: BucketInfo, key: str, origin: ReplicationStatus
 ) -> StoredObject | None:
-    """Returns the newest version if an earlier attempt already stored it as this replica."""
+    """Returns the newest version if it is this same replica, stored by an earlier attempt."""
     return _matching_replica(bucket, _newest_version(context, bucket, key), origin)
 
 

@@ -35,7 +35,8 @@ def check_object_fits(
 ) -> None:
     """Checks that a new version of an object fits in the bucket's quota.
 
-    A write whose condition fails is not refused here, so that it gets the error for the condition.
+    The check is skipped if the write's precondition fails, so that the client gets the precondition
+    error instead.
 
     Raises:
         QuotaExceeded: The version does not fit.

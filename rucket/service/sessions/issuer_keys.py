@@ -1,7 +1,7 @@
 """Caches the public keys of an OpenID Connect issuer, and refreshes them when they are rotated.
 
 Anyone can send a token, so a token must not be able to cause unlimited requests to the issuer.
-There is one fetch at a time, and at most one per `Issuer.refetch_interval_s`.
+Fetches never overlap, and happen at most once per `Issuer.refetch_interval_s`.
 """
 
 from __future__ import annotations

@@ -138,7 +138,7 @@ def new_link(
 
 
 def expiry_after(now_ms: int, duration_s: int) -> int:
-    """Returns a session's expiry time, rounded down to a whole second as clients store it."""
+    """Returns a session's expiry time, rounded down to the second to match what clients store."""
     return (now_ms // 1000 + duration_s) * 1000
 
 

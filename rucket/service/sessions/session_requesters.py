@@ -29,9 +29,7 @@ _FINGERPRINT_SIZE_BYTES: Final = 12
 
 
 def key_origin(access_key_id: str, credentials: Credentials) -> KeyOrigin:
-    """Builds the record that identifies the long-term access key from which a session
-    originates.
-    """
+    """Builds the origin record for a session that starts from a long-term access key."""
     requester = credentials.requester
     digest = hashlib.sha256(credentials.secret_access_key.encode()).digest()
     return KeyOrigin(

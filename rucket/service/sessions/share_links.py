@@ -1,7 +1,8 @@
 """Issues the session behind a share link.
 
 The session can only read one object, and its secret never leaves the server. Like every session,
-it is evaluated with its creator's current policies and ends with the creator's key, user or role.
+it is evaluated with its creator's current policies and ends when the creator's key, user or role is
+no longer valid.
 """
 
 from __future__ import annotations

@@ -49,7 +49,7 @@ class KeyOrigin(Record, frozen=True, tag=1):
 
     Attributes:
         user_id: The canonical ID of the key's user.
-        account_root_id: The canonical ID of the root of that user's account.
+        account_root_id: The canonical ID of the root user in the same account.
         fingerprint: Identifies the key's secret, which can change in the configuration file.
     """
 
@@ -63,8 +63,7 @@ class WebOrigin(Record, frozen=True, tag=2):
     """The OpenID Connect token with which a chain of sessions began.
 
     Attributes:
-        account_root_id: The canonical ID of the root user of the account that the session belongs
-            to.
+        account_root_id: The canonical ID of the root user in the session's account.
         claims: The other claims that policies may test during the session.
         group_ids: The groups that the token's claims named, if no role was assumed.
         policy_ids: The managed policies that the token's claims named, if no role was assumed.

@@ -1,4 +1,4 @@
-"""Stores the log positions of notification targets and past notification rules. No I/O.
+"""Stores past notification rules and each notification target's log position. No I/O.
 
 ::
 
@@ -8,10 +8,10 @@
 
 A target can be hours behind, but each event must be matched against the rules that were in force
 when it happened. `apply` therefore saves a bucket's previous rules whenever they change. The rules
-for a log record are the first saved rules after that record, or else the bucket's current rules.
+for a log record are the first rules saved after that record, or else the bucket's current rules.
 Saved rules are removed once every target has passed them.
 
-`apply` also creates a target's position with the first rule that refers to the target, so the log
+`apply` also creates a target's position as soon as a rule refers to the target, so the log
 is retained from that record on, even if delivery is not running yet.
 """
 

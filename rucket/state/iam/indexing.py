@@ -93,7 +93,7 @@ def purge_record(record_id: str, transaction: Transaction) -> None:
 def remove_records_of(root_id: str, transaction: Transaction, *, has_regions: bool) -> None:
     """Removes the records of a deleted account.
 
-    With multiple regions, the records are only disabled, by the root user's deletion marker. Their
+    With multiple regions, the root user's deletion marker merely disables the records. Their
     entities are kept, so that all regions hold the same entities.
     """
     for link in links_to(transaction, "", links.OWNED, root_id):

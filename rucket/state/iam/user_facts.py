@@ -45,8 +45,10 @@ for an IAM user.
 """
 
 ROOT_CREATED: Final = EntityKind(3, "user-root-created", (_USER,), Codec(int), latest_or_present)
-"""The creation time of an IAM user's root user. A root user can be deleted and recreated with the
-same ID, and the new root user must not inherit IAM users.
+"""The creation time of the root user in an IAM user's account.
+
+A root user can be deleted and recreated with the same ID, and the new root user must not inherit
+IAM users.
 """
 
 DISPLAY_NAME: Final = EntityKind(4, "user-display-name", (_USER,), _TEXT, latest_or_present)

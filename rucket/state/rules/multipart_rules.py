@@ -281,7 +281,7 @@ def _expire_completed_uploads(transaction: Transaction, hlc: int) -> None:
     """Removes a few expired records of completed uploads.
 
     Upload IDs start with their creation time, so the first rows are the oldest. Checking a few rows
-    per completion keeps up with new rows.
+    per completion is enough to keep up with new rows.
     """
     oldest = transaction.scan(Table.COMPLETED_UPLOADS, b"", None, _COMPLETED_UPLOADS_SCANNED)
     for upload_id, value in oldest:

@@ -154,8 +154,8 @@ def add_causal_history(
 
     The history records which versions the writer had seen.
 
-    For a null version, the history is based on the null version that it replaces. A writer that
-    knows the current version may not know an older null version.
+    For a null version, the history is based on the null version that it replaces. A writer that has
+    seen the current version may not have seen an older null version.
     """
     if command.region and metadata.is_null_version and statistics.versioning:
         current = find_version(transaction, command.bucket_id, command.key, NULL_VERSION)

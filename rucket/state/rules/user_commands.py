@@ -112,8 +112,8 @@ def put_access_key(command: PutAccessKey, hlc: int, transaction: Transaction) ->
     """Creates an access key.
 
     The key records its user's creation time, in case the user ID is later reused. Commands from the
-    IAM API also include that time. From cluster version 5, `apply` checks for these commands that
-    IAM's key quota is not exceeded and that the name still belongs to the same user.
+    IAM API also include that time. For these commands, starting with cluster version 5, `apply`
+    checks that IAM's key quota is not exceeded and that the name still belongs to the same user.
     """
     user = find_user(transaction, command.access_key.user_name)
     expected_hlc = command.access_key.user_created_hlc
@@ -210,7 +210,7 @@ def _newest_hlc(command: MergeUser) -> int:
 def _legacy_deletions(snapshot: Snapshot, command: MergeUser) -> list[Entity]:
     """Returns the deletions that an earlier cluster version recorded only in registers.
 
-    Under that version, a deleted user could be resurrected and may be in use again. Such a user is
+    That version could resurrect a deleted user, so the user may be in use again. Such a user is
     kept in any region that already has the user or that never applied the deletion.
     """
     known = recorded_changes(snapshot, RegisterKind.USER_REMOVAL, command.name)

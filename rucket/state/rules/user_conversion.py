@@ -1,9 +1,9 @@
 """Converts whole user records from earlier cluster versions to individual attributes. No I/O.
 
 Users are converted in batches. The command that raises the cluster version converts the first
-batch. A row in META holds the position while users remain. An unconverted user works as before, and
-is converted early if modified. Cluster version 5 walks the users again, to write their rows in
-IAM_LINKS.
+batch. A row in META tracks the position until all users are converted. An unconverted user works as
+before, and is converted early if modified. Cluster version 5 walks the users again, to write their
+rows in IAM_LINKS.
 """
 
 from __future__ import annotations

@@ -3,12 +3,12 @@
 The result is the same regardless of the order, delay or duplication of messages:
 
 - Versions are ordered by timestamp. A deleted version is never resurrected.
-- A key has at most one null version, which is the newest. A deleted null version stays deleted,
-  unless it was written after the deletion.
+- A key has at most one null version, and the newest one wins. Once it is deleted, only a null
+  version written after the deletion can take its place.
 - A version that loses to a concurrent write is recorded as a conflict. If no other row holds the
   version, the conflict keeps it as a hidden version.
-- Each in-place attribute independently takes its latest change. A retention in compliance mode is
-  never shortened.
+- Each mutable attribute is merged separately, and its latest change wins. Retention in compliance
+  mode is never shortened.
 
 A log entry's timestamp must be greater than every timestamp that the entry carries, so that later
 local writes win. A version that is ahead of this region's clock must therefore be sent again later.

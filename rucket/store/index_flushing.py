@@ -20,8 +20,10 @@ if TYPE_CHECKING:
 INTERVAL_S: Final = 5.0
 SYNC_AFTER_S: Final = 0.5
 REPLAY_S_MAX: Final = 1.0
-"""Limit on the estimated replay time. A real start may take several times longer, because the page
-cache is cold and other data must be read too. See docs/operations/sizing.md.
+"""Limit on the estimated replay time.
+
+An actual startup may take several times longer, because the page cache is cold and other data must
+be read too. See docs/operations/sizing.md.
 """
 
 CHECK_INTERVAL_S: Final = 0.25

@@ -1,4 +1,4 @@
-"""Rebuilds the index from the WAL, starting from a checkpoint if a usable checkpoint exists.
+"""Rebuilds the index from the WAL, starting from a checkpoint if a usable one exists.
 
 The rebuilt index is identical row for row, because the index is a deterministic function of the WAL
 and a checkpoint is the result of that function at a given position.
@@ -125,7 +125,7 @@ class CheckpointSource:
         self._directory = directory
 
     def remove_after(self, position: int) -> None:
-        """Durably removes the checkpoints after `position`, which include lost records."""
+        """Durably removes the checkpoints after `position`, because they include lost records."""
         remove_checkpoints_after(self._disk, self._directory, position)
 
     def load_into(self, transaction: Transaction, log: LogExtent) -> None:

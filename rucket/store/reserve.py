@@ -10,7 +10,7 @@ the store are therefore refused early::
     none           deletes, after the reserve file has been released
 
 The reserve file protects against another program filling the disk. While the file is absent, only
-deletes are accepted. The file is recreated as soon as twice its size is free.
+deletes are accepted. The file is recreated as soon as the free space reaches twice its size.
 """
 
 from __future__ import annotations

@@ -113,9 +113,9 @@ class Store:
     def recover(self, acknowledged: int = 0) -> int:
         """Replays the log into the index. Blocks.
 
-        By default, records are durable before they are applied. If the index or another source is
-        ahead of the log, the log must then have lost records. Recovery refuses to continue, because
-        that would make the loss permanent. A log with deferred syncs is allowed to lose its newest
+        By default, records are durable before they are applied. So if the index or another source
+        is ahead of the log, the log must have lost records. Recovery then stops, because continuing
+        would make the loss permanent. A log with deferred syncs is allowed to lose its newest
         records, and in that case the index is rebuilt.
 
         Args:

@@ -85,12 +85,12 @@ class SyncSchedule:
 
     @property
     def unsynced_operation_count(self) -> int:
-        """The number of writes that a power failure could lose at this moment."""
+        """The number of writes that could be lost if the power failed now."""
         return self.operation_count + self._syncing_operation_count
 
     @property
     def unsynced_size_bytes(self) -> int:
-        """The total size of the writes that a power failure could lose at this moment."""
+        """The total size of the writes that could be lost if the power failed now."""
         return self.size_bytes + self._syncing_size_bytes
 
     def record_write(self, operation_count: int, size_bytes: int, now_s: float) -> None:

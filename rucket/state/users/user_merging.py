@@ -142,7 +142,7 @@ def access_keys_of(user_name: str, transaction: Transaction) -> list[AccessKey]:
 
 
 def with_local_name(user: User, hlc: int, transaction: Transaction) -> User:
-    """Returns a user from another region, with the name that applies in this region.
+    """Returns another region's user record under the name that the user has in this region.
 
     If two users have the same name, the newer user is renamed.
     """

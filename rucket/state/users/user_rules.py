@@ -38,7 +38,8 @@ _ACCESS_KEYS_PER_SCAN = 100
 def put_user(command: PutUser, hlc: int, transaction: Transaction) -> Outcome:
     """Creates or updates a user. Names, canonical IDs, account IDs and email addresses are unique.
 
-    An update to an IAM user must be based on the latest change, so that it cannot undo that change.
+    An update to an IAM user must be based on the user's latest state, so that it cannot overwrite a
+    concurrent change.
     """
     existing = find_user(transaction, command.user.name)
     if command.must_be_new and existing is not None:

@@ -72,7 +72,7 @@ def is_converted(snapshot: Snapshot, user_id: str) -> bool:
 
 
 def convert_user(user_id: str, transaction: Transaction) -> bool:
-    """Converts a user who has only a whole record to individually stored attributes.
+    """Converts a user from a single record to individually stored attributes.
 
     Returns whether a conversion was needed.
     """
@@ -120,7 +120,7 @@ def _is_obsolete(snapshot: Snapshot, fact: Entity) -> bool:
 def is_deleted(user: User, transaction: Transaction) -> bool:
     """Returns whether a recorded deletion applies to the user.
 
-    If the root user of an IAM user was deleted, a deletion is recorded for the IAM user too.
+    If the account's root user has been deleted, this also records a deletion for the IAM user.
     """
     if user.iam is not None and (root_deleted_hlc := deleted_hlc_of(transaction, user.iam.root_id)):
         root_created_hlc = ROOT_CREATED.get(transaction, user.canonical_id) or user.created_hlc

@@ -50,7 +50,7 @@ class Expiry:
 
 
 def expire_backups(target: BackupTarget, keep: int, known: Collection[str]) -> Expiry:
-    """Removes all backups except the newest ones. `keep` is the number to retain. Blocks.
+    """Removes all but the newest `keep` backups. Blocks.
 
     Interrupted backups are removed if they are older than all retained backups.
 

@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 class Inventory:
     """An inventory of a target's blobs. The constructor blocks while it lists the target.
 
-    A listing only proves that a file exists. An omitted file may still exist.
+    A listing can prove that a file exists, but not that a file is missing.
     """
 
     def __init__(self, target: BackupTarget) -> None:

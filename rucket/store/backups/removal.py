@@ -47,7 +47,7 @@ def remove_from_target(
        lock can be lost checks it before every attempt to delete.
     2. At least one backup is retained, and the caller has read all references in every such backup.
     3. No retained backup references the file.
-    4. The file is known to belong to a retired backup. Absence from a listing is never a reason.
+    4. The file is known to belong to a retired backup. Absence from a listing is not enough.
 
     Raises:
         BackupTargetError: a condition does not hold, or the target refuses the removal.

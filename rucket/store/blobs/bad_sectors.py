@@ -40,7 +40,7 @@ class RecordFile(Protocol):
 class BadSectorTolerantFile:
     """A file wrapper that returns zeros for unreadable blocks.
 
-    The data may therefore be incomplete, and must never be used to decide on a deletion.
+    The data may therefore be incomplete, and must never be used to decide what to delete.
 
     Attributes:
         bad_count: The number of blocks that could not be read.

@@ -38,8 +38,8 @@ RECORD_ALIGNMENT_BYTES: Final = 4096
 
 _TOKEN_ATTEMPTS_MAX: Final = 1000
 """The maximum number of attempts to generate an ID that places a blob on this node. The limit is
-needed because placement never chooses a node that is leaving the cluster. The blobs that such a
-node still writes are moved later.
+needed because placement never chooses a node that is leaving the cluster. Any blobs that such a
+node writes in the meantime are moved later.
 """
 
 _CACHED_ORIGINS_MAX: Final = 4096

@@ -11,7 +11,7 @@ A file stays open until it is synced, because a reopened file might not report w
 segment also stays locked, so that it is not compacted in the meantime.
 
 A failed sync is never retried, because the kernel marks the unwritten pages as clean. The device
-then accepts no more blobs, and checksums detect any data that a power failure loses. If a process
+then accepts no more blobs, and checksums detect any data lost in a power failure. If a process
 is killed, the kernel eventually writes back its unsynced files.
 """
 
@@ -122,7 +122,7 @@ class DeferredSync:
 
     @property
     def unsynced_blob_count(self) -> int:
-        """The number of blobs that a power failure could lose at this moment. Does not block."""
+        """The number of blobs that could be lost if the power failed now. Does not block."""
         return self._schedule.unsynced_operation_count
 
     def add_file(self, file: File, directory: str, size_bytes: int) -> None:
@@ -240,7 +240,7 @@ async def run_sync_timer(tasks: Tasks, device: int, deferred_sync: DeferredSync)
     """Runs forever, syncing a device's blobs when they are due even if no more writes arrive.
 
     When nothing is due, the task sleeps for the permitted sync delay. A blob that is written during
-    the sleep cannot become due any earlier.
+    the sleep cannot become due before the task wakes up.
     """
     match deferred_sync.strategy.mode:
         case SyncMode.PERIODIC:

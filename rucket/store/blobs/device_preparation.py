@@ -15,11 +15,11 @@ mount point or another node's device for one of its own devices:
     unreadable                   at this path      lost
     unreadable                   no                refused
 
-All devices are checked before anything is written, so a refused start leaves them unchanged. The
-server needs at least one device to start. It logs lost devices and continues without them, because
-serving the remaining blobs is better than an outage. Each accepted device is tested by writing and
-syncing a probe file. A device that fails the test is used read-only. Device 0 is the blob directory
-inside the data directory, if that directory was ever used.
+All devices are checked before anything is written, so they are unchanged if the server refuses to
+start. The server needs at least one device to start. It logs lost devices and continues without
+them, because serving the remaining blobs is better than an outage. Each accepted device is tested
+by writing and syncing a probe file. A device that fails the test is used read-only. Device 0 is the
+blob directory inside the data directory, if that directory was ever used.
 
 The registry also records the state of each device (`DeviceUse`), derived from the configuration:
 

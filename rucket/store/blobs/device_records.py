@@ -54,7 +54,7 @@ class KnownDevice:
 
     Attributes:
         path: Location at the last start. A relative path is relative to the data directory.
-        was_drained: Whether draining was ever started, so that the blobs may be on other devices.
+        was_drained: Whether draining was ever started. If so, blobs may be on other devices.
         is_forgotten: Whether the device was lost with its blobs and has been written off. A
             forgotten device counts as removed.
     """

@@ -304,7 +304,7 @@ class DeviceDrain:
     def _find_map(self, segment_id: bytes) -> Mapping[int, RecordLocation]:
         """Returns the relocation map of a segment, or an empty map if the file is damaged.
 
-        The records of a damaged map count as lost and are moved as well.
+        Records that a damaged map pointed to are classified as lost, but are still moved.
         """
         try:
             return self._packed.relocations.get_map(segment_id)

@@ -161,7 +161,7 @@ class FileBlobs(DeviceBlobStore):
     def _make_parents(self, directory: str) -> None:
         """Creates the parent directories once per process.
 
-        This also runs for existing directories, because a crash may have prevented their sync.
+        Existing directories are not skipped, because a crash may have left them unsynced.
         """
         components = directory.removeprefix(self._directory + "/").split("/")
         for depth in range(1, len(components) + 1):
@@ -251,7 +251,7 @@ class FileBlobs(DeviceBlobStore):
         return sorted(prefixes)
 
     def _subdirectories(self, directory: str) -> list[tuple[int, str]]:
-        """Returns the existing subdirectories, each with the third ID byte of its blobs."""
+        """Returns a (third blob ID byte, path) pair for each existing subdirectory."""
         names = self._disk.list_directory(directory)
         return [
             (_DIRECTORY_NUMBERS[name], f"{directory}/{name}")

@@ -1,8 +1,8 @@
 """A placeholder for a device that an operator has declared permanently lost.
 
 The placeholder stays in the node's device list. If no other device has a copy of a blob, a read
-then reports that the device is gone. Otherwise, the scrubber and `verify` would report the blob as
-damaged.
+then reports that the device is gone. Without the placeholder, the scrubber and `verify` would
+report the blob as damaged.
 """
 
 from __future__ import annotations
@@ -28,7 +28,8 @@ class ForgottenBlobs(AdoptingBlobs):
 
     Args:
         drained: Numbers of the devices whose blobs may have been moved to this device.
-        had_replicas: Whether the node has stored replicas, whose IDs do not name their device.
+        had_replicas: Whether the node has stored replicas. A replica's ID does not identify the
+            device that holds it.
     """
 
     def __init__(

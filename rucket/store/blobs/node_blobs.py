@@ -1,10 +1,10 @@
 """Implements the `Blobs` port for a node, across all of its devices.
 
-- `create` chooses by weight and free space among the writable devices of the storage class. If the
-  write fails, the device is flagged for all processes and another device is tried.
+- `create` chooses one of the storage class's writable devices, based on weight and free space. If
+  the write fails, the device is flagged for all processes and another device is tried.
 - `open` and `delete` use the device in the blob ID. They also try all other devices if a device was
   ever drained or if the node stores replicas.
-- `adopt` stores a blob from a draining device on another device, under the same ID.
+- `adopt` copies a blob from a draining device to another device, under the same ID.
 - `create_replica` spreads replicas over the devices by capacity, and packs small replicas into
   mirrors. Before cluster version 5, it stores a file on the device in the blob ID, where older
   releases look for it, or on any other device if that device is not writable.

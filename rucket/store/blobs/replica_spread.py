@@ -1,7 +1,7 @@
 """Ranks a node's devices for a replica or fragment. This module performs no I/O.
 
-The ranking is weighted rendezvous hashing of the blob ID, with each device's weight times its
-capacity as its share. All processes compute the same ranking, so a read finds a replica on the
+The ranking uses weighted rendezvous hashing on the blob ID. A device's share is its weight
+multiplied by its capacity. All processes compute the same ranking, so a read finds a replica on the
 first device that it tries. Adding or removing a device changes only that device's share of the
 rankings. All blobs of a segment have the same ranking, so they share a mirror.
 """

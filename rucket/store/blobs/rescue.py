@@ -3,13 +3,12 @@
 For each referenced blob that the device should have:
 
 1. Skip the blob if another device has an intact copy.
-2. Copy the blob, verifying each block, then link and sync the copy. Log and skip an unreadable
-  blob.
+2. Copy the blob, verifying each block, then link and sync the copy. Log and skip unreadable blobs.
 3. Remove the copy if the blob is no longer referenced.
 
 Nothing is deleted from the source device, which may refuse deletes, and clients continue to read
-from it. Each blob therefore needs to be checked only once until the next start. Deleted blobs are
-not copied, even if the device still has them. A crash at any point loses nothing.
+from it. Each blob therefore needs to be checked only once per server run. Deleted blobs are
+not copied, even if the device still has them. A crash at any step is safe.
 """
 
 from __future__ import annotations

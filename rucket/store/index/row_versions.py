@@ -7,9 +7,9 @@
                  transaction that changes a row of the group, written before the commit
     last word    the node's read lease (`rucket.store.read_lease`)
 
-A row that was read when `newest` was N is unchanged as long as the word of its group is at most N.
-Words are 8 bytes and aligned, so reads and writes are atomic. Only the process that writes the
-index writes the words.
+A row that was read when `newest` was N is unchanged as long as its group's word is at most N.
+Words are 8 bytes and aligned, so reads and writes are atomic. Only the index writer updates the
+words.
 """
 
 from __future__ import annotations

@@ -2,7 +2,8 @@
 
 This mode is safe because SQLite syncs its own WAL before it checkpoints. After a power failure, the
 database is consistent as of some earlier commit. The applied position is stored as an ordinary row,
-and Rucket's WAL, which is synced before it is applied, replays the rest. See docs/decisions/.
+and later changes are replayed from Rucket's WAL, which is synced before it is applied. See
+docs/decisions/.
 
 `rucket.store.index.sqlite_rows` describes the table layout. SQLite does not checksum its pages, so
 values and attachments end with a CRC32C (`rucket.store.index.row_checksum`). Every process has its
@@ -414,7 +415,8 @@ class SqliteIndex(Index):
     def _restart_wal(self) -> None:
         """Checkpoints the rest of SQLite's WAL, so that the next transaction resets the WAL.
 
-        If a reader holds an old snapshot for too long, the reset waits for the next request.
+        If a reader holds an old snapshot for too long, the reset is postponed until a later
+        checkpoint requests it again.
         """
         self._should_restart_wal = False
         self._connection.set_busy_timeout(_RESTART_TIMEOUT_MS)

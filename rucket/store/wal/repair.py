@@ -1,8 +1,8 @@
 """Repairs a damaged WAL by writing a new WAL from the readable records.
 
-Startup reads frames sequentially and refuses a WAL with a damaged acknowledged frame. Repair also
-searches for frames after the damage. This is reliable because each frame has its own CRC, salted so
-that payload data cannot imitate a frame. The new WAL is a contiguous run of records:
+Startup reads frames sequentially and refuses a WAL in which an acknowledged frame is damaged.
+Repair also searches for frames after the damage. This is reliable because each frame has its own
+CRC, salted so that payload data cannot imitate a frame. The new WAL is a contiguous run of records:
 
 - If a run includes or directly follows the index's position, that run becomes the WAL. Records that
   the index lacks are replayed.
@@ -81,8 +81,8 @@ def find_frames(disk: Disk, directory: str) -> list[FoundFrame]:
     """Returns every readable frame of a WAL, ordered by sequence number.
 
     Raises:
-        UnknownFormatError: Part of the WAL was written by a newer version of Rucket, which is not
-            damage.
+        UnknownFormatError: Part of the WAL was written by a newer version of Rucket. This is not
+            treated as damage.
     """
     names = segment_names(disk, directory)
     found: dict[int, FoundFrame] = {}
@@ -275,8 +275,8 @@ def highest_readable_position(disk: Disk, directory: str) -> tuple[int, int]:
     Records after any damage are included. Both values are 0 if there are no records.
 
     Raises:
-        UnknownFormatError: Part of the WAL was written by a newer version of Rucket, which is not
-            damage.
+        UnknownFormatError: Part of the WAL was written by a newer version of Rucket. This is not
+            treated as damage.
     """
     sequence_number = hlc = 0
     for name in segment_names(disk, directory):

@@ -18,8 +18,8 @@ class SerialExecutor:
     """Runs blocking operations sequentially.
 
     An operation continues even if the waiting task is cancelled. Its result is passed to `settle`
-    before the next operation starts. This matters because a second sync may succeed only because
-    the first sync has already consumed the error.
+    before the next operation starts. This order matters because the kernel reports a sync error
+    only once, so the next sync may appear to succeed.
     """
 
     def __init__(self, tasks: Tasks) -> None:

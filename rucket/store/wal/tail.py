@@ -1,8 +1,8 @@
 """Tails the WAL while another process writes it.
 
 A tail reads only up to the index's applied position, because later records are not committed. All
-records up to that position are complete, so an unreadable record has been damaged or removed. The
-tail keeps its file position, so each record is read only once.
+records up to that position are complete, so an unreadable record must have been damaged or removed.
+The tail keeps its file position, so each record is read only once.
 """
 
 from __future__ import annotations

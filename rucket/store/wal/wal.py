@@ -1,4 +1,4 @@
-"""The write-ahead log (WAL) of a node, which implements the `Log` port on the `Disk` port.
+"""The write-ahead log (WAL) of a node, which implements the `Log` port on top of the `Disk` port.
 
 ::
 
@@ -537,11 +537,9 @@ class Wal(Log):
         return sum(segment.size_bytes for segment in self._segments)
 
     def oldest_record_within(self, size_bytes: int) -> int:
-        """Returns the oldest record that remains if the WAL is trimmed to the given size.
+        """Returns the oldest record that would remain if the WAL were trimmed to the given size.
 
-        Only whole segments are counted.
-
-        The newest segment is always included.
+        Only whole segments are counted. The newest segment is always included.
         """
         segments = reversed(self._segments)
         header, needed_bytes = next(segments)

@@ -1,6 +1,7 @@
 """The routes below ``/_admin/v1/account``, which every signed-in user may call.
 
-Each handler authorizes the S3 or IAM action that reveals the same information.
+Each handler requires the same permission as the S3 or IAM request that would return the same
+information.
 """
 
 from __future__ import annotations
@@ -62,7 +63,11 @@ class AccountApi:
         ]
 
     async def _buckets(self, request: Request) -> Response:
-        """Lists all buckets of the account, or only those that the requester may list."""
+        """Lists the account's buckets.
+
+        A requester without ``s3:ListAllMyBuckets`` sees only the buckets whose contents they may
+        list.
+        """
         access, all_buckets_arn = access_to(request, "s3:ListAllMyBuckets"), f"{BUCKET_ARN_PREFIX}*"
         decision = decide_action(access, all_buckets_arn)
         if decision.is_explicit_deny:

@@ -26,7 +26,7 @@ def requester_of(request: Request) -> Requester:
 
 
 def access_to(request: Request, action: str) -> Access:
-    """Describes the requester's access for an action on a bucket or an IAM resource."""
+    """Builds the `Access` used to authorize an action on a bucket or an IAM resource."""
     signed: S3Request = request.scope[REQUEST]
     return access_of(signed, action)
 

@@ -430,7 +430,7 @@ class AdminApi:
 def require_network(remote: str, networks: Sequence[IPv4Network | IPv6Network]) -> None:
     """Rejects a client outside `networks`. An empty list allows all clients.
 
-    This check precedes authentication, so that other networks cannot be used to guess keys.
+    This check precedes authentication, so that clients on other networks cannot try to guess keys.
 
     Args:
         remote: the client's host and port.

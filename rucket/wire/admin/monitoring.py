@@ -30,7 +30,7 @@ _CATCH_UP_S_MAX: Final = 2.0
 async def try_to_catch_up(context: ServiceContext) -> None:
     """Waits briefly for the cluster's latest changes, such as a new or revoked permission.
 
-    Without a quorum, the request is authorized with the last state that this node knows.
+    Without a quorum, the request is authorized against this node's last known state.
     """
     if context.cluster is not None:
         with suppress(OperatingError, TimeoutError):

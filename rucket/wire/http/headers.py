@@ -1,6 +1,6 @@
 """Parses the headers that describe an object: content headers, lengths, digests and overrides.
 
-The HTTP server provides lowercase names and latin-1 values, with a character per byte. Content
+The HTTP server provides lowercase names and latin-1 values, with one character per byte. Content
 headers are stored and returned byte for byte. ``rucket.wire.s3.protocol.user_metadata`` handles
 user metadata. Source: S3 API Reference, "PutObject" and "GetObject".
 """

@@ -4,7 +4,7 @@
 
     PUT /bucket/key?x-amz-meta-owner=anna&x-amz-storage-class=STANDARD_IA&X-Amz-Signature=…
 
-Every parameter whose name starts with ``x-amz-``, in any case, is treated as the header of that
+Every parameter whose name starts with ``x-amz-`` (ignoring case) is treated as the header of that
 name. The same applies to the four conditional headers, so ``If-None-Match=*`` prevents users of the
 URL from overwriting an object. Signature Version 2 URLs can also carry ``content-type`` and
 ``content-md5``.
@@ -81,7 +81,7 @@ def headers_from_query(raw_query: bytes) -> dict[str, str]:
     """Returns the parameters that represent headers, including the signature parameters.
 
     Returns:
-        The values by lowercase name, as latin-1 strings with a character per byte.
+        The values by lowercase name, as latin-1 strings with one character per byte.
 
     Raises:
         InvalidArgument: a name or value is not valid in a header. A line break could inject another

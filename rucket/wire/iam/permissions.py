@@ -59,7 +59,7 @@ class RequestedPolicy:
         return {key: (self.arn,)} if self.arn else {}
 
     def existing_id(self) -> str:
-        """Returns the policy ID, or raises `NoSuchEntity`. Call this after the authorization."""
+        """Returns the policy ID, or raises `NoSuchEntity`. Call this after authorization."""
         if self._policy is None:
             raise not_found(RecordType.POLICY, self.arn)
         return self._policy.id

@@ -1,8 +1,8 @@
 """Finds the user, group, role, policy or provider named in a request, and authorizes the request.
 
 Authorization uses the stored ARN instead of the spelling in the request, because names are
-case-insensitive but policies are case-sensitive. A request for something that does not exist is
-authorized before it fails, so that the error reveals nothing to a requester without permission.
+case-insensitive but policies are case-sensitive. Permissions are checked even if the subject does
+not exist, so that the error reveals nothing to an unauthorized requester.
 """
 
 from __future__ import annotations
@@ -137,7 +137,7 @@ def identifying_parameter(subject_type: str) -> str:
 
 
 def find_subject(call: Call, subject_type: str, name: str) -> Subject | None:
-    """Looks up a subject in the requester's account, by name or ARN, without authorization.
+    """Looks up a subject in the requester's account by name or ARN. Does not check permissions.
 
     Raises:
         ValidationError, InvalidInput: The name or ARN is malformed.

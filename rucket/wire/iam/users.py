@@ -29,7 +29,7 @@ if TYPE_CHECKING:
 
 
 def authorized_user(call: Call) -> tuple[User, IamUser]:
-    """Authorizes and returns the user specified in the request, or the requester by default.
+    """Authorizes the request and returns its target user, which defaults to the requester.
 
     Raises:
         AccessDenied: No policy allows the request.

@@ -56,7 +56,7 @@ if TYPE_CHECKING:
     from rucket.ports.tasks import Tasks
 
 MEMORY_BYTES_MAX: Final = 128 * 1024 * 1024
-"""The memory limit for all links together. While it is exceeded, the server stops reading from
+"""The combined memory limit for all links. While it is exceeded, the server stops reading from
 links that have requests in progress.
 """
 

@@ -118,8 +118,8 @@ class ReplicaApp:
 
     Args:
         store: the blobs stored on this node.
-        tasks: a dedicated thread pool. Request threads wait for peers, which may be waiting for
-            this service.
+        tasks: a dedicated thread pool. Sharing the request threads could cause a deadlock, because
+            they wait for peers that may in turn be waiting for this service.
         watermark_hlc: returns this node's garbage collection watermark. Blocks.
         report: returns this node's report, which includes its backlog. Blocks.
         disk_usage: returns the usage of this node's devices. Blocks.

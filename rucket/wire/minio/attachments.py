@@ -49,7 +49,7 @@ class _Change:
         call.audit_parameters["PolicyName"] = ",".join(self.policy_names)
 
     def attached(self) -> list[Subject]:
-        """Returns the policies that are attached now."""
+        """Returns the currently attached policies."""
         if (holder := self._call.find(self._type, self._name)) is None:
             return []
         with self._call.context.index.snapshot() as snapshot:

@@ -1,6 +1,6 @@
 """The context of a MinIO admin API request.
 
-The handlers have no permissions of their own. They run the operations of the IAM API, or make the
+The handlers define no permissions of their own. They run the operations of the IAM API, or make the
 same checks as those operations and as the admin API.
 """
 
@@ -111,7 +111,7 @@ class AdminCall:
             await self.context.tasks.sleep(0)
 
     def find(self, subject_type: str, name: str) -> Subject | None:
-        """Looks up a user, group or policy by name, ignoring case and without authorization."""
+        """Looks up a user, group or policy by name, ignoring case. Does not check permissions."""
         if subject_type != RecordType.POLICY:
             return find_subject(self.as_iam(""), subject_type, name)
         with self.context.index.snapshot() as snapshot:

@@ -77,7 +77,10 @@ async def _add_members(call: AdminCall, name: str, user_names: list[str]) -> Non
 
 
 async def _remove(call: AdminCall, group: Subject) -> None:
-    """Deletes an empty group with its policies. Nothing changes unless every step is allowed."""
+    """Deletes an empty group after removing its policies.
+
+    Nothing changes unless the requester has permission for every step.
+    """
     with call.context.index.snapshot() as snapshot:
         count = links.link_count(snapshot, call.requester.account_id, links.MEMBER, group.id)
         attached = attached_policies_of(snapshot, group)

@@ -31,8 +31,8 @@ async def to_iam_policy(call: AdminCall, document: bytes) -> bytes:
     """Translates a MinIO policy to an IAM policy.
 
     Raises:
-        MalformedPolicy: The document is invalid, or a statement would change its meaning. The API
-            has no way to report a warning.
+        MalformedPolicy: The document is invalid, or translation would change the meaning of a
+            statement. The latter is an error because the API cannot return warnings.
     """
     translation = await call.context.tasks.run_blocking(translate_policy, document)
     if translation.losses:

@@ -91,7 +91,7 @@ def _find_owner(call: AdminCall, name: str) -> Requester | None:
 
 
 def _owner(call: AdminCall, name: str, action: str, *, needs_admin: bool = False) -> Requester:
-    """Authorizes an action on the keys of the named user, who is the requester by default."""
+    """Authorizes an action on a user's keys. The user defaults to the requester."""
     owner = _find_owner(call, name)
     _authorize(call, action, owner, needs_admin=needs_admin)
     if owner is None:

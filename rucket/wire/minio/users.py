@@ -34,13 +34,13 @@ class _NewUser(msgspec.Struct, rename="camel"):
 
 
 def policy_names_of(call: AdminCall, subject: Subject) -> list[str]:
-    """Returns the names of the managed policies of a user or group, without authorization."""
+    """Returns a user's or group's managed policy names. Does not check permissions."""
     with call.context.index.snapshot() as snapshot:
         return sorted({policy.name for policy in attached_policies_of(snapshot, subject)})
 
 
 def group_names_of(call: AdminCall, user: Subject) -> list[str]:
-    """Returns the names of a user's groups, without authorization."""
+    """Returns the names of a user's groups. Does not check permissions."""
     with call.context.index.snapshot() as snapshot:
         return sorted(group.name for group in groups_of(snapshot, user.id) if not group.is_deleted)
 
@@ -121,7 +121,10 @@ async def _set_status(call: AdminCall) -> None:
 
 
 async def _remove(call: AdminCall) -> None:
-    """Deletes a user with all keys and policies. Nothing changes unless every step is allowed."""
+    """Deletes a user after removing the user's keys and policies.
+
+    Nothing changes unless the requester has permission for every step.
+    """
     gateway, user = call.context, call.subject(USER, _name(call), "DeleteUser")
     keys = iam.access_keys_of(gateway, user.user)
     with gateway.index.snapshot() as snapshot:

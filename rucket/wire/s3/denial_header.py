@@ -25,7 +25,8 @@ def denial_header(
 ) -> list[tuple[bytes, bytes]]:
     """Returns the header if the client requested it and may see the reason, or an empty list.
 
-    Presigned URLs and form uploads get no explanation, because their users are not the signers.
+    Presigned URLs and form uploads get no explanation, because they are used by someone other than
+    the signer.
     """
     is_signer = "authorization" in request_headers and operation != "PostObject"
     summary = trail.denial_in_own_account()

@@ -1,4 +1,4 @@
-"""Predicts the response headers of a slow copy or completion, so that they can be sent early.
+"""Predicts the response headers for a slow copy or multipart completion, to send them early.
 
 A version ID and an expiration date depend on the timestamp of the commit. If a response may contain
 either value, its headers cannot be predicted. In that case, `rucket.wire.s3.slow_responses` sends

@@ -1,8 +1,8 @@
 """Authenticates a request again after its body has been received.
 
-An operation authorizes a request before it reads the body, and the client decides how long the body
-takes. Without this check, a client could hold a request open and complete it after a revocation.
-Object uploads use `rucket.service.s3.admission` instead.
+An operation authorizes a request before it reads the body, and the client controls how long the
+body takes to arrive. Without this check, a client could hold a request open and complete it after a
+revocation. Object uploads use `rucket.service.s3.admission` instead.
 """
 
 from __future__ import annotations

@@ -10,7 +10,8 @@
 
 A subresource never falls through to the plain operation, because ``PUT /bucket/key?acl`` must not
 write an object. An unsupported S3 subresource gets NotImplemented. So does any unknown parameter
-without a value, because S3 names new operations that way. Two subresources in a request conflict.
+without a value, because S3 names new operations that way. A request with two subresources is
+rejected.
 
 All other parameters are left to the operation, including cache busters such as
 ``logo.png?1766304000``. Source: S3 API Reference, "Operations".

@@ -1,8 +1,8 @@
 """The GET, PUT and DELETE routes for each bucket configuration subresource.
 
-For an unsupported kind, GET responds as for an unconfigured bucket, and PUT returns NotImplemented
-unless it would change nothing. A subresource with the suffix ``&id`` handles requests for a
-specific configuration ID. Source: S3 API Reference, the section on each operation.
+For an unsupported kind, GET responds as if the bucket had no such configuration, and PUT returns
+NotImplemented unless it would change nothing. A subresource with the suffix ``&id`` handles
+requests for a specific configuration ID. Source: S3 API Reference, the section on each operation.
 """
 
 from __future__ import annotations

@@ -10,7 +10,8 @@ wall clocks, and it does not depend on conditional writes.
 
 Acquisition is the fast path of Lamport's mutual exclusion algorithm ("A Fast Mutual Exclusion
 Algorithm"): write the claim, check that the lock is free, write the lock, and check that the claim
-is unchanged. At most one process passes all four steps, however their requests interleave.
+is unchanged. At most one process passes all four steps, no matter how requests from different
+processes interleave.
 
 The holder writes no heartbeat, because a bucket with Object Lock would retain every version. It
 reads the claim periodically, and rewrites the lock only in response to a new claim. A contender
@@ -19,7 +20,8 @@ three periods from its last check, so the holder stops before a takeover can hap
 
 Earlier releases use only ``LOCK``, with conditional writes and a heartbeat. Their heartbeat looks
 like a response to a claim. Writes of ``LOCK`` are conditional where the store supports it, so that
-those releases are excluded too. If one of them takes the lock over, the holder stops.
+processes running those releases are also locked out. If one of them takes the lock over, the holder
+stops.
 """
 
 from __future__ import annotations

@@ -1,10 +1,10 @@
-"""Replicates objects to a remote S3 server, such as another Rucket or AWS.
+"""Replicates objects to a remote S3 server, such as AWS or another Rucket server.
 
 An object is sent as it was uploaded, either in a single request or in the same parts. The replica
 therefore has the same ETag and checksums, which the remote server verifies. Only an object that is
 too large for a single request is split. Data is read, decrypted and sent as a stream.
 
-``x-amz-replication-status: REPLICA`` prevents another Rucket or MinIO from replicating the object
+``x-amz-replication-status: REPLICA`` prevents a Rucket or MinIO server from replicating the object
 further. The remote server assigns its own version IDs, so changes to tags and locks are applied to
 the version with the same ETag. ACLs are not replicated, because they refer to local users.
 """

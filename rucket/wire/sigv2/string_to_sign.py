@@ -10,10 +10,10 @@
     resource            /bucket/key?subresources
 
 The body, the host and all other headers and parameters are unsigned. The path is signed as it
-appears in the request line, and parameter values are signed decoded. All strings are latin-1, with
-a character per request byte, and are encoded only once. Source: S3 User Guide, "Signing and
-authenticating REST requests" (RESTAuthentication), "Constructing the CanonicalizedResource
-element".
+appears in the request line, and parameter values are decoded before they are signed. All strings
+are latin-1, with one character per request byte, and are encoded only once. Source: S3 User Guide,
+"Signing and authenticating REST requests" (RESTAuthentication), "Constructing the
+CanonicalizedResource element".
 """
 
 from __future__ import annotations

@@ -10,7 +10,7 @@
     payload hash
 
 Unlike other AWS services, S3 decodes and encodes the URI exactly once and keeps ``//`` and ``..``.
-All strings are latin-1, with a character per request byte, and are encoded only once. Source: S3
+All strings are latin-1, with one character per request byte, and are encoded only once. Source: S3
 API Reference, "Signature Calculations for the Authorization Header: Transferring Payload in a
 Single Chunk".
 """

@@ -116,7 +116,7 @@ def parse(
 def verify(
     request: SignedRequest, parsed: ParsedSignature, secret_access_key: str, now_ms: int
 ) -> SigningContext:
-    """Verifies the signature, and that its timestamp is within 15 minutes of the current time.
+    """Verifies the signature and checks that the clock skew is at most 15 minutes.
 
     Raises:
         RequestTimeTooSkewed: the client's clock differs too much from the server's.

@@ -110,7 +110,7 @@ def parse(request: SignedRequest, region: str) -> ParsedSignature:
 def verify(
     request: SignedRequest, parsed: ParsedSignature, secret_access_key: str, now_ms: int
 ) -> SigningContext:
-    """Verifies the signature and that the URL is currently valid.
+    """Verifies the signature and checks that the URL is currently valid.
 
     Raises:
         AccessDenied: the URL has expired or is dated more than 15 minutes in the future.

@@ -168,7 +168,7 @@ def split_signed_headers(text: str) -> tuple[tuple[str, ...], frozenset[str]]:
 
     Raises:
         MalformedAuthFieldError: a name is repeated. Each repetition would add the header's value to
-            the canonical request again, so a few KiB of input could expand to GiB.
+            the canonical request again, so a few KiB of input could expand to gigabytes.
     """
     names = tuple(text.split(";"))
     distinct = frozenset(names)

@@ -30,7 +30,7 @@ class SigningCredentials:
 
     Args:
         secret_access_key: the secret, which is never sent.
-        service: the service to sign for. It differs from S3 for other APIs, such as EC2.
+        service: the service to sign for. Set this when calling another API, such as EC2.
         session_token: the token of temporary credentials, or an empty string.
     """
 

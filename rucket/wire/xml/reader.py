@@ -330,8 +330,9 @@ def _transcoded(body: bytes) -> bytes | None:
 def _parse_with_control_characters(body: bytes) -> Element:
     """Parses a DeleteObjects request whose keys contain control characters that XML 1.0 forbids.
 
-    Many clients send such characters, and could not otherwise empty a bucket with such a key. The
-    characters are replaced with Unicode noncharacters during parsing and restored afterwards.
+    Many clients send these characters. Rejecting them would prevent those clients from emptying a
+    bucket that contains such a key. The characters are replaced with Unicode noncharacters during
+    parsing and restored afterwards.
 
     Raises:
         MalformedXML: the document has no such characters, or has other errors.

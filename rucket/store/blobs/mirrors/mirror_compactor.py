@@ -7,8 +7,8 @@ A pass scans each mirror that has changed since the previous pass:
 - A deleted record becomes a hole. Its tombstone is synced first, because a power failure could
   otherwise leave a sealed record without its data.
 - A pending record without a writer is sealed if it is intact. Otherwise it becomes a hole.
-- A mirror without records is removed, unless it has unreadable bytes of a referenced blob, or
-  a bad sector.
+- A mirror without records is removed, unless it has a bad sector or contains unreadable data that
+  belongs to a referenced blob.
 
 The scan takes no lock. Each change locks its range and reads the records again. A range that a
 writer has locked is left for the next pass.

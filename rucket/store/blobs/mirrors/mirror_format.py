@@ -8,7 +8,7 @@ its state::
     "RKTR"      sealed: the whole record was synced before this byte was written
     "RKT\x21"   abandoned: the write or the sync failed
 
-The seal is not synced, so an acknowledged record can be pending again after a power failure.
+The seal is not synced, so an acknowledged record may revert to pending after a power failure.
 """
 
 from __future__ import annotations

@@ -226,8 +226,8 @@ class MirrorReader:
     """Implements the `BlobReader` port for a record in a mirror.
 
     Unlike other readers, this reader fails once its replica has been deleted and compacted. A
-    replica that has readers is deleted only after it has moved to another device or node, where the
-    readers continue.
+    replica that has readers is deleted only after it has moved to another device or node, so the
+    readers can continue from the new location.
     """
 
     __slots__ = ("_blocks", "_files", "_header", "_mirror", "_offset_bytes", "size_bytes")

@@ -9,7 +9,7 @@ each segment that has enough dead space:
 4. Delete the copies of records that were deleted in the meantime.
 5. Remove the segment.
 
-A crash at any point loses nothing. Before the maps are written, the copies are dead space in a
+A crash at any step is safe. Before the maps are written, the copies are dead space in a
 closed segment. Afterwards, the records of the old segment are dead space.
 
 The compactor checks for tombstones after the maps point to the copies, and `PackedBlobs.delete`

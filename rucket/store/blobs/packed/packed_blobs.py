@@ -301,8 +301,8 @@ class PackedBlobs:
     def _blobs_originating_in(self, segment_id: bytes) -> list[ListedBlob]:
         """Returns the existing blobs that were first written to a segment, in ID order.
 
-        Blobs that have since moved are included. The map is read after the segment, so a concurrent
-        compaction of the segment hides no blob.
+        Blobs that have since moved are included. The map is read after the segment, so no blob is
+        missed if the segment is compacted at the same time.
         """
         found: dict[int, ListedBlob] = {}
         try:

@@ -96,7 +96,7 @@ class SegmentContents:
         """Returns a description of any expected records that are missing, or an empty string.
 
         Args:
-            referenced_blobs: The referenced IDs among the blobs first written to this segment.
+            referenced_blobs: IDs of the referenced blobs that were first written to this segment.
             mapped_count: Number of map entries that point into this segment.
             is_on_other_device: Returns whether another device has a blob.
         """

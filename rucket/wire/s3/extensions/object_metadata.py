@@ -1,7 +1,8 @@
 """GetObjectMetadata, PutObjectMetadata and RevertObject.
 
-The two writes keep all other attributes of the object (`rucket.service.s3.rewriting`). They need
-the same permissions as a CopyObject request that sets each of those attributes.
+The two write operations preserve all other attributes of the object
+(`rucket.service.s3.rewriting`). They need the same permissions as a CopyObject request that sets
+each of those attributes.
 """
 
 from __future__ import annotations
@@ -154,7 +155,7 @@ def _is_attribute(name: str) -> bool:
 
 
 def _attribute_headers(source: ObjectMetadata, request: S3Request) -> dict[str, str]:
-    """Returns the headers with which a client would set the attributes of a version."""
+    """Returns the headers that a client would send to set this version's attributes."""
     headers = dict(encryption_request_headers(source.encryption, request))
     headers["x-amz-storage-class"] = source.storage_class
     if REDIRECT_LOCATION in source.content_headers:
@@ -170,7 +171,7 @@ def _attribute_headers(source: ObjectMetadata, request: S3Request) -> dict[str, 
 
 
 def _acl_headers(acl: AccessControlList, owner_id: str, bucket: BucketInfo) -> dict[str, str]:
-    """Returns the headers with which a client would set the ACL of a version."""
+    """Returns the headers that a client would send to set this ACL on a version."""
     for name in _CANNED_ACLS:
         if acl == canned_acl(name, owner_id, bucket.owner_id):
             return {CANNED_HEADER: name}

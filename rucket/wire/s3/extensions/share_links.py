@@ -68,7 +68,7 @@ async def create_share_link(request: S3Request, context: ServiceContext) -> S3Re
 
 
 def _caller(request: S3Request, context: ServiceContext) -> Caller:
-    """Identifies the credentials in the Authorization header, which is already verified."""
+    """Identifies the credentials in the Authorization header, which has already been verified."""
     parsed = None
     is_presigned = any(name.lower().endswith("signature") for name, _ in request.query.pairs)
     if not is_presigned and request.headers.get("authorization", "").startswith("AWS4-"):

@@ -165,7 +165,7 @@ def _original_version_id(headers: Mapping[str, str]) -> str:
 def authorize_copied_tags(
     request: S3Request, bucket: BucketInfo, operation: str, tags: Mapping[str, str]
 ) -> None:
-    """Authorizes copying the source's tags, which can grant access like any other tags.
+    """Authorizes copying the source's tags, because copied tags can also grant access.
 
     Raises:
         AccessDenied: a policy forbids the requester to set these tags.

@@ -70,7 +70,7 @@ def authorize_headers(
 
 
 def authorize_attribute(access: Access, bucket: BucketInfo) -> None:
-    """Authorizes an action with `Enforcement.ATTRIBUTE`.
+    """Authorizes setting an attribute on a new object. See `Enforcement.ATTRIBUTE`.
 
     Raises:
         AccessDenied: The action is not allowed.

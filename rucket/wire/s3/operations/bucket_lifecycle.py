@@ -1,5 +1,6 @@
-"""GetBucketLifecycleConfiguration and PutBucketLifecycleConfiguration. Source: S3 API Reference,
-the sections on both operations.
+"""GetBucketLifecycleConfiguration and PutBucketLifecycleConfiguration.
+
+Source: S3 API Reference.
 """
 
 from __future__ import annotations

@@ -1,6 +1,4 @@
-"""GetBucketReplication and PutBucketReplication. Source: S3 API Reference, the sections on both
-operations.
-"""
+"""GetBucketReplication and PutBucketReplication. Source: S3 API Reference."""
 
 from __future__ import annotations
 

@@ -1,6 +1,4 @@
-"""GetBucketVersioning and PutBucketVersioning. Source: S3 API Reference, the sections on both
-operations.
-"""
+"""GetBucketVersioning and PutBucketVersioning. Source: S3 API Reference."""
 
 from __future__ import annotations
 

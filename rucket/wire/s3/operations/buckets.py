@@ -1,5 +1,6 @@
-"""CreateBucket, DeleteBucket, HeadBucket, GetBucketLocation and ListBuckets. Source: S3 API
-Reference, the sections on these operations.
+"""CreateBucket, DeleteBucket, HeadBucket, GetBucketLocation and ListBuckets.
+
+Source: S3 API Reference.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""DeleteObject and DeleteObjects. Source: S3 API Reference, the sections on both operations."""
+"""DeleteObject and DeleteObjects. Source: S3 API Reference."""
 
 from __future__ import annotations
 

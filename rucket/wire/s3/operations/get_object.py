@@ -1,4 +1,4 @@
-"""GetObject and HeadObject. Source: S3 API Reference, the sections on both operations."""
+"""GetObject and HeadObject. Source: S3 API Reference."""
 
 from __future__ import annotations
 

@@ -1,6 +1,4 @@
-"""ListObjects, version 1, and ListObjectsV2. Source: S3 API Reference, the sections on both
-operations.
-"""
+"""ListObjects (version 1) and ListObjectsV2. Source: S3 API Reference."""
 
 from __future__ import annotations
 

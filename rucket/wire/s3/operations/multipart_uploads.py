@@ -1,6 +1,4 @@
-"""The operations on multipart uploads. Source: S3 API Reference, the sections on these
-operations.
-"""
+"""The operations on multipart uploads. Source: S3 API Reference."""
 
 from __future__ import annotations
 
@@ -71,7 +69,7 @@ _NO_CONTENT = 204
 
 
 async def create_multipart_upload(request: S3Request, context: ServiceContext) -> S3Response:
-    """Starts an upload and records the future object's metadata."""
+    """Starts an upload and records the metadata for the resulting object."""
     bucket = bucket_of(context, request, "CreateMultipartUpload")
     encryption = await encryption_of_write(request, context, bucket)
     key = key_of(request)

@@ -1,4 +1,4 @@
-"""RenameObject. S3 supports it for directory buckets, and Rucket for any unversioned bucket.
+"""RenameObject. S3 limits it to directory buckets, but Rucket allows any unversioned bucket.
 
 A rename reads, deletes and writes an object, so it needs all three permissions. Source: S3 API
 Reference, "RenameObject".

@@ -95,8 +95,8 @@ def parse_declared_digests(
 class IncomingBytes:
     """The raw bytes that a client sends after the headers.
 
-    Both an idle timeout and a minimum average rate are enforced. Without the rate, a client that
-    trickles bytes could occupy a request slot forever.
+    Both an idle timeout and a minimum average rate are enforced. Without the minimum rate, a client
+    that trickles bytes could occupy a request slot forever.
 
     Attributes:
         recording: if set, receives a copy of every byte that is read, including any framing.

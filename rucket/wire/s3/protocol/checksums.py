@@ -4,16 +4,16 @@
 
     x-amz-checksum-<algorithm>: base64        the value, known before the body
     x-amz-trailer: x-amz-checksum-<algorithm> the value follows the body
-    x-amz-sdk-checksum-algorithm: CRC32       which of the two to expect
+    x-amz-sdk-checksum-algorithm: CRC32       the algorithm of that header or trailer
 
     multipart    COMPOSITE                    FULL_OBJECT
-    CRC32(C)     CRC of the parts' CRCs       CRC of the whole, combined from the parts'
+    CRC32(C)     CRC of the parts' CRCs       CRC of the object, derived from the parts' CRCs
     CRC64NVME    not possible                 the same
     others       hash of the parts' hashes    not possible
 
 A value that is not a valid digest for its algorithm gets ``BadDigest``, whereas AWS returns
-``InvalidRequest``. Both are status 400. CRC32 comes from zlib, which measured twice as fast as
-awscrt. The other CRCs and xxHash come from awscrt. All of them release the GIL or take
+``InvalidRequest``. Both are status 400. CRC32 comes from zlib, which was twice as fast as awscrt in
+benchmarks. The other CRCs and xxHash come from awscrt. All of them release the GIL or take
 microseconds.
 
 A declared checksum is verified and stored with the object. If none is declared, `DEFAULT_ALGORITHM`

@@ -1,8 +1,8 @@
 """Computes the CORS headers that allow cross-origin requests from browsers.
 
 The first rule that matches the origin, method and headers applies. A browser sends an unsigned
-preflight before a potentially unsafe request. It also checks the CORS headers of every other
-response, including errors. The server's default applies if a bucket has no rules.
+preflight before a potentially unsafe request. It also checks the CORS headers of all other
+responses, including errors. The server's default applies if a bucket has no rules.
 
 Source: S3 User Guide, "Using cross-origin resource sharing (CORS)", and
 Fetch Standard, "HTTP CORS protocol".
@@ -77,7 +77,7 @@ def find_cors(context: ServiceContext, bucket_name: str | None) -> CorsConfigura
 def _default_headers(allowed_origins: Sequence[str], origin: str, headers: list[str]) -> Headers:
     """Allows all methods and headers for the origins in ``server.cors_origins``.
 
-    As in MinIO, the response repeats the origin and allows credentials. Rucket's APIs ignore
+    As in MinIO, the response echoes the origin and allows credentials. Rucket's APIs ignore
     cookies, so a page gains no access without a signature.
     """
     if not any(Pattern(each, has_variables=False).matches(origin) for each in allowed_origins):

@@ -88,8 +88,9 @@ async def check_contents(
 
 
 def _check_framing(headers: Mapping[str, str]) -> None:
-    """Checks that a body labeled ``aws-chunked`` is either declared as chunked in its signature or
-    is really a plain body. Some clients put this label on plain bodies.
+    """Checks that a body labeled ``aws-chunked`` is either signed as chunked or not chunked at all.
+
+    Some clients put this label on plain bodies.
     """
     declared = headers.get(_PAYLOAD)
     kind = None if declared is None else parse_payload_hash(declared).kind

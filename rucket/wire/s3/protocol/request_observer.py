@@ -13,7 +13,7 @@ if TYPE_CHECKING:
 _logger = logging.getLogger("rucket.wire")
 
 WEBSITE_OPERATION = "Website"
-"""The operation name for all website requests, for which S3 has no name."""
+"""The operation name for all website requests. S3 does not define one."""
 
 
 class DeletedKey(msgspec.Struct, frozen=True):

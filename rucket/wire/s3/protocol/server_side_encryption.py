@@ -89,12 +89,12 @@ class _Method(NamedTuple):
 def check_encryption_header(method: str, operation: str, value: str) -> None:
     """Checks that an operation accepts the encryption header.
 
-    For writes, `encryption_of_write` validates the value later, so that a policy denial comes
-    first.
+    For writes, `encryption_of_write` validates the value later, so that a policy denial takes
+    precedence over a validation error.
 
     Raises:
         OperationNotImplemented: S3 supports the method, but Rucket does not.
-        InvalidArgument: the method is unknown, or the operation does not choose the encryption.
+        InvalidArgument: the method is unknown, or the operation does not accept the header.
         InvalidRequest: the header was sent with a read.
     """
     if method in _READ_METHODS:
@@ -138,7 +138,7 @@ async def encryption_of_write(
 ) -> ObjectEncryption:
     """Returns the encryption for a write, as chosen by the request, the bucket or the server.
 
-    The result can also decrypt objects with any SSE-C keys in the request.
+    The result also holds any SSE-C keys from the request, for decrypting existing objects.
 
     Raises:
         AccessDenied: the bucket blocks SSE-C.
@@ -184,7 +184,7 @@ async def encryption_of_write(
 
 
 def check_existing_encryption(bucket: BucketInfo, record: bytes | None) -> None:
-    """Checks that the bucket accepts a new version with an existing encryption record.
+    """Checks that the bucket accepts a new version that reuses an existing encryption record.
 
     Raises:
         AccessDenied: the record is for SSE-C, which the bucket blocks.
@@ -229,7 +229,7 @@ def check_customer_key(
     record: bytes | None,
     prefix: str = CUSTOMER_PREFIX,
 ) -> None:
-    """Checks that a request has the right SSE-C key if the object needs it, and no key otherwise.
+    """Checks that a request has the right SSE-C key if the object needs one, and no key otherwise.
 
     Args:
         settings: determines whether keys may be sent without TLS.

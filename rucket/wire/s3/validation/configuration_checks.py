@@ -1,6 +1,6 @@
 """Validates bucket configurations by the same rules as S3.
 
-Source: S3 API Reference, the page of each operation, and S3 User Guide, "Elements of a CORS
+Source: S3 API Reference, the page for each operation, and S3 User Guide, "Elements of a CORS
 configuration" and "Lifecycle configuration elements".
 """
 
@@ -234,9 +234,7 @@ def check_logging(
 def _target_grant(
     context: ServiceContext, snapshot: Snapshot, requested: TargetGrant
 ) -> TargetGrant:
-    """Resolves a grant, identifying a user by canonical ID regardless of the form in the
-    request.
-    """
+    """Resolves a grant. A user is always stored by canonical ID, even if specified by email."""
     grantee = requested.grantee
     for kind, identifier in (
         ("id", grantee.id),

@@ -144,7 +144,7 @@ class KillOne:
 
 @dataclass(frozen=True, slots=True)
 class Pause:
-    """Suspends all processes of a role with SIGSTOP, like a stalled machine or a debugger."""
+    """Suspends all processes of a role with SIGSTOP, as a machine stall or a debugger would."""
 
     role: Role
 

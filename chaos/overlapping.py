@@ -26,8 +26,8 @@ def run_overlapping(faults: Sequence[PlannedFault], stage: Stage, clients: Clien
 
     All faults are cleared before this function returns, even if it is interrupted.
 
-    A restarting server may wait for peers that are down, so no fault can wait for another fault to
-    end. A fault with no available target starts late or is skipped.
+    Faults must not wait for each other, because a restarting server may be waiting for peers that
+    another fault has taken down. A fault with no available target starts late or is skipped.
 
     Raises:
         ChaosError: No fault found a target.

@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 
 
 class Component(StrEnum):
-    """A node component, which may be affected by only one fault at a time.
+    """A part of a node. Only one fault at a time may affect each component.
 
     If two faults affected the same component, clearing either fault would clear both.
     """

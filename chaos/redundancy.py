@@ -14,7 +14,7 @@ _STORED_STATES = frozenset({"present", "surplus"})
 
 
 def is_erasure_coded(blob: BlobLocation) -> bool:
-    """Whether the blob has a layout such as `4+2`, rather than replicas."""
+    """Whether the blob is erasure-coded (with a layout such as `4+2`) rather than replicated."""
     return "+" in blob.layout
 
 

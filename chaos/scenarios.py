@@ -504,8 +504,8 @@ _SIX_NODE_SETTINGS = {"server": {"workers": 1}, "cluster": {"repair_fill_max": 1
 _REBALANCE_THRESHOLDS = replace(_KEEPS_SERVING, baseline_success_share_min=0.95)
 """Thresholds for the rebalancing scenarios, with a lower success rate outside of faults.
 
-The fault-free periods last only a few seconds, so a single request can be more than 1% of their
-requests.
+The fault-free periods last only a few seconds, so a single request can account for more than 1% of
+the total.
 """
 
 _REBALANCING = (

@@ -1,4 +1,4 @@
-"""Checks that after a scenario, the cluster has enough replicas to survive losing any two nodes."""
+"""Checks that a scenario leaves enough replicas for the cluster to survive losing any two nodes."""
 
 from __future__ import annotations
 

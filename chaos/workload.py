@@ -105,11 +105,10 @@ class ClientRecords:
     """The recorded requests and results of all clients. Safe to use from any thread.
 
     Attributes:
-        modified_s: The start time, end time and Last-Modified value of the requests for each
-            key.
+        modified_s: The start time, end time and Last-Modified value of each read, by key.
         final_values: The write ID that each node returned for each key at the end, or None for no
             object. Keys that could not be read are omitted.
-        spare_replicas: Whether the cluster could lose any two nodes at the end.
+        spare_replicas: Whether the cluster could survive losing any two nodes at the end.
         convergence: Whether all regions had converged at the end.
         divergence_count: The number of entries that differed between regions just before a repair.
         lost_writes: The acknowledged writes that existed only in the failed region, as determined

@@ -37,7 +37,7 @@ def _plan() -> dict[str, Any]:
 
 
 def pytest_configure() -> None:
-    """Point the suite to this worker's accounts, before any of its modules is imported."""
+    """Point the suite to this worker's accounts before the suite's modules are imported."""
     worker = os.environ.get("PYTEST_XDIST_WORKER", "gw0")
     conf_files = _plan()["conf_files"]
     os.environ["S3TEST_CONF"] = conf_files[int(worker.removeprefix("gw")) % len(conf_files)]
@@ -93,6 +93,6 @@ def pytest_runtest_logreport(report: pytest.TestReport) -> None:
 
 
 def pytest_sessionfinish(exitstatus: int) -> None:
-    """Record the exit status now, because the shutdown of the workers may hang."""
+    """Record the exit status now, because the workers may hang during shutdown."""
     if "PYTEST_XDIST_WORKER" not in os.environ:
         Path(_plan()["exit_status"]).write_text(str(int(exitstatus)), encoding="ascii")

@@ -188,10 +188,9 @@ def make_shape(name: ShapeName, users: int, duration_s: float) -> Shape:
 
     Args:
         name: The shape to create.
-        users: The user count. This is the base count for a spike and the upper limit for a
-            knee.
-        duration_s: The duration of the run, or of each step for a knee. A soak lasts at least
-            an hour, and a knee step lasts at least five seconds.
+        users: The user count. This is the base count for `spike` and the upper limit for `knee`.
+        duration_s: The duration of the run, or of each step for `knee`. A `soak` run lasts at least
+            an hour, and a `knee` step lasts at least five seconds.
     """
     match name:
         case ShapeName.STEADY:

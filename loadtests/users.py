@@ -473,7 +473,7 @@ class Contended(S3User):
     def __init__(self, environment: Environment) -> None:
         super().__init__(environment)
         self.added: dict[str, tuple[int, set[str]]] = {}
-        """This user's latest additions to each key, as (generation, lines added to it)."""
+        """This user's latest additions to each key, as (generation, added lines)."""
 
     @task
     def add(self) -> None:

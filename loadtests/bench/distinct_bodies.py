@@ -1,6 +1,6 @@
 """Object bodies that differ for every key, so that a deduplicating store must write all of them.
 
-Garage stores equal blocks of 1 MiB only once. A body of up to one block consists of random bytes
+Garage stores identical 1 MiB blocks only once. A body of up to one block consists of random bytes
 that all bodies share, followed by a suffix that depends on the key. Thousands of such bodies need
 almost no memory, and the shared bytes are hashed only once. A larger body also starts at a
 key-dependent offset in the shared bytes, so that all its blocks differ.

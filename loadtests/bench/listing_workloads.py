@@ -1,8 +1,8 @@
 """Listing workloads: pages of 1,000 keys, and first pages of listings with a delimiter.
 
 The keys are spread evenly over 1,000 folders, 50 for each initial letter. The same page can
-therefore be requested from ten thousand keys and from a million, which shows whether its cost grows
-with the number of skipped keys.
+therefore be requested whether the data set has ten thousand keys or a million. Comparing the two
+shows whether the cost of a page grows with the number of skipped keys.
 """
 
 import enum

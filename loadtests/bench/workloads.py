@@ -195,8 +195,8 @@ class DeleteObjects:
     """Deletes freshly uploaded objects until none are left.
 
     Attributes:
-        batch_count: The number of keys per request. Batches use DeleteObjects, as warp does
-            with 100 keys.
+        batch_count: The number of keys per request. Batches are sent with DeleteObjects. For
+            comparison, warp uses batches of 100 keys.
     """
 
     object_count: int

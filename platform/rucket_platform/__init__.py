@@ -1,7 +1,8 @@
 """Deploy Rucket from a Pulumi program: `deploy(Stack(regions=[...]))`.
 
-The names are imported on first use. The provider, the command line and the load balancer import
-this package too, and should not spend time importing Pulumi or pydantic unless they need them.
+The public names are imported on first use. The provider, the command line and the load balancer
+import this package too, and should not spend time importing Pulumi or pydantic unless they need
+them.
 """
 
 from importlib import import_module

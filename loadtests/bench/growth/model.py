@@ -10,7 +10,7 @@ store a replica of the body. In a cluster of `n` nodes, a request therefore cost
 `away` is the extra cost if the node that received the request has no replica.
 
 Commands are replicated, synced and applied in batches. With few clients, most of the node process's
-time goes to work that is done once per batch, and that work does not limit throughput, because
+time goes to work that is done once per batch. That work does not limit throughput, because
 batches grow with the load. The model therefore has a separate cost for batches::
 
     cost of a PUT = cost of a command + cost of a batch / commands per batch
@@ -81,7 +81,7 @@ class Cluster:
 
     Attributes:
         idle_leader, idle_other: The usage per second when there are no requests.
-        crowded: The first of `loads`, which is a PUT, measured again with many more connections.
+        crowded: The first workload in `loads` (a PUT), repeated with many more connections.
     """
 
     node_count: int

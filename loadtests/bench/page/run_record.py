@@ -101,7 +101,7 @@ def fill_page(page: str, record: RunRecord, report: Path) -> tuple[str, dict[str
 
 
 def _version(program: Path, argument: str) -> str:
-    """Return the name and version that a program prints, without the build details after them."""
+    """Return the name and version that a program prints, without the trailing build details."""
     try:
         result = subprocess.run(
             [program, argument],

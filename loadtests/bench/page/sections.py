@@ -21,7 +21,7 @@ class Section:
     Attributes:
         arguments: The benchmark's command line, without the executables and directories.
         quick_arguments: Overrides that make the run as short as possible, to test the setup.
-        programs: The names of the benchmark's flags for passing other stores' executables.
+        programs: The names of the flags that pass other stores' executables to the benchmark.
         result_file: The JSON file that the benchmark writes into its report directory.
         render: Converts the contents of `result_file` to Markdown.
     """

@@ -141,7 +141,7 @@ def lost_writes(
 def failover_times(
     region: int, acknowledged: Mapping[int, Acknowledgement], since_s: float
 ) -> Sequence[float]:
-    """Return each client's time from `since_s` to its first acknowledgement from `region`."""
+    """Return how long after `since_s` each client got its first acknowledgement from `region`."""
     first: dict[int, float] = {}
     for each in acknowledged.values():
         if each.region == region:

@@ -64,7 +64,7 @@ class NodeBacklog:
     """The repair backlog of a reachable node.
 
     Attributes:
-        is_counting: Whether the node is still counting, so that `missing_blobs` is a lower bound.
+        is_counting: Whether the node is still counting. If so, `missing_blobs` is a lower bound.
     """
 
     missing_blobs: int

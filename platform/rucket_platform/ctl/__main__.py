@@ -87,7 +87,7 @@ def _exec_harness(package: str, arguments: list[str]) -> None:
 
     The harnesses have generic package names, so they are installed outside the import path. Only
     the harness processes can import these packages, and a package with the same name in the working
-    directory is never imported instead.
+    directory never shadows them.
     """
     path = os.pathsep.join(filter(None, (str(resource("kits")), os.environ.get("PYTHONPATH"))))
     environment = {**os.environ, "PYTHONPATH": path, "PYTHONSAFEPATH": "1"}

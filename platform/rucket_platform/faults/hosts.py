@@ -1,6 +1,7 @@
 """Injects faults on the hosts of a deployment over SSH.
 
-Each host clears a lasting fault by itself after a timeout, even if this machine has gone down.
+Each host automatically clears any active fault after a timeout, even if the machine that injected
+the fault has gone down.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """Injects a fault from inside a pod. Run with `python3 -c` and `ACTION SECONDS [CLAIM_BYTES]`.
 
-A lasting fault is cleared when stdin closes, which happens if the caller disappears, or after
-SECONDS at the latest. The script uses only the standard library.
+An active fault is cleared after SECONDS, or earlier if stdin closes, for example because the caller
+has died. The script uses only the standard library.
 """
 
 from __future__ import annotations

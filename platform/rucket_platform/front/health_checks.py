@@ -22,7 +22,7 @@ class HealthChecker:
         regions: The regions whose nodes are checked.
         interval_s: The time between two checks of a node.
         idle_timeout_s: If a node has been unreachable for this long, connections that have been
-            idle for as long are reset. A dead machine does not close its connections, so clients
+            idle equally long are reset. A dead machine does not close its connections, so clients
             would otherwise hang.
     """
 
@@ -35,7 +35,7 @@ class HealthChecker:
         self._threads = ThreadPoolExecutor(len(regions.nodes), thread_name_prefix="front-check")
 
     async def check(self) -> None:
-        """Check all nodes once, so that the first client is already routed to the right region."""
+        """Check all nodes once, so that even the first client is routed to the right region."""
         await asyncio.gather(*(self._probe(node) for node in self._regions.nodes))
         self._regions.report_changes()
 

@@ -35,8 +35,8 @@ class RelayConnection(asyncio.Protocol):
 
     Attributes:
         received_eof: Whether the peer has sent EOF. The peer may still be reading.
-        last_received_s: The event loop time of the last received data, or of this object's
-            creation.
+        last_received_s: The event loop time at which data was last received. Initially, the time at
+            which this object was created.
     """
 
     def __init__(

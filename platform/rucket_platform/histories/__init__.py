@@ -2,7 +2,7 @@
 
 history           operations with their start and end times
 linearizability   checks that each key behaves like an atomic register
-listing           checks listings against the keys that must or cannot have existed
+listing           checks listings against the keys known to be present or absent
 versions          checks object versions against the writes that created them
 availability      computes success rates and recovery times
 """

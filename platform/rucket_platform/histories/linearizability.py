@@ -67,8 +67,8 @@ def check_key(key: str, operations: Sequence[Operation]) -> None:
 class _Search:
     """Tracks the configurations that are consistent with the history so far.
 
-    A configuration consists of the value, the pending completed operations that have taken effect,
-    and the operations with unknown outcomes that have taken effect.
+    A configuration consists of the key's value and two sets of operations that have taken effect:
+    in-flight operations that complete later in the history, and operations with unknown outcomes.
 
     Two rules prune the search. Without them, a one-second outage would create too many
     configurations. First, an operation with an unknown outcome can take effect later or never, so a

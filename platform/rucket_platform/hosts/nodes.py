@@ -283,7 +283,7 @@ def _observe(plan: HostPlan, *, with_size: bool = False) -> messages.NodeState:
 def _install_certificate(plan: HostPlan, certificate: Certificate, peers: HostPeers) -> None:
     """Install the node's certificate.
 
-    A certificate that is in use is replaced only when the node could be stopped safely.
+    A certificate that is in use is replaced only when it would be safe to stop the node.
     """
     request: messages.InstallCertificateRequest = {
         "owner": plan.owner(),

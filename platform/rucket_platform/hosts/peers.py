@@ -58,8 +58,8 @@ class HostPeers:
 
     Args:
         hosts: The host of each node, by the node's name.
-        target_node: The node that is being changed. A failure to read this node's settings is
-            raised, because empty settings would suggest a new node that needs no safety checks.
+        target_node: The node that is being changed. An error is raised if its settings cannot be
+            read, because empty settings would suggest a new node that needs no safety checks.
     """
 
     def __init__(

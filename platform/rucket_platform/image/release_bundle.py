@@ -1,4 +1,4 @@
-"""Assembles and checks everything that a release publishes. It pushes nothing.
+"""Assembles and checks everything that a release publishes, without pushing anything.
 
 ```
 images/rucket-ARCH.tar              input: `docker save` of each architecture's image

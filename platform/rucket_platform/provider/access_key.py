@@ -1,9 +1,9 @@
 """`rucket:platform:AccessKey`: a user's access key. The resource ID is `USER/ACCESS_KEY_ID`.
 
 The key ID and the secret are derived from the region's root secret, the user name and the key's
-number. Creating the key again, after an interrupted run or on data retained from an earlier
-deployment, therefore yields the same key and leaves no orphaned key behind. To rotate a key, use a
-different number.
+number. Recreating the key therefore yields the same pair and leaves no orphaned key behind. This
+matters after an interrupted run, or when data is retained from an earlier deployment. To rotate a
+key, use a different number.
 """
 
 from __future__ import annotations

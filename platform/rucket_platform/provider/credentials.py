@@ -9,8 +9,8 @@ and an existing region keeps its own.
 
 For a cluster, the resource also holds the secret that authenticates the nodes to each other. If the
 cluster grew from a single node, the resource holds that node's sealing key too. The resource
-refuses to replace too many nodes at once while the region has data, because a majority of empty
-nodes would lose acknowledged writes.
+refuses to replace too many nodes at once while the region has data, because acknowledged writes
+would be lost if empty nodes formed a majority.
 """
 
 from __future__ import annotations

@@ -3,7 +3,7 @@
 Pulumi looks for `pulumi-resource-rucket` on PATH and in its plugin directory, but not in the
 virtual environment that `Pulumi.yaml` names. The program therefore installs a launcher in the
 plugin directory before it declares a resource. All projects share the launcher, so each project
-also records its own Python interpreter, and never runs another project's version of Rucket.
+also records its own Python interpreter to avoid running another project's version of Rucket.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """`rucket:platform:Node`: a local server with its settings and data.
 
-`change_classes.py` lists the inputs that restart the node. A change of directory, region or name
-replaces the node, as does a change of a single server's data directory. `data_guard.py` refuses a
+`change_classes.py` lists the inputs that restart the node. Changing the directory, region or name
+replaces the node, as does changing a standalone server's data directory. `data_guard.py` refuses a
 replacement that would lose data.
 """
 

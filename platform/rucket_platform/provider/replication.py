@@ -2,8 +2,8 @@
 
 The resource holds the secret that authenticates regions to each other, and the root credentials for
 new regions. The credentials come from the first region that already has some, so that the same pair
-works everywhere. Both are generated once and stored in the stack's encrypted state and in an
-owner-only file next to the regions.
+works everywhere. The secret and the credentials are generated once and stored in the stack's
+encrypted state and in an owner-only file next to the regions.
 
 All nodes depend on this resource, so it is updated first. The update waits for a removed region to
 hand over its data while the remaining regions still accept replication traffic from that region.

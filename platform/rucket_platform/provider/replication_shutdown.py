@@ -31,7 +31,7 @@ def check_replication_shutdown(before: Properties, inputs: Properties) -> dict[s
         inputs: The new inputs.
 
     Returns:
-        An error under the empty property name if a replicating peer is being removed, or else
+        A dict with an error under the key `""` if a replicating peer is being removed. Otherwise,
         an empty dict.
     """
     if before.get(_SHARED) is None or inputs.get(_SHARED) is not None:

@@ -67,10 +67,10 @@ class CredentialsArgs:
     """The inputs of `Credentials`. The credentials are generated unless they are given.
 
     Attributes:
-        members: The node names of a cluster, which also gets a cluster secret.
+        members: The node names, if the region is a cluster. A cluster also gets a cluster secret.
         shared_access_key_id: The ID of the key pair that a new region adopts instead of
             generating a pair.
-        in_kubernetes: Whether the nodes run in Kubernetes, so that `directory` holds only the
+        in_kubernetes: Whether the nodes run in Kubernetes. If so, `directory` holds only the
             credentials.
         regions_of_deployment: The names of all regions. See `provider/replication_shutdown.py`.
     """

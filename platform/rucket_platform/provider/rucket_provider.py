@@ -1,7 +1,7 @@
 """The Pulumi provider, which dispatches each engine request to the matching resource type.
 
 An unconfigured instance manages nodes, credentials and shared resources. Each region also has an
-instance that is configured with the region's endpoint and root credentials, and that manages
+instance that is configured with the region's endpoint and root credentials. That instance manages
 buckets, users and access keys.
 """
 

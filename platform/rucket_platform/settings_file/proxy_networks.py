@@ -1,8 +1,9 @@
 """Derives `server.proxy_networks` for nodes behind the stack's load balancer.
 
-The load balancer relays TCP, so all clients appear to have its address. `server.admin_networks`
-must list that address for `up` to work, which would admit every client. In that case, the load
-balancer sends PROXY protocol headers with the real client addresses, and the nodes trust them.
+The load balancer relays TCP, so all clients appear to have its address. If `server.admin_networks`
+is set, it would have to list that address for `up` to work, which would admit every client. To
+avoid this, the load balancer sends PROXY protocol headers with the real client addresses, and the
+nodes trust those headers.
 """
 
 from __future__ import annotations

@@ -9,7 +9,7 @@ from rucket_platform.settings_file.stack_models import Section, Stack
 
 
 def sections(model: type[Section] = Stack, path: str = "") -> Iterator[tuple[str, type[Section]]]:
-    """Yield `model` and every model below it, each with a path such as `regions[].nodes[]`."""
+    """Yield `model` and all its nested models, each with a path such as `regions[].nodes[]`."""
     yield path, model
     for name, field in model.model_fields.items():
         for suffix, nested in _models_in(field.annotation):

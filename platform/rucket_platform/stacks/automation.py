@@ -36,7 +36,7 @@ _PARALLEL = 128
 
 
 class _PulumiExecutable(automation.PulumiCommand):
-    """Runs Pulumi from any directory, unlike the SDK's class, which requires a `bin` directory."""
+    """Runs a Pulumi executable at any path. The SDK's class requires it to be in `bin/`."""
 
     def __init__(self, executable: Path) -> None:
         with tempfile.TemporaryDirectory(prefix="rucket-pulumi-") as root:

@@ -60,7 +60,7 @@ def locate_stack(argument: str | None) -> StackLocation:
 
 
 def stack_files(directory: Path) -> dict[str, Path]:
-    """Return the files `Pulumi.<stack>.yaml` in a directory, by stack name."""
+    """Return the `Pulumi.<stack>.yaml` files in a directory, by stack name."""
     found = (path for suffix in _SUFFIXES for path in directory.glob(f"Pulumi.*{suffix}"))
     return {path.stem.removeprefix("Pulumi."): path for path in sorted(found)}
 

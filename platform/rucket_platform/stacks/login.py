@@ -1,4 +1,4 @@
-"""Reads which Pulumi backend the user has selected, and where the user's logins are stored."""
+"""Finds the user's selected Pulumi backend and stored logins."""
 
 from __future__ import annotations
 

@@ -1,9 +1,10 @@
 """Makes a stack usable again after an engine was killed during an operation.
 
-The file backend's lock identifies the holding process. A lock is removed only if that process is
-dead. Interrupted operations on Rucket's resources are dropped from the state. They are safe to
-repeat, because each resource adopts what an earlier attempt left. An interrupted creation of any
-other resource, such as an EC2 instance, stays in the state until the operator resolves it.
+The file backend's lock identifies the process that holds it. A lock is removed only if that process
+is dead. Interrupted operations on Rucket's resources are dropped from the state. They are safe to
+repeat, because each resource adopts what an earlier attempt left behind. If the engine was creating
+any other resource, such as an EC2 instance, that operation stays in the state until the operator
+resolves it.
 """
 
 from __future__ import annotations

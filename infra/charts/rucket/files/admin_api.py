@@ -117,8 +117,8 @@ class AdminApi:
 
         If the check cannot be run, the action is reported as unsafe, with two exceptions. If no pod
         supports the check and `may_estimate` is true, the action is safe when all other nodes are
-        reachable and lack no blobs. If no pod grants access, for example during a change of the CA,
-        a restart is safe when all other pods are serving.
+        reachable and have all their blobs. If no pod grants access, for example during a CA
+        rotation, a restart is safe when all other pods are serving.
         """
         target = f"/_cluster/{check}?nodes={urllib.parse.quote(','.join(names), safe='')}"
         try:

@@ -1,8 +1,8 @@
 """Prepares volume changes, which need a hook because StatefulSet claim templates are immutable.
 
-The hook enlarges the claims themselves, and deletes the StatefulSet without its pods. Helm then
-creates the StatefulSet with the new templates, and the new StatefulSet adopts the pods. No claim is
-ever deleted or made smaller, so a rollback keeps the larger volumes.
+The hook enlarges the claims directly, and deletes the StatefulSet while leaving its pods running.
+Helm then recreates the StatefulSet with the new templates, and the new StatefulSet adopts the pods.
+No claim is ever deleted or made smaller, so a rollback keeps the larger volumes.
 """
 
 from __future__ import annotations

@@ -50,7 +50,7 @@ def main() -> None:
 
 
 def pod_settings(template: str, address: str, location: str) -> str:
-    """Adds the failure domain, and listens on IPv6 if that is the pod's primary address family."""
+    """Adds the failure domain to the settings, and selects IPv6 if the pod's address is IPv6."""
     if location and "\nlocation = " not in template:
         template = template.replace("[cluster]\n", f'[cluster]\nlocation = "{location}"\n', 1)
         log(f"This node's failure domain is {location}.")

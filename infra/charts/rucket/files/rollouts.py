@@ -81,8 +81,9 @@ class RolloutController:
     def _add_volumes(self, workload: Workload, pod: Pod, now: float) -> None:
         """Replaces the lowest-numbered pod that is missing a volume.
 
-        Kubernetes cannot add a volume to a pod, and the StatefulSet controller skips all pods with
-        higher ordinals after that failure. The pods must therefore be replaced in ascending order.
+        Kubernetes cannot add a volume to an existing pod. When the StatefulSet controller tries and
+        fails, it skips all pods with higher ordinals. The pods must therefore be replaced in
+        ascending order.
         """
         serving = [each for each in workload.pods if each.ordinal < pod.ordinal and each.is_serving]
         is_next = len(serving) == pod.ordinal and not pod.is_terminating
@@ -91,9 +92,9 @@ class RolloutController:
             delete_pod(self._api, pod)
 
     def _replace_stuck_pod(self, workload: Workload, now: float) -> None:
-        """Deletes the next pod of an update if the pod is broken and is not being replaced.
+        """Deletes the next pod to be updated if it is broken and Kubernetes does not replace it.
 
-        Kubernetes 1.35.0 to 1.35.3 have this bug: kubernetes/kubernetes#137409.
+        This works around a bug in Kubernetes 1.35.0 to 1.35.3: kubernetes/kubernetes#137409.
         """
         pods = [pod for pod in workload.pods if pod.ordinal < workload.replicas]
         while pods and pods[-1].is_ready and pods[-1].revision == workload.update_revision:

@@ -22,7 +22,7 @@ def install_certificate(request: InstallCertificateRequest) -> InstallCertificat
 
     A node that is serving TLS gets a new certificate only while the caller holds the rolling update
     lock for that node. If the node is unhealthy afterwards, the previous certificate is restored.
-    On any other node, the next start validates the certificate.
+    If the node is not serving TLS, the certificate is validated the next time the node starts.
     """
     require_owner(request["owner"])
     desired = dict(zip(FILE_NAMES, (request["certificate"], request["key"]), strict=True))

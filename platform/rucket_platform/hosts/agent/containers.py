@@ -1,7 +1,7 @@
 """Support for hosts on which podman or Docker provides Python.
 
 The agent leaves its container's mount namespace and works on the host's files. The server stays in
-a container that contains only its release, settings and writable directories.
+a container that holds only its release, settings and writable directories.
 """
 
 from __future__ import annotations

@@ -2,7 +2,7 @@
 
 ```
 /opt/rucket/<release>/       bin/rucket, app/, site/
-/opt/rucket/current          link to the release that runs
+/opt/rucket/current          link to the active release
 /opt/rucket/proven, before   links to the last two releases that became ready
 /usr/local/bin/rucket        runs the current release
 /etc/rucket/                 mode 0750

@@ -54,7 +54,7 @@ class Directory(TypedDict):
         role: The data directory, an additional blob device, or the target of scheduled
             backups.
         allow_root_disk: Whether the stack file allows the directory to be on the root disk.
-        is_bind_mounted: Whether the unit exposes the directory below a hidden parent.
+        is_bind_mounted: Whether the unit bind-mounts the directory because its parent is hidden.
     """
 
     path: str

@@ -1,6 +1,7 @@
 """A temporary second load balancer that accepts connections while the first one restarts.
 
-Both listen on the same port with SO_REUSEPORT, which the kernel allows for processes of one user.
+Both listen on the same port with SO_REUSEPORT, which the kernel allows if they run as the same
+user.
 """
 
 from __future__ import annotations
@@ -25,7 +26,8 @@ _LISTENING = "0A"
 def running(port: int, service_lines: str, timeout_s: float) -> Iterator[bool]:
     """Run the standby load balancer during the block, and yield whether it is listening.
 
-    The result is False if either release cannot share the port, or if nothing listens there yet.
+    The result is False if the old or the new release cannot share the port, or if nothing is
+    listening on the port yet.
     """
     stop()  # an interrupted deployment may have left a standby running
     initial_count = listener_count(port)

@@ -1,8 +1,8 @@
-"""Refuses the changes that would remove the last copy of a region's data.
+"""Refuses changes that would remove the last copy of a region's data.
 
 The guard is consulted three times. `ChangeCheck` checks the whole deployment before any resource
 changes. Each node and Helm release is checked again before an update and before a deletion, which
-covers state that has no `ChangeCheck` yet.
+protects stacks whose state has no `ChangeCheck` yet.
 
 A recorded layout only identifies the nodes to inspect. The guard refuses a change only if the nodes
 confirm that they are affected, so the operator can always undo an edit whose deployment failed.

@@ -107,8 +107,8 @@ class DeployedRegion:
     """The actual state of the region that a layout describes. Each value is fetched only once.
 
     Args:
-        was_deployed: Whether the state proves that the region was created there. If so, an
-            unreachable region is assumed to hold data.
+        was_deployed: Whether the Pulumi state shows that the region was created at the layout's
+            location. If so, an unreachable region is assumed to hold data.
     """
 
     def __init__(

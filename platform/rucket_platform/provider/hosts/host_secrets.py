@@ -4,9 +4,9 @@ The secrets are stored in the stack's encrypted state and in the nodes' settings
 stack that was destroyed with its data kept recovers them from the hosts. Nothing is stored on the
 deploying machine, so any operator can run `up`.
 
-For a region, the resource also refuses to move nodes or to replace too many at once, because a
-majority of empty nodes would lose acknowledged writes. For a deployment, the resource waits for a
-removed region to hand over its data before any node is reconfigured.
+For a region, the resource also refuses to move nodes or to replace too many at once, because
+acknowledged writes would be lost if empty nodes formed a majority. For a deployment, the resource
+waits for a removed region to hand over its data before any node is reconfigured.
 """
 
 from __future__ import annotations
@@ -154,7 +154,8 @@ def _wait_for_leaving_regions(
 ) -> None:
     """Wait until removed regions have handed over their data.
 
-    All nodes depend on this resource, so they still accept replication from those regions.
+    All nodes depend on this resource, so they have not been reconfigured yet and still accept
+    replication traffic from those regions.
     """
     if inputs["section"] != GEO:
         return

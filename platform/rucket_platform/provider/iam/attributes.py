@@ -32,7 +32,7 @@ def _policy_arn_prefix(iam: IamClient) -> str:
 
 
 def tags_of(record: Mapping[str, Any]) -> dict[str, str]:
-    """Return the tags in IAM's description of a record."""
+    """Return the tags of a record returned by IAM."""
     return {tag["Key"]: tag["Value"] for tag in record.get("Tags", ())}
 
 
@@ -130,7 +130,7 @@ class Permissions:
             )
 
     def boundary(self, record: Mapping[str, Any]) -> str | None:
-        """Return the permissions boundary in IAM's description of the user or role."""
+        """Return the permissions boundary of a user or role returned by IAM."""
         arn = record.get("PermissionsBoundary", {}).get("PermissionsBoundaryArn")
         return None if arn is None else _reference(self.iam, arn)
 

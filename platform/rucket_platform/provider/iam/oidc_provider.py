@@ -1,6 +1,6 @@
 """`rucket:platform:OidcProvider`: an OpenID Connect provider of the root account.
 
-A provider has no path, so a tag marks the providers that a stack created.
+OIDC providers have no IAM path, so a stack uses a tag to mark the providers that it creates.
 """
 
 from __future__ import annotations

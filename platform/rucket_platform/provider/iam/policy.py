@@ -74,7 +74,7 @@ def _document(iam: IamClient, record: Properties) -> Any:
 
 
 def _prune_versions(iam: IamClient, arn: str, *, keep: int) -> None:
-    """Delete all versions except the default version and the newest `keep` other versions."""
+    """Delete all non-default versions except the `keep` most recent ones."""
     newest_first = iam.list_all("list_policy_versions", "Versions", PolicyArn=arn)
     for version in [each for each in newest_first if not each["IsDefaultVersion"]][keep:]:
         iam.call_if_exists("delete_policy_version", PolicyArn=arn, VersionId=version["VersionId"])

@@ -48,7 +48,7 @@ class IamRecordKind(ABC):
     Attributes:
         title: The type's name in messages.
         key: The input that holds the record's name, which is also the resource's ID.
-        name_field: The field of IAM's description that holds the name.
+        name_field: The field that holds the name in IAM responses.
     """
 
     token: str

@@ -1,8 +1,8 @@
 """`rucket:platform:IamUser`: a user of the root account, with a policy and access keys.
 
 The resource's ID is the user's name. The server generates the keys and reveals each secret only
-once, so the stack's state is the only record of them. The resource owns all keys of the user and
-deletes any key that the state does not know, such as one left by an interrupted update.
+once, so the stack's state is the only record of them. The resource owns all of the user's keys and
+deletes any key that is not recorded in the state, such as one left by an interrupted update.
 
 Attachments, the boundary and tags are managed only if they are declared, or were declared at the
 last update. Otherwise, any values that were set manually are left unchanged.

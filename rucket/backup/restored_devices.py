@@ -8,8 +8,8 @@ The number of a device that is no longer configured stays reserved under a new d
 restored node therefore refuses to start with the old node's devices. Otherwise, it would treat any
 blobs written to them after the backup as garbage.
 
-A device has a ``restoring`` file while it is being restored. The file shows that the device's blobs
-come from an interrupted restore and may be overwritten.
+A device has a ``restoring`` file while it is being restored. If a later restore finds that file,
+the device's blobs come from an interrupted restore and may be overwritten.
 """
 
 from __future__ import annotations

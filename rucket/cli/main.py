@@ -38,8 +38,9 @@ _COMMANDS: Final = {
     "repair": "rucket.cli.repair",
     "version": "rucket.cli.version",
 }
-"""The module that defines the ``app`` of each subcommand. Modules are loaded on demand, because
-loading all of them takes as long as running a short command.
+"""Maps each subcommand to the module that defines its ``app``.
+
+Modules are loaded on demand, because loading all of them takes as long as running a short command.
 """
 
 _EXIT_OPERATING_ERROR: Final = 1

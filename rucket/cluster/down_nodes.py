@@ -62,8 +62,8 @@ class DownNodeTracker:
     def extend_grace_periods(self, nodes: Sequence[ClusterNode], now_s: float, now_ms: int) -> None:
         """Restarts a node's timer if the node is in maintenance or its whole zone is down.
 
-        Each such node gets a full grace period when the maintenance or zone outage ends. The nodes
-        of a returning zone never start at the same moment.
+        Each such node gets a full grace period when the maintenance or zone outage ends. This
+        matters because the nodes in a zone never all come back at the same moment.
         """
         placed_nodes = _nodes_in_placement(nodes)
         for node in placed_nodes:
@@ -160,8 +160,8 @@ def is_confirmed_down(
     A leader with a faulty link to the other nodes would otherwise mark healthy nodes as out.
 
     Args:
-        reports: The reports of the other nodes that responded. A node of an earlier release has no
-            report, and is assumed to agree.
+        reports: The reports of the other nodes that responded. A node that runs an earlier release
+            sends no report, and is assumed to agree.
         reachable: The nodes that the leader reaches by either port, including the leader.
     """
     agreeing = [

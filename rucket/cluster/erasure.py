@@ -180,10 +180,10 @@ class Coder:
         return PieceHeader(fields["index"], fields["orig_data_size"])
 
     def decode(self, pieces: Sequence[bytes]) -> bytes:
-        """Decodes a stripe from enough distinct pieces.
+        """Decodes a stripe from at least `data_count` distinct pieces.
 
         Raises:
-            CorruptionError: The pieces are too few or inconsistent.
+            CorruptionError: There are too few pieces, or they are inconsistent.
         """
         try:
             stripe: bytes = self._driver.decode(list(pieces))
@@ -192,10 +192,10 @@ class Coder:
         return stripe
 
     def rebuild(self, pieces: Sequence[bytes], number: int) -> bytes:
-        """Reconstructs the piece with the given number from enough other pieces.
+        """Reconstructs the piece with the given number from at least `data_count` other pieces.
 
         Raises:
-            CorruptionError: The pieces are too few or inconsistent.
+            CorruptionError: There are too few pieces, or they are inconsistent.
         """
         try:
             piece: bytes = self._driver.reconstruct(list(pieces), [number])[0]

@@ -3,9 +3,9 @@
 A blob does not fit if it has more fragments than there are nodes, or too many fragments in one
 failure domain. It then tolerates fewer failures than it should.
 
-A node that is out may return with its fragments, and re-encoding moves all data. While a node is
-out, a blob is therefore re-encoded only if it can no longer tolerate the loss of `TOLERATED_LOSSES`
-nodes, or the loss of a failure domain.
+Re-encoding moves all of a blob's data, and a node that is marked out may still return with its
+fragments. While a node is out, a blob is therefore re-encoded only if it can no longer tolerate the
+loss of `TOLERATED_LOSSES` nodes, or the loss of a failure domain.
 """
 
 from __future__ import annotations

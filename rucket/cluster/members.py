@@ -25,7 +25,7 @@ if TYPE_CHECKING:
     from rucket.ports.replicas import BlobPeer
 
 LEAVING_GRACE_S: Final = 5.0
-"""How long a node still counts for write quorums after it has begun to leave.
+"""How long a node still counts toward write quorums after it has begun to leave.
 
 The grace period lets uploads in flight succeed. They are committed before the node first scans for
 blobs to move, which happens `rucket.cluster.blobs.surplus_removal.SETTLED_S` after the change.
@@ -69,8 +69,7 @@ class Members:
     Attributes:
         peers: The clients of all other nodes that have not been removed.
         full_map: The placement that would apply if no node were out.
-        is_rebalancing_enabled: Whether rebalancing is enabled, which moves fully redundant blobs to
-            their holders.
+        is_rebalancing_enabled: Whether fully redundant blobs are moved to their assigned holders.
         cluster_version: The active cluster version, which determines the requests that all peers
             support. The value may lag behind the index.
     """

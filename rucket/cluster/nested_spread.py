@@ -1,4 +1,4 @@
-"""Placement over nested failure domains: hosts in racks in zones.
+"""Placement over nested failure domains: zones contain racks, and racks contain hosts.
 
 For replicas, the nodes are ordered by straw length and then interleaved by failure domain at every
 level. Any prefix of the ranking is therefore spread as evenly as possible.
@@ -7,8 +7,9 @@ For fragments, each fragment number draws the node with the longest straw, and d
 node's failure domain already has its share. A domain with several fragments distributes them among
 its subdomains in the same way.
 
-If no failure domain gets more than one replica or fragment, the result equals that of `FlatSpread`.
-Switching to nested placement therefore moves only data that shares a domain unnecessarily.
+If no failure domain gets more than one replica or fragment, the result is the same as with
+`FlatSpread`. Switching to nested placement therefore moves only data that shares a domain
+unnecessarily.
 
 Source: Weil et al., "CRUSH: Controlled, Scalable, Decentralized Placement of Replicated Data"
 (2006). The longest straw of several nodes has the same expected length as a single straw with their

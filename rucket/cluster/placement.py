@@ -210,8 +210,8 @@ class ClusterMap:
     def domain_spare_count(self, profile: Profile) -> int | None:
         """How many spare fragments remain after the loss of the largest failure domain.
 
-        The result is negative if that loss makes a blob unreadable, and None as long as the cluster
-        has not agreed on a policy.
+        The result is negative if that loss makes a blob unreadable, and None until the cluster has
+        agreed on a policy.
         """
         if isinstance(self._spread, FlatSpread):
             return None

@@ -176,8 +176,8 @@ def client_variables(environment: Mapping[str, str]) -> dict[str, str]:
 def has_only_minio_credentials(environment: Mapping[str, str]) -> bool:
     """Returns whether credentials are set only in MinIO's variables.
 
-    ``rucket serve`` does not read those variables. It runs when a Compose file specifies no
-    command, as in files written for Bitnami's image.
+    This matters because ``rucket serve`` ignores those variables. The container runs that command
+    if the Compose file specifies no other, as is the case in files written for Bitnami's image.
     """
     names = [
         name + suffix for pair in _CREDENTIAL_NAMES for name in pair for suffix in ("", "_FILE")

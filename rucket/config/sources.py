@@ -238,8 +238,8 @@ def _closest_key(path: Sequence[str]) -> str | None:
 def _describe(details: ErrorDetails, sources: Sequence[_Source]) -> str:
     """Formats a validation error with the location of the setting.
 
-    The message omits the value, which may be a secret. Rucket's own validators include values that
-    are not secret.
+    The message omits the value, which may be a secret. Rucket's own validators do quote values in
+    their messages, but never secret ones.
     """
     path = [str(part) for part in details["loc"]]
     if details["type"] == "model_type":

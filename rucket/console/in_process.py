@@ -72,8 +72,8 @@ class Stream:
     async def close(self) -> None:
         """Discards the rest of the response and waits for the application.
 
-        The application sees a client that has disconnected. It is never cancelled, so a write that
-        has begun runs to its end.
+        To the application, the client appears to have disconnected. The application is never
+        cancelled, so a write in progress runs to completion.
         """
         self._is_closed = True
         self._notify()

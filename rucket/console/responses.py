@@ -27,7 +27,7 @@ class ResponseSender:
     """Passes a response on to the HTTP server.
 
     A body of unknown length is sent in chunks. HTTP/1.0, which nginx uses by default, has no
-    chunks, so closing the connection ends the body.
+    chunked encoding, so in that case the body is ended by closing the connection.
     """
 
     def __init__(self, scope: Scope, send: Send) -> None:

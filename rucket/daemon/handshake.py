@@ -6,10 +6,10 @@ read a command line, an environment or a file. The child reports through a pipe 
     ready               the child is operational
     refused REASON      the child is exiting, and a restart would not help
 
-The child finally exits with an `ExitCode`. Unless it has refused to run, a child that exits is
+Finally, the child exits with an `ExitCode`. Unless it has refused to run, a child that exits is
 restarted.
 
-The supervisor stops a child with SIGUSR1 instead of SIGTERM. A shell, ``timeout`` and systemd send
+The supervisor stops a child with SIGUSR1 instead of SIGTERM. Shells, ``timeout`` and systemd send
 SIGTERM to all processes at once, but the node must outlive the gateways that depend on it.
 """
 

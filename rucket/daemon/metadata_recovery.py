@@ -49,8 +49,9 @@ _logger = logging.getLogger(__name__)
 async def await_metadata_source(
     settings: Settings, damage: DamagedMetadataError, stop: StopSignal
 ) -> None:
-    """Waits until corrupt metadata can be replaced, and then requests that it be set aside. Returns
-    without a request if this node is not in a cluster or is stopping.
+    """Waits until corrupt metadata can be replaced, and then requests that it be set aside.
+
+    Returns without making the request if this node is not in a cluster or is stopping.
     """
     disk, directory = OsDisk(), settings.storage.directory
     journal = _read_journal(disk, directory.raft_log)

@@ -49,8 +49,10 @@ def check_encryption_keys(settings: Settings) -> None:
 
 
 def register_master_key(settings: Settings) -> None:
-    """Registers the active master key. Call this with the data directory locked and after all
-    checks, because the server cannot start without a key once that key is registered.
+    """Registers the active master key.
+
+    Call this with the data directory locked and after all checks have passed. Once a key is
+    registered, the server cannot start without it.
 
     Raises:
         OperatingError: the key registry cannot be written.

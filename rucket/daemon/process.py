@@ -57,7 +57,7 @@ def tune_memory() -> None:
     glibc is configured to keep freed memory. Imported modules are frozen, because the cyclic
     garbage collector would otherwise write to them and break copy-on-write sharing. The collector
     also runs less often. With the default thresholds, it takes an eighth of a gateway's time,
-    although reference counting frees almost all objects of a request.
+    although reference counting frees almost all per-request objects.
     """
     keep_freed_memory()
     gc.collect()

@@ -27,8 +27,8 @@ KILL_WAIT_S: Final = 5.0
 """A process that survives SIGKILL for this long is blocked on a device and is abandoned."""
 
 DUPLICATE_SIGNAL_S: Final = 1.0
-"""A second signal within this time is treated as a duplicate. ``timeout`` signals the server and
-then its whole process group.
+"""A second signal within this time is treated as a duplicate, because ``timeout`` signals the
+server and then its whole process group.
 """
 
 _log = get_logger(__name__)

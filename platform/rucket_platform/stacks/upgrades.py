@@ -42,9 +42,9 @@ def finalize_upgrades(regions: Iterable[RegionOutputs]) -> Iterator[str]:
     """Finalize the upgrade of each region in sequence, and yield a status line for each.
 
     Raises:
-        StackError: Some nodes still run an earlier release or a region is unreachable, and
-            nothing was finalized. Also raised if a region refuses, which leaves later regions
-            unchanged.
+        StackError: Some nodes still run an earlier release or a region is unreachable, in which
+            case nothing was finalized. Also raised if a region refuses to finalize, which leaves
+            the remaining regions unchanged.
     """
     regions = tuple(regions)
     _require_same_release(regions)

@@ -52,13 +52,13 @@ def when_unblocked(
     The lock is held from the successful check until the end of the block.
 
     The lock is released between checks, because another node's restart may clear the blocker.
-    Time spent waiting for the lock does not count.
+    Time spent waiting for the lock does not count toward the timeout.
 
     Args:
         title: The start of the progress messages.
         wait_timeout_s: How long a blocker without background work may last. A blocker with a
             backlog may last as long as the backlog keeps shrinking.
-        refuse: Builds the error from the reason of the last blocker.
+        refuse: Builds the error from the last blocker's reason.
     """
     waited_s, pause_s = 0.0, _PAUSE_S
     smallest_backlog: int | None = None

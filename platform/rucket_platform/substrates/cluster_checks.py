@@ -54,8 +54,8 @@ class RedundancyCheck:
     """Checks whether a node can be erased, and whether its backfill is complete.
 
     While clients are writing, a node's backlog may never appear empty, because each new blob is
-    briefly missing. If the backlog stops shrinking, the `safe-to-destroy` check therefore makes the
-    decision, because it examines the blobs themselves.
+    briefly missing. Once the backlog stops shrinking, this class falls back on the
+    `safe-to-destroy` check, which examines the blobs themselves.
     """
 
     def __init__(self, name: str, members: Sequence[str], peers: Peers) -> None:

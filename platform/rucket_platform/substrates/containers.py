@@ -194,8 +194,8 @@ def _matches_plan(engine: DockerClient, container: Container | None, plan: NodeP
     """Return whether the container matches its record and the planned image and settings.
 
     If the image tag now points to a different image, the container is out of date. This is how
-    `rucketctl image` followed by `up` upgrades a node. A tag that the engine no longer has does not
-    make the container out of date.
+    `rucketctl image` followed by `up` upgrades a node. If the engine no longer has the tag, the
+    image is treated as unchanged.
     """
     record = ContainerFiles(plan.directory).read_record()
     if record is None or container is None:

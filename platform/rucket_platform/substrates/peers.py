@@ -24,7 +24,7 @@ _PROBE_TIMEOUT_S = 2.0
 
 
 class Peers(Protocol):
-    """The nodes of a region, by their names."""
+    """Provides access to a region's nodes by name."""
 
     def settings(self, name: str) -> Mapping[str, Any]:
         """The content of a node's `rucket.toml`. Empty if the file is missing or unreachable."""

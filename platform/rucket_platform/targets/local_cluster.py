@@ -30,7 +30,7 @@ if TYPE_CHECKING:
     Forward = Callable[[int, int, int, int], None]
     """Sets up a proxy between two nodes, given (sender, receiver, listen port, target port).
 
-    The port after the listen port must also be forwarded to the port after the target port.
+    The proxy must also forward the next port: listen port + 1 to target port + 1.
     """
 
 _HOST = "127.0.0.1"

@@ -37,7 +37,7 @@ BUCKET_SETTINGS = (
     *("public_access_block", "ownership", "acl", "policy", "versioning", "object_lock"),
     *("encryption", "lifecycle", "cors", "website", "tags"),
 )
-"""The names of the bucket settings, in an order in which they can be applied."""
+"""The names of the bucket settings, ordered so that they can be applied one after another."""
 
 
 class DataRemoval(StrEnum):

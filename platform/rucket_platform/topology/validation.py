@@ -32,7 +32,7 @@ _GEO_SETTINGS = ("regions", "bind", "secret")
 
 
 def validate(topology: Topology) -> None:
-    """Check the values of a topology and the rules between its parts.
+    """Check that a topology's values are valid and that its parts are consistent.
 
     Raises:
         TopologyError: A field is invalid. The error names the first one.

@@ -37,8 +37,8 @@ class Census:
     """Records which nodes hold a blob's replicas or fragments.
 
     Attributes:
-        fragment_numbers: the fragment number, or `REPLICA`, of each node that holds a readable
-            file.
+        fragment_numbers: maps each node that holds a readable file to its fragment number, or to
+            `REPLICA`.
         unreachable: the nodes that were asked and did not respond.
         size_bytes: the size of one fragment or replica, or 0 if no node holds any.
     """
@@ -54,7 +54,7 @@ class Census:
         return len(held) if coding_of(self.blob_id) is None else len(set(held))
 
     def add(self, other: Census) -> None:
-        """Combines this census with further nodes' responses for the same blob."""
+        """Merges in the responses from additional nodes about the same blob."""
         self.fragment_numbers.update(other.fragment_numbers)
         self.unreachable.update(other.unreachable)
         self.size_bytes = self.size_bytes or other.size_bytes

@@ -1,6 +1,6 @@
 """Writes and reads erasure-coded blobs, with one fragment per node (`rucket.cluster.erasure`).
 
-A write encodes one stripe at a time and sends a piece to each holder, which may include this node.
+A write encodes one stripe at a time and sends a piece to each holder, possibly including this node.
 The write is acknowledged when the number of durable fragments exceeds the number needed for a read.
 
 A read requests the required pieces of a stripe in parallel. If a node fails or is slow, another

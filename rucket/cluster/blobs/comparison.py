@@ -1,4 +1,4 @@
-"""Scans the referenced blobs assigned to this node for blobs that may need repair.
+"""Finds out which of the referenced blobs assigned to this node may need repair.
 
 The work is divided into scans. Each scan reads the references of some placement groups once, and
 keeps its position when the placement changes::

@@ -4,7 +4,7 @@ Placement names the holders of an erasure-coded blob, but a holder may have any 
 placement change therefore never makes two nodes exchange fragments: a holder keeps the fragment
 that it has, and only a new holder builds one.
 
-Every node computes the plan from its own query of the holders. Completing a fragment on one node
+Each node queries the holders and computes the plan on its own. Completing a fragment on one node
 does not change the fragment numbers assigned to other nodes, so nodes can repair the same blob at
 different times.
 """
@@ -37,8 +37,8 @@ def fragment_keepers(holders: Sequence[str], census: Census) -> dict[int, str]:
 def fragments_to_build(holders: Sequence[str], census: Census) -> dict[str, int]:
     """Assigns a fragment number to each holder that has no fragment or only a duplicate.
 
-    An unreachable holder is treated as if it had no fragment. This reserves the number that matches
-    its position, because it most likely has that fragment.
+    An unreachable holder is treated as if it had no fragment. This reserves the fragment number
+    that matches the holder's position, which is the fragment it most likely has.
     """
     keepers = fragment_keepers(holders, census)
     builders = [name for name in holders if name and name not in keepers.values()]

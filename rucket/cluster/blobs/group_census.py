@@ -4,8 +4,9 @@ The request contains a count and a digest instead of a list of IDs.
 
 A node confirms a group only if its own index references the same blobs, it has just opened each of
 them, and all of them have the same fragment number. A confirmation is therefore as reliable as a
-separate check of each blob. Nothing is cached, so a replica that was lost or damaged since an
-earlier confirmation is noticed. A node that does not confirm a group is asked about each blob.
+separate check of each blob. Nothing is cached, so the check detects replicas that have been lost or
+damaged since an earlier confirmation. A node that does not confirm a group is asked about each
+blob.
 """
 
 from __future__ import annotations
@@ -64,7 +65,7 @@ def census_of_holders(
     Args:
         blob_ids: At most `IDS_PER_REQUEST_MAX` blobs. Digests save work only if the blobs are
             consecutive among the references of their groups.
-        is_requested: Returns whether a holder is asked.
+        is_requested: Returns whether to ask a given holder.
     """
     assert len(blob_ids) <= IDS_PER_REQUEST_MAX, "the digests must fit in one request"
     keys = {each: (group_of(each), fragment_count_of(each)) for each in blob_ids}

@@ -92,7 +92,8 @@ class GroupScan:
     """Reads the references of the wanted groups in ID order, a page at a time. Not thread-safe.
 
     Args:
-        is_wanted: Receives a group and a fragment count. The selection may change between pages.
+        is_wanted: Returns whether to read the blobs with a given group and fragment count. The
+            selection may change between pages.
         fragment_counts: Returns the fragment counts that occur among the IDs of the erasure-coded
             kind. If the result is None, all references of that kind are read.
         stop: The scan ends once it has passed this position.

@@ -1,8 +1,8 @@
 """Counts the replicas and fragments that are missing because nodes are down.
 
 A node that is down cannot report its backlog, and the other nodes have not started to rebuild its
-data. The count is therefore derived from the referenced blobs and the placement. Replicated blobs
-are read only in the placement groups of the nodes that are down.
+data. The count is therefore derived from the referenced blobs and the placement. For replicated
+blobs, the scan covers only the placement groups assigned to nodes that are down.
 """
 
 from __future__ import annotations

@@ -34,7 +34,7 @@ def open_remote_replica(
     Args:
         peers: The nodes that may be queried.
         previous_error: The error that made the previous replica unreadable.
-        offset: The start of the range that will be read first, which is fetched immediately.
+        offset: The start of the range that will be read first. This range is prefetched.
         size_bytes: The size of that range.
 
     Raises:

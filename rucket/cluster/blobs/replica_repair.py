@@ -10,7 +10,7 @@
       └── the rest ── query of the likely nodes, or of all ───> fetched or rebuilt, synced
                         └── too few fragments for a while ──> reported as lost
 
-The log shows exactly what a node has missed, as far as the log reaches back. A comparison of the
+The log shows exactly what a node has missed, as far back as the log goes. A comparison of the
 references with the stored blobs finds the rest (`rucket.cluster.blobs.comparison`). It covers all
 placement groups of this node after each start, after the loss of a device, and every
 `COMPARISON_INTERVAL_S`. After a placement change, it covers only the affected groups. The cursor

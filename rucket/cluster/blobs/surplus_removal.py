@@ -57,7 +57,7 @@ class SurplusRemoval:
         local: the local blob store.
         is_current: whether this node has recently confirmed that it knows the cluster's placement.
         inspect: receives a blob that was deleted just as the placement changed. Repair runs
-            concurrently, and may have found the blob in place under the new placement.
+            concurrently, and may already have counted the blob as present under the new placement.
     """
 
     def __init__(

@@ -200,8 +200,9 @@ class Guard(Transport):  # type: ignore[misc]  # it has no types
     def _response_message(self, message: dict[str, Any]) -> Appended:
         """Builds the response to AppendEntries. A rejection points to the commit index.
 
-        Committed entries are certain to match. pysyncobj alone would step back one entry per
-        rejection and forward again for each message in flight, and would never converge under load.
+        The leader can resume there, because committed entries always match. On its own, pysyncobj
+        would step back one entry per rejection and forward again for each message in flight, and
+        would never converge under load.
         """
         matches = message["success"]
         last = self._acknowledged if matches else self._raft_log.commit_index
@@ -210,8 +211,8 @@ class Guard(Transport):  # type: ignore[misc]  # it has no types
     def _watch_unacknowledged(self, name: str, request: AppendEntries) -> None:
         """Pauses replication to a node that has too much unacknowledged data.
 
-        The node's responses may be lost with the connection. A paused node is therefore probed for
-        the last entry that was sent.
+        The node's responses may be lost if the connection drops. A paused node is therefore probed
+        for the last entry that was sent.
         """
         if not request.entries:
             return
@@ -444,7 +445,8 @@ class Guard(Transport):  # type: ignore[misc]  # it has no types
 
         A voter that is in contact with a leader does not help to replace that leader (thesis
         §4.2.3). A candidate gets no vote if its log lacks an entry that this node has acknowledged
-        (§5.4.1). pysyncobj only checks the entries that are still stored.
+        (§5.4.1). The guard enforces this because pysyncobj checks only entries that are still
+        stored.
         """
         if not (self._may_elect() or message.is_transfer):
             return

@@ -1,14 +1,14 @@
-"""Read leases, which let nodes serve reads without contacting the leader while no writes occur.
+"""Read leases, which let nodes serve reads without contacting the leader when there are no writes.
 
 A follower that requests a lease at time t may read locally until t + `LEASE_S`. For `PROMISE_S`
 after granting the lease, the leader commits no entry that this follower has not acknowledged.
 
-A lease holder that has applied every entry it has acknowledged therefore sees all acknowledged
+Once the follower has applied every entry it has acknowledged, it therefore sees all acknowledged
 writes. Two promises keep another leader from committing during a lease:
 
 - A voter that has requested or granted a lease does not vote for `PROMISE_S`. The same applies to a
   voter that has just started, because the previous process may have made such a promise.
-- A leadership transfer elects the new leader regardless. That leader commits nothing for
+- A leadership transfer elects a new leader despite that promise. That leader commits nothing for
   `PROMISE_S`, unless all other voters have voted for or followed the new leader, which ends their
   leases.
 
@@ -62,7 +62,7 @@ class Leases:
         """Resets the state when this node becomes the leader.
 
         Args:
-            commit_index: The commit index that this node knows.
+            commit_index: The highest commit index known to this node.
             peers: The other voters.
             is_transfer: Whether this node was elected through a leadership transfer.
         """

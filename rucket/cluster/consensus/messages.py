@@ -232,8 +232,8 @@ class History(msgspec.Struct, frozen=True, array_like=True):
         tip: The sender's last committed command.
         index, term: The last committed entry of the sender's Raft log. The index is 0 on a learner.
         command_count, fingerprint: The last sequence number and the fingerprint at that entry.
-        checked: The sessions of the peers in which the sender found no conflict.
-        conflicts: The sessions of the peers in which the sender found a conflict.
+        checked: The sessions of the peers in whose history the sender found no conflict.
+        conflicts: The sessions of the peers in whose history the sender found a conflict.
         rejected: The sessions of the peers that must stop. Only a confirmed leader lists any.
     """
 

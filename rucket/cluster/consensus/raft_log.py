@@ -33,7 +33,7 @@ if TYPE_CHECKING:
 SUMMARY_INTERVAL_BYTES: Final = 8 * 1024 * 1024
 _KIND_MAX: Final = 10
 _FINGERPRINT_BYTES: Final = 64
-"""The number of bytes at the start of a batch that are checksummed to identify it. They include the
+"""How many leading bytes of a batch are checksummed to identify it. These bytes include the
 leader's timestamp and the random ID of the first command.
 """
 _FINGERPRINT_DISTANCE_MAX: Final = 8
@@ -144,7 +144,7 @@ class RaftLog:
         incarnation: Distinguishes this Raft log from earlier Raft logs of the same node. A node
             that has lost the record of its vote must not vote again.
         entries: The retained entries. The first entry is a placeholder for the compacted prefix.
-        term: The newest term that this node knows.
+        term: The latest term that this node has seen.
         voted_for: The candidate that received this node's vote in `term`, or an empty string.
         commit_index: The highest index that is known to be committed.
         is_behind_wal: Whether catch-up has added commands to the WAL that this Raft log lacks. A

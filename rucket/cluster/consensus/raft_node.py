@@ -6,8 +6,8 @@ Each step has three phases:
 2. The caller makes the Raft log's records durable.
 3. `finish` returns the remaining messages and the entries to apply.
 
-The member must not be used between `begin` and `finish`. With more than one tick per sync, a leader
-would count entries as durable that are not yet on its own disk.
+The `RaftNode` must not be used between `begin` and `finish`. With more than one tick per sync, a
+leader would count entries as durable before they had reached its own disk.
 """
 
 from __future__ import annotations

@@ -29,8 +29,8 @@ def choose_bootstrap_node(handshakes: Sequence[Handshake], node_count: int) -> t
         handshakes: The handshakes of all reachable nodes, including this node.
 
     Returns:
-        The name of the chosen node, and the reason if no node can be chosen. Both strings are empty
-            while nodes are still missing.
+        The chosen node's name and an error message, which is set if no node can be chosen. Both
+        strings are empty while nodes are still missing.
     """
     lost = [each.name for each in handshakes if each.had_data]
     # A node that has lost its data reports 1 instead of 0. See `ReplicatedLog.build_handshake`.

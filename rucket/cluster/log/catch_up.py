@@ -282,7 +282,7 @@ def _read_chunk(tail: LogTail, request: Fetch, last: int) -> list[LogEntry]:
 def _fetched(request: Fetch, entries: list[LogEntry], raft_log: RaftLog, applied: int) -> Fetched:
     """Builds the response to a fetch request.
 
-    If the requester can continue from the Raft log, the response ends at the end of a Raft entry.
+    If the requester can continue from the Raft log, the response ends on a Raft entry boundary.
     """
     last = entries[-1].sequence_number if entries else request.after
     index = raft_log.index_containing(last)

@@ -1,9 +1,9 @@
 """Detects clock skew between the voters.
 
 The leader's clock sets the timestamp of every object. Each node therefore asks the voters for their
-time and, like NTP, attributes the response to the midpoint of the round trip. A clock is considered
-wrong if it is too far from a majority of voters that agree with each other. Without such a
-majority, no clock can be identified as wrong.
+time and, like NTP, assumes that each clock was read at the midpoint of the round trip. A clock is
+considered wrong if it is too far from a majority of voters that agree with each other. Without such
+a majority, no clock can be identified as wrong.
 
 Source: RFC 5905, "Network Time Protocol Version 4", §8 and §10, for the offset and for choosing the
 sample with the shortest round trip.

@@ -1,4 +1,4 @@
-"""Manages ``consensus.json``, which detects voters that were restored to an earlier state.
+"""Manages ``consensus.json``, which is used to detect voters restored to an earlier state.
 
 A voter that has lost an acknowledged entry could help to elect a leader that lacks the entry. Each
 voter therefore reports the number of its newest durable Raft log record, and each handshake carries
@@ -8,8 +8,8 @@ mistaken for a rollback.
 
 The existence of the file also shows that this node has held cluster data, even if that data is
 lost. Such a node may recover from other nodes, but never bootstraps a cluster. The file is
-therefore stored next to the Raft log's directory, and is removed only when the node leaves the
-cluster.
+therefore stored next to the Raft log's directory rather than inside it, and is removed only when
+the node leaves the cluster.
 """
 
 from __future__ import annotations

@@ -80,7 +80,8 @@ class _Peer:
         is_matched: Whether the peer's history needs no further lookup during this connection.
         differs: Whether this node has found a conflict.
         is_rejected: Whether a majority confirmed this node's leadership after the conflict.
-        claimed_record: A record of this node's Raft log that the peer knows and this node lacks.
+        claimed_record: The number of a Raft log record that the peer has seen from this node but
+            that is missing locally.
     """
 
     name: str

@@ -1,8 +1,8 @@
 """Replication to learners, which are nodes that follow the log without voting. No I/O.
 
 The leader sends commands to the learners as soon as the commands are committed. Only the newest
-commands are cached for that purpose. A learner that lags further or has missed commands fetches
-them (`rucket.cluster.log.catch_up`), and then receives new commands again.
+commands are cached for that purpose. A learner that falls further behind or has missed commands
+fetches them (`rucket.cluster.log.catch_up`), and then receives new commands again.
 """
 
 from __future__ import annotations

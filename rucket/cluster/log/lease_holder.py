@@ -54,8 +54,8 @@ class LeaseHolder:
     def begin(self, member: RaftNode) -> None:
         """Starts the most recently requested lease, which the leader has granted.
 
-        The lease counts from the time of the request, because only the leader knows the time of the
-        grant.
+        The lease period starts at the time of the request, because only the leader knows when the
+        lease was granted.
         """
         self._granted_s, self._granted_term = self._requested_s, self._requested_term
         self.update(member)

@@ -1,12 +1,12 @@
 """Forwards this node's commands to the leader, so that each is committed at most once.
 
-Proposals are numbered and are resent over a new connection, and the leader drops duplicates. After
+Proposals are numbered and are resent after a reconnect, and the leader drops duplicates. After
 an election, it is unknown at first whether the pending proposals were committed. Once an entry of
 the new term is applied locally, all surviving entries of earlier terms are applied too. Any
 proposal that is still pending at that point was lost, and is sent to the new leader.
 
-Each proposal is abandoned at a deadline, before its client is told that the outcome is unknown. A
-later resend could overwrite data that was written in the meantime.
+Each proposal is abandoned at a deadline, before its client is told that the outcome is unknown.
+Resending it after that could overwrite data that was written in the meantime.
 """
 
 from __future__ import annotations

@@ -61,7 +61,7 @@ class ReadBarriers:
         An index of 0 means that the leader could not provide a read index.
 
         The index applies to all readers that were waiting when the request was sent. Late responses
-        count too, because otherwise no read would finish while all responses are late.
+        count too, because otherwise reads would never finish if every response arrived late.
         """
         if number >> _COUNT_BITS != self.number >> _COUNT_BITS:
             return

@@ -793,8 +793,8 @@ class ReplicatedLog(Log, LinkHandler, CatchUpHost):
     def _request_read_index(self) -> None:
         """Requests a read index for the waiting readers if another node is the leader.
 
-        A leader defers the request to its next step. The leader's messages act as heartbeats, which
-        a node with a hung disk must not send.
+        A leader defers the request to its next step, because its messages act as heartbeats and a
+        node with a hung disk must not send any.
         """
         leader = self._leader
         if leader == self._name:
@@ -835,8 +835,8 @@ class ReplicatedLog(Log, LinkHandler, CatchUpHost):
     def _review_leadership(self, member: RaftNode) -> None:
         """Transfers leadership if this node's clock is wrong, or if this node is marked out.
 
-        A running node is out when all of its devices have failed. Re-encoding runs on the leader
-        and needs a device there.
+        A running node is marked out when all of its devices have failed. It should not remain the
+        leader, because re-encoding runs on the leader and needs a working device.
         """
         now_s = self._clock.monotonic_s()
         if now_s - self._compared_s < REQUEST_INTERVAL_S:
@@ -956,9 +956,9 @@ class ReplicatedLog(Log, LinkHandler, CatchUpHost):
         This node must have all commands up to that position.
 
         A former voter keeps its Raft log until that position reaches the end of the log, because
-        the acknowledged entries may exist nowhere else. The Raft log may end with an entry that was
-        never committed. Reaching the next leader's first entry is then sufficient, because that
-        leader has all committed entries (§5.4).
+        the acknowledged entries may exist nowhere else. If the Raft log ends with an entry that was
+        never committed, it is enough to reach the next leader's first entry, because that leader
+        has all committed entries (§5.4).
         """
         self._learner.follow(snapshot_metadata)
         raft_log = self._raft_log

@@ -7,7 +7,8 @@
 
 A new node loads the rows in many transactions. A returning node needs a single transaction, because
 its other processes keep running and may be about to act on a read barrier or a commit. They must
-never see an index that lacks rows. A node at position 0 has not passed a barrier or a commit yet.
+never see an index that lacks rows. A new node (at position 0) is not at risk, because it has not
+yet completed a barrier or a commit.
 
 If the process is killed at any point, the next start repeats the work.
 """

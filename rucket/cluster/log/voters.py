@@ -7,9 +7,10 @@ without its Raft log. The leader makes one change at a time (Ongaro's thesis, 20
 promotes only nodes that have caught up (§4.2.1). No voter is removed if the leader would then have
 no reachable majority.
 
-The order of a replacement depends on the old voter. A working voter is removed after its
-replacement is added, because its vote still helps. A lost voter is removed first. Otherwise the
-lost voter would raise the quorum from two to three, and one more failure would stop the cluster.
+When a voter is replaced, its state determines the order of the steps. A working voter is removed
+after its replacement is added, because its vote still helps. A lost voter is removed first.
+Otherwise the lost voter would raise the quorum from two to three, and one more failure would stop
+the cluster.
 
 Voters are spread as evenly as possible over the failure domains. With three zones, a majority
 survives the loss of any zone.

@@ -61,7 +61,7 @@ class RuleEditor:
         from_fields: Converts form values to a rule, or raises `FormError`.
         multiline: The fields that have several values.
         defaults: The form values of a new rule.
-        normalize: Maps equivalent spellings of a rule's paths and texts to one spelling.
+        normalize: Converts a rule's XML paths and text values to a canonical form.
         choices: Loads the options for the form, such as storage classes.
     """
 

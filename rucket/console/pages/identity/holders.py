@@ -85,7 +85,7 @@ async def _is_user_disabled(page: Page, name: str) -> bool:
 
 
 async def _is_group_disabled(page: Page, name: str) -> bool:
-    """Like `_is_user_disabled`. Only administrators can see this state."""
+    """Like `_is_user_disabled`, but for a group. Only administrators can see this state."""
     if not page.user.is_operator:
         return False
     try:

@@ -89,7 +89,8 @@ def entity_name(page: Page) -> str:
     """Returns the name of the entity that a request is about.
 
     Raises:
-        FormError: The name is missing. IAM would apply the request to the signed-in user.
+        FormError: The name is missing. Without a name, IAM would apply the request to the signed-in
+            user.
     """
     name: str = page.query.get("name", "")
     if not name:
@@ -100,7 +101,10 @@ def entity_name(page: Page) -> str:
 
 
 def record_of(element: Element) -> Record:
-    """Converts an element to a dictionary. A list member that is only text has the key ``""``."""
+    """Converts an element to a dictionary.
+
+    If the element contains only text, that text is stored under the key ``""``.
+    """
     if not len(element):
         return {"": element.text or ""}
     return {child.tag: child.text or "" for child in element.iter() if not len(child)}

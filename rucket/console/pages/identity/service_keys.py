@@ -60,7 +60,7 @@ async def list_keys(page: Page) -> Response:
 
 
 async def show_form(page: Page) -> Response:
-    """Shows the form for a new key, or for the key in the query."""
+    """Shows the form for a new key, or for the key named in the query."""
     key = await page.api.admin("GET", _key_path(page)) if "key" in page.query else None
     text = _policy_text(key) if key else ""
     return page.render(

@@ -1,6 +1,6 @@
 """Streams a folder as a ZIP archive.
 
-The archive's directory is written last, so a download that fails is not a valid archive. That
+The central directory is written last, so a failed download never looks like a valid archive. That
 directory is held in memory, which is why the number of objects is limited.
 """
 

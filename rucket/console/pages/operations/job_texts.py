@@ -6,7 +6,7 @@ from typing import Final, NamedTuple
 
 
 class JobText(NamedTuple):
-    """The descriptions of a job."""
+    """Describes a job's purpose and the effect of pausing it."""
 
     purpose: str
     pause_effect: str

@@ -253,8 +253,8 @@ def _print_status(result: RunResult) -> None:
         for event in result.events:
             ready_after_s = event.end_s - event.repair_start_s
             print(
-                f"    {event.name}: the node was ready {ready_after_s:.1f} s after recovery from "
-                "the fault began"
+                f"    {event.name}: the node took {ready_after_s:.1f} s to become ready during "
+                "recovery"
             )
     for verdict in result.verdicts:
         if verdict.guarantee == "recovery" and result.scenario.targets_stack and verdict.passed:
@@ -309,8 +309,8 @@ def _parser() -> argparse.ArgumentParser:
         "--short",
         action="store_true",
         help=(
-            "scenario names, or `all`. The host-* and pod-* scenarios inject faults into a "
-            "deployed stack, so `all` does not include them"
+            "shorten the rebalancing scenarios: use fewer objects, and do not wait for surplus "
+            "replicas to be deleted"
         ),
     )
     run.add_argument(

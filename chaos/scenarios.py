@@ -130,7 +130,7 @@ _NETWORK = (
     ),
     Scenario(
         "reset",
-        "A connection reset during a request leaves no partial object.",
+        "Connections are reset in the middle of requests. No partial object is stored.",
         _repeated(
             NetworkFault("resets", (Toxic("reset_peer", toxicity=0.5, attributes={"timeout": 20}),))
         ),
@@ -405,8 +405,8 @@ _CLUSTER = (
     ),
     Scenario(
         "region-split",
-        "The cluster is split so that no partition has a majority. No node serves stale data. "
-        "All nodes resume when the partition heals.",
+        "The cluster is split so that no side has a majority. No node serves stale data. All "
+        "nodes resume when the partition heals.",
         (PlannedFault(Split(), 5, 8),),
         duration_s=28,
         needs=_NEEDS_CLUSTER,

@@ -59,7 +59,7 @@ SECTIONS: Final[dict[str, list[tuple[str, str, type[msgspec.Struct] | None]]]] =
             (
                 "Returns a page of the account's `buckets` whose names contain `search`. Without "
                 "`s3:ListAllMyBuckets`, the page contains only the buckets that you may list. An "
-                "explicit Deny of that action refuses the request. To get the next page, pass the "
+                "explicit Deny for that action fails the request. To get the next page, pass the "
                 "value of `next` as `after`. The routes in this section are available in every "
                 "account and need no admin action."
             ),
@@ -240,7 +240,7 @@ SECTIONS: Final[dict[str, list[tuple[str, str, type[msgspec.Struct] | None]]]] =
         (
             "GET /_admin/v1/devices/{number}/losses",
             (
-                "Returns a page of the `objects` that are lost with a dead device. Use the query "
+                "Returns a page of the `objects` that were on a lost device. Use the query "
                 "parameter `after` to continue."
             ),
             None,
@@ -280,7 +280,7 @@ SECTIONS: Final[dict[str, list[tuple[str, str, type[msgspec.Struct] | None]]]] =
         (
             "GET /_cluster/nodes",
             (
-                "Returns all `nodes`. The field `left` has a node's remaining repair work. It is "
+                "Returns all `nodes`. The field `left` shows a node's remaining repair work. It is "
                 "null if unknown, and a lower bound while `is_counting` is true."
             ),
             None,

@@ -88,7 +88,7 @@ def parse_options(arguments: Sequence[str]) -> Options:
     unknown = sorted(set(options.pids) - set(names))
     if unknown:
         parser.error(
-            f"--pid refers to the unknown store {', '.join(unknown)}. Use a name that you passed "
+            f"--pid refers to unknown stores: {', '.join(unknown)}. Use a name that you passed "
             "to --target or --peer."
         )
     return options
@@ -184,7 +184,7 @@ def _parser() -> argparse.ArgumentParser:
     parser.add_argument(
         "--quick",
         action="store_true",
-        help="use short runs, whose results are too noisy to publish",
+        help="use short runs. The results are too noisy to publish",
     )
     parser.add_argument(
         "--report",
@@ -229,15 +229,18 @@ def _add_threshold_arguments(parser: argparse.ArgumentParser) -> None:
         "--limits",
         action="store_true",
         help=(
-            "also measure this machine's maximum HTTP throughput and disk sync rate for "
-            "comparison (needs nginx and wrk)"
+            "also measure this machine's maximum throughput for HTTP and for synced disk "
+            "writes, for comparison (needs nginx and wrk)"
         ),
     )
     parser.add_argument(
         "--cpu-gate",
         type=Path,
         metavar="FILE",
-        help=("exit with code 3 if the target's CPU time per request exceeds the baseline in FILE"),
+        help=(
+            "exit with code 3 if the target's CPU time per request exceeds the baseline in FILE "
+            "by more than --tolerance"
+        ),
     )
     parser.add_argument(
         "--write-cpu-baseline",

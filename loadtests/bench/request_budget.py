@@ -276,7 +276,7 @@ def _parser() -> argparse.ArgumentParser:
         "--minio",
         type=Path,
         metavar="FILE",
-        help="MinIO executable whose system calls are counted for comparison",
+        help="MinIO executable to compare system call counts with",
     )
     parser.add_argument(
         "--report", type=Path, metavar="DIR", help="directory in which to write budget.json"

@@ -201,9 +201,9 @@ def _dump_index(index_path: str, scratch: str, has_backups: bool) -> CheckpointF
             )
         if has_backups and not snapshot.scan(Table.BUCKETS, b"", None, 1):
             raise BackupTargetError(
-                "no backup was created, because this store has no buckets. The store may have "
-                "lost its data, because the backup target contains earlier backups. Restore a "
-                "backup or choose another target"
+                "no backup was created, because this store has no buckets. Earlier backups "
+                "exist, which suggests that the store has lost its data. Restore a backup or "
+                "choose another target"
             )
         return write_checkpoint(OsDisk(), scratch, snapshot)
 

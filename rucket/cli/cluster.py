@@ -155,8 +155,8 @@ def list_nodes(
     for name, choice in sorted(placement.get("differing", {}).items()):
         typer.echo(
             f"node {name} is configured with the placement {choice}, but the cluster uses "
-            f"{placement['agreed'] or 'its previous placement'}. The change takes effect when "
-            "all nodes have the same values for cluster.copies and cluster.placement",
+            f"{placement['agreed'] or 'its previous placement'}. A new placement takes effect "
+            "when all nodes have the same values for cluster.copies and cluster.placement",
             err=True,
         )
 
@@ -398,9 +398,10 @@ def recover(
 ) -> None:
     """Turn a node into a standalone server after its cluster has permanently lost its majority.
 
-    Choose the node with the most commands, because writes that it lacks are lost. Keep the old data
-    of the other nodes, but never start them with it again. To rebuild the cluster, give those nodes
-    new data directories and restore the cluster settings on all nodes.
+    First run this command without --yes on each surviving node. Choose the node with the highest
+    command count, because writes that it lacks are lost. Keep the old data of the other nodes, but
+    never start them with it again. To rebuild the cluster, give those nodes new data directories
+    and restore the cluster settings on all nodes.
     """
     recovery = leave_cluster(data_dir, is_confirmed=is_confirmed)
     fields = {

@@ -91,8 +91,9 @@ def lost_objects(
 ) -> None:
     """List the objects that have too few fragments or replicas to be read.
 
-    An object is lost if all nodes have responded, and unavailable if a node that is down may hold
-    the missing data. The exit code is 0 if there are no such objects, and 1 otherwise.
+    Such an object is reported as lost if all nodes have responded, and as unavailable if a node
+    that is down may hold the missing data. The exit code is 0 if there are no such objects, and 1
+    otherwise.
     """
     client, after = connect(endpoint, config), ""
     found: dict[tuple[str, ...], dict[str, Any]] = {}

@@ -81,7 +81,8 @@ def login(
         typer.Option(metavar="FILE", help="File with the client secret, if the issuer needs one."),
     ] = None,
     profile: Annotated[
-        str, typer.Option(metavar="NAME", help="Name under which the sign-in is saved.")
+        str,
+        typer.Option(metavar="NAME", help="Profile name under which the credentials are saved."),
     ] = "default",
     credential_process: Annotated[
         bool,
@@ -109,8 +110,7 @@ def login(
     overrides = {name: value for name, value in options.items() if value is not None}
     if credential_process + logout + bool(overrides) > 1:
         raise ConfigurationError(
-            "--credential-process and --logout use the saved options, and cannot be combined "
-            "with any option except --profile"
+            "--credential-process and --logout cannot be combined with any option except --profile"
         )
     try:
         if credential_process:

@@ -59,7 +59,7 @@ def accept(
 
 
 def _print(acceptance: AcceptResult) -> None:
-    typer.echo(f"the index is intact and has applied records up to {acceptance.position}")
+    typer.echo(f"the index is intact and includes log records up to {acceptance.position}")
     if acceptance.log_damage:
         typer.echo(f"the log is damaged: {acceptance.log_damage}")
     elif acceptance.log_last is None:

@@ -69,7 +69,7 @@ def repair_log(
             typer.echo("nothing was changed: pass --yes to proceed")
             raise typer.Exit(_EXIT_NEEDS_REPAIR)
         repairer.execute(repair)
-        typer.echo(f"the log is repaired. The old segments are in {repair.replaced}")
+        typer.echo(f"the log has been repaired. The old segments are in {repair.replaced}")
 
 
 def _print(repair: LogRepair, salvage: SalvagePlan) -> None:
@@ -86,7 +86,10 @@ def _print(repair: LogRepair, salvage: SalvagePlan) -> None:
     if first <= last:
         typer.echo(f"kept      records {first} to {last}")
     else:
-        typer.echo(f"no records are kept, and the new log begins with record {first}")
+        typer.echo(
+            "the repair keeps none of the old log records, and the new log begins with record "
+            f"{first}"
+        )
     for begin, end in salvage.lost:
         typer.echo(f"LOST      records {begin} to {end}: unreadable")
     for entry in repair.discarded[:_DISCARDED_SHOWN_MAX]:

@@ -267,7 +267,9 @@ class StorageSettings(Section):
                 raise ValueError(f"two devices have the path {path}")
             inner = [other for other in paths if other != path and other.is_relative_to(path)]
             if inner:
-                raise ValueError(f"the device {inner[0]} is inside the device {path}")
+                raise ValueError(
+                    f"the device directory {inner[0]} is inside the device directory {path}"
+                )
         if paths and not any(device.weight > 0 and not device.draining for device in self.devices):
             raise ValueError(
                 "no device can accept blobs, because all devices have weight 0 or are draining. "

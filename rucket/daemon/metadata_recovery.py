@@ -61,8 +61,8 @@ async def await_metadata_source(
     if len(earlier_attempts) >= SET_ASIDE_MAX:
         _logger.error(
             "the metadata of this node has been damaged %d times, so automatic recovery has "
-            "stopped. Replace the node's disk. If the disk is healthy, you can re-enable "
-            "automatic recovery by deleting the damaged files in %s",
+            "stopped. Replace the node's disk. If the disk is healthy and you do not need the "
+            "damaged files, re-enable automatic recovery by deleting these directories: %s",
             len(earlier_attempts) + 1,
             ", ".join(earlier_attempts),
         )
@@ -142,9 +142,10 @@ async def _await_majority(
         if reported != (reported := running_nodes):
             _logger.error(
                 "%s. Nothing was changed. This node is waiting to restore its metadata from the "
-                "cluster, which requires a majority of healthy voters (running now: %s). Start "
-                "the remaining nodes. If too many nodes are damaged or permanently lost, run "
-                "`rucket verify` on each node and repair the node with the most data",
+                "cluster, which requires a majority of the voters to be running with intact data "
+                "(running now: %s). Start the remaining nodes. If too many nodes are damaged or "
+                "permanently lost, run `rucket verify` on each node and repair the node with the "
+                "most data",
                 damage,
                 running_nodes,
             )

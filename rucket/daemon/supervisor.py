@@ -176,7 +176,7 @@ class Supervisor:
                     assert self._shutdown is not None, "the shutdown has already started"
                     self._shutdown.expedite()
                 case signal.SIGHUP:
-                    _log.info("ignored SIGHUP: settings are read when the server starts")
+                    _log.info("ignored SIGHUP: settings are read only when the server starts")
                 case _:
                     pass  # SIGCHLD only wakes the loop, and may stand for several children
 

@@ -176,7 +176,7 @@ def _lock(descriptor: int, path: Path) -> None:
                     "that server, or choose another storage.data_dir (-d)"
                 ) from None
             if attempt == 0:
-                _log.info("waiting for the processes of a killed server to exit", pid=holder)
+                _log.info("waiting for the previous server's processes to exit", pid=holder)
             time.sleep(_POLL_INTERVAL_S)
         else:
             return

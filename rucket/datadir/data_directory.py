@@ -284,9 +284,9 @@ class DataDirectory:
             raise ConfigurationError(
                 f"this node's sealing key ({self._sealing_key}) does not match the cluster's key. "
                 "Check that cluster.secret is the same on all nodes. If this node used to be a "
-                "standalone server, it still has its old key. To keep its data, set "
+                "standalone server, it still has its old key. To keep the node's data, set "
                 "auth.sealing_key on all nodes to the output of `xxd -p -c 32 "
-                f"{self._sealing_key}`. If it has no data, use a new data_dir instead"
+                f"{self._sealing_key}`. If the node has no data, use a new data_dir instead"
             )
 
     def read_sealing_key(self) -> bytes:

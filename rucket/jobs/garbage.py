@@ -162,7 +162,7 @@ async def _remove(context: ServiceContext, permit: removal.Permit) -> int:
         try:
             await context.tasks.await_device(device, deletion)
         except DeviceUnavailableError as error:
-            _logger.warning("cannot free the space of deleted blobs at the moment: %s", error)
+            _logger.warning("cannot free the space used by deleted blobs at the moment: %s", error)
         else:
             removed += on_device.blob_ids
     if removed:

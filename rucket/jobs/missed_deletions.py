@@ -79,8 +79,8 @@ class MissedDeletions:
                 await tasks.await_device(device, deletion)
             except DeviceUnavailableError as error:
                 _logger.warning(
-                    "cannot free the space of deleted blobs at the moment. The `orphans` job "
-                    "will free it later: %s",
+                    "cannot free the space used by deleted blobs at the moment. The `orphans` "
+                    "job will free it later: %s",
                     error,
                 )
         self._position = entries[-1].sequence_number

@@ -231,7 +231,8 @@ class IdentityImport:
         else:
             raise _failed(
                 f"The service account's owner, {parent}, is not in the export. If that is MinIO's "
-                f"root user, pass --root-user {parent} to give the key to Rucket's root user."
+                f"root user, pass --root-user {parent} to assign the service account to Rucket's "
+                "root user."
             )
         import_service_account(destination, item, account, owner)
         user = self._export.users.get(parent)
@@ -265,8 +266,8 @@ class IdentityImport:
         if len(names) > ATTACHED_POLICIES_MAX:
             raise _failed(
                 f"There are {len(names)} attached policies, but the limit is "
-                f"{ATTACHED_POLICIES_MAX}. Combine policies or move some to a group on MinIO, and "
-                "export again."
+                f"{ATTACHED_POLICIES_MAX}. On MinIO, combine some policies or move them to a "
+                "group. Then export again."
             )
         return {self._policy_arns[name] for name in names}
 

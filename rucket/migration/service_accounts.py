@@ -58,8 +58,8 @@ def import_service_account(
     if len(encode(policy)) > POLICY_SIZE_BYTES_MAX:
         raise NotImportedError(
             Status.FAILED,
-            f"The service account's translated policy exceeds {POLICY_SIZE_BYTES_MAX} bytes. "
-            "Shorten the policy.",
+            f"The service account's policy exceeds {POLICY_SIZE_BYTES_MAX} bytes after conversion "
+            "from MinIO's format. Shorten the policy.",
         )
     is_disabled = account.status not in ("on", "enabled")
     found = destination.find(f"{_PATH}/{item.name}")

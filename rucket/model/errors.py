@@ -463,8 +463,8 @@ class LogPositionLostError(OperatingError):
 
     def __init__(self, after: int, first_sequence_number: int) -> None:
         super().__init__(
-            f"the log records after sequence number {after} are no longer all available, because "
-            f"the log now starts at record {first_sequence_number}"
+            f"cannot continue reading the log after record {after}, because records are missing. "
+            f"Reading can resume at record {first_sequence_number}"
         )
         self.after = after
         self.first_sequence_number = first_sequence_number

@@ -101,8 +101,8 @@ def decode_digests(body: bytes | bytearray) -> list[GroupDigest]:
     """
     if not body or len(body) % _DIGEST.size:
         raise MalformedMessageError(
-            f"the request has an invalid size of {len(body)} bytes for a list of "
-            f"{_DIGEST.size}-byte placement group digests"
+            f"the request body has an invalid size of {len(body)} bytes. Each placement group "
+            f"digest must be {_DIGEST.size} bytes long"
         )
     digests = [GroupDigest(*fields) for fields in _DIGEST.iter_unpack(body)]
     counts = [each.blob_count for each in digests]

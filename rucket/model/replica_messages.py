@@ -134,7 +134,7 @@ def decode_sizes(body: bytes, count: int) -> list[int | None]:
     """
     if len(body) != count * NUMBER.size:
         raise MalformedMessageError(
-            f"the response has an invalid length of {len(body)} bytes for a size query about "
-            f"{count} blobs"
+            f"the response should list the sizes of {count} blobs, but has the wrong length "
+            f"({len(body)} bytes)"
         )
     return [None if size == MISSING_SIZE else size for (size,) in NUMBER.iter_unpack(body)]

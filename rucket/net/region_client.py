@@ -222,11 +222,11 @@ class RegionClient(PeerRegion):
             isinstance(error, ssl.SSLError) and "ALERT" in str(error).upper()
         ):
             raise RegionRejectedError(
-                f"the server at {node.host_header} isn't region {self._name} of this deployment, "
-                f"or its certificate has expired ({_cause(error)}). Check that geo.secret is the "
-                "same in all regions. Check that each region's first key in geo.peer_keys is "
-                "also listed in the other regions. Check that the regions' clocks are less than "
-                "a year apart"
+                f"the server at {node.host_header} does not belong to region {self._name} of this "
+                f"deployment, or its certificate has expired ({_cause(error)}). Check that "
+                "geo.secret is the same in all regions. Check that each region's first key in "
+                "geo.peer_keys is also listed in the other regions. Check that the regions' "
+                "clocks are less than a year apart"
             ) from error
 
 

@@ -263,7 +263,7 @@ class AccessLogMetrics:
         )
         self._age = gauge(
             "rucket_access_log_waiting_seconds",
-            "Age of the oldest bucket access log line that could not be delivered yet.",
+            "Age of the oldest bucket access log line that is still waiting to be delivered.",
         )
 
     def delivered(self, line_count: int) -> None:

@@ -144,8 +144,8 @@ RULES: Final = (
         _MINUTE,
         above("rucket_storage_device_state", 0, state=("failed", "lost")),
         "Device {path} on node {here} is marked as {state}",
-        "A failed device is read-only. Objects on a lost device are available only if other nodes "
-        "store them.",
+        "In the failed state, a device is read-only. In the lost state, its objects are "
+        "available only if other nodes store them.",
     ),
     Rule(
         "RucketDeviceHanging",
@@ -169,7 +169,8 @@ RULES: Final = (
         _MINUTE,
         _free_share_below(0.03),
         "Device {path} on node {here} is full",
-        "The device has {percent} free space. Writes fail with status 503 when no space is left.",
+        "The device has only {percent} of its space left. Writes fail with status 503 when no "
+        "space is left.",
     ),
     Rule(
         "RucketGarbageOld",
@@ -299,7 +300,7 @@ RULES: Final = (
         6 * _HOUR,
         above("rucket_repair_unfit_blobs", 0),
         "Some blobs have more fragments than the cluster has nodes",
-        "The cluster has shrunk, and {count} erasure-coded blobs still need to be re-encoded.",
+        "Erasure-coded blobs that still need to be re-encoded for the smaller cluster: {count}.",
     ),
     Rule(
         "RucketBlobsLost",
@@ -396,7 +397,8 @@ RULES: Final = (
         0,
         increased("rucket_audit_records_dropped_total", 10 * _MINUTE),
         "Audit records from node {here} were dropped",
-        "The audit {sink} is failing or too slow, so the queue of audit records is full.",
+        "The audit {sink} is failing or too slow, so the queue of per-request audit records is "
+        "full.",
     ),
     Rule(
         "RucketAuditChangesWait",

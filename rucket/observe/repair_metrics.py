@@ -77,7 +77,7 @@ class RepairMetrics:
         )
         self._lost = counter(
             "rucket_repair_lost_blobs_total",
-            "Blobs that are still in use but were not found on any node.",
+            "Blobs that are still in use but have no replica or too few fragments to be read.",
         )
         self._unrecoverable = gauge(
             "rucket_repair_unrecoverable_blobs",
@@ -87,7 +87,7 @@ class RepairMetrics:
         self._unrecoverable.set(0)
         self._backlog = gauge(
             "rucket_repair_backlog_records",
-            "Log records that replica repair has not yet checked. The value is at least 1 while "
+            "Log records that the repair job has not yet checked. The value is at least 1 while "
             "a full scan is in progress.",
         )
 

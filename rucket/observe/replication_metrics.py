@@ -86,7 +86,7 @@ class ReplicationMetrics:
         )
         self.failed = counter(
             "rucket_bucket_replication_failed_total",
-            "Versions and changes that the target rejected permanently.",
+            "Object versions and metadata changes that the target rejected permanently.",
             "target",
         )
         self.unreachable = counter(

@@ -118,10 +118,10 @@ RUNBOOKS: Final = {
         "garbage-collection.md#when-garbage-is-old",
         "Run `rucket admin job list`. If the `garbage` job is paused, resume it. If it is "
         "failing, the list shows the error.",
-        "Check in the same list whether a backup is still running.",
+        "Also check whether a backup is still running.",
         "In a cluster, run `rucket cluster status` and look for a node that is far behind.",
-        "Search the leader's log for `cannot free the space of deleted blobs`, which names an "
-        "unresponsive device.",
+        "Search the leader's log for `cannot free the space used by deleted blobs`, which names "
+        "an unresponsive device.",
     ),
     "RucketDeviceUndrainable": _runbook(
         "devices.md#taking-a-device-out",
@@ -229,7 +229,7 @@ RUNBOOKS: Final = {
     "RucketEventsLost": _runbook(
         "events.md#what-is-promised",
         "Repair the event receiver. The leader's log shows the delivery error and the range of "
-        "the lost records.",
+        "write-ahead log records whose events were lost.",
         "Reconcile the receiver with a listing of the affected buckets, because the lost events "
         "are not sent again.",
         "To survive longer outages, raise `events.backlog_bytes_max`.",
@@ -243,8 +243,8 @@ RUNBOOKS: Final = {
     ),
     "RucketNotificationsLost": _runbook(
         "notifications.md#when-events-are-lost",
-        "Repair the target. The leader's log shows the delivery error and the range of the lost "
-        "records.",
+        "Repair the target. The leader's log shows the delivery error and the range of "
+        "write-ahead log records whose events were lost.",
         "Reconcile the consumer with a listing of the affected buckets, because the lost events "
         "are not sent again.",
         "To survive longer outages, raise `notifications.backlog_bytes_max`.",

@@ -110,7 +110,8 @@ def _read_sealing_key(directory: DataDirectory) -> bytes:
         return directory.read_sealing_key()
     except FileNotFoundError as error:
         raise DataDirectoryError(
-            f"{error}: the index cannot be checked without the sealing key. Restore that file"
+            f"{error}: the index cannot be checked without the sealing key. Restore the sealing "
+            "key file"
         ) from error
 
 

@@ -327,8 +327,8 @@ def check_segments(
             report.add(
                 Area.SEGMENTS,
                 subject,
-                f"the segment's relocation map has no entry for {referenced} blobs that are "
-                "still in use",
+                f"the segment's relocation map is missing the entries for {referenced} blobs that "
+                "are still in use",
             )
     if check.unreadable_count:
         report.notes.append(

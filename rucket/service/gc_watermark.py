@@ -82,7 +82,7 @@ async def publish_watermark(
     except OperatingError as error:
         _logger.warning(
             "this process cannot publish its garbage collection watermark and will retry. Until "
-            "then, the space of deleted blobs cannot be freed: %s",
+            "it succeeds, the space used by deleted blobs cannot be freed: %s",
             error,
         )
 

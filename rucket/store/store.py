@@ -338,7 +338,7 @@ class Store:
         try:
             self._apply_with_reserve(entries)
         except StorageFullError as error:
-            _logger.error("cannot apply new log commands to the index: %s", error)  # noqa: TRY400
+            _logger.error("cannot apply new log records to the index: %s", error)  # noqa: TRY400
             self._postpone(entries)
             self._tasks.spawn_essential(self._apply_later(), "apply-later")
         if not self._is_syncing_index or self.replay_s < REPLAY_S_MAX:
@@ -380,7 +380,7 @@ class Store:
             except StorageFullError:
                 continue
             except DeviceError as error:
-                _logger.error("cannot apply new log commands to the index: %s", error)  # noqa: TRY400
+                _logger.error("cannot apply new log records to the index: %s", error)  # noqa: TRY400
             else:
                 del self._unapplied[: len(batch)]
                 self._unapplied_ids.difference_update(

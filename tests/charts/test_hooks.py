@@ -108,7 +108,7 @@ def test_a_volume_is_removed_only_after_its_drain() -> None:
     api, cluster = FakeKubernetes(volumes=("data", "disk1")), FakeCluster()
     cluster.devices = [{"path": "/devices/disk1/rucket", "state": "draining"}]
 
-    with pytest.raises(RefusedError, match="disk1 of store-0 is not drained"):
+    with pytest.raises(RefusedError, match="disk1 of pod store-0 has not been drained"):
         enlarge_volumes(_change(api, cluster))
     assert api.exists
 

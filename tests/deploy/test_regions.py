@@ -42,7 +42,7 @@ def test_regions_hold_the_same_come_and_go(project: Project) -> None:
     in_eu.put_object(Bucket="photos", Key="cat.jpg", Body=b"miaow")
 
     assert _arrived(in_us, "cat.jpg") == b"miaow"
-    assert "eu and us replicate to each other" in up.out
+    assert "regions eu and us replicate to each other" in up.out
     assert outputs["eu"]["secret_access_key"] == outputs["us"]["secret_access_key"]
     assert project.run("status").out.count("following") == 2
     secret = project.settings("eu", "eu-1")["geo"]["secret"]

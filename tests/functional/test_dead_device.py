@@ -87,7 +87,7 @@ def test_a_dead_disk_is_taken_off_the_books(tmp_path: Path) -> None:
         assert _unreadable(client) == lost
         forget = ("admin", "device", "forget", "-e", server.endpoint)
         there = run_rucket(*forget, three["path"], "--yes")
-        assert "is ok, not lost" in there.stderr
+        assert "applies only to lost devices" in there.stderr
         asked = run_rucket(*forget, two["path"])
         assert asked.returncode == 1
         told = {line for line in asked.stdout.splitlines() if line.startswith("LOST")}

@@ -55,7 +55,9 @@ def test_a_released_installation_keeps_its_claims_and_gets_more(
 
     with pytest.raises(AssertionError, match="store-enlarge-volumes"):
         release.upgrade(*values)
-    assert "disk1 of store-0 is not drained" in release.kubectl("logs", "job/store-enlarge-volumes")
+    assert "disk1 of pod store-0 has not been drained" in release.kubectl(
+        "logs", "job/store-enlarge-volumes"
+    )
     with pytest.raises(AssertionError, match="cannot shrink"):
         release.upgrade("persistence.size=4Gi", _DEVICE)
     assert (

@@ -56,7 +56,7 @@ def test_stores_are_named_with_keys_and_processes() -> None:
         (["--target", "a=http://x"], "Use the format NAME=URL,ACCESS_KEY,SECRET_KEY"),
         (["--target", "a=https://x,k,s"], "does not support TLS"),
         (["--peer", f"rucket={HERE},k,s"], "same name"),
-        (["--pid", "other=1"], "refers to the unknown store"),
+        (["--pid", "other=1"], "refers to unknown stores"),
         (["--pid", "rucket=me"], "Use the format NAME=PID"),
         (["--sizes", "1KiB,huge"], "not a valid size"),
         (["--sizes", "1GiB"], "not a valid size"),

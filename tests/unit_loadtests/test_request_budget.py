@@ -73,7 +73,7 @@ def test_a_request_that_costs_more_than_it_may_is_named(tmp_path: Path) -> None:
 
     assert not find_violations({"GET": {"messages": 3, "calls": 25}}, read_limits(limits), 0.25)
     assert find_violations({"GET": {"messages": 4, "calls": 25}}, read_limits(limits), 0.25) == [
-        "GET: measured 4.0 messages, but the budget is 2.0"
+        "GET is over budget: measured 4.0 messages, but the limit is 2.0"
     ]
 
 

@@ -174,7 +174,7 @@ def test_a_region_on_hosts_stays_while_others_lack_something(
         both = bring_up(monkeypatch, tmp_path, eu=eu, us=us)
         with pytest.raises(ResourceRefused, match=r"refused \(no room\) and lacks 7 changes"):
             HostSecretsKind(HelmReleases()).update("test/geo", both, without_us(both))
-        with pytest.raises(ResourceRefused, match="replicated, but eu cannot be reached"):
+        with pytest.raises(ResourceRefused, match="confirmed because eu cannot be reached"):
             HostSecretsKind(HelmReleases()).update("test/geo", both, secrets("geo", "eu-1"))
 
     with pytest.raises(ResourceRefused, match=r"nodes is ready.*RUCKET_LOST_REGIONS=us"):

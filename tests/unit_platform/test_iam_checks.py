@@ -36,7 +36,7 @@ def roles(principal="root", **fields):
         ({"oidc_providers": [{"url": "https://a", "client_ids": ["a", "a"]}]}, "'a' twice"),
         (roles(max_session_s=60), "max_session_s: the value must be between 3600"),
         (roles("user/nobody"), "'user/nobody' is not an IAM user"),
-        (roles("alice"), "Principal.AWS: 'alice' is not root"),
+        (roles("alice"), "Principal.AWS: 'alice' is not a valid principal"),
         (roles(tags={"aws:x": "y"}), "is not a valid tag"),
         (roles(tags={"cost": 7}), "Put the value in quotes"),
         (

@@ -34,7 +34,7 @@ def test_regions_that_replicate_are_one_deployment() -> None:
     together, one_endpoint = deployment_lines(deployment)
 
     assert as_json(deployment, show_secrets=True) == {**outputs, "regions": regions}
-    assert together.startswith("eu and us replicate to each other")
+    assert together.startswith("regions eu and us replicate to each other")
     assert one_endpoint.endswith("http://127.0.0.1:9008")
     assert deployment_lines(ALONE) == []
 

@@ -281,8 +281,8 @@ data:
     
             If the check cannot be run, the action is reported as unsafe, with two exceptions. If no pod
             supports the check and `may_estimate` is true, the action is safe when all other nodes are
-            reachable and lack no blobs. If no pod grants access, for example during a change of the CA,
-            a restart is safe when all other pods are serving.
+            reachable and have all their blobs. If no pod grants access, for example during a CA
+            rotation, a restart is safe when all other pods are serving.
             """
             target = f"/_cluster/{check}?nodes={urllib.parse.quote(','.join(names), safe='')}"
             try:
@@ -721,7 +721,7 @@ data:
     
     
     def pod_settings(template: str, address: str, location: str) -> str:
-        """Adds the failure domain, and listens on IPv6 if that is the pod's primary address family."""
+        """Adds the failure domain to the settings, and selects IPv6 if the pod's address is IPv6."""
         if location and "\nlocation = " not in template:
             template = template.replace("[cluster]\n", f'[cluster]\nlocation = "{location}"\n', 1)
             log(f"This node's failure domain is {location}.")
@@ -761,7 +761,7 @@ data:
                 except AdminError as error:
                     problem = str(error)
                 else:
-                    log("This node is already a member of the cluster.")
+                    log("This node is a member of the cluster.")
                     return
             if terms == [0] * len(bootstrap_pods):
                 log("This node is one of the initial nodes that bootstrap the cluster.")
@@ -803,8 +803,9 @@ data:
         next_pod = workload.restarts_after(pod)
         if next_pod and next_pod.ordinal == pod.ordinal - 1 and not next_pod.is_held:
             log(
-                "This pod is waiting to be marked as ready. The guard controller must first confirm "
-                f"that the next pod, {next_pod.name}, can be stopped safely."
+                "This pod is waiting to be marked as ready, which lets the rolling update continue. "
+                f"The guard controller must first confirm that the next pod, {next_pod.name}, can be "
+                "stopped safely."
             )
             # The pod with the next higher ordinal may still be waiting for the old instance of this
             # pod. Open its gate, because this pod now pauses the update.
@@ -1090,8 +1091,9 @@ data:
         def _add_volumes(self, workload: Workload, pod: Pod, now: float) -> None:
             """Replaces the lowest-numbered pod that is missing a volume.
     
-            Kubernetes cannot add a volume to a pod, and the StatefulSet controller skips all pods with
-            higher ordinals after that failure. The pods must therefore be replaced in ascending order.
+            Kubernetes cannot add a volume to an existing pod. When the StatefulSet controller tries and
+            fails, it skips all pods with higher ordinals. The pods must therefore be replaced in
+            ascending order.
             """
             serving = [each for each in workload.pods if each.ordinal < pod.ordinal and each.is_serving]
             is_next = len(serving) == pod.ordinal and not pod.is_terminating
@@ -1100,9 +1102,9 @@ data:
                 delete_pod(self._api, pod)
     
         def _replace_stuck_pod(self, workload: Workload, now: float) -> None:
-            """Deletes the next pod of an update if the pod is broken and is not being replaced.
+            """Deletes the next pod to be updated if it is broken and Kubernetes does not replace it.
     
-            Kubernetes 1.35.0 to 1.35.3 have this bug: kubernetes/kubernetes#137409.
+            This works around a bug in Kubernetes 1.35.0 to 1.35.3: kubernetes/kubernetes#137409.
             """
             pods = [pod for pod in workload.pods if pod.ordinal < workload.replicas]
             while pods and pods[-1].is_ready and pods[-1].revision == workload.update_revision:
@@ -1337,7 +1339,7 @@ spec:
         app.kubernetes.io/instance: rucket
         app.kubernetes.io/name: rucket-guard
       annotations:
-        checksum/scripts: 7c58a4dba9d8e9187d896fb650d9ac39f48d20c19556d6e01bdc9ce26ac58495
+        checksum/scripts: f5a39fbe7031c4c0dbfd598f2989958220620863573a0cb876acec3dba3eaed7
         checksum/credentials: f1cb6875583384f518539b2eef47afb6d8775c0458e1e00e70d79a4a9415438d
     spec:
       serviceAccountName: "rucket-guard"

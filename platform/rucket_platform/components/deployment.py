@@ -320,8 +320,8 @@ def _require_hosts(topology: Topology, addresses: Mapping[str, HostAddress]) -> 
         if name not in names:
             raise TopologyError(
                 "hosts",
-                f"your Pulumi program passes an address for {name!r}, but no host with that name "
-                "is declared. Declare the host, or remove the address.",
+                f"an address was passed for {name!r} in your Pulumi program, but no host with "
+                "that name is declared. Declare the host, or remove the address.",
             )
 
 

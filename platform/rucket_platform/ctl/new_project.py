@@ -56,8 +56,9 @@ def main(arguments: list[str]) -> int:
     program = directory / _PROGRAM
     if _PROGRAM not in written and not (program.is_file() and _ENTRY_POINT in _read(program)):
         sys.stdout.write(
-            f"Your existing program must deploy the stack file. Add these lines to it:\n"
-            f"  from rucket_platform.stacks.program import {_ENTRY_POINT}\n  {_ENTRY_POINT}()\n"
+            "To deploy Rucket from your existing Pulumi program, add these lines to the "
+            f"program:\n  from rucket_platform.stacks.program import {_ENTRY_POINT}\n  "
+            f"{_ENTRY_POINT}()\n"
         )
     return 0
 

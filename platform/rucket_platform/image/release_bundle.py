@@ -40,7 +40,9 @@ def check_sbom(file: Path) -> None:
     """Reject an SBOM that the `actions/attest` action would reject (see its `src/sbom.ts`)."""
     content = file.read_bytes()
     if len(content) > _SBOM_BYTES_MAX:
-        raise ImageError(f"{file} is larger than 16 MiB, so it cannot be attested")
+        raise ImageError(
+            f"{file} is larger than 16 MiB, which is the size limit for a release attestation"
+        )
     sbom = json.loads(content)
     for key in ("bomFormat", "serialNumber", "specVersion"):
         if not sbom.get(key):

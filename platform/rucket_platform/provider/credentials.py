@@ -155,11 +155,12 @@ def _require_enough_members(known: Properties, inputs: Properties) -> None:
     is_replaced = is_declared_lost(directory.name) and not set(before) & set(after)
     if with_data and not keeps_enough_nodes and not grows and not is_replaced:
         raise ResourceRefused(
-            "this change replaces too many nodes at once. A cluster must keep at least three of "
-            "its nodes, and a single-server region must keep its only node. The current nodes "
-            f"are {', '.join(before or sorted(with_data))}, with data in {directory}. Add the new "
-            "nodes first, and remove the old nodes afterwards. To discard the data instead, "
-            "restore the previous node list, set `data: delete`, and run `up` and then `down`."
+            "this change replaces too many nodes at once. Each `up` must keep at least three of "
+            "a cluster's nodes, or the existing node of a single-server region. The current "
+            f"nodes are {', '.join(before or sorted(with_data))}, with data in {directory}. Add "
+            "the new nodes first, and remove the old nodes afterwards. Alternatively, declare a "
+            "new region and copy the objects. To discard the data instead, restore the previous "
+            "node list, set `data: delete`, and run `up` and then `down`."
         )
 
 

@@ -336,7 +336,7 @@ class Monitoring(Section):
     port: Integer = 9090
     """The Prometheus port."""
     grafana_port: Integer = 3000
-    """The port of Grafana."""
+    """The Grafana port."""
     retention: Text = "15d"
     """How long Prometheus keeps metrics."""
     host: Text | None = None

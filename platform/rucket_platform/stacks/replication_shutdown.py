@@ -54,7 +54,8 @@ def require_remaining_region(deployment: DeploymentOutputs, declared: frozenset[
     if deployment.replicates and not declared & {*names} and {*names} - lost_regions():
         raise StackError(
             f"this change would lose the data in {', '.join(names)}, because no region would "
-            "remain to receive it. First run `up` with `replicate: true` and at least one of "
-            "these regions still in the stack file. Then make the rest of the change. To discard "
-            f"the data instead, run: {LOST_REGIONS}={shlex.quote(' '.join(names))} {command('up')}"
+            "remain to receive it. Keep `replicate: true` and at least one of the existing "
+            "regions in the stack file, and run `up`. Then make the rest of the change. To "
+            f"discard the data instead, run: {LOST_REGIONS}={shlex.quote(' '.join(names))} "
+            f"{command('up')}"
         )

@@ -70,7 +70,7 @@ class ContainerFiles:
         if body.get("format_version") != _FORMAT_VERSION:
             raise SubstrateError(
                 f"{self.record} has format_version {body.get('format_version')}, but this release "
-                f"supports only {_FORMAT_VERSION}. Use the version that wrote the file."
+                f"supports only {_FORMAT_VERSION}. Use the Rucket release that wrote the file."
             )
         return ContainerRecord(
             container_id=body["container_id"],

@@ -218,7 +218,7 @@ class _DiskChange:
         self._disks.run(_with_layout(self._plan, replace(self._planned, devices=devices)))
         wait_until_unblocked(
             lambda: self._drain_blocker(readable),
-            title=f"Draining a disk of node {self._plan.name}",
+            title=f"Draining a disk on node {self._plan.name}",
             wait_timeout_s=self._plan.start_timeout_s,
             refuse=self._refusal,
         )
@@ -232,9 +232,9 @@ class _DiskChange:
             known = set(lost)
         for path in known.intersection(lost):
             raise self._refusal(
-                f"The device {path} cannot be read, and a single server has no other copy of its "
-                "blobs. Mount the device, or accept the loss of its data with `rucket admin "
-                f"device forget {path} --yes`."
+                f"The device {path} cannot be read, and this standalone server has no other copy "
+                "of its blobs. Mount the device, or accept the loss of its data with `rucket "
+                f"admin device forget {path} --yes`."
             )
 
     def _drain_blocker(self, paths: Sequence[str]) -> Blocker | None:

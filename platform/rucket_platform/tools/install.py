@@ -50,10 +50,7 @@ def ensure_tools(progress: Progress, *, releases_url: str = RELEASES_URL) -> Too
         problem = _incompatibility(Path(pulumi))
         if problem is None:
             return ToolSet(Path(pulumi).absolute().parent, "on PATH")
-        progress.log(
-            f"not using the Pulumi executable {pulumi}: {problem}. Using Pulumi {PULUMI_VERSION} "
-            "instead."
-        )
+        progress.log(f"cannot use {pulumi}: {problem}. Falling back to Pulumi {PULUMI_VERSION}.")
     if is_complete(cached):
         return ToolSet(cached, "already installed")
     cache.mkdir(parents=True, exist_ok=True)

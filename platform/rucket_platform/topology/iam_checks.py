@@ -76,7 +76,7 @@ def _check_names(regions: Sequence[Region], region: Region, path: str) -> None:
                 raise TopologyError(
                     f"{field_path}.{'name' if length else 'url'}",
                     f"{record.name!r} is declared twice. Declare it only once. Names are "
-                    "case-insensitive, and replicating regions share their IAM resources.",
+                    "case-insensitive, and IAM resources are shared between replicated regions.",
                 )
 
 

@@ -45,8 +45,8 @@ def check_containers(topology: Topology) -> None:
             if (section, key) in _PATHS or references_file:
                 raise TopologyError(
                     field_path,
-                    "this setting refers to a file on this machine, which containers cannot "
-                    "access. Run this region's nodes as processes.",
+                    "this setting refers to a file on this machine, but containers cannot access "
+                    "local files. Use `substrate: processes` instead.",
                 )
 
 
@@ -55,8 +55,8 @@ def check_kubernetes(topology: Topology) -> None:
     if topology.endpoint_port is not None:
         raise TopologyError(
             "endpoint",
-            "a shared endpoint is not supported with Kubernetes, because the load balancer would "
-            "run on this machine. Use a Service or Ingress instead.",
+            "a shared endpoint is not supported with Kubernetes, because Rucket's load balancer "
+            "would run on this machine, outside Kubernetes. Use a Service or Ingress instead.",
         )
     for position, region in enumerate(topology.regions):
         path, pods = f"regions[{position}]", region.kubernetes

@@ -112,8 +112,8 @@ def _check_tls(topology: Topology) -> None:
     if topology.image is not None and not topology.hosts:
         raise TopologyError(
             "tls",
-            "this field applies only to processes and hosts. For containers, terminate TLS in a "
-            "reverse proxy.",
+            "this field applies only to `substrate: processes` and `substrate: hosts`. For "
+            "containers, terminate TLS in a reverse proxy.",
         )
     if (tls.certificate is None) != (tls.key is None):
         missing = "certificate" if tls.certificate is None else "key"

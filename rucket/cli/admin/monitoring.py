@@ -66,8 +66,8 @@ def problems(
 ) -> None:
     """List the current problems of all nodes, each with the steps that fix it.
 
-    The exit code is 0 if all nodes were checked and are healthy, and 1 otherwise. A pending problem
-    has not lasted long enough to be confirmed.
+    The exit code is 0 if all nodes were checked and are healthy, and 1 otherwise. A problem is
+    shown as pending until it has lasted long enough to be confirmed.
     """
     response = connect(endpoint, config).request("GET", "problems")
     if output is Format.JSON:

@@ -107,7 +107,7 @@ def clear(
 ) -> None:
     """Remove both limits of a bucket."""
     connect(endpoint, config).request("DELETE", "buckets", bucket, "quota")
-    typer.echo(f"removed the quota of {bucket}")
+    typer.echo(f"removed the quota for bucket {bucket}")
 
 
 def _limit(option: str, value: object, expected: str) -> int | None:

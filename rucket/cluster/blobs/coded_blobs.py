@@ -226,15 +226,16 @@ class FragmentReader:
         self._peers.append(peer)
 
     def _too_few_fragments_error(self, found_count: int, unresponsive: Sequence[str]) -> Exception:
-        needed = f"{found_count} of {self._coder.profile.data_count}"
+        needed = self._coder.profile.data_count
         if unresponsive:
             return DeviceUnavailableError(
-                f"only {needed} required fragments of blob {self._blob_id.hex()} are available. "
-                "More fragments may be on nodes that cannot be reached: "
-                f"{', '.join(unresponsive)}"
+                f"only {found_count} of {needed} required fragments of blob "
+                f"{self._blob_id.hex()} are available. More fragments may be on nodes that "
+                f"cannot be reached: {', '.join(unresponsive)}"
             )
         return CorruptionError(
-            f"blob {self._blob_id.hex()}", f"only {needed} required fragments are readable"
+            f"blob {self._blob_id.hex()}",
+            f"only {found_count} of {needed} required fragments are readable",
         )
 
     def close(self) -> None:

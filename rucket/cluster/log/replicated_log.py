@@ -928,8 +928,8 @@ class ReplicatedLog(Log, LinkHandler, CatchUpHost):
                 snapshot_metadata.term,
             ):
                 self._catch_up.report_problem(
-                    "this node's Raft log belongs to another cluster, or predates the recovery "
-                    f"of this cluster. To recover, {BACKFILL_ADVICE}"
+                    "this node's Raft log belongs to another cluster, or was written before "
+                    f"`rucket cluster recover` was run. To fix this, {BACKFILL_ADVICE}"
                 )
                 return
             if snapshot_metadata.index < member.applied:

@@ -72,8 +72,8 @@ class AuthFailureLog:
         self._line_count += 1
         if self._line_count == LINES_MAX:
             _logger.warning(
-                "refused requests will not be logged for a short time, because %d have already "
-                "been logged within a minute",
+                "temporarily pausing the logging of refused requests, because %d have been "
+                "logged within a minute",
                 LINES_MAX,
             )
         if self._line_count >= LINES_MAX:

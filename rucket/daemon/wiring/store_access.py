@@ -39,8 +39,8 @@ async def access_store(settings: Settings) -> AsyncIterator[tuple[Settings, Serv
     owner_id = (data_dir / LOCK_NAME).stat().st_uid
     if os.geteuid() != owner_id:
         raise ConfigurationError(
-            f"the server on {data_dir} runs as a different user and could not delete the files "
-            "that this command would create. Run the command as the server's user (sudo -u "
+            f"the server on {data_dir} runs as a different user and would be unable to delete "
+            "the files that this command creates. Run the command as the server's user (sudo -u "
             f"'#{owner_id}')"
         )
     settings = with_members(settings.with_encryption_keys(), SystemClock(), time.sleep)

@@ -207,7 +207,7 @@ class MemberListener(Listener):
             host = client.getpeername()[0]
             self._sockets.set_options(client)
         except OSError as error:
-            _logger.debug("a peer closed its incoming connection: %s", error)
+            _logger.debug("a peer closed its connection to this node: %s", error)
             client.close()
             return
         if self._is_closed:

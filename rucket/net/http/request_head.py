@@ -156,8 +156,9 @@ def _unknown_method(data: bytes) -> MalformedRequestError:
     if looks_like_proxy_header(data):
         return MalformedRequestError(
             HTTPStatus.BAD_REQUEST,
-            "A PROXY header is accepted only from server.proxy_networks, and only once per "
-            "connection: omit the header, or add the proxy's address to that setting.",
+            "A PROXY header is accepted only from the addresses in server.proxy_networks, and "
+            "only once per connection: omit the header, or add the proxy's address to that "
+            "setting.",
         )
     return MalformedRequestError(
         HTTPStatus.NOT_IMPLEMENTED, "The request method is not recognized."

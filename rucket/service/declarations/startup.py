@@ -58,8 +58,7 @@ async def apply_at_startup(
             if context.clock.monotonic_s() - reported_s >= _REPORT_INTERVAL_S:
                 reported_s = context.clock.monotonic_s()
                 _logger.warning(
-                    "The declared buckets, users and policies have not been applied yet and will "
-                    "be retried: %s",
+                    "The [declare] section has not been applied yet and will be retried: %s",
                     error,
                 )
             await context.tasks.sleep(_POLL_INTERVAL_S)

@@ -69,7 +69,8 @@ _NO_WRITE_CONDITION: Final = WriteCondition()
 _NO_DELETE_CONDITION: Final = DeleteCondition()
 _STILL_REPLICATING: Final = Rejected(
     ServiceUnavailable.code,
-    "This object is still being replicated to this region and was not deleted. Try again later.",
+    "This object is still being replicated to this region and cannot be deleted yet. Try again "
+    "later.",
 )
 
 

@@ -195,7 +195,7 @@ class Restore:
             if context.clock.monotonic_s() >= deadline_s:
                 raise ConfigurationError(
                     f"the backup needs cluster version {needed}, but this cluster has version "
-                    f"{version}. Start all nodes with this release, run `rucket cluster "
+                    f"{version}. Upgrade all nodes to this Rucket release, run `rucket cluster "
                     "finish-upgrade`, and restore again"
                 )
             await context.tasks.sleep(_PAUSE_S)

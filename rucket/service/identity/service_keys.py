@@ -182,7 +182,8 @@ def _check(context: ServiceContext, properties: KeyProperties) -> None:
         text = getattr(properties, field) or ""
         if len(text) > length_max or _CONTROL_CHARACTER.search(text):
             raise InvalidArgument(
-                f"The {field} must have at most {length_max} characters and no control characters."
+                f"The {field} must not be longer than {length_max} characters or contain control "
+                "characters."
             )
     if properties.expires_ms and properties.expires_ms <= context.clock.wall_ms():
         raise InvalidArgument("The expiration is in the past. Choose a later time.")

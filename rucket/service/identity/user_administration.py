@@ -359,7 +359,7 @@ def _check_access_key(context: ServiceContext, access_key: NewAccessKey) -> None
         configured.access_key_id == access_key.access_key_id
         for configured in context.settings.users
     ):
-        raise UserAlreadyExists("The access key id belongs to another user.")
+        raise UserAlreadyExists("The access key ID belongs to another user.")
 
 
 def check_field(name: str, text: str) -> None:

@@ -171,9 +171,9 @@ class _Translator:
         if keys.unknown:
             result = "grants nothing" if allows else "denies more than it does on MinIO"
             self.losses.append(
-                f"Statement {self._number} uses condition keys that Rucket cannot evaluate as "
-                f"MinIO does: {', '.join(sorted(keys.unknown))}. As a result, the statement "
-                f"{result}."
+                f"Statement {self._number} uses conditions or variables that Rucket cannot "
+                f"evaluate as MinIO does: {', '.join(sorted(keys.unknown))}. As a result, the "
+                f"statement {result}."
             )
         return None if keys.unknown and allows else keys.statement
 

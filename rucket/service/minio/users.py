@@ -167,6 +167,5 @@ def _refuse_foreign_key(context: ServiceContext, key_id: str, user_name: str) ->
     is_taken |= key is not None and key.user_name != user_name
     if is_taken or any(each.access_key_id == key_id for each in context.settings.users):
         raise EntityAlreadyExists(
-            f"The access key {key_id} belongs to another user or to a service key. Choose another "
-            "name."
+            f"The name {key_id} is already in use as an access key ID. Choose another name."
         )

@@ -111,8 +111,8 @@ def check_frames(
     ):
         raise CorruptionError(
             name,
-            f"this log segment should end at byte {successor.previous_end} according to the next "
-            f"segment's header, but does not; {_ADVICE}",
+            "according to the next segment's header, this log segment has the wrong length or "
+            f"checksum (expected length: {successor.previous_end} bytes); {_ADVICE}",
         )
     yield None, end
 

@@ -193,8 +193,8 @@ class LogTail:
         if ends != (segment.offset, segment.chain) and not self._has_moved(segment):
             raise CorruptionError(
                 segment.name,
-                f"this log segment should end at byte {ends[0]} according to the next segment's "
-                "header, but does not",
+                "according to the next segment's header, this log segment has the wrong length "
+                f"or checksum (expected length: {ends[0]} bytes)",
             )
         try:
             successor = self._open(segment_name(segment.next_header.segment_number))

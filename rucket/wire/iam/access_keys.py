@@ -68,8 +68,8 @@ def authorize_new_key(call: Call, user: User) -> None:
     elif call.requester.has_derived_credentials:
         # The new key would have neither the policy nor the expiry of these credentials.
         raise AccessDenied(
-            "You cannot use temporary credentials or a service key to create an access key "
-            "for yourself. Sign the request with an existing access key."
+            "You cannot use temporary credentials or a service key to create an access key for "
+            "yourself. Sign the request with one of your long-term access keys."
         )
 
 

@@ -136,8 +136,8 @@ class S3BackupTarget:
             ) from error
         except IncompleteListingError as error:
             raise self._bucket.error(
-                f"the listing of {prefix} is incomplete: {error}. Try again, and check the store "
-                "if the error persists."
+                f"the listing of {prefix} is incomplete: {error}. Try again, and check the backup "
+                "target if the error persists."
             ) from error
 
 

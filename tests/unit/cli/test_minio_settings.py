@@ -191,5 +191,5 @@ def test_the_name_of_minios_program_may_precede_the_command() -> None:
         "/d",
     ]
     assert translate_minio_arguments(["admin", "minio"]) == ["admin", "minio"]
-    with pytest.raises(ConfigurationError, match="only one of MinIO"):
+    with pytest.raises(ConfigurationError, match="the only MinIO command"):
         translate_minio_arguments(["minio", "gateway", "s3"])

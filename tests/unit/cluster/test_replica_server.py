@@ -127,7 +127,10 @@ def test_a_batch_that_breaks_off_within_a_blob_is_refused(node: Node) -> None:
         node, "POST", "/copies/batch", content + CRC.pack(crc32c(content))
     )
 
-    assert (status, reason) == (400, "a batch of blobs is truncated: the last blob's")
+    assert (status, reason) == (
+        400,
+        "a batch of blobs is truncated: the last blob's data is incomplete",
+    )
 
 
 def test_a_repeated_request_changes_nothing(node: Node) -> None:

@@ -81,7 +81,7 @@ def test_default_credentials_stay_on_this_machine(bind: str) -> None:
         ("server", {"tls_cert": "cert.pem"}, "tls_key is missing"),
         ("server", {"tls_key": "key.pem"}, "tls_cert is missing"),
         ("metrics", {"port": 9000}, "both use port 9000"),
-        ("auth", {"secret_key": "seven77"}, "but needs 8 to 128"),
+        ("auth", {"secret_key": "seven77"}, "must be between 8 and 128"),
         ("auth", {"secret_key": " begins-blank"}, "without a leading or trailing space"),
         ("auth", {"secret_key": "ends-blank "}, "without a leading or trailing space"),
         ("auth", {"secret_key": "schlüsselbund"}, "printable ASCII"),

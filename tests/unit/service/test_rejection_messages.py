@@ -46,8 +46,8 @@ def _client_message(rejected):
                 "vote first."
             ),
             (
-                "Node a is one of 3 voters, and no other node is eligible to replace it. Add a node "
-                "with `rucket cluster add-node --voter` first."
+                "Node a is one of 3 voters, and no other node is eligible to replace it. Add a "
+                "node with `rucket cluster add-node --voter` first."
             ),
         ),
     ],

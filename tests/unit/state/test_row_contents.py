@@ -104,7 +104,10 @@ def test_every_row_of_every_table_can_be_taken_apart(index: FakeIndex) -> None:
         ),
         (
             _drop_first(Table.META),
-            "OUTCOMES: the position of the last applied log record is missing",
+            (
+                "OUTCOMES: the position of the last applied log record is missing, "
+                "although records have been applied"
+            ),
         ),
         (
             lambda index: put_applied_position(index, 70, 1),

@@ -97,7 +97,9 @@ def test_an_unknown_job_is_refused_with_the_names_of_all(path):
     async def scenario(ask):
         status, refused = await ask("POST", path, {"paused": True})
         assert status == 400
-        assert refused["error"]["message"].startswith("There is no job 'scrap'. The jobs are gar")
+        assert refused["error"]["message"].startswith(
+            "There is no job named 'scrap'. Available jobs: gar"
+        )
 
     run(lambda: Node().gateway, scenario)
 

@@ -192,7 +192,7 @@ def test_a_failed_device_shows_at_once_and_becomes_critical_with_its_alert(run) 
         region.two.restart()
         region.advance(30)
         assert await region.states() == ["critical", "healthy", "critical", "healthy"]
-        assert await region.problems() == ["Device /data of node two is marked as failed"]
+        assert await region.problems() == ["Device /data on node two is marked as failed"]
 
     run(scenario)
 

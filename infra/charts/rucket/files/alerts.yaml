@@ -77,7 +77,7 @@ groups:
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: Device {{ $labels.path }} of node {{ $labels.node }} in region {{ $labels.region }} is {{ $labels.state }}
+          summary: Device {{ $labels.path }} on node {{ $labels.node }} in region {{ $labels.region }} is {{ $labels.state }}
           description: A failed device is read-only. Objects on a lost device are available only if other nodes store them.
           runbook: docs/operations/devices.md#when-a-device-fails
       - alert: RucketDeviceHanging
@@ -85,8 +85,8 @@ groups:
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: Device {{ $labels.device }} of node {{ $labels.node }} in region {{ $labels.region }} is unresponsive
-          description: I/O on the device does not complete, so its data cannot be read. Check dmesg for the cause.
+          summary: Device {{ $labels.device }} on node {{ $labels.node }} in region {{ $labels.region }} is unresponsive
+          description: I/O requests to the device are not completing, so its data cannot be read. Check dmesg for the cause.
           runbook: docs/operations/devices.md#when-a-device-fails
       - alert: RucketDeviceNearlyFull
         # Above 85% usage, a node does not take over the replicas of a failed node (cluster.repair_fill_max).
@@ -96,7 +96,7 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: Device {{ $labels.path }} of node {{ $labels.node }} in region {{ $labels.region }} is nearly full
+          summary: Device {{ $labels.path }} on node {{ $labels.node }} in region {{ $labels.region }} is nearly full
           description: The device has {{ $value | humanizePercentage }} free space.
           runbook: docs/operations/devices.md#when-a-disk-is-full
       - alert: RucketDeviceFull
@@ -106,7 +106,7 @@ groups:
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: Device {{ $labels.path }} of node {{ $labels.node }} in region {{ $labels.region }} is full
+          summary: Device {{ $labels.path }} on node {{ $labels.node }} in region {{ $labels.region }} is full
           description: The device has {{ $value | humanizePercentage }} free space. Writes fail with status 503 when no space is left.
           runbook: docs/operations/devices.md#when-a-disk-is-full
       - alert: RucketGarbageOld
@@ -123,7 +123,7 @@ groups:
         expr: rucket_storage_device_undrainable > 0
         labels: {severity: warning}
         annotations:
-          summary: Device {{ $labels.device }} of node {{ $labels.node }} in region {{ $labels.region }} cannot be drained
+          summary: Device {{ $labels.device }} on node {{ $labels.node }} in region {{ $labels.region }} cannot be drained
           description: The device holds {{ $value }} damaged blobs or segments. Do not remove the device yet.
           runbook: docs/operations/devices.md#taking-a-device-out
 
@@ -347,7 +347,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: Audit records from node {{ $labels.node }} were dropped
-          description: The audit {{ $labels.sink }} is failing or too slow, and its queue of request records is full.
+          description: The audit {{ $labels.sink }} is failing or too slow, so the queue of per-request audit records is full.
           runbook: docs/operations/audit-log.md#when-records-are-dropped-or-delayed
       - alert: RucketAuditChangesWait
         expr: min by (region, sink) (rucket_audit_oldest_change_age_seconds) > 600

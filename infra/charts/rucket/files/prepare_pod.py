@@ -90,7 +90,7 @@ def join(admin: AdminApi, bootstrap_pods: list[Pod], name: str, address: str) ->
             except AdminError as error:
                 problem = str(error)
             else:
-                log("This node is already a member of the cluster.")
+                log("This node is a member of the cluster.")
                 return
         if terms == [0] * len(bootstrap_pods):
             log("This node is one of the initial nodes that bootstrap the cluster.")
@@ -132,8 +132,9 @@ def open_gate_outside_rollouts(api: KubernetesApi, set_name: str, name: str) -> 
     next_pod = workload.restarts_after(pod)
     if next_pod and next_pod.ordinal == pod.ordinal - 1 and not next_pod.is_held:
         log(
-            "This pod is waiting to be marked as ready. The guard controller must first confirm "
-            f"that the next pod, {next_pod.name}, can be stopped safely."
+            "This pod is waiting to be marked as ready, which lets the rolling update continue. "
+            f"The guard controller must first confirm that the next pod, {next_pod.name}, can be "
+            "stopped safely."
         )
         # The pod with the next higher ordinal may still be waiting for the old instance of this
         # pod. Open its gate, because this pod now pauses the update.

@@ -141,11 +141,11 @@ def _require_enough_members(before: set[str], inputs: Properties) -> None:
         return
     if before and before != after and len(before & after) < MEMBER_COUNT_MIN:
         raise ResourceRefused(
-            "this change replaces too many nodes at once. A cluster must keep at least three of "
-            "its nodes, and a single-server region must keep its only node. The current nodes "
-            f"are {', '.join(sorted(before))}. Add the new nodes first, and remove the old nodes "
-            "afterwards. To discard the data instead, set `data: delete`, and run `up` and then "
-            "`down`."
+            "this change replaces too many nodes at once. Each `up` must keep at least three of "
+            "a cluster's nodes, or the existing node of a single-server region. The current "
+            f"nodes are {', '.join(sorted(before))}. Add the new nodes first, and remove the old "
+            "nodes afterwards. To discard the data instead, set `data: delete`, and run `up` and "
+            "then `down`."
         )
 
 

@@ -59,8 +59,8 @@ class IamPolicyKind(IamRecordKind):
             raise ResourceRefused(
                 f"managed policy {record['PolicyName']} is still attached or used as a "
                 "permissions boundary outside the stack. Run `aws iam list-entities-for-policy "
-                f"--policy-arn {arn}`, detach the policy from the listed entities, and run `up` "
-                "again."
+                f"--policy-arn {arn}`, remove the listed attachments and permissions boundaries, "
+                "and run `up` again."
             )
         _prune_versions(iam, arn, keep=0)
         iam.call_if_exists("delete_policy", PolicyArn=arn)

@@ -30,7 +30,7 @@ def require_managed(title: str, name: str, stored_name: str, *, is_managed: bool
         raise ResourceRefused(
             f"the {title} name {name} differs only in case from the existing name {stored_name}, "
             "so it cannot be renamed in place. To change the name, remove the entry from the "
-            "stack file, run `up`, and then add the entry again."
+            "stack file, run `up`, and then add the entry with the new name."
         )
 
 

@@ -148,7 +148,7 @@ EDITORS: Final = (
     DocumentEditor(
         "ownership",
         Subresource("ownershipControls", "OwnershipControls", "OwnershipControlsNotFoundError"),
-        "Decides who owns uploads from other accounts. BucketOwnerEnforced also disables ACLs.",
+        "Controls who owns uploads from other accounts. BucketOwnerEnforced also disables ACLs.",
         "<Rule><ObjectOwnership>BucketOwnerEnforced</ObjectOwnership></Rule>",
     ),
     DocumentEditor(

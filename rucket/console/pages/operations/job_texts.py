@@ -95,7 +95,7 @@ JOB_TEXTS: Final = {
         "While the job is paused, objects stay under-replicated.",
     ),
     "surplus": JobText(
-        "Removes replicas and fragments that belong on other nodes.",
+        "Removes surplus replicas and fragments after they have moved to other nodes.",
         "While the job is paused, surplus data keeps using space and nodes cannot finish leaving "
         "the cluster.",
     ),

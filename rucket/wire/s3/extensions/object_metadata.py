@@ -210,7 +210,7 @@ def _content_headers(requested: EditableMetadata) -> dict[str, str]:
             )
     if sum(map(len, accepted.values())) > _HEADERS_SIZE_BYTES_MAX:
         raise InvalidArgument(
-            f"The content headers exceed the size limit of {_HEADERS_SIZE_BYTES_MAX} bytes."
+            f"The object's HTTP headers exceed the size limit of {_HEADERS_SIZE_BYTES_MAX} bytes."
         )
     return accepted
 

@@ -57,8 +57,8 @@ async def empty_prefix(request: S3Request, context: ServiceContext) -> S3Respons
         home = home_of(context.settings, bucket)
         if home != context.settings.region:
             raise InvalidRequest(
-                "This bucket has Object Lock, so it can be emptied only in its home region, "
-                f"{home}. Send the request to that region."
+                "This bucket has Object Lock enabled, so it can be emptied only in its home "
+                f"region, {home}. Send the request to that region."
             )
 
     def version_id(entry: ListedVersion) -> str | None:

@@ -211,9 +211,9 @@ class NotificationDelivery:
             self._finished = (0, 0)
         self._metrics.lost(last - last_delivered)
         _logger.error(
-            "Notifications for target %s are LOST, because log records %d to %d were removed "
-            "before delivery. Restore the target, and raise notifications.backlog_bytes_max to "
-            "tolerate longer outages.",
+            "Notifications for target %s are LOST, because the log no longer contains records %d "
+            "to %d. Restore the target, and raise notifications.backlog_bytes_max to tolerate "
+            "longer outages.",
             self._id,
             last_delivered + 1,
             last,

@@ -101,8 +101,8 @@ def decode_digests(body: bytes | bytearray) -> list[GroupDigest]:
     """
     if not body or len(body) % _DIGEST.size:
         raise MalformedMessageError(
-            f"the request body has an invalid size of {len(body)} bytes. Each placement group "
-            f"digest must be {_DIGEST.size} bytes long"
+            f"the request body has an invalid size of {len(body)} bytes. It must contain one or "
+            f"more placement group digests of {_DIGEST.size} bytes each"
         )
     digests = [GroupDigest(*fields) for fields in _DIGEST.iter_unpack(body)]
     counts = [each.blob_count for each in digests]

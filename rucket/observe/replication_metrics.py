@@ -86,7 +86,8 @@ class ReplicationMetrics:
         )
         self.failed = counter(
             "rucket_bucket_replication_failed_total",
-            "Object versions and metadata changes that the target rejected permanently.",
+            "Object versions, delete markers and metadata changes that the target rejected "
+            "permanently.",
             "target",
         )
         self.unreachable = counter(

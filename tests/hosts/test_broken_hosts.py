@@ -31,5 +31,5 @@ def test_a_host_that_is_broken_on_purpose_comes_back(deployment: Deployment, sce
     judged = deployment.break_hosts(scenario)
 
     assert judged.code == 0, judged.all
-    assert "the node was ready" in judged.out
+    assert "to become ready during recovery" in judged.out
     assert deployment.running_count() == len(NAMES)

@@ -136,7 +136,7 @@ def test_a_node_that_is_killed_on_purpose_comes_back(deployment: Deployment) -> 
     judged = deployment.break_hosts("host-kill")
 
     assert judged.code == 0, judged.all
-    assert judged.out.count("the node was ready") == 1
+    assert judged.out.count("to become ready during recovery") == 1
     assert deployment.running_count() == len(NAMES)
 
 

@@ -90,7 +90,7 @@ def test_pods_that_are_broken_on_purpose_come_back(shell: Terminal) -> None:
     judged = shell.type(f"{chaos}'{_FAULTS}'")
 
     print(judged.out)
-    assert judged.out.count("the node was ready") == len(_FAULTS.split())
+    assert judged.out.count("to become ready during recovery") == len(_FAULTS.split())
 
 
 def test_no_pod_is_broken_unasked_where_data_is_kept(

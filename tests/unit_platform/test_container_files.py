@@ -49,7 +49,7 @@ def test_a_record_of_a_newer_version_is_refused(tmp_path: Path) -> None:
         json.dumps(json.loads(files.record.read_text()) | {"format_version": 2})
     )
 
-    with pytest.raises(SubstrateError, match="Use the version that wrote the file"):
+    with pytest.raises(SubstrateError, match="Use the Rucket release that wrote the file"):
         files.read_record()
 
 

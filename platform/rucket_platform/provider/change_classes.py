@@ -64,8 +64,8 @@ S3_REGION = Change(
 SUBSTRATE = Change(
     ("substrate",),
     _REFUSED,
-    "`up` cannot migrate data to another substrate (local, hosts or Kubernetes) or to another "
-    "state directory. Deploy a new region, and copy the objects to it.",
+    "`up` cannot migrate data between this machine, hosts and Kubernetes, or to another state "
+    "directory. Deploy a new region, and copy the objects to it.",
 )
 KUBERNETES_LOCATION = Change(
     _field_paths(_PODS, "namespace", "context", "values"),
@@ -77,16 +77,16 @@ KUBERNETES_LOCATION = Change(
 MEMBERSHIP = Change(
     (f"{_NODE}.name", f"{_PODS}.replicas"),
     _REFUSED,
-    "A single `up` cannot replace a standalone server or leave a cluster with fewer than three "
-    "of its existing nodes. Add the new nodes first, and remove the old nodes with a second `up`.",
+    "Each `up` must keep at least three of a cluster's existing nodes, and cannot replace a "
+    "standalone server. Add the new nodes first, and remove the old nodes with a second `up`.",
 )
 HOST_MOVE = Change(
     (f"{_NODE}.host", *_field_paths("hosts[]", "name", "address", "port")),
     _REFUSED,
     "`up` cannot move a node's data to another host. Add a node on the new host, and then remove "
     "the old node. If the old host is permanently lost, list it in `RUCKET_LOST_HOSTS` and "
-    "change the node's `host` instead. Each `up` can replace the hosts of fewer than half of the "
-    "nodes.",
+    "change the node's `host` instead. In each `up`, more than half of the nodes must stay on "
+    "their hosts.",
 )
 SINGLE_DATA_DIRECTORY = Change(
     (f"{_DEVICE}.path",),
@@ -98,7 +98,7 @@ SINGLE_DATA_DIRECTORY = Change(
 BUCKET_MOVE = Change(
     (f"{_REGION}.buckets[].name",),
     _REFUSED,
-    "The bucket has `force_destroy` set, so moving it to another region in the stack file would "
+    "If a bucket has `force_destroy` set, moving it to another region in the stack file would "
     "delete its objects in all replicating regions. Declare the bucket in both regions, run "
     "`up`, and then remove the old declaration.",
 )

@@ -198,6 +198,6 @@ class RaftLogStorage:
         raise RolledBackStateError(
             f"node {local_name} was started from an outdated copy or snapshot of its data "
             f"directory. Its Raft log ends with record {record_number}, but node {node} has seen "
-            f"record {known_record_number}. Because acknowledged records are missing, this node "
-            "will rejoin as a non-voter and catch up from the other nodes"
+            f"record {known_record_number}. Because acknowledged records are missing, node "
+            f"{local_name} will rejoin as a non-voter and catch up from the other nodes"
         )

@@ -58,7 +58,8 @@ async def apply_at_startup(
             if context.clock.monotonic_s() - reported_s >= _REPORT_INTERVAL_S:
                 reported_s = context.clock.monotonic_s()
                 _logger.warning(
-                    "The [declare] section has not been applied yet and will be retried: %s",
+                    "The declared buckets, users, groups and policies have not been applied yet "
+                    "and will be retried: %s",
                     error,
                 )
             await context.tasks.sleep(_POLL_INTERVAL_S)

@@ -96,8 +96,9 @@ async def _rewrite_body(
         body = await open_content(context.blobs, context.tasks, command.content, full_span, opener)
     except FileNotFoundError as error:
         raise DeviceUnavailableError(
-            "the cluster's nodes changed during a PUT, and the uploaded data could not be copied "
-            f"to its new nodes: {error}. Nothing was stored, so retry the write"
+            "the cluster's nodes or the bucket's default encryption changed during a PUT, and "
+            f"the uploaded data could not be read back: {error}. Nothing was stored, so retry the "
+            "write"
         ) from error
     payload = StoredPayload(body, metadata.size_bytes, ())
     record, sealer = new.new_object(context.random)

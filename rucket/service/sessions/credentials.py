@@ -81,8 +81,8 @@ def _open(sealing_key: bytes, access_key_id: str, token: str, snapshot: Snapshot
         material = unwrap_key(key.secret, sealing_key)
     except CorruptionError as error:
         raise InvalidToken(
-            "The session token is no longer valid, because the server's auth.sealing_key has "
-            "changed. Get new credentials."
+            "The session token is no longer valid, because the server's sealing key has changed. "
+            "Get new credentials."
         ) from error
     claims, secret = open_token(token, access_key_id, material)
     return _OpenedToken(claims, secret, is_revoked(snapshot, claims))

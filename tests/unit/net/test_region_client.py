@@ -110,7 +110,10 @@ def _region(identity, handler=_FullRegion):
 def test_a_certificate_that_does_not_vouch_for_the_region_is_refused(name, secret, clock):
     """Before anything is told; no waiting would mend it."""
     identity = MemberIdentity(name, secret, clock, "regions")
-    with _region(identity) as client, pytest.raises(RegionRejectedError, match="isn't region us"):
+    with (
+        _region(identity) as client,
+        pytest.raises(RegionRejectedError, match="does not belong to region us"),
+    ):
         client.handshake("eu")
 
 

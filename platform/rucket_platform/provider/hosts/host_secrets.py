@@ -144,8 +144,8 @@ def _require_enough_members(before: set[str], inputs: Properties) -> None:
             "this change replaces too many nodes at once. Each `up` must keep at least three of "
             "a cluster's nodes, or the existing node of a single-server region. The current "
             f"nodes are {', '.join(sorted(before))}. Add the new nodes first, and remove the old "
-            "nodes afterwards. To discard the data instead, set `data: delete`, and run `up` and "
-            "then `down`."
+            "nodes afterwards. To discard the data instead, restore the previous node list, set "
+            "`data: delete`, and run `up` and then `down`."
         )
 
 

@@ -151,7 +151,7 @@ def decode_confirmations(body: bytes, digests: Sequence[GroupDigest]) -> list[in
 def encode_bulk_read(blob_ids: Sequence[BlobId], bodies: Sequence[bytes | None]) -> bytes:
     """Encodes the response to a bulk read.
 
-    `bodies` holds the data of the blobs at the start of `blob_ids`. A blob whose data is None is
+    `bodies` holds the data for the first blobs in `blob_ids`. A blob whose data is None is
     omitted from the response.
     """
     found = [(each, body) for each, body in zip(blob_ids, bodies, strict=False) if body is not None]

@@ -51,8 +51,10 @@ def addresses_of(cluster: ClusterSettings) -> dict[str, Address]:
 def connect_members(
     cluster: ClusterSettings, addresses: dict[str, Address], clock: Clock, directory: DataDirectory
 ) -> MemberSockets:
-    """Builds the transport to and from the nodes at `addresses`. `directory` must be prepared,
-    because it determines the cluster version that this node announces.
+    """Builds the transport that connects this node to the nodes at `addresses`.
+
+    `directory` must already be initialized, because it determines the cluster version that this
+    node announces.
     """
     bind = cluster.bind_address
     return MemberSockets(

@@ -53,9 +53,9 @@ _VERSIONS_PER_PAGE = 100
 _FAILURES_PER_PAGE = 100
 _FAILURES_PER_KEY_MAX = 10_000
 _INLINE_RETRIES_MAX = 50
-"""Maximum number of failed versions to retry per key before sending a new version.
+"""The threshold for retrying a key's failed versions before a new version is sent.
 
-If the key has more failed versions, none of them is retried at that point.
+If the key has more failed versions than this, the new version is sent without retrying them.
 """
 
 

@@ -83,7 +83,8 @@ def test_a_policy_without_a_version_gets_the_version_that_has_variables() -> Non
 def test_what_has_no_equivalent_is_reported() -> None:
     translated = translate_policy(_policy(_allow("admin:Heal"), _deny("s3:*", **_BY_GROUP)))
     assert translated.notes == ("Statement 1: admin:Heal has no equivalent in Rucket.",)
-    assert "Statement 2 uses StringEquals jwt:groups" in translated.losses[0]
+    assert translated.losses[0].startswith("Statement 2 uses")
+    assert "StringEquals jwt:groups" in translated.losses[0]
 
 
 def test_a_claim_is_kept_only_where_its_absence_prevents_a_grant() -> None:

@@ -30,8 +30,8 @@ class BucketQuota(Configuration, frozen=True):
 def quota_of(bucket: BucketInfo) -> BucketQuota | None:
     """Returns the quota of a bucket, or None if the bucket has none.
 
-    A document that this release cannot decode counts as no quota. Documents also arrive from other
-    regions, and an unreadable document must not stop the state machine.
+    If this release cannot decode the quota document, the bucket is treated as having no quota. The
+    document may have come from another region, and it must not stop the state machine.
     """
     stored = bucket.configurations.get(QUOTA)
     if stored is None:

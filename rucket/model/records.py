@@ -18,8 +18,9 @@ from typing import Annotated
 import msgspec
 
 UNDECODABLE = (msgspec.DecodeError, UnicodeDecodeError, RecursionError)
-"""The errors that a msgspec decoder raises for invalid input. Invalid UTF-8 and excessive nesting
-do not raise DecodeError.
+"""The errors that a msgspec decoder raises for invalid input.
+
+Catching DecodeError is not enough, because invalid UTF-8 and excessive nesting raise other errors.
 """
 
 Id = Annotated[bytes, msgspec.Meta(min_length=16, max_length=16)]
@@ -35,7 +36,9 @@ PartNumber = Annotated[int, msgspec.Meta(ge=0, le=2**16 - 1)]
 """A part number, stored as a u16 in row keys."""
 
 SizeBytes = Annotated[int, msgspec.Meta(ge=0, le=2**48)]
-"""A size in bytes. The upper limit ensures that a bucket's size counter can hold the sum of tens of
+"""A size in bytes.
+
+The upper limit is low enough that a bucket's size counter does not overflow, even with tens of
 thousands of maximum-size objects.
 """
 
@@ -91,7 +94,7 @@ class Stream(Record, frozen=True):
 
 
 class Retention(Record, frozen=True):
-    """An Object Lock retention: the mode (``GOVERNANCE`` or ``COMPLIANCE``) and its expiry time."""
+    """An Object Lock retention setting: a mode (``GOVERNANCE`` or ``COMPLIANCE``) and an expiry."""
 
     mode: str
     retain_until_ms: int
@@ -111,9 +114,10 @@ REPLICA = "replica"
 class ReplicationStatus(Record, frozen=True):
     """The replication status of an object: ``none``, ``pending``, ``replicated`` or ``failed``.
 
-    For a `REPLICA`, `regions` holds the name of the source bucket and `hlc` holds the timestamp of
-    the original. For a replica from another server, `regions` holds the ID of the original. Servers
-    other than Rucket do not send that ID.
+    An object that was replicated from another bucket has the state `REPLICA` instead. If the source
+    bucket is on this server, `regions` holds its name and `hlc` holds the original object's
+    timestamp. If it is on another server, `regions` holds the original object's ID, which only
+    Rucket servers send.
     """
 
     state: str = "none"
@@ -247,7 +251,7 @@ class QuotaCounters(Record, frozen=True):
 
     Attributes:
         max_bytes, max_objects: a copy of the limits in the bucket's quota document.
-        upload_bytes: the size of the parts of the bucket's unfinished uploads.
+        upload_bytes: the total size of all parts in the bucket's unfinished uploads.
         uncounted_from: the first key in UPLOADS that `upload_bytes` does not cover yet, or None if
             it covers all uploads.
     """
@@ -298,7 +302,7 @@ class MultipartUpload(Record, frozen=True):
 class Part(Record, frozen=True):
     """An uploaded part, whose content is the row's attachment.
 
-    See `PartSummary` for `stream_id`.
+    `stream_id` has the same meaning as in `PartSummary`.
     """
 
     hlc: int
@@ -376,8 +380,10 @@ class NodeState(enum.IntEnum):
 
     MEMBER = 0
     LEAVING = 1
-    """The node is leaving the cluster. It receives no new replicas, but keeps those that other
-    nodes do not have yet.
+    """The node is leaving the cluster.
+
+    It is not sent any new replicas, but it keeps its existing replicas until other nodes have
+    stored them.
     """
 
     GONE = 2

@@ -152,8 +152,8 @@ class SentUser(Record, frozen=True, tag=3):
 
     Attributes:
         removed: the deletion times of earlier users with this name, by canonical ID.
-        facts: the entities that describe the user and those deletions. Regions before cluster
-            version 4 neither send nor read them.
+        facts: the user and those deletions as `Entity` records. Regions below cluster version 4
+            neither send nor read this field.
     """
 
     name: str
@@ -168,7 +168,7 @@ class SentAccessKey(Record, frozen=True, tag=4):
 
     Attributes:
         canonical_id: identifies the user, whose name may differ between regions.
-        user_created_hlc: see `AccessKey`.
+        user_created_hlc: the user's creation time, as in `AccessKey`.
     """
 
     access_key_id: str
@@ -199,7 +199,7 @@ SentChange = SentVersion | SentRemoval | SentUser | SentAccessKey | SentBucket |
 
 
 class Batch(Record, frozen=True):
-    """A list of changes, with the sending region's current state of the affected buckets.
+    """A list of changes, plus each affected bucket's current state in the sending region.
 
     Attributes:
         told: a position in the sender's log. All changes up to that position have already been sent
@@ -251,7 +251,8 @@ class UploadRequest(Record, frozen=True):
 
     Attributes:
         sender: the sending region. Regions can split and encrypt the same version differently, so
-            only this region may resume the transfer. Earlier releases leave it empty.
+            only the region that started a transfer may resume it. Earlier releases leave this field
+            empty.
     """
 
     name: str
@@ -260,7 +261,7 @@ class UploadRequest(Record, frozen=True):
 
 
 class UploadState(Record, frozen=True):
-    """The ID of a transfer and the numbers of the pieces that have already arrived."""
+    """A transfer's ID and the piece numbers that have been received so far."""
 
     upload_id: bytes
     numbers: tuple[int, ...] = ()

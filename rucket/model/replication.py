@@ -1,4 +1,4 @@
-"""The types of the PutBucketReplication configuration (see `rucket.model.configurations`).
+"""Data types for the PutBucketReplication configuration (see `rucket.model.configurations`).
 
 ::
 
@@ -126,7 +126,7 @@ class ReplicationDestination(Configuration, frozen=True, kw_only=True):
 
 
 class ReplicationRule(Configuration, frozen=True, kw_only=True):
-    """Selects objects to replicate and their destination.
+    """Specifies which objects to replicate and where to send them.
 
     `prefix` is the legacy form of `filter`.
     """

@@ -1,8 +1,9 @@
 """Encodes a region tag in multipart upload IDs. Performs no I/O.
 
-An incomplete upload exists only in the region that created it. The last bytes of its ID are a hash
-of that region's name and the rest of the ID, so any region can tell where to forward a part. These
-bytes are random if the ID was created by an earlier release or by a server without other regions.
+An incomplete upload exists only in the region that created it. Its ID ends in a tag, which is
+computed by hashing the region's name together with the rest of the ID. Any region can therefore
+tell where to forward a part. The ID ends in random bytes instead if it was created by an earlier
+release or by a server that has no peer regions.
 """
 
 from __future__ import annotations

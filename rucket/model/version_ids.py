@@ -1,7 +1,8 @@
 """Client-visible version IDs: ``null``, or the encoded HLC timestamp and ID of a version.
 
-Versions are indexed by timestamp, so a version ID resolves with a single lookup. The 24 bytes are
-encoded as 32 URL-safe base64 characters, of which the first is a letter.
+Versions are indexed by timestamp, so a version ID resolves with a single lookup. Together, the
+timestamp and the ID take 24 bytes, which are encoded as 32 URL-safe base64 characters. The first
+character is a letter.
 """
 
 from __future__ import annotations
@@ -23,7 +24,7 @@ _LENGTH = 32
 
 
 def version_id_of(metadata: ObjectMetadata) -> str:
-    """Returns the client-visible version ID of a version."""
+    """Returns the version ID that clients see for this object version."""
     return format_version_id(
         metadata.hlc, metadata.version_id, is_null_version=metadata.is_null_version
     )

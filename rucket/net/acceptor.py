@@ -12,7 +12,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
 ACCEPT_RETRY_S: Final = 1.0
-"""The pause before accepting again after resource exhaustion."""
+"""How long to stop accepting connections after running out of file descriptors or memory."""
 
 ACCEPT_BATCH_SIZE: Final = 64
 

@@ -12,7 +12,9 @@ if TYPE_CHECKING:
 
 
 def validity_problem(certificate: Path, wall_ms: int) -> str:
-    """Returns why a PEM certificate is outside its validity period, or an empty string.
+    """Checks whether a PEM certificate has expired or is not valid yet.
+
+    Returns a description of the problem, or an empty string if there is none.
 
     Raises:
         OSError, ValueError: the certificate cannot be read.

@@ -122,7 +122,7 @@ def decode(message: bytes) -> tuple[int, int, bytes]:
 
 
 def encode_position(position: int) -> bytes:
-    """Encodes the position that prefixes the payload of a repeated commit."""
+    """Encodes the log position that is sent in front of the command when a commit is retried."""
     return _POSITION.pack(position)
 
 

@@ -26,7 +26,7 @@ urgent messages cannot overtake data that is already in it.
 
 _JOINED_BYTES_MAX: Final = 160 * 1024
 """Buffers up to this total size are joined before they are sent, because copying them is cheaper
-than sending a separate TLS record for each header.
+than sending a separate TLS record for each frame header.
 """
 
 _per_thread = threading.local()

@@ -28,7 +28,7 @@ class ElasticThreads:
         self._is_closed = False
 
     def submit(self, work: Callable[[], T]) -> Future[T]:
-        """Runs a function on a thread of the pool, or queues it if all threads are busy.
+        """Runs a function on a pool thread, or queues it if all threads are busy.
 
         Raises:
             RuntimeError: the pool is closed, or it has no thread and cannot start one.

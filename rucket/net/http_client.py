@@ -3,8 +3,8 @@
 It is used for peer nodes and regions, webhooks, the KMS, cloud APIs and other S3 servers.
 
 The host is resolved for each new connection. The client never connects to a cloud metadata address,
-regardless of DNS, and does not follow redirects. Every wait has a timeout, and the caller limits
-the size of each response.
+even if a host name resolves to one, and it does not follow redirects. Every wait has a timeout, and
+the caller limits the size of each response.
 """
 
 from __future__ import annotations
@@ -124,7 +124,7 @@ class Connection(http.client.HTTPConnection):
         return not poll.poll(0)
 
     def interrupt(self) -> None:
-        """Interrupts a blocked call in any thread.
+        """Interrupts a call that is blocked on this connection, whichever thread made the call.
 
         The call fails, and its thread then closes the connection.
         """
@@ -139,11 +139,11 @@ class Connection(http.client.HTTPConnection):
 class PooledConnection:
     """A pooled connection that is checked out for a request.
 
-    A single thread uses it at a time, and any thread may release it.
+    Only one thread uses it at a time, but any thread may release it.
 
-    A descriptor can be reused as soon as it is closed, so a thread that is still blocked on it
-    could continue on an unrelated connection. Only the thread that is using the connection closes
-    it.
+    While a thread is using the connection, only that thread may close it. If another thread closed
+    it, the file descriptor could be reused immediately, and the first thread could end up using an
+    unrelated connection.
     """
 
     def __init__(self, client: HttpClient, connection: Connection) -> None:
@@ -180,7 +180,7 @@ class PooledConnection:
         """Releases the connection. Calling this twice is harmless.
 
         Set `is_reusable` if the last response was fully read, so that the connection is returned to
-        the pool. A call that is blocked in another thread fails.
+        the pool. If another thread is blocked on the connection, its call is interrupted and fails.
         """
         with self._lock:
             if self._is_released:

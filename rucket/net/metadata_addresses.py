@@ -1,8 +1,8 @@
 """The addresses of cloud metadata services, which expose credentials. Performs no I/O.
 
 Rucket gets everything from its configuration and never queries these services. A configured host
-name could still resolve to such an address, so all code checks resolved addresses here before
-connecting.
+name could still resolve to such an address, so callers use this module to check every resolved
+address before they connect.
 """
 
 from __future__ import annotations

@@ -57,7 +57,8 @@ class RegionClient(PeerRegion):
     """A thread-safe client for a peer region.
 
     Args:
-        nodes: clients for the region's nodes, which present this region's certificate.
+        nodes: one client for each node in the peer region. The clients authenticate with the local
+            region's certificate.
         wait_s: returns the throttling delay before a given number of bytes may be sent.
     """
 

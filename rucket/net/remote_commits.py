@@ -1,9 +1,9 @@
 """The gateway's side of the commit protocol, which implements the `Commits` port.
 
 While the node restarts, commits wait and are resent on the next connection. The commit ID prevents
-a command from being applied twice. A resent command also carries the position of its first attempt,
-so that the node can check that it still has the outcome (`rucket.net.commit_protocol`). If the
-node's disk rejects writes, the node will not return soon, so commits fail immediately.
+a command from being applied twice. A resent command also carries the log position at which it was
+first sent, so the node can check that it still has the outcome (`rucket.net.commit_protocol`). If
+the node's disk rejects writes, commits fail immediately, because the node will not be back up soon.
 """
 
 from __future__ import annotations
@@ -59,7 +59,8 @@ class _PendingRequest(msgspec.Struct, eq=False):
 
     Attributes:
         message: the message for the first attempt.
-        first_sent_at: the node's last known position at the first attempt. None until it is sent.
+        first_sent_at: the node's last known log position when the request was first sent, or None
+            if the request has not been sent yet.
         look_count: the number of timeout scans that have seen this request.
         is_repeated: whether this is a commit that an earlier connection may have delivered.
     """
@@ -87,7 +88,8 @@ class RemoteCommits(Commits, Cluster):
     """Commits through the node process that listens at `endpoint`.
 
     Args:
-        timeout_s: the commit timeout, including node restarts. It may fire up to 10% late.
+        timeout_s: the commit timeout, which includes any time spent waiting for the node to
+            restart. It may fire up to 10% late.
         check_disk: raises DeviceError if the node's disk is not writable. It blocks, and is called
             while the node is down.
         has_lease: returns whether a read lease guarantees that the index is up to date.
@@ -116,7 +118,7 @@ class RemoteCommits(Commits, Cluster):
         self._background: list[Task[None]] = []
 
     def start(self) -> None:
-        """Starts connecting, and reconnecting as needed, in the background."""
+        """Connects in the background, and reconnects whenever the connection is lost."""
         self._background = [
             self._tasks.spawn_essential(self._run(), "commit-connection"),
             self._tasks.spawn_essential(self._expire_requests(), "commit-timeout"),
@@ -210,7 +212,7 @@ class RemoteCommits(Commits, Cluster):
     async def _probe_disk(self) -> None:
         """Checks the node's disk, and fails all pending requests if it is not writable.
 
-        Otherwise, the requests continue to wait.
+        If the disk is writable, the requests continue to wait.
         """
         try:
             await self._tasks.run_blocking(self._check_disk)

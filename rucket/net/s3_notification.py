@@ -1,7 +1,8 @@
 """Encodes events as S3 event notification JSON. Performs no I/O.
 
-The requester and the source address are present but empty. Bucket notifications fill them
-in. Source: S3 User Guide, "Event message structure", version 2.1.
+This module leaves the requester and source address fields empty. For bucket notifications,
+`rucket.net.notifications.messages` fills them in. Source: S3 User Guide, "Event message structure",
+version 2.1.
 """
 
 from __future__ import annotations

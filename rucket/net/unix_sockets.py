@@ -1,7 +1,8 @@
 """Implements the `Transport` port with Unix sockets, for the processes of a node.
 
 An endpoint is the path of a socket. `rucket.net.framed_connection` defines the message framing.
-Only processes of the same user or root are accepted, regardless of the socket file's mode.
+Connections are accepted only from processes that run as the same user or as root, regardless of the
+socket file's mode.
 """
 
 from __future__ import annotations
@@ -27,7 +28,8 @@ _BACKLOG = 64
 _NO_CLEANUP: dict[str, Any] = {"cleanup_socket": False} if sys.version_info >= (3, 13) else {}
 """Disables asyncio's automatic removal of the socket file.
 
-The socket's path refers to a directory descriptor, which is closed before the removal runs.
+The socket's path goes through a directory descriptor. That descriptor is already closed when
+asyncio would remove the file, so the path is no longer valid.
 """
 
 

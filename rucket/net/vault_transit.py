@@ -6,8 +6,10 @@
     open key   POST /v1/transit/decrypt/NAME             {context, ciphertext}
 
 The stored ciphertext is Vault's ``vault:v1:…`` string. It includes the key version, so keys can be
-rotated in Vault at any time. Vault uses the context only for keys with derivation. Rucket therefore
-binds the context itself: the actual key is the HMAC-SHA256 of the key name and the context under
+rotated in Vault at any time.
+
+Vault ignores the context unless key derivation is enabled, so Rucket binds each key to its context
+itself. The key that Rucket uses is an HMAC-SHA256 over the key name and the context, keyed with
 Vault's data key. Source: Vault's HTTP API, "Transit secrets engine".
 """
 
@@ -72,8 +74,9 @@ class VaultTarget:
 class VaultTransit(KeyService):
     """Generates and decrypts data keys with Vault.
 
-    Calls share threads with blob I/O. If Vault stops responding, only one call at a time is
-    therefore allowed to probe it, and the other calls fail immediately.
+    If Vault stops responding, only one call at a time is allowed to probe it, and the other calls
+    fail immediately. Otherwise, the waiting calls would tie up threads that are also needed for
+    blob I/O.
     """
 
     def __init__(self, target: VaultTarget) -> None:

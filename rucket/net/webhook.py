@@ -1,8 +1,8 @@
 """An `EventSink` that posts S3 event notification JSON to a URL.
 
-A message is delivered when the webhook responds with a 2xx status. Redirects are not followed. If a
-secret is configured, the ``x-rucket-signature`` header contains ``sha256=`` followed by the
-hexadecimal HMAC-SHA256 of the body.
+A message counts as delivered when the webhook responds with a 2xx status. Redirects are not
+followed. If a secret is configured, the ``x-rucket-signature`` header contains ``sha256=`` followed
+by the hexadecimal HMAC-SHA256 of the body.
 """
 
 from __future__ import annotations

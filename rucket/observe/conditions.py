@@ -1,4 +1,4 @@
-"""The building blocks of problem rules, which correspond to common PromQL expressions."""
+"""The building blocks of problem rules. Each corresponds to a common PromQL expression."""
 
 from __future__ import annotations
 
@@ -72,7 +72,11 @@ def is_zero(metric: str) -> Condition:
 
 
 def increased(metric: str, window_s: float, **labels: tuple[str, ...]) -> Condition:
-    """Corresponds to ``increase(metric[window]) > 0``, and includes a counter's first increase."""
+    """Corresponds to ``increase(metric[window]) > 0``.
+
+    A counter that has not been seen before is assumed to have started at zero, so its first
+    increase also matches.
+    """
     select = above(metric, 0, **labels)
 
     def find(context: EvaluationContext) -> Iterable[Series]:
@@ -108,7 +112,7 @@ def growing(metric: str, window_s: float) -> Condition:
 
 
 def combined(left: str, right: str, combine: Callable[[float, float], float | None]) -> Condition:
-    """Joins two metrics by their labels. Matches wherever `combine` returns a value."""
+    """Joins two metrics by their labels. A series matches unless `combine` returns None for it."""
 
     def find(context: EvaluationContext) -> Iterable[Series]:
         right_values = {_key("", each): each.value for each in context.readings.series(right)}

@@ -172,7 +172,7 @@ class DevicePackedMetrics:
         self._freed_bytes = metrics.freed_bytes.labels(device)
 
     def surveyed(self, segment_count: int, live_bytes: int, dead_bytes: int) -> None:
-        """Records the totals of a compaction pass, which exclude open segments."""
+        """Records the totals measured by a compaction pass. Open segments are not counted."""
         self._segments.set(segment_count)
         self._live_bytes.set(live_bytes)
         self._dead_bytes.set(dead_bytes)
@@ -184,7 +184,10 @@ class DevicePackedMetrics:
 
 
 class UnsyncedMetrics:
-    """Writes that are acknowledged but not yet synced, if `storage.sync.data` allows them."""
+    """Metrics for writes that have been acknowledged but not yet synced.
+
+    Such writes exist only if `storage.sync.data` allows syncs to be deferred.
+    """
 
     def __init__(self) -> None:
         self.blobs = gauge(
@@ -207,7 +210,7 @@ class UnsyncedMetrics:
 
 
 class DeviceUnsyncedMetrics:
-    """Unsynced blob metrics for a device (`rucket.store.blobs.deferred_sync`). Thread-safe."""
+    """Metrics for a device's unsynced blobs (`rucket.store.blobs.deferred_sync`). Thread-safe."""
 
     def __init__(self, metrics: UnsyncedMetrics, device: str) -> None:
         self._blobs = metrics.blobs.labels(device)

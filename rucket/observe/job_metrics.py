@@ -15,7 +15,7 @@ _MS_PER_S: Final = 1000
 
 
 class JobMetrics:
-    """Run and failure metrics for each background job (`rucket.jobs.runner`)."""
+    """Counts the successful and failed steps of each background job (`rucket.jobs.runner`)."""
 
     def __init__(self) -> None:
         self._runs = counter(
@@ -71,12 +71,12 @@ class GarbageMetrics:
         )
 
     def measured(self, blob_count: int, age_s: float) -> None:
-        """Records a measurement."""
+        """Records how many blobs are awaiting collection, and the age of the oldest one."""
         self._count.set(blob_count)
         self._age.set(age_s)
 
     def unknown(self) -> None:
-        """Records that this node cannot measure the garbage now."""
+        """Sets both gauges to NaN, because this node cannot currently measure them."""
         self._count.set(math.nan)
         self._age.set(math.nan)
 
@@ -128,7 +128,7 @@ class ScrubMetrics:
         self._errors.labels(kind).inc()
 
     def progressed(self, ratio: float, last_completed_ms: int) -> None:
-        """Records the progress of the current cycle and the end of the last complete cycle."""
+        """Records the current cycle's progress and the time when a cycle last completed."""
         self._progress.set(ratio)
         self._completed.set(last_completed_ms / _MS_PER_S)
 
@@ -271,7 +271,7 @@ class AccessLogMetrics:
         self._lines.labels("delivered").inc(line_count)
 
     def refused(self, line_count: int) -> None:
-        """Records lines that were discarded because delivery is not permitted."""
+        """Counts access log lines that were discarded because their delivery was refused."""
         self._lines.labels("refused").inc(line_count)
 
     def waits(self, age_s: float) -> None:

@@ -2,7 +2,8 @@
 
 Each process maps its own files, which are named after its slot (``gateway-0``) instead of its PID.
 A restarted process therefore continues from its predecessor's values, so counters never decrease
-and files do not accumulate. Only live gauges are removed when a process exits.
+and files do not accumulate. When a process exits, only its live gauges are removed. These are the
+gauges with a mode such as ``livesum``, which covers only running processes.
 """
 
 from __future__ import annotations

@@ -1,8 +1,9 @@
 """Stores the metrics of this process in the server's metric directory.
 
 prometheus-client reads its multiprocess environment variable at import time, which would make the
-import order significant. This module sets the value class explicitly instead, so metrics must be
-constructed afterwards and never at import time. Source: prometheus-client, "Multiprocess Mode".
+import order significant. Instead, `join_metric_files` sets the library's value class explicitly.
+Metrics must therefore be constructed after that call, and never at import time. Source:
+prometheus-client, "Multiprocess Mode".
 """
 
 from __future__ import annotations
@@ -77,13 +78,14 @@ def _create_fallback_file(error: OSError) -> str:
 
 
 def join_metric_files(directory: str, name: str, role: str) -> None:
-    """Stores all metrics constructed after this call in the files of the process slot `name`.
+    """Sets up this process's metric files, which store all metrics constructed from then on.
 
     If a file cannot be written, its metrics stay in memory and are not exported.
 
     Args:
         directory: the metric directory. If empty, metrics stay in memory and are not exported.
-        name: the slot of this process, which must be unique among running processes.
+        name: the slot name, such as ``gateway-0``, that is used in the file names. It must be
+            unique among running processes.
         role: the label under which ``rucket_process_up`` counts this process.
     """
     assert "_" not in name, "prometheus-client splits file names at underscores"

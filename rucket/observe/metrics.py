@@ -1,6 +1,7 @@
-"""Metrics for requests (gateways), the WAL (node), stored data (maintenance) and traces.
+"""Metrics for requests, the WAL, stored data and traces.
 
-The process that reports a metric constructs it, after calling `metric_files.join_metric_files`.
+Gateways report on requests, the node process on the WAL, and the maintenance process on stored
+data. Each process constructs its own metrics after calling `metric_files.join_metric_files`.
 """
 
 from __future__ import annotations
@@ -104,7 +105,7 @@ class RequestMetrics:
 
 
 class _Durations:
-    """An operation's request durations, counted per histogram bucket plus an overflow bucket."""
+    """A histogram of request durations for one operation. The last bucket is for overflow."""
 
     __slots__ = ("counts", "sum_s")
 
@@ -220,7 +221,7 @@ class StoredCounts:
 
 
 class StoredMetrics(Collector):
-    """Collects the totals of stored data on each scrape.
+    """Collects the storage totals on each scrape.
 
     Args:
         count: returns the totals. Runs on the metrics thread and must be cheap.

@@ -119,7 +119,10 @@ class MetricsServer:
 
 
 def _receive_request_line(client: socket.socket) -> str | None:
-    """Reads the request headers and returns the request line, or None if they are incomplete."""
+    """Reads the request headers and returns the request line.
+
+    Returns None if the headers are incomplete.
+    """
     client.settimeout(RECEIVE_TIMEOUT_S)
     head = b""
     for _ in range(RECEIVES_MAX):

@@ -58,7 +58,7 @@ class NotificationMetrics:
         self._failures.inc()
 
     def refused(self) -> None:
-        """Counts a notification that its bucket was not allowed to send."""
+        """Counts a notification that was dropped because the bucket was not allowed to send it."""
         self._refused.inc()
 
     def lost(self, record_count: int) -> None:
@@ -66,7 +66,7 @@ class NotificationMetrics:
         self._lost.inc(record_count)
 
     def set_last_loss(self, time_s: float) -> None:
-        """Sets the time of the most recent loss."""
+        """Records when notifications were last lost."""
         self._last_loss.set(time_s)
 
     def set_backlog(self, record_count: int, age_s: float) -> None:

@@ -55,7 +55,7 @@ NEEDS_PROMETHEUS: Final = {
 
 @dataclass(frozen=True, slots=True)
 class Rule:
-    """The condition and texts of an alert.
+    """An alert's condition and the messages that describe it.
 
     Attributes:
         hold_s: how long the condition must last before the problem is confirmed.

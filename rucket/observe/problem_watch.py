@@ -26,7 +26,7 @@ class MonitorState(msgspec.Struct):
 
     Attributes:
         started_ms: when the server started.
-        since_ms: when each current problem was first seen, by its summary.
+        since_ms: when each current problem was first seen, keyed by the problem's summary.
     """
 
     started_ms: int
@@ -35,7 +35,7 @@ class MonitorState(msgspec.Struct):
 
 
 class ProblemMonitor:
-    """Detects problems on the node named `node`, and keeps `memory` up to date."""
+    """Detects problems on a node. State that must survive a restart is recorded in `memory`."""
 
     def __init__(self, node: str, scrub_cycle_s: float, memory: MonitorState) -> None:
         self._node = node

@@ -72,8 +72,9 @@ def redact_target(target: str) -> str:
 
 
 def _may_have_secret(query: str) -> bool:
-    """Returns whether a query string may contain a secret. This quick check avoids examining each
-    parameter of most queries.
+    """Returns whether a query string may contain a secret.
+
+    This quick check rules out most queries, so their parameters need not be examined one by one.
     """
     text = unescape(query.encode(errors="replace")).decode(errors="replace").lower()
     return any(map(text.__contains__, _SECRET_PARAMETERS))

@@ -94,7 +94,11 @@ class RepairMetrics:
     def is_missing(
         self, blob_count: int, size_bytes: int, counted_placement: int | None = None
     ) -> None:
-        """Records how many blobs this node lacks. See `NodeReport` for `counted_placement`."""
+        """Records how many blobs this node lacks.
+
+        `counted_placement` identifies the placement that the count is based on, as in `NodeReport`.
+        It is None while the node is still counting.
+        """
         self._missing_blobs.set(blob_count + self._absent_count)
         self._missing_bytes.set(size_bytes)
         self._counting.set(counted_placement is None)
@@ -108,9 +112,10 @@ class RepairMetrics:
             self._publish(work=work, counted_placement=counted_placement)
 
     def are_absent(self, by_node: Mapping[str, int], charged: int) -> None:
-        """Records the number of blobs that lack a replica or fragment on each node that is down.
-        The nodes divide these blobs among themselves for reporting. `charged` is the number that
-        this node adds to its own metric of missing blobs.
+        """Records the number of missing blobs (replicas or fragments) for each node that is down.
+
+        Each remaining node reports a share of these blobs. `charged` is this node's share, which is
+        added to its own count of missing blobs.
         """
         self._absent_count = charged
         self._missing_blobs.set(self._missing_count + charged)
@@ -141,7 +146,7 @@ class RepairMetrics:
         self._lost.inc()
 
     def are_unrecoverable(self, blob_count: int) -> None:
-        """Records how many referenced blobs are known to be unrecoverable now."""
+        """Records how many referenced blobs are currently known to be unrecoverable."""
         self._unrecoverable.set(blob_count)
 
     def observed(self, down: Collection[str], *, has_storage: bool) -> None:

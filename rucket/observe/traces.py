@@ -67,10 +67,10 @@ class SpanKind(enum.IntEnum):
     """The role of a span in a call. The values are the OTLP enum numbers."""
 
     SERVER = 2
-    """The span handles a request from another program."""
+    """The span covers an incoming request from another program."""
 
     CLIENT = 3
-    """The span waits for another program or process."""
+    """The span covers an outgoing call to another program or process."""
 
 
 class FinishedSpan(NamedTuple):
@@ -252,7 +252,7 @@ class Tracer:
 
 
 class BackgroundWork(Span):
-    """The parent span for background work. Each call under this span may start a new trace."""
+    """The parent span for background work. Each child span starts a new trace if it is sampled."""
 
     def __init__(self, tracer: Tracer) -> None:
         self._tracer = tracer

@@ -6,7 +6,7 @@ from rucket.observe.metric_factory import gauge
 
 
 class UpgradeMetrics:
-    """The upgrade gauge, for both standalone servers and cluster nodes."""
+    """Reports whether an upgrade is awaiting finalization, on a standalone server or a cluster."""
 
     def __init__(self) -> None:
         self._is_unfinished = gauge(

@@ -1,4 +1,4 @@
-"""The port for cluster state and repair status on a node of a multi-node cluster."""
+"""The port through which a node reads the state and repair status of a multi-node cluster."""
 
 from __future__ import annotations
 
@@ -112,7 +112,7 @@ class Backlog(msgspec.Struct, frozen=True):
 
     @property
     def is_known(self) -> bool:
-        """Whether the node has finished counting or has already found missing blobs."""
+        """Whether the node has finished counting its missing blobs, or has already found some."""
         return not self.is_counting or self.work.missing_blobs > 0
 
 
@@ -220,7 +220,7 @@ class RepairBacklog(Protocol):
         ...
 
     def writable_nodes(self) -> set[str]:
-        """The nodes that respond and have a device that accepts blobs. Blocks."""
+        """Returns the reachable nodes that have at least one device accepting blobs. Blocks."""
         ...
 
     def locate(self, blob_ids: Sequence[BlobId]) -> list[LocatedBlob]:
@@ -243,7 +243,7 @@ class Cluster(Protocol):
 
         Raises:
             MajorityLostError: too few nodes are reachable to confirm this.
-            DeviceUnavailableError: this node has no free space to catch up.
+            DeviceUnavailableError: this node cannot catch up because it is out of disk space.
             CommitUnknownError: the request timed out.
         """
         ...

@@ -32,7 +32,8 @@ class Commits(Protocol):
     async def sync(self) -> None:
         """Waits until everything in the index at the time of the call is durable.
 
-        Returns immediately if every commit is already synced before it is acknowledged.
+        Returns immediately if the server is configured to sync every commit before acknowledging
+        it.
 
         Raises:
             CommitUnknownError: the request timed out.

@@ -72,7 +72,9 @@ class File(Protocol):
         ...
 
     def punch_hole(self, start: int, end: int) -> bool:
-        """Frees the space of a range, which then reads as zeros. Durable after `sync_data`.
+        """Deallocates a byte range, which then reads as zeros.
+
+        The change is durable after `sync_data`.
 
         Returns:
             False if the file system does not support holes.
@@ -103,7 +105,7 @@ class File(Protocol):
 
 
 class Disk(Protocol):
-    """The directories and files of a device."""
+    """The directories and files on a device."""
 
     def create(self, path: str) -> File:
         """Creates an empty file and opens it for reading and writing.
@@ -114,7 +116,7 @@ class Disk(Protocol):
         ...
 
     def create_unnamed(self, directory: str) -> File:
-        """Creates an unnamed file on the device of `directory` (O_TMPFILE).
+        """Creates an unnamed file on the device that contains `directory` (O_TMPFILE).
 
         The file is deleted on close unless it has been linked.
         """
@@ -169,7 +171,7 @@ class Disk(Protocol):
         ...
 
     def free_bytes(self, path: str) -> int:
-        """Returns the free space available to this process on the device of `path`.
+        """Returns the free space available to this process on the device that contains `path`.
 
         Raises:
             FileNotFoundError: the directory does not exist.
@@ -177,7 +179,9 @@ class Disk(Protocol):
         ...
 
     def capacity_bytes(self, path: str) -> int:
-        """Returns the space that would be available on the device of `path` if it were empty.
+        """Returns the usable capacity of the device that contains `path`.
+
+        This is the space that would be available if the device were empty.
 
         Raises:
             FileNotFoundError: the directory does not exist.

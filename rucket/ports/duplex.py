@@ -46,7 +46,7 @@ class Duplex(Protocol):
 
 
 class DuplexHandler(Protocol):
-    """Receives the events of a connection."""
+    """Handles the events on a connection."""
 
     def opened(self, stream: Duplex) -> None:
         """Handles the start of the connection. This is the first event."""
@@ -66,7 +66,7 @@ class DuplexHandler(Protocol):
 
 
 class ServingHandler(DuplexHandler, Protocol):
-    """The handler of a connection that a server has accepted."""
+    """The handler for the server side of a connection."""
 
     def check(self, now_s: float) -> None:
         """Enforces timeouts. The server calls this several times per second."""

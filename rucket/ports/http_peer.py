@@ -39,7 +39,7 @@ class PeerResponse(msgspec.Struct, frozen=True):
 
     Attributes:
         headers: the response headers, with lowercase names.
-        body: the body, truncated to a few MiB. No response that Rucket reads is longer.
+        body: the body, truncated to a few MiB. Every response that Rucket reads fits in this limit.
     """
 
     status: int

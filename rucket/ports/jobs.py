@@ -60,14 +60,14 @@ class JobStatus(msgspec.Struct, frozen=True):
     """The status of a job on a node.
 
     Attributes:
-        name: the name used to pause or start the job. The parts of a job share a name.
-        part: the subject of this instance, such as a target or a region. Empty if the job has a
+        name: the name used to pause or start the job. All instances of a job share this name.
+        part: what this instance works on, such as a target or a region. Empty if the job has a
             single instance.
         is_leaders: whether the leader runs the job for the whole cluster.
         done_count: the amount of work done since the server started, measured in `unit`.
-        unit: the unit of `done_count`. Empty if the job counts nothing.
+        unit: the unit of `done_count`. Empty if the job does not count its work.
         progress: the completed fraction of the current round, from 0 to 1, or None if unknown.
-        last_error: the error of the last failed run. Empty if no run has failed since startup.
+        last_error: the error from the last failed run. Empty if no run has failed since startup.
         next_run_ms: the time of the next run, or None if no run is scheduled.
     """
 

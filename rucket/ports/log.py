@@ -102,8 +102,9 @@ class Log(Protocol):
         ...
 
     def first_sequence_number(self) -> int:
-        """Returns the number of the oldest retained entry, or of the next entry if there is
-        none.
+        """Returns the sequence number of the oldest retained entry.
+
+        If the log is empty, returns the number that the next entry will get.
         """
         ...
 

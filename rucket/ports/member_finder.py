@@ -12,7 +12,7 @@ class FoundMembers:
 
     Attributes:
         members: the IP address and port of each node, by name.
-        problems: messages for the operator about problems that prevented finding more nodes.
+        problems: messages for the operator that explain why some nodes could not be found.
     """
 
     members: dict[str, tuple[str, int]]

@@ -79,8 +79,8 @@ class Usage(msgspec.Struct, frozen=True, array_like=True):
     """Space usage at one moment.
 
     Attributes:
-        used_bytes, capacity_bytes: the totals of one node's devices.
-        stored_bytes, object_count: the totals of the whole cluster's objects.
+        used_bytes, capacity_bytes: the totals across one node's devices.
+        stored_bytes, object_count: the totals for all objects in the cluster.
     """
 
     used_bytes: int = 0
@@ -184,8 +184,9 @@ class NodeStatus(msgspec.Struct, frozen=True):
 class Monitoring(Protocol):
     """The monitoring data of all nodes.
 
-    The methods that take a node block for a bounded time. They return None if the node runs a
-    release without built-in monitoring, and raise DeviceError if the node does not respond.
+    Methods that query a specific node are blocking calls with a timeout. They return None if the
+    node runs a release without built-in monitoring, and raise DeviceError if the node does not
+    respond.
     """
 
     def nodes(self) -> Sequence[str]:

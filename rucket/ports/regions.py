@@ -101,7 +101,10 @@ class PeerRegion(Protocol):
         ...
 
     def send_changes(self, batch: Batch) -> BatchResponse:
-        """Sends a batch of changes. Accepted changes are durable in the peer region on return."""
+        """Sends a batch of changes.
+
+        When the call returns, the peer region has durably stored the changes that it accepted.
+        """
         ...
 
     def open_upload(self, request: UploadRequest) -> UploadState:
@@ -109,11 +112,11 @@ class PeerRegion(Protocol):
         ...
 
     def send_piece(self, name: str, upload_id: bytes, number: int, data: Buffer) -> None:
-        """Sends a piece of a transfer. The piece is durable in the peer region on return."""
+        """Sends one piece of a transfer, and waits until the peer region has stored it durably."""
         ...
 
     def read_keys(self, request: KeyRequest) -> KeyReply | None:
-        """Reads the state of some keys.
+        """Reads the state of the requested object keys from the peer region.
 
         Returns None if the peer region's release does not support this request.
         """
@@ -127,7 +130,7 @@ class PeerRegion(Protocol):
         ...
 
     def open_stream(self, request: ForwardedRequest) -> ForwardedStream:
-        """Forwards a client's request headers and waits until the region accepts the body."""
+        """Forwards a client's request headers and waits until the region is ready for the body."""
         ...
 
     def close(self) -> None:

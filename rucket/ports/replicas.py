@@ -67,7 +67,7 @@ class ReplicaStore(Blobs, Protocol):
         """Yields each placement group in ascending order, with the sorted IDs of its local blobs.
 
         Each call reads the directories again, so pass all groups in a single call. The iterator
-        blocks, and holds no file open between groups. Lost devices are skipped.
+        blocks on I/O, but does not keep any files open between groups. Lost devices are skipped.
         """
         ...
 
@@ -85,7 +85,7 @@ class ReplicaStore(Blobs, Protocol):
         ...
 
     def head_of(self, blob_id: BlobId, size_bytes: int) -> BlobHead | None:
-        """Returns a blob's size and at most its first `size_bytes` bytes.
+        """Returns a blob's size and up to `size_bytes` bytes from the start of the blob.
 
         Returns None if the blob provides no redundancy: it is missing, unreadable or on a lost
         device.
@@ -96,7 +96,7 @@ class ReplicaStore(Blobs, Protocol):
         ...
 
     def lost_devices(self) -> frozenset[int]:
-        """Checks all devices, and returns the numbers of the lost devices."""
+        """Checks all devices, and returns the device number of each one that is lost."""
         ...
 
     def accepts_replicas(self) -> bool:
@@ -129,7 +129,8 @@ class ReplicaUpload(Protocol):
     def write(self, chunk: bytes) -> None:
         """Queues `chunk` for sending.
 
-        Blocks while the send queue is full, but only briefly if the peer stops reading.
+        Blocks while the send queue is full. If the peer stops reading, the call gives up after a
+        short time.
         """
         ...
 
@@ -148,7 +149,8 @@ class PendingRead(Protocol):
     def wait(self, seconds: float) -> bytes | None:
         """Returns the bytes, or None if they have not arrived within `seconds`.
 
-        Raises the same errors as `BlobPeer.read`, within a bounded time.
+        Raises the same errors as `BlobPeer.read`. The read itself succeeds or fails within a
+        bounded time.
         """
         ...
 
@@ -176,7 +178,7 @@ class BlobPeer(Protocol):
 
     @property
     def is_unhealthy(self) -> bool:
-        """Whether the peer is down, slow or erratic, so that other peers should be preferred.
+        """Whether the peer is down, slow or erratic. If so, other peers should be preferred.
 
         Does not block.
         """
@@ -201,7 +203,8 @@ class BlobPeer(Protocol):
         """Starts sending a blob. Does not block.
 
         Args:
-            on_done: called on an arbitrary thread with whether the peer stored the blob durably.
+            on_done: called on an arbitrary thread. Its argument is True if the peer stored the blob
+                durably.
             may_skip: may be called while the writer waits for a peer with a long backlog. If it
                 returns True, the upload fails and the writer continues without this peer.
         """

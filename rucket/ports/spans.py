@@ -27,7 +27,7 @@ class Span(Protocol):
 
     @property
     def headers(self) -> Mapping[str, str]:
-        """The headers that propagate this span to another server as the parent span."""
+        """The headers to send to another server so that its spans become children of this span."""
         ...
 
     def begin(self, name: str, attributes: Mapping[str, Attribute]) -> Span:

@@ -56,10 +56,10 @@ class Tasks(Protocol):
     """Spawns tasks and provides the operations that they can await."""
 
     def spawn(self, coroutine: Coroutine[Any, Any, T], name: str) -> Task[T]:
-        """Schedules a finite coroutine to start on the next loop iteration.
+        """Schedules a coroutine to start on the next loop iteration. It must not run forever.
 
-        An exception propagates to the awaiter of the task, or is logged as an error if the task is
-        never awaited.
+        If the coroutine raises an exception, awaiting the task raises it again. If the task is
+        never awaited, the exception is logged as an error.
         """
         ...
 
@@ -101,9 +101,10 @@ class Tasks(Protocol):
     async def run_cacheable_on_device(
         self, device: int, work: Callable[..., T], *arguments: Any
     ) -> T:
-        """Like `run_on_device`, for work that may be served from memory, such as reads and
-        deletions. The completion of such work does not prove that the device is responsive, whereas
-        a completed sync does.
+        """Like `run_on_device`, for work that may be served from memory.
+
+        Reads and deletions, for example, can complete without reaching the device. Unlike a
+        completed sync, they are therefore not taken as proof that the device is responsive.
         """
         ...
 

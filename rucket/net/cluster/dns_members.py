@@ -43,7 +43,7 @@ class DnsMemberFinder(MemberFinder):
 
     Args:
         name: the fully qualified name of the SRV records, without a trailing dot.
-        port: the port of all nodes, or None to use the ports in the records.
+        port: the port that every node listens on, or None to use the ports in the records.
         server: the address and port of the DNS server, or None to use ``/etc/resolv.conf``.
     """
 

@@ -46,7 +46,7 @@ class Ec2Query:
         url: the http or https URL of the API.
         tag, value: the tag that identifies the cluster's instances.
         name_tag: the tag that contains the node name. If empty, the host name is used.
-        port: the port of all nodes.
+        port: the port that every node listens on.
         sign: signs a request with the configured keys.
         tls: the TLS context, or None for plain HTTP.
     """
@@ -192,7 +192,7 @@ class _Response:
     """A parsed page of a DescribeInstances response.
 
     Raises:
-        _ApiError: the content is not such a response.
+        _ApiError: the content is not a valid DescribeInstances response.
     """
 
     def __init__(self, content: bytes) -> None:

@@ -330,7 +330,8 @@ class _WriteWindows:
     def backlog_s(self) -> float:
         """The age of the oldest unacknowledged write.
 
-        This property takes no lock, because threads that write to other links also read it.
+        This property does not take the lock, because other threads read it while they hold the lock
+        for a different link.
         """
         oldest_s = self._oldest_s
         return 0.0 if oldest_s is None else self._clock.monotonic_s() - oldest_s
@@ -385,13 +386,13 @@ class _WriteWindows:
             self.changed.notify_all()
 
     def wait_until_empty(self, timeout_s: float) -> None:
-        """Waits until all writes have been answered, for at most `timeout_s`."""
+        """Waits up to `timeout_s` for all outstanding writes to complete."""
         with self.changed:
             self.changed.wait_for(lambda: not self._started_s, timeout_s)
 
 
 class _UploadPorts(NamedTuple):
-    """The link resources shared by all uploads on the link."""
+    """The resources shared by all uploads on a link."""
 
     windows: _WriteWindows
     numbers: Iterator[int]

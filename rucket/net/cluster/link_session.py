@@ -72,7 +72,7 @@ class Call:
 
 
 class LinkSession(DuplexHandler):
-    """Sends requests on a connection and matches the replies to them.
+    """Sends requests on a connection and matches each reply to its request.
 
     Requests may be sent while the connection is still being opened.
 
@@ -110,7 +110,7 @@ class LinkSession(DuplexHandler):
         return self._clock.monotonic_s() - self._received_s if is_waiting else 0.0
 
     def call(self, call: Call) -> None:
-        """Sends a request. The session must not be closed."""
+        """Sends a request. Call this only if the session has not been closed."""
         call.sent_s = self._sent_s = self._clock.monotonic_s()
         if not self._calls:
             self._received_s = call.sent_s

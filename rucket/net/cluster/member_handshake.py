@@ -6,7 +6,7 @@ All integers are little-endian::
 
 Earlier releases omit `newest_version`, and later releases may append more fields. Nodes with
 different feature levels interoperate, which allows rolling upgrades. A node must check the peer's
-level before it sends anything new.
+level before it uses a newer protocol feature.
 
 From level 3 on, the feature level is the newest cluster version that the node allows
 (`rucket.state.cluster_version`). Nodes at level 1 support version 2. `newest_version` is the newest
@@ -34,7 +34,7 @@ _NEWEST: Final = struct.Struct("<H")
 
 
 class MemberHello(NamedTuple):
-    """A decoded hello. `newest_version` equals the feature level if the peer omits it."""
+    """A decoded hello. If the peer omits `newest_version`, it defaults to the feature level."""
 
     feature_level: int
     newest_version: int

@@ -1,10 +1,12 @@
 """Mutual TLS authentication between cluster nodes, with no certificates to distribute.
 
 All nodes derive the same certificate authority (CA) from `cluster.secret`. On every start, a node
-generates a new key and signs its own certificate with that CA. Neither is written to disk.
+generates a new key and signs its own certificate with that CA. The key and the certificate are
+never written to disk.
 
-Each peer key derives a different CA from the same secret. A node signs with the CA of its first key
-and trusts the CAs of all its keys, so keys can be rotated node by node, as in Consul's keyring.
+For each peer key, a separate CA is derived from the same secret. A node signs with the CA for its
+first peer key and trusts the CAs for all of them. Peer keys can therefore be rotated one node at a
+time, as in Consul's keyring.
 
 Anyone who connects sees the CA's signature and can test guessed secrets against it offline. The
 secret must therefore be random. Sources: RFC 5869 (HKDF), RFC 8410 (Ed25519 in X.509).
@@ -38,7 +40,11 @@ A node whose clock is behind by more than this amount rejects new certificates.
 """
 
 CERTIFICATE_LIFETIME_DAYS: Final = 10 * 365
-"""The certificate lifetime. A node must restart within this time, minus any clock skew."""
+"""The certificate lifetime.
+
+A node creates its certificate only at startup, so it must restart within this time, minus any clock
+skew.
+"""
 
 NO_PEER_KEY: Final = "none"
 """The special peer key that selects a CA derived from the cluster secret alone."""
@@ -116,7 +122,8 @@ def _ca_key(secret: str, purpose: str, peer_key: str) -> Ed25519PrivateKey:
     """Derives the private key of a CA.
 
     The cluster secret is always one of the inputs, so a node with a different secret cannot
-    connect. Such a node would encrypt stored credentials under a different key.
+    connect. This matters because such a node would encrypt stored credentials under a different
+    key.
     """
     salt = None if peer_key == NO_PEER_KEY else peer_key.encode()
     return Ed25519PrivateKey.from_private_bytes(

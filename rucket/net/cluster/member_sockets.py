@@ -223,7 +223,10 @@ class MemberListener(Listener):
     async def _authenticate(
         self, connection: FramedConnection, client: socket.socket, host: str
     ) -> str:
-        """Runs the handshake and returns the peer's name, or an empty string if it is rejected."""
+        """Runs the handshake and returns the peer's name.
+
+        Returns an empty string if the peer is rejected.
+        """
         task = asyncio.current_task()
         assert task is not None, "this coroutine must run in a task"
         if len(self._handshakes) >= HANDSHAKES_MAX:

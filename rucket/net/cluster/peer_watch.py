@@ -22,8 +22,10 @@ if TYPE_CHECKING:
 
 CHECK_S: Final = 0.5
 DOWN_CHECK_S: Final = 0.25
-"""The check interval while a peer is down. It is shorter than usual because two processes must each
-run a check before the peer's recovery is noticed everywhere.
+"""The check interval while a peer is down.
+
+It is shorter than usual because noticing a recovery takes two checks: one in the process that sends
+the heartbeats, and then one in each process that reads its report.
 """
 
 _REWRITE_AFTER_CHECKS: Final = 20
@@ -38,7 +40,9 @@ class WatchedPeer(Protocol):
     name: str
 
     def check(self, reported: Health | None) -> Health:
-        """Enforces timeouts, starts any probe that is due, and returns the health. Does not block.
+        """Enforces timeouts, starts any probe that is due, and returns the peer's health.
+
+        Does not block.
 
         Args:
             reported: the health that another process has published, or None if this process must
@@ -53,9 +57,9 @@ class PeerMonitor:
     The number of threads does not depend on the number of peers.
 
     Args:
-        read_report: returns the report of the process that sends the heartbeats. This is None if
-            the current process sends the heartbeats.
-        write_report: publishes the report of this process.
+        read_report: returns the health report published by the process that sends the heartbeats.
+            Pass None if this process sends them itself.
+        write_report: publishes this process's health report.
 
     Attributes:
         loop: serves the blob links.

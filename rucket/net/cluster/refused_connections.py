@@ -1,4 +1,4 @@
-"""Logs and counts rejected incoming cluster connections, by reason."""
+"""Logs the cluster connections that this node refuses, and counts them by reason."""
 
 from __future__ import annotations
 
@@ -43,7 +43,7 @@ class RefusalObserver(Protocol):
     """Receives refusal events. `rucket.observe.cluster_metrics` implements this in production."""
 
     def refused(self, reason: str) -> None:
-        """Records a connection that was refused for the given `Refusal`."""
+        """Records a refused connection. `reason` is a `Refusal` value."""
         ...
 
 

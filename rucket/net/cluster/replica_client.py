@@ -276,7 +276,7 @@ class ReplicaClient(BlobPeer):
             self._client.close()  # the rest of the pool is already closed
 
     def track_request(self, connection: Connection) -> None:
-        """Registers a request in progress with the watchdog."""
+        """Registers an in-flight request with the watchdog."""
         with self.changed:
             self._busy[connection] = self._clock.monotonic_s()
 
@@ -667,7 +667,11 @@ def _with_span_end(span: Span, on_done: Callable[[bool], None]) -> Callable[[boo
 
 
 class _PendingRead(PendingRead):
-    """A read in progress. `result` raises TimeoutError if it has not ended in the given time."""
+    """A read in progress.
+
+    The `result` callback waits for the data for a given number of seconds, and raises TimeoutError
+    if the read has not finished by then.
+    """
 
     def __init__(self, result: Callable[[float], bytes]) -> None:
         self._result = result
@@ -683,8 +687,8 @@ class _PendingRead(PendingRead):
 class _Upload(ReplicaUpload):
     """A blob upload in progress.
 
-    The upload owns its connection until it ends. It occupies a thread only while it has data to
-    send, so slow S3 clients do not tie up threads.
+    The upload holds one connection from start to finish. It occupies a thread only while it has
+    data to send, so slow S3 clients do not tie up threads.
     """
 
     def __init__(

@@ -35,7 +35,7 @@ _CIPHER: Final = re.compile(r"[A-Za-z0-9_-]{1,64}")
 
 
 def apply_forwarding_headers(scope: Scope, proxies: Sequence[Network]) -> None:
-    """Replaces the proxy's properties in `scope` with the client's.
+    """Replaces the proxy's address, scheme and TLS parameters in `scope` with the client's.
 
     The caller must have checked that the request comes from an address in `proxies`.
     """
@@ -64,7 +64,10 @@ def apply_forwarding_headers(scope: Scope, proxies: Sequence[Network]) -> None:
 
 
 def tls_version_name(text: str) -> str:
-    """Returns OpenSSL's name for ``1.3`` or ``TLSv1.3``, or an empty string if it is invalid."""
+    """Converts a TLS version, such as ``1.3`` or ``TLSv1.3``, to the name that OpenSSL uses.
+
+    Returns an empty string if `text` is not a valid version.
+    """
     match = _VERSION.fullmatch(text)
     return f"TLSv{match[1]}" if match else ""
 

@@ -1,9 +1,9 @@
 """Accepts connections and performs their handshakes: a PROXY header, TLS, or both.
 
 The event loop's own TLS server does not report a connection until its handshake completes, so any
-number of clients could connect and stay silent. This listener counts a connection from the moment
-it is accepted until its handshake fails or times out. A client that sends plain HTTP to a TLS port
-gets an explanation in plain HTTP.
+number of clients could connect and stay silent. This listener counts a connection toward the
+connection limit as soon as it is accepted, and frees the slot if the handshake fails or times out.
+A client that sends plain HTTP to a TLS port gets an explanation in plain HTTP.
 """
 
 from __future__ import annotations

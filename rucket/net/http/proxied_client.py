@@ -40,8 +40,8 @@ class ProxyHeaderResult:
             header, such as the P of PUT.
         tls: the client's TLS connection, if the header says that the proxy has terminated it.
         is_from_proxy: whether the requests come from a trusted proxy, in which case their
-            forwarding headers are used. A TCP proxy relays a client's headers unchanged, so after a
-            PROXY header this depends on the address in that header.
+            forwarding headers are used. If there is a PROXY header, the client address in it must
+            also belong to a trusted proxy, because a TCP proxy relays HTTP headers unchanged.
     """
 
     client: tuple[str, int] | None = None

@@ -46,7 +46,7 @@ class IncomingBody(Protocol):
 
     @property
     def is_ready(self) -> bool:
-        """Whether the buffer is full or the body has ended, so that `take` should be called."""
+        """Whether it is time to call `take`, because the buffer is full or the body has ended."""
         ...
 
     @property
@@ -61,15 +61,15 @@ class IncomingBody(Protocol):
 
     @property
     def has_trailing_data(self) -> bool:
-        """Whether data after the body was discarded, so that the connection cannot be reused."""
+        """Whether data after the body was discarded. If so, the connection cannot be reused."""
         ...
 
     def take(self) -> bytes | bytearray:
-        """Returns the buffered bytes and passes their ownership to the caller."""
+        """Returns the buffered bytes, which the caller then owns."""
         ...
 
     def feed(self, data: bytearray) -> None:
-        """Consumes the bytes that belong to the body from the start of `data`.
+        """Consumes the leading bytes of `data`, up to the end of the body.
 
         Raises:
             MalformedBodyError: the body's framing is invalid.
@@ -203,7 +203,8 @@ class ChunkedBody(IncomingBody):
     """A body with chunked transfer encoding.
 
     Pipelined data that arrives with the last chunk is discarded, because the parser does not report
-    where it starts. Clients that wait for the response can reuse the connection.
+    where it starts. A client can still reuse the connection if it waits for the response before
+    sending its next request.
     """
 
     has_ended = False

@@ -13,7 +13,9 @@ if TYPE_CHECKING:
 CONTINUE: Final = b"HTTP/1.1 100 Continue\r\n\r\n"
 OPEN_HEAD_FILLER: Final = b"."
 OPEN_HEAD: Final = b"HTTP/1.1 200 OK\r\nx-rucket-progress: " + OPEN_HEAD_FILLER
-"""The first bytes of a slow response. Filler bytes are appended to its last header until the real
+"""The first bytes of a slow response.
+
+To keep the client from timing out, filler bytes are appended to the progress header until the real
 headers are known.
 """
 

@@ -192,7 +192,7 @@ class _Session:
     def _run(self, is_done: Callable[[], bool], timeout_s: float) -> None:
         """Runs the event loop until `is_done` returns True or the timeout expires.
 
-        Every callback stops the loop.
+        Every callback stops the loop, so that `is_done` is checked again after each event.
         """
         expired: list[bool] = []
 

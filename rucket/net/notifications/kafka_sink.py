@@ -1,7 +1,7 @@
 """A `MessageSink` that produces to a Kafka topic. Importing it requires the ``kafka`` extra.
 
-The record key is the message key, so all events of an object go to the same partition. A message is
-acknowledged once all in-sync replicas have it.
+The record key is the message key, so all events for an object go to the same partition. A message
+is acknowledged once all in-sync replicas have it.
 """
 
 from __future__ import annotations

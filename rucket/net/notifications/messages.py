@@ -20,7 +20,8 @@ def encode_message(
     """Encodes a message with a single record.
 
     Args:
-        is_minio_format: Whether to add the fields and use the names that consumers of MinIO expect.
+        is_minio_format: Whether to use MinIO's names and extra fields, for consumers that were
+            written for MinIO.
     """
     event, name = notification.event, notification.name
     key = f"{event.bucket}/{event.key}"

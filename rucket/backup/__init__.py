@@ -1,1 +1,1 @@
-"""Backup and restore, both of a single node's files and of a whole cluster's objects."""
+"""Backs up and restores either a single node's files or a whole cluster's objects."""

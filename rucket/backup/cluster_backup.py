@@ -304,7 +304,8 @@ async def restore_cluster(
     """Restores a backup into an empty store.
 
     Raises:
-        ConfigurationError: the store is not empty or lacks a key. Nothing was changed.
+        ConfigurationError: the store is not empty, or lacks an encryption key that the backup
+            needs. Nothing was changed in either case.
         OperatingError: a read or write failed. The restore can be run again.
     """
     sealing_key = bytes.fromhex(backup.sealing_key) or context.settings.sealing_key

@@ -186,7 +186,7 @@ class BackupSource:
 
     Attributes:
         created_ms: the current time in milliseconds since the Unix epoch.
-        files: the small files, keyed by their paths relative to the data directory.
+        files: the node's identity file and key files, by path relative to the data directory.
         devices: the device registry, if the node has one.
         index: the source of the rows.
         blobs: the source of the referenced blobs.
@@ -418,7 +418,8 @@ def _remove_replaced(
 ) -> None:
     """Removes the files of the backups that this manifest has replaced.
 
-    The directory holds a single backup, so every other checkpoint, blob and small file is obsolete.
+    The directory holds a single backup, so any checkpoint, blob, identity file or key file that is
+    not part of this backup is obsolete.
     """
     target = DirectoryTarget(disk, directory)
 

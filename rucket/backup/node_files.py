@@ -9,7 +9,7 @@
                       content. CRC is the new checksum as eight hexadecimal digits.
 
 The manifest records the CRC of each file, and the old content keeps its name until the new manifest
-is in place. The files that the current manifest lists therefore survive any interruption.
+is in place. As a result, an interruption never damages a file listed in the current manifest.
 """
 
 from __future__ import annotations
@@ -34,7 +34,7 @@ KEYS: Final = "keys"
 
 
 def read_node_files(disk: Disk, data_dir: str) -> dict[str, bytes]:
-    """Reads a node's small files, keyed by their paths relative to the data directory."""
+    """Returns a node's identity file and key files, by path relative to the data directory."""
     names = [IDENTITY]
     with contextlib.suppress(FileNotFoundError):
         names += [posixpath.join(KEYS, key) for key in disk.list_directory(f"{data_dir}/{KEYS}")]
@@ -90,8 +90,9 @@ def write_small_files(disk: Disk, directory: str, files: Mapping[str, bytes]) ->
 
 
 def commit_small_files(disk: Disk, directory: str, files: Mapping[str, bytes]) -> None:
-    """Writes the new content of each changed file to its regular path. Call this after the new
-    manifest is in place.
+    """Overwrites ``files/NAME`` with the new content of each file that has changed.
+
+    Call this only after the new manifest is in place.
     """
     for name, data in files.items():
         path = posixpath.join(directory, FILES, name)

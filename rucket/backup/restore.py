@@ -73,8 +73,9 @@ def restore(
         ConfigurationError: the source is not a backup, or the data directory or a device is not
             empty. Nothing was changed.
         DataDirectoryError: a destination is on a disk that is not mounted. Nothing was changed.
-        CorruptionError: the backup is corrupt. The data directory is left without an identity.
-        StorageFullError, DeviceError: a write failed. The directory is left without an identity.
+        CorruptionError: the backup is corrupt. ``rucket.json`` has not been written, so a server
+            cannot start on the partially restored directory.
+        StorageFullError, DeviceError: a write failed. ``rucket.json`` has not been written.
     """
     disk = OsDisk()
     manifest = _manifest_of(disk, source)

@@ -4,9 +4,9 @@ A blob returns to its original device if that device is still configured. Otherw
 data directory, which is the last place searched for any blob. A blob ID contains the number of its
 device, so devices keep their numbers.
 
-The number of a device that is no longer configured stays reserved under a new device ID. The
-restored node therefore refuses to start with the old node's devices. Otherwise, it would treat any
-blobs written to them after the backup as garbage.
+If a device is no longer configured, its number stays reserved but is given a new device ID. The
+restored node therefore refuses to start if the old device is attached again. Without this
+safeguard, the node would treat any blobs written to that device after the backup as garbage.
 
 A device has a ``restoring`` file while it is being restored. If a later restore finds that file,
 the device's blobs come from an interrupted restore and may be overwritten.

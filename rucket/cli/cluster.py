@@ -181,8 +181,9 @@ def add_node(
 ) -> None:
     """Add a node to the cluster.
 
-    Start the new server with the same settings as the other nodes, and include it in its own
-    cluster.peers. Its share of the objects is copied in the background.
+    Start the new server with the same settings as the other nodes, and make sure that its
+    cluster.peers also lists the new server itself. The node receives its share of the objects in
+    the background.
     """
     name, equals, address = node.partition("=")
     if not equals:

@@ -69,10 +69,11 @@ def safe_to_destroy(
     config: ConfigOption = None,
     output: FormatOption = Format.TEXT,
 ) -> None:
-    """Check whether the data of these nodes can be erased.
+    """Check whether the data on these nodes can be erased.
 
-    That is safe if a quorum remains and every object keeps a spare fragment or replica on other
-    nodes. The exit code is 0 if it is safe, and 1 if it is not or if the check fails.
+    Erasing it is safe if a quorum would remain and every object would still have a spare fragment
+    or replica on other nodes. The exit code is 0 if it is safe, and 1 if it is not or if the check
+    fails.
     """
     response = connect(endpoint, config).request(
         "GET",

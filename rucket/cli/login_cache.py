@@ -96,7 +96,7 @@ class LoginCache:
             yield
 
     def read(self) -> SavedLogin:
-        """Returns the saved login, or a signed-out login if the file is missing or damaged."""
+        """Returns the saved login, or an empty `SavedLogin` if the file is missing or damaged."""
         try:
             return msgspec.json.decode(self.path.read_bytes(), type=SavedLogin)
         except (FileNotFoundError, *UNDECODABLE):

@@ -35,8 +35,9 @@ _OPTIONAL_SCOPES: Final = ("profile", "groups", "offline_access")
 _POLL_INTERVAL_S: Final = 5
 _DEVICE_WAIT_S_MAX: Final = 1800
 _RENEW_BEFORE_MS: Final = 20 * 60 * 1000
-"""Credentials are renewed this long before they expire. AWS SDKs request new credentials 15 minutes
-before the expiry.
+"""Credentials are renewed this long before they expire.
+
+The margin exceeds 15 minutes, because that is how early the AWS SDKs ask for new credentials.
 """
 
 

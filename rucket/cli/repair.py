@@ -45,7 +45,7 @@ def accept(
     *,
     yes: ConfirmedOption = False,
 ) -> None:
-    """Accept the index as the current state after applied records were lost from the log."""
+    """Accept the index as the current state if the log has lost records that were applied."""
     settings = load_settings(config, {"storage": {"data_dir": data_dir}})
     configure_logging("warning", pretty=True, process="repair")
     key = settings.auth.sealing_key_bytes

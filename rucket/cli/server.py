@@ -16,7 +16,7 @@ from rucket.observe.log import configure_logging, get_logger
 app = typer.Typer(add_completion=False, rich_markup_mode=None)
 
 _ENDPOINT_FILE: Final = "RUCKET_ENDPOINT_FILE"
-"""The environment variable with the path of a file that holds the server's URL.
+"""The environment variable that specifies which file the server's URL is written to.
 
 The container image's health check reads that file.
 """

@@ -1,7 +1,7 @@
 """The value types of a stack file.
 
-No type converts a string to a number or the reverse. Whole floats count as integers, because
-Pulumi passes every number of a stack file as a float.
+These types never convert between strings and numbers. A float such as 3.0 is accepted as an
+integer, because Pulumi passes every number in a stack file as a float.
 """
 
 from collections.abc import Mapping, Sequence

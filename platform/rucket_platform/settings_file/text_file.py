@@ -25,7 +25,7 @@ _TYPOGRAPHIC_CHARACTER = re.compile("[\u00a0\u200b\u2010-\u201f\ufeff]")
 
 
 def read_text(path: Path) -> str:
-    """Return the text of a file with Unix line endings.
+    """Read a text file, and convert its line endings to Unix style.
 
     Raises:
         UnreadableFile: The file cannot be read or decoded.

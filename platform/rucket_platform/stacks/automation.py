@@ -60,8 +60,8 @@ class Engine:
     def create_stack(self) -> None:
         """Create the stack's state if it does not exist.
 
-        With a private backend, the stack is created from a temporary project. Otherwise the engine
-        would write its encryption settings into the checked-in stack file.
+        Unless the stack uses the user's own Pulumi login, it is created from a temporary project.
+        This prevents the engine from writing its encryption settings to the checked-in stack file.
         """
         prepare(self._workspace)
         if (

@@ -29,7 +29,7 @@ class StackLocation:
     Attributes:
         directory: The Pulumi project, or the directory of a standalone stack file.
         name: The name of the stack, without an organization.
-        file: The stack file. A stack of a Python program does not need to have one.
+        file: The stack file. It may not exist if a Python program defines the stack.
         project: The contents of `Pulumi.yaml`, or None for a standalone stack file.
         organization: The `ORG/` or `ORG/PROJECT/` before the name, for Pulumi Cloud.
     """

@@ -67,7 +67,7 @@ class DeploymentOutputs:
     monitoring: Mapping[str, str] = field(default_factory=dict)
 
     def find_user(self, region: RegionOutputs, name: str) -> UserOutputs:
-        """Find a declared user of a region. Replicating regions share all their users.
+        """Find a user declared in the region, or in any region if replication is enabled.
 
         Raises:
             StackError: No user with that name has an access key.

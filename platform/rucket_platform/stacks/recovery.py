@@ -78,10 +78,10 @@ def break_stale_locks(workspace: Workspace) -> bool:
 
 
 def drop_pending_operations(workspace: Workspace, stack: automation.Stack) -> int:
-    """Drop the interrupted operations that are safe to repeat, and return their number.
+    """Drop the interrupted operations that are safe to repeat, and return how many there were.
 
     Raises:
-        StackError: The creation of another provider's resource was interrupted.
+        StackError: Another provider was interrupted while creating a resource.
     """
     # Check the file first, because exporting the state is slow and is rarely needed.
     if workspace.has_local_state:
@@ -101,10 +101,10 @@ def drop_pending_operations(workspace: Workspace, stack: automation.Stack) -> in
 
 
 def _may_have_left_an_orphan(operation: Mapping[str, Any]) -> bool:
-    """Whether an interrupted operation may have created a resource that the state lacks.
+    """Whether an interrupted operation may have created a resource that Pulumi did not record.
 
-    Only creations by other providers can do so. Updates, deletions and reads affect resources that
-    the state already records.
+    This can happen only if a provider other than Rucket's was creating a resource. Updates,
+    deletions and reads affect resources that are already in the state.
     """
     kind = str(operation["resource"]["type"])
     return operation["type"] == "creating" and not kind.startswith(("rucket:", "pulumi:providers:"))

@@ -1,6 +1,7 @@
 """Accesses the admin API of a stack's regions, either directly or from inside their pods.
 
-A region in Kubernetes may have no address that this machine can reach.
+Requests to a Kubernetes region go through its pods, because the region may not be directly
+reachable from this machine.
 """
 
 from __future__ import annotations

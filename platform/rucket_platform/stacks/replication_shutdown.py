@@ -1,7 +1,8 @@
 """Refuses an `up` that disables replication and replaces all regions at the same time.
 
-If any region remains, `rucket_platform.provider.replication_shutdown` performs this check, which
-also covers plain `pulumi` commands. If none remains, the provider has no resource to check.
+Normally, `rucket_platform.provider.replication_shutdown` checks whether replication can be
+disabled, so that plain `pulumi` commands are covered too. However, the provider has no resource to
+check if none of the existing regions remains. This module handles that case.
 """
 
 from __future__ import annotations
@@ -23,7 +24,7 @@ if TYPE_CHECKING:
 
 
 def unreplicated_regions(stack_file: Path) -> frozenset[str] | None:
-    """Return the region names in a stack file, or None if the regions replicate.
+    """Return the region names in a stack file, or None if the file enables replication.
 
     Also returns None for an invalid file, whose errors the engine reports later.
     """
@@ -45,7 +46,7 @@ def require_remaining_region(deployment: DeploymentOutputs, declared: frozenset[
 
     Args:
         deployment: The current deployment.
-        declared: The names of the declared regions, which do not replicate.
+        declared: The region names in the new stack file, which has replication disabled.
 
     Raises:
         StackError: No region would remain. The message explains what to do.

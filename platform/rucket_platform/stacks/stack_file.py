@@ -31,7 +31,7 @@ def without_salt(
 
     Args:
         workspace: The workspace that owns the stack file.
-        fetch_salt: Returns the salt of a state that is not stored in a local directory.
+        fetch_salt: Fetches the salt from the backend if the state is not stored locally.
 
     Raises:
         UnreadableFile: The stack file has an encoding that the engine cannot read.

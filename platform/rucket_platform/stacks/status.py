@@ -68,7 +68,7 @@ class EndpointView:
 def check_nodes(
     resources: Iterable[Mapping[str, Any]], substrate: Substrate
 ) -> tuple[NodeView, ...]:
-    """Check every node in the state, on any substrate."""
+    """Check every node recorded in the Pulumi state, wherever the node runs."""
     inspectors: dict[str, Callable[[Mapping[str, Any]], NodeView]] = {
         _NODE_TYPE: lambda outputs: _inspect_local(outputs, substrate),
         _HOST_NODE_TYPE: _inspect_host,
@@ -95,7 +95,7 @@ def check_nodes(
 def check_endpoints(
     resources: Iterable[Mapping[str, Any]], load_balancers: LoadBalancers
 ) -> tuple[EndpointView, ...]:
-    """Check the load balancer on this machine or on each of its hosts."""
+    """Check each load balancer instance, whether it runs on this machine or on a host."""
     found = [entry["outputs"] for entry in resources if entry["type"] == EndpointKind.token]
     return tuple(
         EndpointView(

@@ -14,7 +14,8 @@ The backend is the first of these that applies:
 1. `RUCKET_BACKEND_URL`, with the passphrase in `RUCKET_PASSPHRASE_FILE`.
 2. The private file backend, if it already contains the stack.
 3. The backend that plain `pulumi` would use, with the user's own Pulumi settings. This does not
-   apply to a checkout or a standalone stack file, because their project name is not unique.
+   apply to projects in a Rucket source checkout or to standalone stack files, because their project
+   names are not unique.
 4. The private file backend.
 """
 
@@ -182,7 +183,7 @@ def _has_own_backend(workspace: Workspace) -> bool:
 
 
 def _is_exported_by_env(backend: str) -> bool:
-    """Whether the backend is a private backend that `rucketctl env` exported to the shell.
+    """Whether this is a project's private file backend, exported to the shell by `rucketctl env`.
 
     Such a backend must not be used for other projects that are run from the same shell.
     """
@@ -191,7 +192,10 @@ def _is_exported_by_env(backend: str) -> bool:
 
 
 def _belongs_to_checkout(workspace: Workspace) -> bool:
-    """Whether the project is a checkout's `infra` or `infra/aws`, or uses the same name."""
+    """Whether the project is `infra` or `infra/aws` in a Rucket checkout.
+
+    Also true if `RUCKET_INFRA_DIR` is set, because that project is assumed to have the same name.
+    """
     candidates = (workspace.infra, workspace.infra.parent)
     return bool(os.environ.get(PROJECT_VARIABLE)) or any(map(is_checkout_project, candidates))
 
@@ -268,6 +272,6 @@ def environment(workspace: Workspace, tools: ToolSet) -> Mapping[str, str]:
 
 
 def overriding_variables(workspace: Workspace) -> tuple[str, ...]:
-    """Return the variables to unset, because they would override the stack's Pulumi settings."""
+    """Return the variables that would override the stack's Pulumi settings and must be unset."""
     has_own_passphrase = workspace.uses_login and workspace.shared_passphrase_file is None
     return () if has_own_passphrase else ("PULUMI_CONFIG_PASSPHRASE",)

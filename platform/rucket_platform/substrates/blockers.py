@@ -56,8 +56,8 @@ def when_unblocked(
 
     Args:
         title: The start of the progress messages.
-        wait_timeout_s: How long a blocker without background work may last. A blocker with a
-            backlog may last as long as the backlog keeps shrinking.
+        wait_timeout_s: How long to wait for a blocker to clear. If background work will clear the
+            blocker, the wait continues for as long as the backlog keeps shrinking.
         refuse: Builds the error from the last blocker's reason.
     """
     waited_s, pause_s = 0.0, _PAUSE_S
@@ -92,7 +92,7 @@ def wait_until_unblocked(
 ) -> None:
     """Return once `find_blocker` reports no blocker.
 
-    The arguments are those of `when_unblocked`.
+    See `when_unblocked` for a description of the arguments.
     """
     with when_unblocked(find_blocker, title=title, wait_timeout_s=wait_timeout_s, refuse=refuse):
         return

@@ -26,7 +26,7 @@ _STEADY_BACKLOG_S = 30.0
 
 
 def stop_blocker(name: str, members: Sequence[str], peers: Peers) -> Blocker | None:
-    """Check whether the cluster keeps serving without the node."""
+    """Check whether the cluster would keep serving requests if the node were stopped."""
     if len(members) < MEMBER_COUNT_MIN:
         return None  # No restart of such a region can keep a quorum.
     cluster = _Cluster(members, peers)
@@ -46,7 +46,7 @@ def stop_blocker(name: str, members: Sequence[str], peers: Peers) -> Blocker | N
 
 
 def supports_safety_checks(name: str, members: Sequence[str], peers: Peers) -> bool:
-    """Whether a ready node offers `ok-to-stop`."""
+    """Whether any ready node supports the `ok-to-stop` check."""
     return _Cluster(members, peers).run_check(SafetyCheck.STOP, name) is not None
 
 
@@ -69,7 +69,7 @@ class RedundancyCheck:
         return self._find(repaired=self._other_nodes, expendable=[self._name])
 
     def backfill_blocker(self) -> Blocker | None:
-        """Check that this node is backfilled, so that the cluster can lose another node."""
+        """Check that this node is backfilled, so that losing another node would not lose data."""
         return self._find(repaired=[self._name], expendable=self._other_nodes)
 
     def _find(self, repaired: Sequence[str], expendable: Sequence[str]) -> Blocker | None:
@@ -123,7 +123,7 @@ class _Cluster:
         self.ready = peers.ready(members)
 
     def run_check(self, check: SafetyCheck, name: str) -> tuple[str, ...] | None:
-        """Return the reasons why the action is unsafe, or None if no ready node has the check."""
+        """Return why the action is unsafe, or None if none of the ready nodes support the check."""
         failure = None
         for queried in sorted(self.ready, key=lambda node: node == name):
             admin = self._peers.admin(queried)

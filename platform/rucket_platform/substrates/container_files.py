@@ -22,7 +22,7 @@ _FORMAT_VERSION = 1
 
 @dataclass(frozen=True, slots=True)
 class ContainerRecord:
-    """The record of a node's container.
+    """The details of a node's container, as saved in `container.json`.
 
     Attributes:
         container_id: None until the container has been created.
@@ -42,7 +42,7 @@ class ContainerRecord:
 
 @dataclass(frozen=True, slots=True)
 class ContainerFiles:
-    """The container record and container name of a node."""
+    """Manages a node's `container.json`, and provides the name for its container."""
 
     directory: Path
 
@@ -58,10 +58,10 @@ class ContainerFiles:
         return f"rucket-{self.directory.parent.name}-{self.directory.name}-{suffix}"
 
     def read_record(self) -> ContainerRecord | None:
-        """Read the record. Returns None if it is missing or truncated.
+        """Read `container.json`. Returns None if the file is missing or truncated.
 
         Raises:
-            SubstrateError: A newer version wrote the record.
+            SubstrateError: The file was written by a newer release.
         """
         try:
             body = json.loads(self.record.read_text(encoding="utf-8"))

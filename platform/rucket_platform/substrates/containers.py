@@ -5,9 +5,10 @@ are mounted into the container. The server binds all of the container's addresse
 publishes the ports on the planned address. Containers are replaced rather than modified, and the
 engine never restarts them.
 
-Nodes that belong to a cluster or replicate use the host network and bind the planned address, so
-that they reach each other as processes do. Nodes with `proxy_networks` also use the host network,
-because all connections to a published port appear to come from the engine's address.
+If a node is part of a cluster or replicates to other regions, it uses the host network and binds
+the planned address. This lets such nodes reach each other just as local processes would. Nodes with
+`proxy_networks` also use the host network, because all connections to a published port appear to
+come from the engine's address.
 """
 
 from __future__ import annotations

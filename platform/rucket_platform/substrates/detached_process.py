@@ -64,10 +64,10 @@ class DetachedProcess:
         timeout_s: float,
         stop_timeout_s: float,
     ) -> None:
-        """Start the process and wait until it is ready. A timeout stops the process.
+        """Start the process and wait until it is ready. If the wait times out, stop the process.
 
         Args:
-            command: The executable and leading arguments, which `arguments` follow.
+            command: The executable and leading arguments. `self.arguments` is appended to them.
             config_digest: The digest of the process's configuration, which is recorded.
             is_ready: The readiness check to poll.
             timeout_s: The maximum time to wait for readiness.

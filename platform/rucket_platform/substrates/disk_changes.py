@@ -3,7 +3,7 @@
 | change                         | procedure                                                     |
 |--------------------------------|---------------------------------------------------------------|
 | a blob device is added         | A rolling restart.                                            |
-| a blob device is removed       | The node drains it to its other devices, and restarts again.  |
+| a blob device is removed       | Restart, drain it to the other devices, and restart again.    |
 | the data directory is replaced | The node starts empty, and the cluster backfills it.          |
 
 Each step is derived from the node's current `rucket.toml` and the content of its directories, so an
@@ -295,7 +295,10 @@ class _DiskChange:
 
 
 def _was_interrupted(current: DiskLayout, members: Sequence[str], disks: NodeDisks) -> bool:
-    """Whether a rebuild has retired the node's directories, and may have erased some of them."""
+    """Whether a rebuild was interrupted after it marked the node's directories as retired.
+
+    Some of the directories may already have been erased.
+    """
     return bool(members) and disks.contents([current.data_dir])[current.data_dir] == RETIRED
 
 

@@ -89,7 +89,9 @@ class HelmReleases:
         return NodeStatus.RUNNING if is_healthy else NodeStatus.NOT_READY
 
     def is_same_release_in(self, plan: ReleasePlan, context: str | None) -> bool:
-        """Return whether `context` points to the same release, by comparing install times.
+        """Return whether `context` and the plan's context point to the same release.
+
+        Two releases are considered the same if their install times match.
 
         Raises:
             SubstrateError: Either context points to an unreachable cluster.

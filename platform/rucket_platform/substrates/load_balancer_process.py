@@ -42,7 +42,7 @@ class LoadBalancerPlan:
         regions: A `NAME=URL[,URL...]` entry for each region, in order of preference.
         start_timeout_s: The maximum time until the load balancer listens.
         host: The host to run on, or None for this machine.
-        release: The release of the host's node, which includes the load balancer.
+        release: The Rucket release that the host's node runs. The load balancer is part of it.
         proxy_protocol: The names of the regions that receive PROXY protocol headers.
     """
 

@@ -163,7 +163,7 @@ def _processes(plan: MonitoringPlan) -> tuple[_Process, _Process]:
 
 
 def _grafana_command() -> tuple[tuple[str, ...], Path | None]:
-    """Return Grafana's command and home directory. The command is empty if it is not installed."""
+    """Return Grafana's command and home directory, or `((), None)` if it is not installed."""
     for name, subcommand in (("grafana", ("server",)), ("grafana-server", ())):
         found = shutil.which(name)
         if found is None:

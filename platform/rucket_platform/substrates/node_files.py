@@ -35,7 +35,7 @@ _TAIL_SIZE_BYTES_MAX = 64 * 1024
 
 @dataclass(frozen=True, slots=True)
 class NodeRecord:
-    """The record of a started process.
+    """The details that are saved to disk when a process is started.
 
     Attributes:
         command: The executable and leading arguments from the plan.
@@ -107,10 +107,10 @@ class NodeFiles:
         return float(server.get("shutdown_timeout_s", _DEFAULT_SHUTDOWN_TIMEOUT_S))
 
     def read_record(self) -> NodeRecord | None:
-        """Read the record. Returns None if it is missing or truncated.
+        """Read the saved process details. Returns None if the file is missing or truncated.
 
         Raises:
-            SubstrateError: A newer version wrote the record.
+            SubstrateError: The file was written by a newer release.
         """
         try:
             body = json.loads(self.record.read_text(encoding="utf-8"))

@@ -1,4 +1,4 @@
-"""Access to the current state of a region's nodes, regardless of their plans."""
+"""Provides the actual state of a region's nodes, which may differ from their planned state."""
 
 from __future__ import annotations
 

@@ -81,7 +81,7 @@ class Pods:
         return list(self.get("pods", f"--selector={selector}")["items"])
 
     def blockers(self) -> list[str]:
-        """Return the reasons why a Helm hook has failed or is waiting, or an update is paused."""
+        """Return messages that explain any failed or waiting Helm hooks and any paused update."""
         instance = f"app.kubernetes.io/instance={self.release}"
         found = []
         for pod in self.get("pods", f"--selector={instance},app.kubernetes.io/component")["items"]:
@@ -96,12 +96,15 @@ class Pods:
         return found
 
     def execute(self, pod: str | None, command: Sequence[str]) -> str:
-        """Run a command in the server container of `pod/NAME`, or of any ready pod if None."""
+        """Run a command in a pod's server container.
+
+        `pod` has the form `pod/NAME`. If it is None, any ready pod is used.
+        """
         target = pod or f"statefulset/{self.release}"
         return self.kubectl("exec", target, "--container", CONTAINER, "--", *command)
 
     def request(self, pod: str | None, command: Sequence[str]) -> dict[str, Any]:
-        """Like `execute`, and parse the command's output as JSON."""
+        """Run a command with `execute`, and parse its output as JSON."""
         return self._parsed(self.execute(pod, command))
 
     def geo_status(self) -> GeoStatus:

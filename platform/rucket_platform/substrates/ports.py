@@ -78,7 +78,7 @@ def require_free(address: str, *ports: int) -> None:
     """Wait briefly until all `ports` are free.
 
     Raises:
-        PortInUse: Another process keeps using a port.
+        PortInUse: Another process is still using a port when the wait ends.
     """
     for port in ports:
         try:
@@ -96,7 +96,7 @@ def require_free_peer_ports(settings: ServerSettings, name: str) -> None:
     """Like `require_free`, for the cluster and replication ports of node `name`.
 
     Raises:
-        PortInUse: Another process keeps using a port.
+        PortInUse: Another process is still using a port when the wait ends.
     """
     cluster_address = member_addresses(settings.sections).get(name)
     if cluster_address is not None:

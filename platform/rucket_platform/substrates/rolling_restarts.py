@@ -8,7 +8,8 @@ A node that is not running does not wait for the lock. Nodes also do not wait if
 cluster is ready, because there is no service to protect and a node cannot become ready without its
 peers.
 
-Single servers that replicate restart one after another, so that one region always serves.
+Single-server regions that replicate to each other are restarted one at a time, so that at least one
+region is always available.
 """
 
 from __future__ import annotations
@@ -52,7 +53,9 @@ def ensure_rolling(
     restart: Callable[[], None],
     peers: Peers | None = None,
 ) -> Observation:
-    """Restart the node unless it is running as planned, as part of a rolling restart if needed.
+    """Restart the node unless it is already running as planned.
+
+    If a rolling restart is needed, the node first waits for its turn.
 
     Args:
         plan: The desired state of the node.
@@ -167,7 +170,7 @@ def _must_wait_to_stop(plan: NodePlan, peers: Peers) -> bool:
 
 
 def is_down(peers: Peers, members: list[str]) -> bool:
-    """Return True if all nodes are still unready after waiting for a leader election."""
+    """Return True if no node becomes ready within the time allowed for a leader election."""
     try:
         wait_until(
             lambda: bool(peers.ready(members)),

@@ -44,7 +44,7 @@ def with_runbook_links(rules: str, base_url: str) -> str:
 
 @cache
 def manual_pages() -> Mapping[str, str]:
-    """Return the HTML of each page by its relative path."""
+    """Return the HTML of each manual page, keyed by the page's relative path."""
     manual = resource("docs")
     return {
         str(page.relative_to(manual).with_suffix(".html")): _PAGE.format(

@@ -29,7 +29,10 @@ _SECRET_BYTES = 32
 
 
 class LocalDeployment(LocalServers):
-    """Local single-node regions, nearest first. They are not running until `start` is called."""
+    """Local single-node regions, in order of preference.
+
+    They do not run until `start` is called.
+    """
 
     def __init__(
         self,

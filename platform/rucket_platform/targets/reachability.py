@@ -16,7 +16,8 @@ def check_reachable(target: Target) -> None:
     """Verify that the target responds and accepts the credentials of every account.
 
     Raises:
-        TargetError: The target is unreachable or rejects an account, which the message names.
+        TargetError: The target is unreachable or rejects an account's credentials. The message says
+            which account was rejected.
     """
     for account in target.accounts:
         try:

@@ -32,8 +32,8 @@ class Target:
         endpoints: The URL of each node that serves the buckets.
         accounts: At least one account. The first is the default.
         metrics: The URLs of `/metrics`, if the server is Rucket and they are known.
-        pids: The server's local root processes, if known. Their CPU time is measured, including
-            their children.
+        pids: The IDs of the server's top-level processes on this machine, if known. CPU time is
+            measured for these processes and their children.
         authority: The server's CA certificate in PEM format, or None for the public CAs.
     """
 

@@ -1,7 +1,7 @@
 """The topology of a deployment: immutable values, and the rules that they must satisfy.
 
-This package uses no files, processes or Pulumi. `settings_file` reads a topology from a stack file
-and writes each node's `rucket.toml` from it.
+This package does not access files, start processes or use Pulumi. `settings_file` reads a topology
+from a stack file and writes each node's `rucket.toml` from it.
 """
 
 from rucket_platform.topology.host_checks import check_host

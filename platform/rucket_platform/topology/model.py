@@ -37,7 +37,7 @@ BUCKET_SETTINGS = (
     *("public_access_block", "ownership", "acl", "policy", "versioning", "object_lock"),
     *("encryption", "lifecycle", "cors", "website", "tags"),
 )
-"""The names of the bucket settings, ordered so that they can be applied one after another."""
+"""The names of the bucket settings, in an order in which they can safely be applied."""
 
 
 class DataRemoval(StrEnum):
@@ -83,7 +83,7 @@ class Host:
 
     @property
     def internal_address(self) -> str:
-        """The address at which the other nodes of its region reach the host."""
+        """The address that other nodes in the same region use to reach this host."""
         return self.private_address or self.address
 
 
@@ -144,7 +144,7 @@ class Credentials:
 
 @dataclass(frozen=True, slots=True)
 class CanonicalIdOf:
-    """A placeholder in a policy or ACL for the canonical ID of one of the region's users."""
+    """Stands for a user's canonical ID in a policy or ACL. The user belongs to the same region."""
 
     user: str
 
@@ -263,9 +263,9 @@ class Monitoring:
 class Topology:
     """A whole deployment. See `stack_models.Stack` for the fields.
 
-    The substrate is implied. Nodes run in Kubernetes if their region has `kubernetes`, and on
-    `hosts` if there are any. Otherwise they run in containers if there is an `image`, or else as
-    processes.
+    The fields that are set determine where the nodes run. Nodes run in Kubernetes if their region
+    has `kubernetes`, and on `hosts` if there are any. Otherwise they run in containers if there is
+    an `image`, or else as processes.
 
     Attributes:
         endpoint_port: The port of the load balancer, or None if there is no load balancer.

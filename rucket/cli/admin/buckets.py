@@ -109,7 +109,7 @@ def retry(
     config: ConfigOption = None,
     output: FormatOption = Format.TEXT,
 ) -> None:
-    """Send rejected objects to their targets again."""
+    """Resend the objects that a replication target has rejected."""
     response = connect(endpoint, config).request(
         "POST", "replication", bucket, "retry", body={"all": compare_all}
     )

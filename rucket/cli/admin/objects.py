@@ -1,4 +1,4 @@
-"""``rucket admin objects``, which counts, deletes and shares objects with the caller's key."""
+"""``rucket admin objects``, which counts, deletes and shares objects on behalf of the caller."""
 
 from __future__ import annotations
 

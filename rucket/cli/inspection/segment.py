@@ -78,7 +78,7 @@ def _records(directory: DataDirectory, segment_id: bytes) -> Iterator[FoundRecor
     yields the records of its mirror file instead.
 
     Raises:
-        FileNotFoundError: no device has the segment.
+        FileNotFoundError: no device has either the segment or its mirror file.
     """
     devices = open_node_devices(directory).by_number.values()
     for device in devices:

@@ -1,4 +1,4 @@
-"""Finds out which of the referenced blobs assigned to this node may need repair.
+"""Finds blobs that may need repair, by comparing what this node should store with what it has.
 
 The work is divided into scans. Each scan reads the references of some placement groups once, and
 keeps its position when the placement changes::
@@ -11,9 +11,9 @@ keeps its position when the placement changes::
                      that are down
     fragment scan    groups with irregular fragments  after an inconclusive check
 
-Every scan selects groups by the latest placement. Every placement change adds a scan that compares
-against the previous placement. This covers any group that an older scan has skipped. The newest
-scan runs first.
+A scan always selects groups according to the latest placement, so after a change it may already
+have skipped groups that now matter. To cover those groups, each placement change adds a scan that
+compares the new placement with the previous one. The newest scan runs first.
 
 A fragment is *irregular* if its number differs from this node's position among the holders, or if
 the blob has too few holders. Only such fragments can become duplicates when other holders change.
@@ -124,7 +124,7 @@ class BlobComparison:
 
     @property
     def is_complete(self) -> bool:
-        """Whether all missing blobs have been found, which is true if only routine scans remain."""
+        """Whether all missing blobs have been identified. True if only routine scans remain."""
         return all(each.is_routine for each in self._sweeps.values())
 
     def record_reference(self, blob_id: BlobId) -> None:
@@ -174,8 +174,8 @@ class BlobComparison:
     def advance(self, inspect: Callable[[BlobId], None]) -> None:
         """Does a bounded amount of work, and passes at most one blob to `inspect`.
 
-        The blob is a fragment, or a replica that may be missing. After an error, the next call
-        repeats the work.
+        `inspect` receives erasure-coded blobs, and replicated blobs that may be missing locally.
+        After an error, the next call repeats the work.
         """
         name, sweep = next(reversed(self._sweeps.items()))
         pending, listing = sweep.pending, sweep.listing
@@ -219,7 +219,8 @@ class BlobComparison:
     def _add_urgent(self) -> None:
         """Schedules a priority scan of the placement groups that have several holders down.
 
-        These groups must be scanned first, because the list of missing blobs has a size limit.
+        The list of missing blobs has a size limit. These groups are scanned first so that less
+        urgent blobs do not fill the list.
         """
         down = {peer.name for peer in self._members.peers if peer.is_unreachable}
         if len(down) <= 1:

@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 
 
 def fragment_keepers(holders: Sequence[str], census: Census) -> dict[int, str]:
-    """Chooses the holder that keeps each existing fragment, keyed by fragment number.
+    """Maps the number of each existing fragment to the holder that should keep it.
 
     If several holders have the same fragment, the holder whose position equals the fragment number
     keeps it. If there is no such holder, the holder with the lowest name keeps it. This order is

@@ -40,7 +40,7 @@ if TYPE_CHECKING:
     from rucket.ports.replicas import ReplicaStore
 
 DIGEST_BLOBS_MIN: Final = 5
-"""The minimum number of blobs that justifies a digest. Fewer blobs are cheaper to list by ID."""
+"""A digest is sent only for at least this many blobs. Below that, listing their IDs is cheaper."""
 
 _ROWS_PER_BLOB_MAX: Final = 8
 """The maximum number of index rows to read per blob when verifying a digest. This limits the work
@@ -63,8 +63,8 @@ def census_of_holders(
     Unlike `take_census`, this function skips the other nodes and may report a size of 0.
 
     Args:
-        blob_ids: At most `IDS_PER_REQUEST_MAX` blobs. Digests save work only if the blobs are
-            consecutive among the references of their groups.
+        blob_ids: At most `IDS_PER_REQUEST_MAX` blobs. Digests save work only if the list has no
+            gaps, meaning that it includes all of a group's referenced blobs within an ID range.
         is_requested: Returns whether to ask a given holder.
     """
     assert len(blob_ids) <= IDS_PER_REQUEST_MAX, "the digests must fit in one request"

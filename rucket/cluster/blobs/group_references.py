@@ -28,7 +28,10 @@ REPLICATED: Final = 0
 """The fragment count of a blob that is not erasure-coded."""
 
 INITIAL_ROW_COUNT: Final = 64
-"""A scan reads this many rows without skipping, which is the cheapest way to read a small table."""
+"""The number of rows that a scan reads before it starts to skip unwanted groups.
+
+If the table is small, reading all of it in one query is cheaper than skipping.
+"""
 
 LOOKAHEAD_SLICES: Final = 512
 """After this many empty slices, a scan reads a single row to skip ahead to the next reference."""
@@ -47,7 +50,7 @@ def fragment_count_of(blob_id: bytes) -> int:
 
 
 def group_holders(cluster_map: ClusterMap, group: int, fragment_count: int) -> Sequence[str]:
-    """Returns the nodes that should hold a group's blobs with this fragment count."""
+    """Returns the nodes that should hold a blob, given its placement group and fragment count."""
     if fragment_count == REPLICATED:
         return cluster_map.holders_in(group)
     return cluster_map.fragment_holders_in(group, fragment_count)
@@ -62,7 +65,7 @@ def referenced_among(index: IndexReader, blob_ids: Iterable[BlobId]) -> list[Blo
 def references_in_group(
     snapshot: Snapshot, group: int, first: bytes, last: bytes, rows_max: int
 ) -> list[BlobId] | None:
-    """Returns the referenced blobs of a placement group whose IDs are between `first` and `last`.
+    """Returns a placement group's referenced blobs with IDs between `first` and `last`.
 
     Returns None if the search reaches the limit of `rows_max` rows.
     """
@@ -94,14 +97,14 @@ class GroupScan:
     Args:
         is_wanted: Returns whether to read the blobs with a given group and fragment count. The
             selection may change between pages.
-        fragment_counts: Returns the fragment counts that occur among the IDs of the erasure-coded
-            kind. If the result is None, all references of that kind are read.
+        fragment_counts: Returns the fragment counts used by erasure-coded blobs. If it returns
+            None, the references to all erasure-coded blobs are read.
         stop: The scan ends once it has passed this position.
 
     Attributes:
         position: All wanted references below this key have been returned.
         is_complete: Whether the last page has been returned.
-        seen_counts: The fragment counts that were found among the IDs of the erasure-coded kind.
+        seen_counts: The fragment counts of the erasure-coded blobs seen so far.
     """
 
     def __init__(
@@ -123,7 +126,7 @@ class GroupScan:
     def next_page(self) -> list[BlobId]:
         """Does a bounded amount of work, and returns the references found. Blocks.
 
-        The page may be empty although the scan is not complete.
+        An empty page does not mean that the scan is complete.
 
         Raises:
             CorruptionError: A row is unreadable. The next call repeats the page.

@@ -161,9 +161,10 @@ class _RemoteReader:
 class LocalBlobs:
     """The scrubber's view of the local blobs.
 
-    A blob that is not stored locally is reported as unavailable, like a blob on a lost device. The
-    blob has replicas elsewhere, and `rucket.cluster.blobs.replica_repair` fetches missing blobs. A
-    new node lacks almost all blobs, which is not a sign of corruption.
+    A blob that is not stored locally is reported as unavailable, like a blob on a lost device. It
+    is not reported as corrupt, because a healthy node can lack blobs. A new node, for example,
+    lacks almost all of them. `rucket.cluster.blobs.replica_repair` fetches missing blobs from other
+    nodes.
 
     Args:
         needs_complete_blobs: Whether the caller needs complete blobs, which excludes fragments.

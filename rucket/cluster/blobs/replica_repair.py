@@ -10,11 +10,14 @@
       └── the rest ── query of the likely nodes, or of all ───> fetched or rebuilt, synced
                         └── too few fragments for a while ──> reported as lost
 
-The log shows exactly what a node has missed, as far back as the log goes. A comparison of the
-references with the stored blobs finds the rest (`rucket.cluster.blobs.comparison`). It covers all
-placement groups of this node after each start, after the loss of a device, and every
-`COMPARISON_INTERVAL_S`. After a placement change, it covers only the affected groups. The cursor
-stays before the first command whose blob is still missing, so that a restart continues there.
+The log shows exactly what a node has missed, as far back as the log goes. The saved log cursor
+stops before the first command whose blob is still missing, so repair resumes at that command after
+a restart.
+
+Other missing blobs are found by comparing the references in the index with the stored blobs
+(`rucket.cluster.blobs.comparison`). The comparison covers all of this node's placement groups after
+each start, after the loss of a device, and every `COMPARISON_INTERVAL_S`. After a placement change,
+it covers only the affected groups.
 
 Repair only adds files. A node keeps its fragment when the placement changes
 (`rucket.cluster.blobs.fragment_plan`), and deletes only a confirmed duplicate.
@@ -88,8 +91,9 @@ RETRY_S: Final = 10 * 60.0
 """The minimum delay before an inconclusive comparison is repeated."""
 
 IN_FLIGHT_GRACE_MS: Final = 10_000
-"""How long repair waits before fetching a new blob, because the blob's data may arrive later than
-the command that references it.
+"""How long repair waits before fetching a new blob.
+
+The delay is needed because a blob's data may arrive after the command that references it.
 """
 
 LOST_AFTER_S: Final = 30.0
@@ -137,7 +141,7 @@ class _WantedBlob:
         due_s: The time by which the blob should have arrived without repair.
         size_bytes: The size of the blob or of its referenced part, or 0 if not yet known.
         missing_since_s: When the blob became unrecoverable, or None.
-        has_failed: Whether a transfer has failed, so that all nodes are considered as sources.
+        has_failed: Whether a transfer has failed. If so, all nodes are considered as sources.
     """
 
     blob_id: BlobId
@@ -215,7 +219,7 @@ class ReplicaRepairer:
         return self._passes.step()
 
     def _run_pass(self) -> Iterator[int]:
-        """Detects newly missing blobs and fetches the blobs that are available."""
+        """Detects newly missing blobs and fetches any that other nodes can supply."""
         is_current = self._ports.is_current()
         self._follow_changes(is_current=is_current)
         is_at_end = self._read_log()
@@ -235,7 +239,7 @@ class ReplicaRepairer:
         yield from self._lost.review(self._ports.index, self.queue_repair)
 
     def _follow_changes(self, *, is_current: bool) -> None:
-        """Starts a comparison if the placement or the devices have changed."""
+        """Starts a scan for missing blobs if the placement or the devices have changed."""
         members = self._ports.members
         self._removal.is_settled()
         lost_devices = self._ports.local.lost_devices()
@@ -488,8 +492,8 @@ class ReplicaRepairer:
     def _take_census(self, blob_ids: Sequence[BlobId]) -> list[Census]:
         """Finds out which nodes have each blob.
 
-        The most likely nodes are asked first. The remaining nodes are asked only about the blobs
-        for which those responses are not sufficient.
+        The nodes most likely to have a blob are asked first. The remaining nodes are asked only if
+        those responses are not enough to plan the blob's repair.
         """
         local, members = self._ports.local, self._ports.members
         likely = {blob_id: self._likely_nodes(blob_id) for blob_id in blob_ids}
@@ -610,7 +614,7 @@ class ReplicaRepairer:
 
 
 def _referenced_by(entry: LogEntry, due_s: float) -> Iterator[_WantedBlob]:
-    """Yields the blobs that a command references for the first time."""
+    """Yields the new blobs that a command references, skipping any that it reuses."""
     command = decode_command(entry.payload)
     extents: Sequence[Extent] = ()
     match command:

@@ -80,8 +80,8 @@ class Redundancy:
     """The redundancy settings for blobs.
 
     Attributes:
-        level: The level of storage classes that are not listed in `levels`.
-        fragments: The erasure coding profile of large blobs, or None to replicate large blobs too.
+        level: The durability level for storage classes that are not listed in `levels`.
+        fragments: The erasure coding profile for large blobs, or None to replicate large blobs too.
             A cluster with fewer nodes uses fewer fragments.
         fragments_from_bytes: The minimum size of an erasure-coded blob.
     """

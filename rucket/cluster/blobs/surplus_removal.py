@@ -90,9 +90,9 @@ class SurplusRemoval:
     def remove_surplus(self, blob_ids: Sequence[BlobId]) -> list[BlobId]:
         """Deletes the local files that belong on other nodes, and returns the blobs that were kept.
 
-        This is safe because every holder has just confirmed a replica or a distinct fragment, so
-        the blob is fully redundant without this node. A blob with more fragments than there are
-        nodes never passes this check.
+        A file is deleted only if every holder has just confirmed that it has a replica or a
+        distinct fragment, so the blob is fully redundant without this node. A blob that has more
+        fragments than the cluster has nodes never meets this condition.
         """
         retained = []
         for evidence in self._query_holders(blob_ids):

@@ -32,7 +32,8 @@ class WideningPolicy:
     """Implements the `Widening` protocol of `rucket.jobs.reencoding`.
 
     Args:
-        delay_s: how long all nodes must have been reachable, with an unchanged placement.
+        delay_s: how long to wait before re-encoding. Throughout this time, all nodes must be
+            reachable and the placement must not change.
         local_usage: returns the used and total space of this node. Blocks.
     """
 

@@ -65,7 +65,7 @@ class WriteQuorum:
     def callback_for(self, peer: BlobPeer) -> Callable[[bool], None]:
         """Returns the completion callback for the upload to a node.
 
-        Call it once with the result.
+        The callback must be called once, with True if the node stored the blobs and False if not.
         """
 
         def on_done(is_stored: bool) -> None:  # noqa: FBT001 - a port calls it

@@ -1,1 +1,1 @@
-"""Raft for a single node, built on pysyncobj. The code here performs no I/O of its own."""
+"""The Raft logic that each node runs, built on pysyncobj. This package does not perform I/O."""

@@ -183,7 +183,7 @@ def leader_of(engine: Any) -> str | None:
 
 
 def match_indexes(engine: Any) -> dict[str, int]:
-    """Returns the leader's match index for each other node."""
+    """Returns the leader's match index for each of its peers."""
     status, prefix = engine.getStatus(), "match_idx_server_"
     return {key.removeprefix(prefix): status[key] for key in status if key.startswith(prefix)}
 

@@ -4,9 +4,10 @@
 
 |    messages in ─> Guard ─> pysyncobj ─> one tick ─> entries out ─> sync ─> all else out ─> apply
 
-Without the guard, pysyncobj truncates committed entries, counts invalid votes and acknowledgements,
-and disrupts the group whenever a node returns. Each rule cites a section of Ongaro & Ousterhout,
-"In Search of an Understandable Consensus Algorithm" (extended, 2014), or of Ongaro's thesis (2014).
+Without the guard, pysyncobj would truncate committed entries, count invalid votes and
+acknowledgements, and disrupt the group whenever a node reconnects. Each of the guard's rules cites
+a section of Ongaro & Ousterhout, "In Search of an Understandable Consensus Algorithm" (extended,
+2014), or of Ongaro's thesis (2014).
 """
 
 from __future__ import annotations
@@ -96,7 +97,7 @@ class _Unacknowledged:
 
 @dataclass(slots=True)
 class _PendingRead:
-    """A read that waits for a majority to confirm this node's leadership."""
+    """A read that is waiting for a majority to confirm this node's leadership."""
 
     round_number: int
     term: int
@@ -211,8 +212,8 @@ class Guard(Transport):  # type: ignore[misc]  # it has no types
     def _watch_unacknowledged(self, name: str, request: AppendEntries) -> None:
         """Pauses replication to a node that has too much unacknowledged data.
 
-        The node's responses may be lost if the connection drops. A paused node is therefore probed
-        for the last entry that was sent.
+        The node's responses may be lost if the connection drops. The leader therefore keeps asking
+        a paused node whether it has received the last entry that was sent.
         """
         if not request.entries:
             return
@@ -424,7 +425,7 @@ class Guard(Transport):  # type: ignore[misc]  # it has no types
         self._onMessageReceived(Peer(name), message | {"success": counts, "reset": is_reset})
 
     def release_delayed_acks(self) -> None:
-        """Passes delayed acknowledgements to pysyncobj once no read lease blocks them."""
+        """Passes delayed acknowledgements to pysyncobj once read leases no longer block them."""
         for name, index in self.leases.take_unblocked_acks():
             if self._is_member(name):
                 self._report_to_engine(name, index + 1, is_reset=False, counts=True)

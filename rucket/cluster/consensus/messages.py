@@ -184,7 +184,7 @@ class Fetched(_Message, frozen=True, tag=16):
         anchor: The Raft position after the commands, if no further commands remain.
         checkpoint: The position of a checkpoint to install, if the WAL does not reach back far
             enough.
-        trouble: The reason why the request cannot be served, which the requester logs.
+        trouble: Why the request cannot be served. The requesting node logs this message.
     """
 
     after: int
@@ -202,7 +202,9 @@ class FetchCheckpoint(_Message, frozen=True, tag=18):
 
 
 class CheckpointPiece(_Message, frozen=True, tag=19):
-    """A chunk of a checkpoint. The data is empty past the end or if the checkpoint was removed.
+    """A chunk of a checkpoint.
+
+    `data` is empty if `offset` is past the end of the checkpoint or if the checkpoint was removed.
 
     Attributes:
         size_bytes: The size of the whole checkpoint, or 0 if the checkpoint was removed.
@@ -232,8 +234,8 @@ class History(msgspec.Struct, frozen=True, array_like=True):
         tip: The sender's last committed command.
         index, term: The last committed entry of the sender's Raft log. The index is 0 on a learner.
         command_count, fingerprint: The last sequence number and the fingerprint at that entry.
-        checked: The sessions of the peers in whose history the sender found no conflict.
-        conflicts: The sessions of the peers in whose history the sender found a conflict.
+        checked: The sessions of the peers whose history the sender checked and found consistent.
+        conflicts: The sessions of the peers whose history conflicts with the sender's.
         rejected: The sessions of the peers that must stop. Only a confirmed leader lists any.
     """
 

@@ -5,10 +5,11 @@ Each function handles one reason for a removal and documents why that removal is
 removed while it is unknown whether a write was committed. `tests/test_blob_removal.py` fails on any
 other call that deletes or replaces blob bytes, and `docs/architecture.md` lists the callers.
 
-A reason that depends on the index takes two steps, because the index is read on the event loop and
-blobs are deleted on the threads of their device. The first step checks a snapshot and returns a
-`Permit`, and `remove` carries it out. Once a blob has passed the check, it stays safe to delete,
-so the delay between the steps does not matter. All functions that delete data are blocking.
+A removal that needs an index check takes two steps, because the index is read on the event loop,
+while blobs are deleted in their device's thread pool. The first step checks a snapshot and returns
+a `Permit`. In the second step, `remove` deletes the permitted blobs. Once a blob has passed the
+check, it stays safe to delete, so the delay between the steps does not matter. All functions that
+delete data are blocking.
 """
 
 from __future__ import annotations
@@ -87,7 +88,8 @@ def permit_collected(entries: Iterable[LogEntry]) -> Permit:
     """Permits deleting the local data of blobs listed in committed `ForgetGarbage` commands.
 
     This is safe because the leader commits such a command only after `permit_garbage` has approved
-    the blobs. The check does not need a current index, so a node with a full disk can use it.
+    the blobs. This function does not read the index, so it works even on a node whose index has
+    fallen behind because the disk is full.
     """
     commands = (decode_command(entry.payload) for entry in entries)
     collected = (each.blob_ids for each in commands if isinstance(each, ForgetGarbage))
@@ -125,8 +127,8 @@ def permit_peer_request(current: Snapshot | None, blob_ids: Iterable[BlobId]) ->
     This is safe because the sender had a cluster-wide permit or has never published the blob IDs.
 
     Args:
-        current: a snapshot taken after a read barrier. Blobs that it references are kept. None if
-            this node cannot catch up, because its references may then be outdated.
+        current: a snapshot taken after a read barrier. Blobs that it references are kept. Pass None
+            if this node cannot catch up, because the references in its index may be outdated.
     """
     if current is not None:
         blob_ids = (each for each in blob_ids if not reference_count(current, each))
@@ -152,7 +154,7 @@ def remove_unpublished(blobs: DeviceBlobStore, blob_ids: Iterable[BlobId]) -> No
 
 
 def recall_unpublished(peer: BlobPeer, blob_ids: Sequence[BlobId]) -> None:
-    """Asks a peer to delete its data from a failed write, without blocking.
+    """Asks a peer to delete the data that it stored for a failed write. Does not block.
 
     `remove_unpublished` explains why this is safe.
     """
@@ -178,7 +180,7 @@ class Segments(Protocol):
     """The packed blobs of a device (`rucket.store.blobs.packed.packed_blobs.PackedBlobs`)."""
 
     def delete(self, blob_id: BlobId) -> None:
-        """Writes a tombstone on the blob's record."""
+        """Marks the blob's record as deleted by writing a tombstone."""
         ...
 
 
@@ -186,7 +188,7 @@ class Mirrors(Protocol):
     """The packed replicas of a device (`rucket.store.blobs.mirrors.mirrored_blobs`)."""
 
     def delete(self, blob_id: BlobId, *, is_synced: bool = False) -> None:
-        """Writes a tombstone on the blob's record."""
+        """Marks the blob's record as deleted by writing a tombstone."""
         ...
 
 
@@ -212,7 +214,7 @@ def remove_drained_file(source: Segments, devices: Devices, holder: int, blob_id
 
 
 def remove_device_copies(devices: Devices, holder: int, blob_id: BlobId) -> None:
-    """Deletes the extra copies of a blob that draining or rescue has created on other devices.
+    """Deletes a blob's extra copies, which a drain or a rescue created on other devices.
 
     `holder` is the blob's original device, where nothing is deleted. This is safe in two cases.
     Either the caller has just read and verified the whole blob on the original device, or the blob
@@ -225,7 +227,8 @@ def remove_emptied_segment(disk: Disk, maps: RelocationMaps, path: str) -> None:
     """Deletes a segment after compaction or draining.
 
     This is safe because the caller holds the segment's lock, has synced a verified copy of each
-    live record, and has found no referenced blob missing. The relocation maps are synced first.
+    live record, and has checked that no referenced blob is missing. The relocation maps are synced
+    first.
     """
     maps.make_durable()
     disk.remove(path)

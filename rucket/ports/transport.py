@@ -52,7 +52,7 @@ class Transport(Protocol):
         """Opens a connection.
 
         Raises:
-            ConnectionLostError: no process listens on the endpoint, or file descriptors are
+            ConnectionLostError: no process is listening on the endpoint, or file descriptors are
                 exhausted.
         """
         ...

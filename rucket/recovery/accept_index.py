@@ -43,8 +43,8 @@ class AcceptResult:
         position: the newest record that the index has applied.
         log_last: the newest log record before any gap or corruption, or None if there is none.
         log_damage: the reason why the rest of the log is unreadable.
-        last_discarded: the newest readable record beyond `position`, which is discarded. 0 if there
-            is no such record.
+        last_discarded: the newest readable record after `position`, or 0 if there is none. All
+            records after `position` are discarded.
     """
 
     position: int
@@ -55,7 +55,7 @@ class AcceptResult:
 
     @property
     def next_sequence_number(self) -> int:
-        """The sequence number of the first record of the new log."""
+        """The sequence number of the first record in the new log."""
         return max(self.position, self.last_discarded) + 1
 
 

@@ -51,7 +51,7 @@ class LogRepair:
     Attributes:
         problems: the corruption found, as pairs of segment and detail.
         applied: the last record that the index has applied, or None if the index is unreadable.
-        salvage: the records that are kept and lost, or None if there is nothing to repair.
+        salvage: which records are kept and which are lost. None if there is nothing to repair.
         replaced: the destination of the old segments, relative to the data directory.
     """
 

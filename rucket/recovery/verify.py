@@ -203,8 +203,9 @@ def _check_index(
 
 
 def _check_master_keys(registry: KeyRegistry, index: IndexCheck, report: VerifyReport) -> None:
-    """Checks the master keys used by objects against the key registry. This decrypts nothing, so
-    it needs no master key.
+    """Checks that the key registry lists every master key that objects use.
+
+    The check compares only key IDs, so it does not need the keys themselves.
     """
     try:
         listed = {key.id for key in registry.read()}

@@ -21,15 +21,18 @@ T = TypeVar("T")
 DEVICE_TIMEOUT_S: Final = 30.0
 """The device timeout.
 
-It allows for retrying a bad sector or resetting a disk, which takes several seconds, but is shorter
-than the one-minute timeout of clients.
+Retrying a bad sector or resetting a disk takes several seconds. The timeout is long enough for
+that, but it expires before clients give up, which they do after one minute.
 """
 
 _logger = logging.getLogger(__name__)
 
 
 class EssentialTaskFailed(SystemExit):
-    """Terminates the process. Propagates out of the event loop regardless of the running tasks."""
+    """Raised to terminate the process when an essential task fails.
+
+    This is a `SystemExit`, so it stops the event loop even if other tasks are still running.
+    """
 
     def __init__(self) -> None:
         super().__init__(1)

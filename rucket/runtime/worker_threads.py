@@ -30,7 +30,7 @@ class WorkerThreads:
 
     Each idle thread waits on its own lock, and a call wakes only the thread that became idle most
     recently. A `SimpleQueue` would wake two threads, and both would have to acquire the GIL before
-    the second found that there is no work.
+    the second one discovered that it had nothing to do.
 
     Args:
         loop: the event loop that submits calls and receives results.
@@ -86,9 +86,9 @@ class WorkerThreads:
 
     @property
     def stalled_s(self) -> float:
-        """How long the oldest pending call has waited since the device last completed any I/O.
+        """How long calls have been pending without the device completing any I/O.
 
-        Thread-safe.
+        This property is thread-safe.
         """
         while True:
             try:

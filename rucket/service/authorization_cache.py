@@ -19,8 +19,9 @@ ENTRIES_MAX: Final = 16_384
 class AuthorizationCache:
     """A cache of values that are derived from users, access keys and entities.
 
-    Every change to those rows advances the epoch in the same transaction, so a cached value always
-    equals the value that the snapshot would give.
+    Every change to those rows advances the authorization epoch in the same transaction, which
+    invalidates the cache. A cached value therefore always matches what a lookup in the snapshot
+    would return.
     """
 
     def __init__(self) -> None:

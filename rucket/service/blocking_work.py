@@ -1,8 +1,9 @@
 """Blocking work that runs in a thread while the request that started it continues.
 
 A request can be cancelled at any await, for example when the client disconnects or a device times
-out. The thread keeps running regardless, with an open file. The work is therefore a separate task.
-The request awaits only a promise of the result, and cleanup waits for the task itself.
+out. The thread keeps running regardless, and still has its file open. The work therefore runs as a
+separate task that can outlive the request. The request awaits only a promise of the result, and
+cleanup waits for the task itself.
 """
 
 from __future__ import annotations

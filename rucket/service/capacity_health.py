@@ -24,7 +24,7 @@ class CapacityHealth:
 
     Args:
         is_full_unlike_peers: Returns whether this node is full while most other nodes are not.
-            Blocks.
+            The call is blocking.
     """
 
     def __init__(self, is_full_unlike_peers: Callable[[], bool], tasks: Tasks) -> None:
@@ -34,7 +34,7 @@ class CapacityHealth:
         self._was_full_unlike_peers = False
 
     def is_healthy(self) -> bool:
-        """Returns whether the last check found no reason to send clients elsewhere."""
+        """Returns False if, at the last check, this node was full and most other nodes were not."""
         if not self._is_checking:
             self._is_checking = True
             self._tasks.spawn(self._check_periodically(), "room-health")

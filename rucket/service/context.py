@@ -56,7 +56,7 @@ class HostNames:
 
     Attributes:
         domains: Base domains for virtual-hosted S3 requests. The subdomain is the bucket name.
-        custom_domains: Hosts for S3 requests whose whole name is the bucket name.
+        custom_domains: Custom hosts for S3 requests. The entire host name is the bucket name.
         website_domains: Like `domains`, for bucket websites.
         custom_website_domains: Like `custom_domains`, for bucket websites.
     """
@@ -80,7 +80,8 @@ class ServiceSettings:
         body_size_bytes_max: The maximum size of a request body.
         requests_in_flight_max: The concurrency limit per worker. Further requests get SlowDown.
         body_idle_timeout_s: How long a client may be idle while sending a body.
-        body_bytes_per_s_min: The minimum average upload rate after that time.
+        body_bytes_per_s_min: The minimum average upload rate, enforced after a grace period of
+            `body_idle_timeout_s`.
         commit_timeout_s: The time after which a commit fails with ServiceUnavailable.
         archive_classes: The available archive classes (`rucket.model.storage_classes`).
         restore_s: The time until a restored archive object becomes readable.
@@ -129,8 +130,9 @@ class ServiceSettings:
     issuers: Mapping[str, Issuer] = field(default_factory=dict)
 
     def offers_storage_class(self, storage_class: str) -> bool:
-        """Returns whether a storage class is available. Only some archive classes are
-        configured.
+        """Returns whether a storage class is available.
+
+        An archive class is available only if it has been configured.
         """
         return storage_class in STORAGE_CLASSES or storage_class in self.archive_classes
 
@@ -156,7 +158,7 @@ class ServiceContext:
         jobs: The background jobs of all nodes. Set only in gateway processes.
         monitoring: The status and history that each node records.
         is_full_unlike_peers: Returns whether this node is full while most other nodes are not.
-            Blocks.
+            The call is blocking.
         has_declared_state: Returns True once the node's readiness no longer depends on the
             declarations being applied.
     """

@@ -1,7 +1,7 @@
 """The checks behind the health routes.
 
-The routes need no credentials and are exempt from load shedding. Checks that contact a device or
-another node therefore run only once for all concurrent requests.
+The routes do not require credentials and are exempt from load shedding, so they must be cheap to
+serve. If a check contacts a device or another node, concurrent requests share a single run of it.
 """
 
 from __future__ import annotations

@@ -285,9 +285,9 @@ async def remove_node(
 
     Raises:
         NoSuchNode: The node does not exist.
-        RegionNeedsNode: Too few nodes would remain. Also raised for the forced removal of a
-            reachable node if too few nodes are reachable, the node is not safe to destroy, or
-            another removal starts concurrently.
+        RegionNeedsNode: Too few nodes would remain. If `is_lost` is set but the node is reachable,
+            there are three more causes: too few other nodes are reachable, the node is not safe to
+            destroy, or another removal has started concurrently.
     """
     cluster, repair_backlog = cluster_of(context)
     present = _current_nodes(context)

@@ -26,7 +26,10 @@ if TYPE_CHECKING:
 DEFAULT_RANGE: Final = "24h"
 _MS_PER_S: Final = 1000
 _RECORDING_DELAY_S: Final = 12
-"""How long to wait after a step starts, so that every running node has recorded data for it."""
+"""The delay before a new time step appears in the history.
+
+The delay gives every running node time to record data for that step.
+"""
 
 _PERCENTILES: Final = {"latency_p50_s": 0.5, "latency_p90_s": 0.9, "latency_p99_s": 0.99}
 _RATES: Final = ("requests", "client_errors", "server_errors", "received_bytes", "sent_bytes")

@@ -18,7 +18,10 @@ T = TypeVar("T")
 
 ROWS_PER_SLICE: Final = 200
 SLICES_MAX: Final = 100
-"""The maximum number of slices scanned per page, even if the page is still short or empty."""
+"""The maximum number of index scans per page. Each scan reads up to `ROWS_PER_SLICE` rows.
+
+At this limit, the page is returned even if it is short or empty.
+"""
 
 
 async def search_buckets(

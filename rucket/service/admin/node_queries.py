@@ -25,7 +25,7 @@ Client requests use the same threads, so unresponsive nodes must not occupy all 
 
 
 def monitoring_of(context: ServiceContext) -> Monitoring:
-    """Returns the gateway's monitoring port.
+    """Returns the gateway's `Monitoring` interface.
 
     Raises:
         InvalidRequest: The gateway was built without monitoring.

@@ -168,7 +168,10 @@ async def _missing_quorum(context: ServiceContext, names: Collection[str]) -> tu
 
 
 def _mark_failed_nodes(view: ClusterView, health: Mapping[str, str]) -> ClusterView:
-    """Marks unresponsive nodes as unreachable. The Raft connection of a frozen node stays open."""
+    """Marks unresponsive nodes as unreachable.
+
+    A frozen node would otherwise appear reachable, because its Raft connection stays open.
+    """
     members = tuple(
         msgspec.structs.replace(each, role=UNREACHABLE)
         if health.get(each.name) == Health.FAILED.value

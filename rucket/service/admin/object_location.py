@@ -18,7 +18,7 @@ if TYPE_CHECKING:
     from rucket.service.context import ServiceContext
 
 LOCATED_MAX: Final = 100
-"""Maximum number of blobs to locate, because every node is queried for every blob."""
+"""The maximum number of blobs to locate. Locating a blob requires a query to every node."""
 
 
 class Location(msgspec.Struct, frozen=True):

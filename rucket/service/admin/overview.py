@@ -49,11 +49,12 @@ class State(enum.StrEnum):
 class NodeOverview(msgspec.Struct, frozen=True):
     """A node's entry in the overview.
 
-    The figures that come from the node itself are None or empty if it has no recent status.
+    The figures that come from the node itself are None or empty if there is no recent status report
+    from the node.
 
     Attributes:
         reason: Why the node is not healthy.
-        role: leader, follower or learner. Empty on a standalone server and if it is unknown.
+        role: leader, follower or learner. Empty if the role is unknown or the server is standalone.
         membership: member or leaving.
         maintenance_until_ms: The end of the current maintenance window, if there is one.
     """

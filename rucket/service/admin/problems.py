@@ -34,7 +34,7 @@ def combine_problems(
     """Returns each problem once. Confirmed problems come first, with the critical ones on top.
 
     Args:
-        statuses: The response of each node that responded.
+        statuses: The reported statuses, by node name. Nodes that did not respond are omitted.
     """
     fresh = [each for each in statuses.values() if each is not None and is_fresh(each)]
     reported = [problem for status in fresh for problem in status.problems]

@@ -31,7 +31,10 @@ The page is empty if none of these buckets has a quota.
 """
 
 _COUNTING_STEPS_MAX: Final = 200
-"""The number of counting steps that `set_quota` waits for. The garbage job performs the rest."""
+"""The maximum number of commits that `set_quota` makes to count a bucket's existing uploads.
+
+The garbage collection job counts any remaining uploads later.
+"""
 
 
 class QuotaView(msgspec.Struct, frozen=True):
@@ -40,7 +43,7 @@ class QuotaView(msgspec.Struct, frozen=True):
     Attributes:
         max_bytes, max_objects: The limits. None means that there is no limit.
         used_bytes: The size of all versions, plus `upload_bytes`.
-        used_objects: The number of versions and unfinished uploads, without delete markers.
+        used_objects: The number of versions and unfinished uploads, excluding delete markers.
         upload_bytes: The size of the parts of unfinished uploads. None if the bucket has no quota,
             because parts are then not counted.
         is_counting: Whether some uploads that predate the quota are still uncounted.

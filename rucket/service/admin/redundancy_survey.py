@@ -93,8 +93,8 @@ async def survey(
     they still respond.
 
     Args:
-        is_finding: Selects the blobs to report. A blob that matches must still match if it has
-            fewer replicas or fragments because more nodes are unreachable.
+        is_finding: Selects the blobs to report. If it selects a blob, it must also select that blob
+            when more nodes are unreachable and fewer replicas or fragments are available.
     """
     findings: list[BlobRedundancy] = []
     checked_count, position = 0, start

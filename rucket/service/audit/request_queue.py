@@ -40,7 +40,7 @@ class RequestQueue:
         self._size_bytes = 0
 
     def add(self, line: bytes) -> None:
-        """Queues a line, or counts it as dropped."""
+        """Queues a line. If the queue is full, drops the line and counts it in the metrics."""
         if self._size_bytes + len(line) > self._size_bytes_max:
             self._metrics.dropped(1)
             return

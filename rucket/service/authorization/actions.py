@@ -1,6 +1,7 @@
 """The actions that S3 policies support, and the ACL permissions that correspond to them.
 
-Any other action in a policy is assumed to be a typo. Denying it would protect nothing.
+Any other action in a bucket policy is rejected as a typo, because a Deny statement with a
+misspelled action would not protect anything.
 
 Source: Service Authorization Reference, "Actions, resources, and condition keys for Amazon S3", and
 S3 User Guide, "Access control list (ACL) overview" and "Mapping of ACL permissions and access

@@ -93,7 +93,7 @@ def allows_admin_actions(document: bytes) -> bool:
 
 
 class AdminDenials(NamedTuple):
-    """How the Deny statements of a policy can apply to admin actions.
+    """Whether a policy's Deny statements can match admin actions by name or by wildcard.
 
     Attributes:
         by_name: An Action element names an admin action.
@@ -105,7 +105,7 @@ class AdminDenials(NamedTuple):
 
 
 def denied_admin_actions(document: bytes) -> AdminDenials:
-    """Returns how the Deny statements of a valid identity policy can apply to admin actions."""
+    """Checks a valid identity policy for Deny statements that can match admin actions."""
     by_name = by_wildcard = False
     for statement in read_identity_policy(document).statements:
         if statement.effect is Effect.DENY and isinstance(statement.actions, ActionPatterns):

@@ -48,7 +48,11 @@ if TYPE_CHECKING:
 
 POLICY_SIZE_BYTES_MAX = 20 * 1024
 ACTIONS_PER_CACHE_MAX = 256
-"""The size limit of the per-action caches. A policy simulation may name arbitrary actions."""
+"""The size limit of the per-action caches.
+
+Without a limit, the caches could grow indefinitely, because policy simulations accept arbitrary
+action names.
+"""
 
 _CACHED_POLICIES_MAX = 256
 _VERSIONS = ("2012-10-17", "2008-10-17")
@@ -116,7 +120,7 @@ class Principals(NamedTuple):
         """Returns whether listing these principals in NotPrincipal exempts a requester from a Deny.
 
         Listing the account does not exempt its users. A role session must be listed together with
-        its role. As at AWS, a user or role with a permissions boundary is never exempt.
+        its role. As in AWS, a user or role with a permissions boundary is never exempt.
         """
         if requester.identity is None:
             return self.include(requester.principal_names)
@@ -265,7 +269,7 @@ def read_policy(document: bytes) -> BucketPolicy:
 
 
 def read_statements(document: bytes) -> tuple[list[dict[str, Any]], bool]:
-    """Returns a policy's raw statements and whether it supports variables, for any policy type.
+    """Reads a policy of any type. Returns its raw statements and whether it supports variables.
 
     Raises:
         MalformedPolicy: The document is invalid.

@@ -1,8 +1,8 @@
 """The condition keys that policies may use.
 
 Rucket accepts all global and S3 condition keys that AWS defines. Some of them never have a value.
-Any other key with the prefix ``aws:`` or ``s3:`` is a typo, and a Deny statement with it would
-protect nothing.
+Any other key with the prefix ``aws:`` or ``s3:`` is rejected as a typo, because a Deny statement
+with a misspelled key would not protect anything.
 
 Source: Service Authorization Reference, "Condition keys for Amazon S3", and IAM User Guide, "AWS
 global condition context keys".
@@ -92,7 +92,7 @@ IAM_KEYS: Final = _keys(
     servicespecificcredentialagedays servicespecificcredentialservicename templatearn
     """,
 )
-"""Additional keys that identity policies may use, apart from ``iam:ResourceTag/``.
+"""Additional keys that identity policies may use. ``iam:ResourceTag/`` keys are also allowed.
 
 Requests provide only ``iam:PassedToService``, ``iam:PermissionsBoundary`` and ``iam:PolicyARN``.
 """
@@ -138,8 +138,8 @@ _ACTIONS_ON_VERSIONS: Final = OBJECT_ACTIONS - ACTIONS_WITHOUT_VERSION
 def may_be_provided(name: str, actions: frozenset[str]) -> bool:
     """Returns whether a request for any of these actions can provide a condition key.
 
-    Only listings have a prefix, delimiter and limit. An object's existing tags apply only to
-    actions on that version, and not to overwrites or deletes.
+    Only listings have a prefix, delimiter and limit. An object's existing tags are available only
+    to actions on an existing version. They are not available to overwrites or deletes.
     """
     lowered = name.lower()
     if lowered in LISTING_KEYS:
@@ -150,7 +150,7 @@ def may_be_provided(name: str, actions: frozenset[str]) -> bool:
 
 
 def is_condition_key(name: str) -> bool:
-    """Returns whether a name is a global or S3 condition key, even if it is always absent."""
+    """Returns whether a name is a global or S3 condition key, even one that Rucket never sets."""
     lowered = name.lower()
     return (
         lowered in PROVIDED_KEYS

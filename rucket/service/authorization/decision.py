@@ -16,9 +16,9 @@ With ``BucketOwnerEnforced``, the bucket owner owns all objects and ACLs grant n
 owner can always fix the policy. No other user can, even if the policy allows everything. Rucket's
 root user is an ordinary owner who may also use the admin API.
 
-These rules decide for the requester's account. `apply_requester_policies` then adds the
-identity-based policies, the permissions boundary and the session policies. It does the same for
-trust policies and for actions that have no resource-based policy.
+These rules determine whether the requester's account has access. `apply_requester_policies` then
+evaluates the identity-based policies, the permissions boundary and the session policies. It does
+the same for trust policies and for actions that have no resource-based policy.
 
 Source: S3 User Guide, "How Amazon S3 authorizes a request", "Controlling ownership of objects" and
 "Blocking public access", and IAM User Guide, "Policy evaluation logic".
@@ -77,7 +77,7 @@ _RESOURCE_ACCOUNT = frozenset({"aws:resourceaccount", "s3:resourceaccount"})
 _POLICY_ACTIONS = frozenset({"s3:PutBucketPolicy", "s3:GetBucketPolicy", "s3:DeleteBucketPolicy"})
 _ROLE_SESSIONS = (SessionKind.ASSUMED_ROLE, SessionKind.WEB_IDENTITY)
 _ANY_AUTHENTICATED = Requester("", "", "")
-"""An authenticated requester who belongs to no other group."""
+"""A placeholder requester who matches only the ACL grants that cover every authenticated user."""
 
 
 class Reason(enum.Enum):
@@ -204,8 +204,8 @@ class DecisionTrail:
     def denial_in_own_account(self) -> DecisionSummary | None:
         """Returns the recorded decision if it is a denial that the requester may see.
 
-        Even the name of the denied action can reveal something about another account, such as
-        whether an object exists.
+        Denials on another account's resources are withheld. Even the name of the denied action can
+        reveal something about that account, such as whether an object exists.
         """
         summary = self.summary()
         return None if summary is None or summary.is_allowed or self._is_foreign else summary
@@ -218,8 +218,9 @@ class Access(msgspec.Struct, frozen=True):
         action: The action name, as used in policies.
         key: The object key, or None for bucket actions.
         trail: Receives the decisions that are enforced.
-        owner_accounts: The account IDs of other accounts' buckets, by the owner's canonical ID.
-            All checks of a request share this mapping, and `resolve_owner_account` fills it.
+        owner_accounts: Maps a bucket owner's canonical ID to its account ID, for buckets in other
+            accounts. All checks of a request share this mapping, and `resolve_owner_account` fills
+            it.
     """
 
     requester: Requester
@@ -275,7 +276,7 @@ EMPTY_CONTEXT = EmptyContext()
 
 
 class _ResourceContext(msgspec.Struct):
-    """A request context that also provides the keys of the bucket and the object."""
+    """A request context that also provides the condition keys for the bucket and the object."""
 
     access: Access
     bucket: BucketInfo
@@ -343,11 +344,12 @@ def apply_requester_policies(
     A Deny in any policy refuses the request. Otherwise, the account needs the permission, and the
     identity-based policies, the boundary and every layer of session policies must each allow it.
 
-    Within one account, a grant by the resource replaces some of these:
+    Within one account, a resource-based grant waives some of these requirements:
 
-    - A grant to the role replaces the identity-based policies.
-    - A grant to the user, the role session or everyone also replaces the boundary, and the session
-      policies of an assumed role. It never widens a service key or a session without a role.
+    - If the grant is to the role, the identity-based policies do not have to allow the request.
+    - If the grant is to the user, the role session or everyone, the same also goes for the boundary
+      and an assumed role's session policies. The policies that restrict a service key or a session
+      without a role are never waived.
 
     Args:
         resource: The ARN of the resource.
@@ -582,8 +584,8 @@ def record(access: Access, bucket: BucketInfo, decision: Decision) -> None:
 def authorize_account(access: Access, resource: str) -> None:
     """Like `authorize_action`, but with S3's error message.
 
-    This is for ``s3:ListAllMyBuckets``, the actions that create a bucket, and ``iam:PassRole``,
-    which lets Rucket act on behalf of the account.
+    This function is used for listing buckets (``s3:ListAllMyBuckets``), for creating a bucket, and
+    for ``iam:PassRole``, which lets Rucket act on behalf of the account.
 
     Raises:
         AccessDenied: The action is not allowed.

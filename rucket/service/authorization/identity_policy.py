@@ -95,8 +95,8 @@ class ActionPatterns:
     """The Action or NotAction element of a statement, which may name actions of any service.
 
     Args:
-        grants: Whether the element allows its actions. In that case, only a pattern that starts
-            with ``admin:`` matches the actions of the admin API.
+        grants: Whether the statement grants the listed actions. In that case, only a pattern that
+            starts with ``admin:`` matches the actions of the admin API.
 
     Raises:
         MalformedPolicy: A pattern has no service prefix.
@@ -171,9 +171,9 @@ def decide_by_policies(
 
 
 def is_unconditionally_allowed(identity: Identity, action: str, resource: str) -> bool:
-    """Returns whether the identity's policies are known to allow an action in any request context.
+    """Returns whether an identity's policies are known to allow an action unconditionally.
 
-    This takes two prefix tests. False means that the statements must be evaluated.
+    This fast path needs only two prefix tests. False means that the statements must be evaluated.
     """
     relevant: _ActionStatements | None = identity.statements.get(action)
     return (
@@ -211,8 +211,9 @@ def _collect_statements(policies: Iterable[NamedPolicy], action: str) -> _Action
 def read_identity_policy(document: bytes) -> BucketPolicy:
     """Parses a stored identity policy.
 
-    Condition keys are not validated here. If the release that stored a statement did not recognize
-    its actions, the statement may contain arbitrary keys.
+    Condition keys are not validated here, because a stored policy may contain invalid keys. The
+    release that stored the policy validated the keys only in statements whose actions it
+    recognized.
 
     Raises:
         MalformedPolicy: The document is invalid. The message gives the reason.

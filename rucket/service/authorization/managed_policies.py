@@ -27,7 +27,10 @@ _ADMIN_OPERATOR_ACTIONS: Final = tuple(
     SetNodeMaintenance StartJob
     """.split()
 )
-"""The operator's actions. None of them creates credentials or gives access to bucket contents."""
+"""The actions that the ``RucketOperator`` policy allows in addition to the read-only actions.
+
+None of them creates credentials or gives access to bucket contents.
+"""
 
 DENY_ALL: Final = json.dumps(
     {"Version": "2012-10-17", "Statement": [{"Effect": "Deny", "Action": "*", "Resource": "*"}]}

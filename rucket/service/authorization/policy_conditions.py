@@ -124,7 +124,8 @@ TEXT_OPERATORS = frozenset(
 ROOT_NAME = "root:username"
 """An internal key that supplies ``${aws:username}`` for a root user.
 
-A root user has no ``aws:username`` condition key, and conditions cannot refer to this key.
+The ``aws:username`` condition key is not set for a root user, so the variable falls back to this
+internal key. Conditions cannot refer to the internal key directly.
 """
 
 _NULL = "null"
@@ -161,7 +162,7 @@ class Condition(NamedTuple):
     Attributes:
         quantifier: The set operator for multivalued keys, or an empty string.
         operator: The lowercase operator name, without negation.
-        tests: A predicate for each policy value, which tests a request value against it.
+        tests: One predicate per policy value. Each compares its value with a value in the request.
     """
 
     quantifier: str

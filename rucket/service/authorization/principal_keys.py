@@ -50,7 +50,7 @@ def principal_values(requester: Requester, name: str) -> Sequence[str] | None:
 
 
 def claim_values(web_identity: WebIdentity) -> dict[str, Sequence[str] | None]:
-    """Returns the claims of a token by their lowercase condition keys, such as ``issuer:sub``."""
+    """Returns a token's claims, indexed by lowercase condition key, such as ``issuer:sub``."""
     return {
         f"{web_identity.provider}:{claim}".lower(): values or None
         for claim, values in web_identity.claims
@@ -58,7 +58,7 @@ def claim_values(web_identity: WebIdentity) -> dict[str, Sequence[str] | None]:
 
 
 def _principal_arns(requester: Requester) -> Sequence[str] | None:
-    """Returns the ARN of the user or the role, which is never the ARN of a role session.
+    """Returns the user or role ARN. For a role session, this is the ARN of the role itself.
 
     An account root has both its GetCallerIdentity ARN and its policy ARN, and a policy may use
     either.

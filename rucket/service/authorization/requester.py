@@ -122,9 +122,10 @@ class Requester:
 
     @property
     def has_derived_credentials(self) -> bool:
-        """Whether the request uses a service key, or a session other than an access key sign-in.
+        """Whether the request uses a service key or a session.
 
-        Such credentials may not manage the user's keys.
+        Such credentials may not manage the user's keys. A session does not count if the user
+        started it by signing in with their own access key.
         """
         return self.session is not None and not self.session.stands_for_key
 
@@ -180,7 +181,7 @@ class Requester:
 
 
 def principal_name(kind: str, name: str) -> str:
-    """Qualifies a non-``AWS`` principal with its kind, so that it cannot match an account."""
+    """Prefixes a non-``AWS`` principal with its type, so that it cannot match an account."""
     return f"{kind} {name}"
 
 

@@ -1,8 +1,8 @@
 """The IAM actions that each S3 operation requires, depending on the request headers.
 
-Every permission check of an S3 request takes its action from `OPERATIONS`. An operation that reads
-or deletes a second object, such as the source of a copy, uses the entry of GetObject or
-DeleteObject for that object.
+Every permission check for an S3 request takes its action from `OPERATIONS`. An operation that reads
+or deletes a second object, such as the source of a copy, uses the GetObject or DeleteObject entry
+for that object.
 
 Source: S3 User Guide, "Required permissions for Amazon S3 API operations", "Conditional writes" and
 "Conditional deletes", and the Permissions section of each operation in the S3 API Reference.
@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 
 TAGS_IN_BODY: Final = "Tags"
 OWNERS_IN_LISTING: Final = "Owner"
-"""Elements of a request or response body, which the table treats like headers."""
+"""Elements of a request or response body, which `OPERATIONS` treats like headers."""
 
 
 class Enforcement(enum.Enum):
@@ -39,7 +39,7 @@ class Enforcement(enum.Enum):
     BYPASS = enum.auto()
     """The header has no effect."""
     RESPONSE = enum.auto()
-    """The header is left out of the response."""
+    """The request is allowed, but the header is left out of the response."""
 
 
 class HeaderRule(NamedTuple):

@@ -1,7 +1,7 @@
 """Trust policies, which decide who may assume a role.
 
-A trust policy is the resource-based policy of a role. Unlike a bucket policy, it must allow the
-request even within one account.
+A trust policy is the resource-based policy of a role. A request is refused unless the trust policy
+allows it. In contrast to bucket policies, this applies even within one account.
 
 Source: IAM User Guide, "AWS JSON policy elements: Principal" and "Policy evaluation logic".
 """

@@ -39,19 +39,19 @@ _Token = str | _Variable | None
 
 
 class _Run(NamedTuple):
-    """The part of a pattern between two ``*``, as literals with their offsets."""
+    """A subpattern between two ``*`` wildcards, stored as literal strings and their offsets."""
 
     texts: tuple[tuple[int, str], ...]
     size: int  # In characters.
 
     def matches_at(self, text: str, position: int) -> bool:
-        """Returns whether this run matches `text` at `position`."""
+        """Returns whether this subpattern matches `text` at `position`."""
         return position + self.size <= len(text) and all(
             text.startswith(token, position + offset) for offset, token in self.texts
         )
 
     def find(self, text: str, position: int) -> int:
-        """Returns the first offset at or after `position` where this run matches, or -1."""
+        """Returns the first offset at or after `position` where this subpattern matches, or -1."""
         if len(self.texts) > 1:
             found = _compile(self).search(text, position)
             return -1 if found is None else found.start()
@@ -66,7 +66,7 @@ class _Run(NamedTuple):
 
 @lru_cache(maxsize=_CACHED_RUNS_MAX)
 def _compile(run: _Run) -> re.Pattern[str]:
-    """Compiles a regular expression for a run that has ``?`` between its literals."""
+    """Compiles a regular expression for a subpattern that has ``?`` between its literals."""
     expression, position = "", 0
     for offset, token in run.texts:
         expression += "." * (offset - position) + re.escape(token)

@@ -6,7 +6,8 @@ Each target has a stream (`rucket.state.rules.stream_rules`) with a position and
     'l' bucket_id, 8 random bytes                                 a `PendingComparison`
     'a' bucket_id, ordered(key), hlc of the change                a deferred key (same record)
 
-Most objects need no note. A version before the position that has no note has been replicated.
+Most objects do not need a note. If the stream has advanced past a version and there is no note for
+that version, the version has been replicated.
 """
 
 from __future__ import annotations
@@ -44,7 +45,8 @@ class Failure(Record, frozen=True):
     """The reason why a version was not replicated, and the time of the failure.
 
     Attributes:
-        changed: The in-place changes that failed for an existing replica. See `SourceVersion`.
+        changed: The fields that were changed in place but could not be updated on the existing
+            replica. The format is the same as in `SourceVersion.changed`.
     """
 
     reason: str
@@ -56,9 +58,10 @@ class PendingComparison(Record, frozen=True):
     """A pending comparison of a bucket's versions with the target.
 
     Attributes:
-        after: The last key compared, which is initially empty. For a deferred key, the key itself.
-        until_hlc: Versions up to this timestamp may be missing. The log follower sends later
-            versions.
+        after: The last key compared, or empty at the start. If the record describes a deferred key,
+            this field holds that key.
+        until_hlc: Versions up to this timestamp may be missing from the target. The log follower
+            sends later versions.
         is_of_failures: Whether to compare only the keys that have failures.
         refreshes: Whether in-place changes may also be missing.
         since_hlc: The time since which versions may be missing, if different from `until_hlc`.
@@ -156,7 +159,7 @@ def deferred_prefix(bucket_id: int | None = None, key: str | None = None) -> byt
 def defer_key(bucket_id: int, comparison: PendingComparison) -> StreamNote:
     """Builds the note that postpones the replication of a key.
 
-    The comparison's `after` field is the key. The note covers its versions up to `until_hlc`.
+    The note covers the key in `comparison.after`, and its versions up to `comparison.until_hlc`.
     """
     note_key = deferred_prefix(bucket_id, comparison.after) + _NUMBER.pack(comparison.since_hlc)
     return StreamNote(note_key, COMPARISON.encode(comparison))
@@ -174,7 +177,10 @@ def deferred_keys_of(
 
 
 def new_comparison(bucket_id: int, comparison: PendingComparison, token: bytes) -> StreamNote:
-    """Builds the note that requests a comparison. `token` makes the note key unique."""
+    """Builds the note that requests a comparison between a bucket and its target.
+
+    `token` makes the note key unique.
+    """
     return StreamNote(
         comparisons_prefix(bucket_id) + token[: _NUMBER.size], COMPARISON.encode(comparison)
     )

@@ -38,7 +38,11 @@ if TYPE_CHECKING:
 _NOTES_MAX: Final = 1000
 PENDING, COMPLETED, FAILED = "PENDING", "COMPLETED", "FAILED"
 WORST_FIRST: Final = (REPLICA.upper(), FAILED, PENDING, COMPLETED)
-"""With several destinations, the worst status wins. A replica always reports REPLICA."""
+"""The replication statuses in order of precedence.
+
+A version with several destinations reports the worst of their statuses. A replica always reports
+REPLICA.
+"""
 
 
 def replication_status(

@@ -95,8 +95,8 @@ def review_group(context: ServiceContext, root: Requester, declared: DeclaredGro
 def review_user(context: ServiceContext, root: Requester, declared: DeclaredUser) -> Review:
     """Compares a user and the user's key with the declaration, and returns the differences.
 
-    The key is created last, so that it cannot be used before the Deny statements in the user's
-    policies are in effect.
+    If the key is missing, the step that creates it comes last, so that the key cannot be used
+    before the Deny statements in the user's policies are in effect.
 
     Raises:
         NoSuchEntity: A policy or group does not exist.

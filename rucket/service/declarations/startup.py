@@ -27,7 +27,10 @@ NEW_CLUSTER_WAIT_S: Final = 60.0
 
 UNREACHABLE_WAIT_S: Final = 10.0
 SYNC_WAIT_S: Final = 60.0
-"""How long an unreachable region and a reachable region, respectively, may delay readiness."""
+"""How long a node waits for another region before it reports itself as ready.
+
+`UNREACHABLE_WAIT_S` applies if the region is unreachable, and `SYNC_WAIT_S` applies otherwise.
+"""
 
 _CONFIRMATIONS: Final = 2
 """Each region is polled twice, because its handshake does not report a full sync immediately."""
@@ -96,7 +99,7 @@ async def _await_regions(
     regions: Sequence[PeerRegion],
     allow_readiness: Callable[[], None],
 ) -> None:
-    """Waits until nothing is missing, or until this region has the changes of all other regions.
+    """Waits until all declared items exist, or this region has caught up with all other regions.
 
     Across regions, the last write wins. Recreating a declared item here would therefore undo an
     operator's changes elsewhere, such as the deactivation of a key. For that reason, the wait has
@@ -135,11 +138,14 @@ class _RegionProgress:
 
     @property
     def wait_s(self) -> float:
-        """How long to wait for the region before this node may report itself as ready."""
+        """How long to wait for the other region before this node may report itself as ready."""
         return UNREACHABLE_WAIT_S if self._needed_hlc is None else SYNC_WAIT_S
 
     async def has_delivered(self) -> bool:
-        """Returns whether the region has delivered all changes made before it became reachable."""
+        """Returns whether this region has caught up with the other region.
+
+        Only the changes made before the other region became reachable have to arrive.
+        """
         context, local_region = self._context, self._context.settings.region
         with context.index.snapshot() as snapshot:
             # The other region's record is too optimistic if this region has lost data.

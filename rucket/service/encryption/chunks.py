@@ -117,7 +117,7 @@ class StreamSealer:
 
 
 class StreamOpener:
-    """Decrypts the chunks of a stream that cover a byte range of the body.
+    """Decrypts a byte range of the body, using only the chunks that overlap the range.
 
     Args:
         stream_id: The ID of the part, or empty for a single-part object.
@@ -176,7 +176,7 @@ class StreamOpener:
         return self._trimmed(first * (chunk_size - TAG_SIZE_BYTES), plain)
 
     def _trimmed(self, offset: int, plain: list[bytes]) -> bytes:
-        """Trims plaintext pieces that start at body `offset` to the requested range."""
+        """Trims the plaintext to the requested range. `plain` starts at `offset` in the body."""
         size_bytes = sum(map(len, plain))
         before = max(0, self._wanted.offset - offset)
         after = max(0, offset + size_bytes - self._wanted.end)

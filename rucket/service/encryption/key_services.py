@@ -17,7 +17,7 @@ class KeyServices(KeyService):
     """Looks up each key in the backends in order.
 
     Args:
-        services: The backends, which must not be empty. The first backend provides the default key.
+        services: One or more backends. The first backend provides the default key.
     """
 
     def __init__(self, services: Sequence[KeyService]) -> None:

@@ -90,15 +90,15 @@ class ObjectEncryption:
         return self._ring
 
     def with_encryption_enabled(self) -> ObjectEncryption:
-        """Returns a copy with encryption enabled, for a request that asks for encryption."""
+        """Returns a new instance with encryption enabled, for a request that asks for it."""
         return self._copy_with(is_enabled=True)
 
     def with_wrapping(self, wrapping: Wrapping) -> ObjectEncryption:
-        """Returns a copy that encrypts with a master key other than the server's own key."""
+        """Returns a new instance that uses the given master key instead of the server's own key."""
         return self._copy_with(is_enabled=True, wrapping=wrapping)
 
     def with_customer_keys(self, *keys: MasterKey) -> ObjectEncryption:
-        """Returns a copy that can also decrypt objects with the customer keys of a request."""
+        """Returns a new instance that can also decrypt objects using a request's SSE-C keys."""
         return self._copy_with(is_enabled=self.is_enabled, wrapping=self._wrapping, keys=keys)
 
     def _copy_with(

@@ -118,7 +118,7 @@ def list_conflicts(context: ServiceContext, bucket: str, after: str) -> Conflict
 async def restore_conflict(
     context: ServiceContext, bucket_name: str, key: str, conflict_id: str
 ) -> None:
-    """Restores a losing version by copying it to a new current version.
+    """Restores a version that lost a conflict, by copying it to a new current version.
 
     Raises:
         NoSuchBucket, NoSuchVersion: The bucket or the conflict does not exist.

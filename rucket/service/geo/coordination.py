@@ -2,7 +2,8 @@
 
 - In the home region, a conditional write to a Global bucket goes to `HomeRegionWrites`.
 - In any other region, the write is sent to the home region, and the result is pulled back.
-- A delete of a missing object first fetches the object if a client could know about it.
+- If a client deletes an object that is missing here but may have been visible in another region,
+  the object is fetched first.
 
 The region that receives a request authorizes it, verifies and encrypts the body, and builds the
 command. Only the command and the data are sent. The home region therefore does not need to have the
@@ -78,7 +79,8 @@ class RegionCoordinator(Commits):
     """The `Commits` port of a gateway process in a multi-region deployment.
 
     Args:
-        context: A gateway whose commits replicate changes to ``Global`` buckets to a majority.
+        context: The gateway's context. Its `commits` port must ensure that every write to a
+            ``Global`` bucket reaches a majority of the regions.
     """
 
     def __init__(
@@ -200,14 +202,15 @@ class RegionCoordinator(Commits):
 
 
 def coordinator_of(context: ServiceContext) -> RegionCoordinator | None:
-    """Return the coordinator of a gateway, or None if the gateway consults no other region."""
+    """Return a gateway's coordinator, or None if the gateway does not consult other regions."""
     return context.commits if isinstance(context.commits, RegionCoordinator) else None
 
 
 def _is_conditional(command: KeyCommand) -> bool:
     """Return whether a client's command depends on the current state of its key.
 
-    Bucket replication uses conditions only to detect its own retries, which needs no other region.
+    Commands from bucket replication do not count. Their conditions only detect retries, and can be
+    evaluated without consulting another region.
     """
     if isinstance(command, RenameObject):
         return True

@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 TIMEOUT_S: Final = 20.0
 RETRY_PAUSE_S: Final = 0.1
 MERGED: Final = frozenset({Result.TAKEN, Result.GONE})
-"""The results indicating that the receiver has either the change or one that supersedes it."""
+"""These results mean that the receiver has stored the change, or a change that supersedes it."""
 
 _CLOCK_WAITS_MAX: Final = int(TIMEOUT_S / RETRY_PAUSE_S)
 _TRANSFERS_MAX: Final = 3

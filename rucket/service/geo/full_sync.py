@@ -86,10 +86,10 @@ class FullSync(Record, frozen=True):
         after: The last row key, name or object key that was processed.
         knows_removals: Whether tombstones have been sent. A sync started by an earlier release
             sends them last.
-        since_hlc: The other region is missing changes from this time on, and they are no longer in
-            the log. This is 0 if an earlier release started the sync.
-        told_from_hlc: The log stream sends versions after this timestamp. This is also 0 if an
-            earlier release started the sync.
+        since_hlc: The start of the period for which the other region is missing changes. Those
+            changes are no longer in the log. This is 0 if an earlier release started the sync.
+        told_from_hlc: Versions newer than this timestamp are sent by the regular replication
+            stream. This is also 0 if an earlier release started the sync.
     """
 
     stage: _Stage = _Stage.USERS
@@ -101,7 +101,7 @@ class FullSync(Record, frozen=True):
 
     @classmethod
     def entities_only(cls, since_hlc: int) -> FullSync:
-        """Returns a sync of entities only, for a region that has all other data."""
+        """Returns a sync that sends only entities, for a region that already has all other data."""
         return cls(_Stage.ONLY_ENTITIES, since_hlc=since_hlc)
 
     def encode(self) -> bytes:
@@ -121,7 +121,10 @@ class FullSync(Record, frozen=True):
             raise CorruptionError("the progress of a region's full sync", str(error)) from error
 
     def next(self, index: IndexReader) -> tuple[list[Change], FullSync | None]:
-        """Returns the next changes and the following position, which is None at the end. Blocks."""
+        """Returns the next batch of changes and the position from which to continue.
+
+        The position is None when the sync is complete. This is a blocking call.
+        """
         with index.snapshot() as snapshot:
             match self.stage:
                 case _Stage.VERSIONS:
@@ -147,7 +150,7 @@ class FullSync(Record, frozen=True):
         return self.stage in (_Stage.CONFLICTS, _Stage.ONLY_ENTITIES)
 
     def _advance(self, last: bytes | None) -> FullSync | None:
-        """Returns the position after the given row key, or the start of the next stage for None."""
+        """Returns the position after the row key `last`, or the next stage if `last` is None."""
         if last is not None:
             return msgspec.structs.replace(self, after=last)
         if self.stage is _Stage.ONLY_ENTITIES:

@@ -10,10 +10,11 @@
 Step 1 finds every acknowledged write, because any two majorities overlap. It also refuses the write
 before anything is stored if too few regions are reachable.
 
-Step 4 covers a change of the home region, during which two regions can both act as the home. Step 1
-sends the bucket's configuration before it reads. At least one region belongs to both majorities. If
-that region stored the old home region's write first, the new home region finds the write. If it
-learned of the new home region first, the old home region does not acknowledge the write.
+Step 4 is needed because two regions can both act as the home while the home region is being
+changed. In step 1, the new home sends the bucket's configuration to a majority before it reads from
+that majority. In step 4, the old home also contacts a majority, so at least one region is contacted
+by both. If that region stored the old home's write first, the new home finds the write. If it
+learned of the new home first, the old home does not acknowledge the write.
 """
 
 from __future__ import annotations
@@ -89,8 +90,8 @@ class HomeRegionWrites:
     """Commits conditional writes to the ``Global`` buckets whose home is this region.
 
     Args:
-        context: A gateway whose commits replicate changes to a majority, without special handling
-            of conditions.
+        context: The gateway's context. Its `commits` port must replicate changes to a majority of
+            the regions, and must treat conditional writes like any other write.
     """
 
     def __init__(self, context: ServiceContext, keys: KeySync) -> None:
@@ -111,7 +112,7 @@ class HomeRegionWrites:
         """Commit a conditional write from another region.
 
         Raises:
-            MalformedMessageError: the message holds no conditional write.
+            MalformedMessageError: the message does not contain a conditional write.
             OperatingError: the write may or may not have happened.
         """
         return await caused_by(write.origin, self._respond(write))

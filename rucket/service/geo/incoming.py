@@ -5,8 +5,8 @@ versions, which are merged concurrently. Deletions come first, because a bucket 
 another region is kept here unless it is empty.
 
 A small version arrives with its data. If the data is missing, the result is WANTED and the sender
-transfers it in pieces. If a change is ahead of the local clock, the result is AHEAD and the sender
-retries.
+transfers it in pieces. If a change's timestamp is ahead of the local clock, the result is AHEAD and
+the sender retries.
 """
 
 from __future__ import annotations
@@ -96,7 +96,7 @@ class IncomingChanges:
         self._context = context
 
     async def apply(self, batch: Batch) -> BatchResponse:
-        """Durably applies all changes of a batch, except those that are ahead of the local clock.
+        """Durably applies a batch, except for changes with timestamps ahead of the local clock.
 
         Raises:
             RegionRejectedError: The batch cannot be accepted. The message explains the remedy.
@@ -153,7 +153,8 @@ class IncomingChanges:
     async def _commit(self, command: Record) -> Committed | None:
         """Commits a command with retries.
 
-        Returns None if the change is ahead of the local clock or its bucket is not ready.
+        Returns None if the change's timestamp is ahead of the local clock or its bucket is not
+        ready.
         """
         for _ in range(_ATTEMPTS_MAX):
             outcome = await self._context.commits.commit(command)
@@ -409,8 +410,9 @@ def upload_name(metadata: ObjectMetadata) -> str:
 
 
 def transfers_of(snapshot: Snapshot, name: str) -> list[MultipartUpload]:
-    """Return the unfinished transfers with this name. A transfer's initiator is the sending
-    region.
+    """Return the unfinished transfers with this name.
+
+    Each transfer is stored as a multipart upload, with the sending region as its initiator.
     """
     prefix = bucket_prefix(TRANSFERS_ID) + ordered(name)
     rows = snapshot.scan(Table.UPLOADS, prefix, prefix_end(prefix), _TRANSFERS_PER_VERSION_MAX)

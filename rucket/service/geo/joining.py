@@ -40,7 +40,10 @@ class JoinResult(msgspec.Struct, frozen=True):
 
 
 async def join_if_new(context: ServiceContext) -> bool:
-    """Joins if the region has no existing data. Returns whether the region is now joined."""
+    """Adds this region to multi-region replication if it has no existing data.
+
+    Returns whether the region has joined, either now or earlier.
+    """
     with context.index.snapshot() as snapshot:
         if joined_region_name(snapshot):
             return True
@@ -52,7 +55,7 @@ async def join_if_new(context: ServiceContext) -> bool:
 
 
 async def join(context: ServiceContext, *, is_planned: bool) -> JoinResult:
-    """Joins the region with all of its existing data.
+    """Adds this region and all of its existing data to multi-region replication.
 
     Raises:
         InvalidRequest: No other regions are configured, or the region has already joined.

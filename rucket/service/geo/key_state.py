@@ -29,9 +29,9 @@ _TOMBSTONES_PER_KEY_MAX: Final = 4
 def tombstones_of(
     snapshot: Snapshot, bucket_name: str, ref: ObjectRef
 ) -> dict[VersionName, Tombstone]:
-    """Return the tombstones of the null version and of the named version.
+    """Return the tombstones for an object's null version and for `ref.version`.
 
-    If the reference names no version, the tombstones of the newest deleted versions are included.
+    If `ref.version` is None, the result includes the tombstones for the newest deleted versions.
     """
     if ref.version is None:
         start = history_key(bucket_name, ref.key)
@@ -44,13 +44,13 @@ def tombstones_of(
 
 
 def removals_of(snapshot: Snapshot, bucket: BucketInfo, ref: ObjectRef) -> list[Change]:
-    """Return the changes that send the tombstones of an object to another region."""
+    """Return an object's tombstones as a list of changes to send to another region."""
     names = tombstones_of(snapshot, bucket.name, ref)
     return [RemovalChange(bucket.bucket_id, bucket.name, ref.key, name) for name in names]
 
 
 def state_of(snapshot: Snapshot, bucket: BucketInfo, ref: ObjectRef) -> list[Change]:
-    """Return the changes that send an object and its tombstones to another region."""
+    """Return an object and its tombstones as a list of changes to send to another region."""
     changes = removals_of(snapshot, bucket, ref)
     found = find_version(snapshot, bucket.bucket_id, ref.key, ref.version)
     if found is not None:
@@ -61,7 +61,7 @@ def state_of(snapshot: Snapshot, bucket: BucketInfo, ref: ObjectRef) -> list[Cha
 def newest_versions(
     snapshot: Snapshot, bucket: BucketInfo, refs: Sequence[ObjectRef]
 ) -> list[ObjectRef]:
-    """Resolve references without a version ID to the newest version in this region."""
+    """Find the newest local version for each reference that does not specify a version."""
     keys = [ref.key for ref in refs if ref.version is None]
     found = {key: find_version(snapshot, bucket.bucket_id, key, None) for key in keys}
     return [

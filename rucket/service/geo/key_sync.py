@@ -64,7 +64,10 @@ The stream from a healthy region usually delivers the version sooner, which save
 _RELAYS_MAX: Final = 8
 _CHANGES_PER_MESSAGE: Final = 500
 _KEYS_PER_ROUND: Final = OBJECTS_PER_REQUEST_MAX // 2
-"""Half the request limit, because a pull may add one extra reference for each one requested."""
+"""The maximum number of keys to pull at a time.
+
+This is half the per-request limit, because a pull may add a second object reference for each key.
+"""
 
 
 class StillReplicatingError(RegionUnreachableError):
@@ -315,10 +318,10 @@ class KeySync:
             )
 
     def _changes(self, bucket_name: str, refs: Sequence[ObjectRef], select: Select) -> list[Change]:
-        """Return the bucket and the selected rows of the objects.
+        """Return a change for the bucket, followed by the changes that `select` finds for `refs`.
 
-        Nothing is returned for a deleted bucket. The replication stream sends that deletion after
-        the deletions of the bucket's objects.
+        The list is empty if the bucket has been deleted. That deletion is left to the replication
+        stream, which first sends the deletions of the bucket's objects.
         """
         with self._context.index.snapshot() as snapshot:
             bucket = find_bucket(snapshot, bucket_name)
@@ -336,7 +339,10 @@ class KeySync:
         return [ref for ref in dict.fromkeys([*refs, *newest]) if ref not in settled]
 
     async def _encode(self, changes: Sequence[Change], *, with_data: bool = False) -> OutgoingBatch:
-        """Encode the changes to one bucket. If object data is included, not all changes may fit."""
+        """Encode the changes to one bucket.
+
+        If object data is included, the batch may fill up before all changes have been encoded.
+        """
         return await self._context.tasks.run_blocking(self._encode_now, changes, with_data)
 
     def _encode_now(self, changes: Sequence[Change], with_data: bool) -> OutgoingBatch:  # noqa: FBT001

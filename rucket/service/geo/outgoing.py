@@ -67,8 +67,9 @@ _logger = logging.getLogger(__name__)
 
 
 class LargeVersion(NamedTuple):
-    """A version to send in pieces, consisting of a single-version batch and the version's
-    content.
+    """A version that must be sent in pieces.
+
+    `batch` contains only this version, and `content` locates its data.
     """
 
     batch: Batch
@@ -95,7 +96,7 @@ class OutgoingBatch(NamedTuple):
         return content is None or size_of(content) <= SMALL_SIZE_BYTES_MAX
 
     def extract_version(self, index: int) -> LargeVersion:
-        """Extracts a version into a batch of its own."""
+        """Builds a separate batch for the version at `index`, so that it can be sent in pieces."""
         sent, content = self.batch.changes[index], self.contents[index]
         assert isinstance(sent, SentVersion), "only object versions have data"
         assert content is not None, "delete markers have no data"
@@ -105,10 +106,12 @@ class OutgoingBatch(NamedTuple):
 
 
 class OutgoingChanges:
-    """Builds replication messages from the changes of a region.
+    """Builds replication messages from a region's changes.
+
+    The methods are blocking. They may be called from any thread, but only one at a time.
 
     Args:
-        index: A dedicated reader. All calls block and may run in any thread, but not concurrently.
+        index: A dedicated reader.
         sealing_key: The key that encrypts the stored secret access keys.
 
     Attributes:
@@ -211,7 +214,10 @@ class OutgoingChanges:
 
 
 _CHANGES_MAX: Final = CHANGES_PER_BATCH_MAX // 2
-"""The limit is half the batch size, because a single change can produce several messages."""
+"""The message count above which no more changes are added to a batch.
+
+This is half the maximum batch size, because a single change can produce several messages.
+"""
 
 
 def size_of(content: Content) -> int:

@@ -22,7 +22,7 @@ class Peer:
 
     A forwarded request can wait for a conditional write, and a conditional write waits for
     messages. With a shared pool, two busy regions could deadlock by filling their pools with calls
-    that wait for each other. Each of the three levels therefore has a separate pool.
+    that wait for each other. Each of these three kinds of call therefore has a separate pool.
 
     Attributes:
         messages: Runs calls that the other region completes without calling any region.
@@ -43,7 +43,7 @@ class Peer:
     async def call(
         self, pool: Tasks, timeout_s: float, work: Callable[..., T], *arguments: Any
     ) -> T:
-        """Run a blocking call to the region in one of its pools.
+        """Make a blocking call to the region, using one of this peer's thread pools.
 
         Raises:
             RegionUnreachableError: the call timed out, and may still take effect. Also raised

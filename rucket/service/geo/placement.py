@@ -29,7 +29,8 @@ def home_of(settings: ServiceSettings, bucket: BucketInfo) -> str:
 
 
 def is_home_region(settings: ServiceSettings, bucket: BucketInfo) -> bool:
-    """Returns whether this region is the bucket's home region. This is always true for a lone
-    region.
+    """Returns whether this region is the bucket's home region.
+
+    This is always true in a single-region deployment.
     """
     return not settings.other_regions or home_of(settings, bucket) == settings.region

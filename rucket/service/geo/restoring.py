@@ -338,7 +338,7 @@ class Restore:
         await self._apply(msgspec.structs.replace(batch, changes=(completed,)))
 
     async def _apply(self, batch: Batch) -> None:
-        """Applies a batch to the cluster, retrying changes that are ahead of the clock."""
+        """Applies a batch to the cluster, retrying changes whose timestamps are in the future."""
         while True:
             response = await self._incoming.apply(batch)
             if response.ahead_ms > _AHEAD_MS_MAX:

@@ -64,7 +64,7 @@ async def send_pieces(
     content: Content,
     sender: str = "",
 ) -> bytes:
-    """Send the pieces of a version that the other region lacks. Return the ID of the transfer."""
+    """Send a version's pieces, skipping any that the peer already has. Return the transfer ID."""
     name = upload_name(metadata)
     state = await tasks.run_blocking(peer.open_upload, UploadRequest(name, metadata, sender))
     received = frozenset(state.numbers)
@@ -166,7 +166,7 @@ class Uploads:
         return not self._running and not self._waiting
 
     def cancel(self) -> None:
-        """Cancels all transfers, because the stream rewinds to an earlier position."""
+        """Cancels all transfers. Called when the stream rewinds to an earlier position."""
         self._waiting.clear()
         for _, task in self._running.values():
             task.cancel()

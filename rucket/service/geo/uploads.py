@@ -81,7 +81,10 @@ async def store_piece(
 
 
 class _Piece:
-    """Presents a piece as a request body. The piece is already verified and needs no ETag."""
+    """Wraps one piece of a transferred version so that it can be read like a request body.
+
+    The piece has already been verified, and does not need an ETag.
+    """
 
     def __init__(self, data: bytes) -> None:
         self._data = data
@@ -94,7 +97,7 @@ class _Piece:
         return data
 
     def hashers(self) -> Sequence[Hasher]:
-        """Returns no hashers."""
+        """Returns an empty tuple, because the data does not need to be hashed."""
         return ()
 
     def verify(self) -> None:

@@ -134,7 +134,7 @@ async def create_iam_user(
     facts: Callable[[str], Sequence[EntityWrite]] = lambda _: (),
     user_id: str = "",
 ) -> User:
-    """Creates an IAM user without any permissions in the requester's account.
+    """Creates an IAM user in the requester's account. By default, the user has no permissions.
 
     Args:
         facts: Given the new user's ID, returns the writes that set the user's permissions boundary
@@ -214,10 +214,10 @@ async def rename_iam_user(context: ServiceContext, user: User, name: str, path: 
 
 
 def _pin_conflicting_names(context: ServiceContext, user: User) -> tuple[EntityWrite, ...]:
-    """Returns the writes that pin the names of users who have a name conflict with this user.
+    """Returns the writes that pin the current names of any users who conflict with `user`.
 
-    Their names have a suffix, which must become permanent. Otherwise, one of those users would take
-    over the name when this user gives it up.
+    When several users claim the same name, all but one get a suffix. These writes make the suffixes
+    permanent. Otherwise, another user would take over the name when `user` gives it up.
     """
     account_id, _, name = user.name.partition("/")
     with context.index.snapshot() as snapshot:
@@ -417,7 +417,7 @@ async def _update_user(
 
 
 def _reject_root_name(context: ServiceContext, root_id: str, name: str) -> None:
-    """Rejects the name of the account's root user, which would make policies ambiguous."""
+    """Rejects `name` if the account's root user has it, because policies would be ambiguous."""
     root_name = context.index.read(lambda rows: user_name_of(context.settings, rows, root_id))
     if name.lower() == root_name.lower():
         raise EntityAlreadyExists(

@@ -86,10 +86,10 @@ async def update_group(
 
 
 def _pin_conflicting_names(context: ServiceContext, found: ResolvedRecord) -> list[EntityWrite]:
-    """Returns the writes that pin the names of records that have a name conflict with this one.
+    """Returns the writes that pin the current names of any records that conflict with `found`.
 
-    Their names have a suffix, which must become permanent. Otherwise, one of those records would
-    take over the name when this record gives it up.
+    When several records claim the same name, all but one get a suffix. These writes make the
+    suffixes permanent. Otherwise, another record would take over the name when `found` gives it up.
     """
     with context.index.snapshot() as snapshot:
         record_ids = links.claimants(snapshot, found.account_id, found.type, found.name)

@@ -29,12 +29,12 @@ _WITH_SECRET: Final[dict[int, EntityKind[Any]]] = {
 
 
 def wrap_key(secret: bytes, sealing_key: bytes) -> bytes:
-    """Encrypts the material of a session key."""
+    """Encrypts a session key with a key derived from the sealing key."""
     return aes_key_wrap(_wrapping_key(sealing_key), secret)
 
 
 def unwrap_key(wrapped: bytes, sealing_key: bytes) -> bytes:
-    """Decrypts the material of a session key.
+    """Decrypts a session key that was encrypted by `wrap_key`.
 
     Raises:
         CorruptionError: The key was modified, or was wrapped with another sealing key.

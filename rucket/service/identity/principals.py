@@ -29,7 +29,7 @@ def cached(context: ServiceContext, key: Hashable, find: Callable[[Snapshot], T]
 
 
 def resolve_user(context: ServiceContext, user_id: str) -> Requester | None:
-    """Returns the user with a canonical ID, or None if the user is deleted or disabled."""
+    """Returns the user with this canonical ID, or None if the user is deleted or disabled."""
     return cached(context, ("user", user_id), lambda rows: requester_by_id(context, rows, user_id))
 
 

@@ -3,7 +3,7 @@
 Users manage their own keys, and the root of an account manages the keys of its users. Both must
 sign the request with long-term credentials, or with a sign-in session created from them. Otherwise,
 a session or a service key could escape its own policy and expiry by creating an unrestricted key.
-Everyone else needs the ``admin:`` action.
+Everyone else needs permission for the corresponding ``admin:`` action.
 """
 
 from __future__ import annotations

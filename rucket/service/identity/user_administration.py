@@ -173,8 +173,8 @@ async def create_user(
 def _new_canonical_id(context: ServiceContext, name: str) -> str:
     """Generates a canonical ID.
 
-    With multiple regions, the ID is derived from the name, so that concurrent creations of the same
-    name produce the same user.
+    With multiple regions, the ID is derived from the name. If two regions concurrently create a
+    user with the same name, they therefore end up with a single user.
     """
     if context.settings.other_regions:
         return hashlib.sha256(f"rucket user:{name}".encode()).hexdigest()
@@ -221,8 +221,8 @@ async def commit_user_change(
     Before cluster version 4, the whole record is committed instead.
 
     Args:
-        forced_keys: the attributes that the request sets explicitly and that can restrict the user.
-            They are written even if they are unchanged.
+        forced_keys: the attributes to write even if they are unchanged. An attribute belongs here
+            if the request sets it explicitly and it can restrict the user's access.
 
     Returns:
         False if the user has changed since `before` was read, and nothing was committed.

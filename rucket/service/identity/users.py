@@ -91,7 +91,7 @@ def _service_key_credentials(
 
 
 def user_created_hlc(settings: ServiceSettings, snapshot: Snapshot, user_id: str) -> int | None:
-    """Returns when a user was created, 0 for a configured user, or None if there is no user."""
+    """Returns a user's creation time, 0 for a configured user, or None for an unknown user."""
     user = _find_by_id(settings, snapshot, user_id)
     if isinstance(user, User):
         return user.created_hlc

@@ -1,6 +1,7 @@
 """Maps the ``admin:`` actions of MinIO policies to Rucket's ``iam:`` and ``admin:`` actions.
 
-The names cannot be kept. For example, Rucket's ``admin:CreateUser`` creates a whole account.
+MinIO's action names cannot be used unchanged, because some have a different meaning in Rucket. For
+example, Rucket's ``admin:CreateUser`` creates a whole account.
 
 Source: MinIO documentation, "Access Management".
 """

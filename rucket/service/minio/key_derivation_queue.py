@@ -27,7 +27,9 @@ class KeyDerivationQueue:
 
     @contextmanager
     def admitted(self, user_id: str) -> Iterator[None]:
-        """Reserves a slot for a request, so that it cannot be refused after it has taken effect.
+        """Reserves a slot in the queue before a request is processed.
+
+        This ensures that the queue never refuses a request that has already taken effect.
 
         Raises:
             SlowDown: Too many requests are in progress, in total or for this user.

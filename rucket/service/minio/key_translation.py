@@ -49,7 +49,8 @@ class KeyTranslation:
         statement: The statement without the restrictions that depend on `unknown`. It may be used
             as a Deny statement, but as an Allow statement only if `unknown` is empty.
         unknown: The variables and conditions that Rucket cannot evaluate as MinIO does.
-        claims: The claims that were kept, because their absence can only prevent a grant.
+        claims: The single sign-on claims that were left in the statement. Rucket never sets these
+            claims, so they are kept only where a missing value cannot grant extra access.
     """
 
     def __init__(self, original: dict[str, Any], *, allows: bool) -> None:

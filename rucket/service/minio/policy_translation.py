@@ -89,7 +89,10 @@ def is_empty_policy(document: bytes) -> bool:
 
 
 def original_of(document: bytes) -> bytes:
-    """Returns a stored policy without the statements that `translate_policy` would add again."""
+    """Returns a stored policy without the statements that `translate_policy` added.
+
+    The statements are removed only if translating the result reproduces the stored policy.
+    """
     if _IMPLIED_SID.encode() in document:
         try:
             original = _encode([each for each in _statements_of(document) if not _is_implied(each)])
@@ -223,7 +226,7 @@ class _Translator:
     def _restricted(
         self, statement: Statement, texts: list[str], granted: frozenset[str]
     ) -> Statement:
-        """Replaces the patterns that would match more than the granted actions."""
+        """Narrows a statement's action patterns so that they match only the granted S3 actions."""
         if "s3:*" in texts and granted != ACTIONS:
             excluded = [*sorted(ACTIONS - granted), *_OTHER_SERVICES]
             other_elements = {name: value for name, value in statement.items() if name != "Action"}
@@ -282,8 +285,9 @@ class _Translator:
 def _derive_statement(
     statement: Statement, actions: list[str], resources: list[str] | None
 ) -> Statement:
-    """Returns a statement with the same effect and conditions. Without `resources`, it also has
-    the same resources.
+    """Builds a statement for `actions`, copying the effect and conditions from `statement`.
+
+    The resources are also copied, unless `resources` is given.
     """
     copied = ("Condition",) if resources else ("Resource", "NotResource", "Condition")
     return {

@@ -77,9 +77,9 @@ def granted_by(texts: Iterable[str], *, covers_buckets: bool) -> frozenset[str]:
     """Returns the actions that the Action element of an Allow statement grants on MinIO.
 
     Args:
-        covers_buckets: Whether the statement applies to whole buckets. If it does not, MinIO does
-            not let the user make objects public, so the user must not be able to do so with an ACL
-            in Rucket either.
+        covers_buckets: Whether the statement applies to whole buckets. In MinIO, only such a
+            statement can let a user make objects public. In any other statement, a wildcard
+            therefore does not grant the actions that set object ACLs.
     """
     texts = list(texts)
     matched, named = matched_by(texts), {text.lower() for text in texts}

@@ -26,8 +26,9 @@ if TYPE_CHECKING:
     from rucket.ports.cluster import NodeReport
 
 FILL_MARGIN: Final = 0.05
-"""A node is marked out only if the other nodes are this far below the fill limit. The margin keeps
-the rebuilt data from reaching the limit immediately.
+"""How far the other nodes must be below the fill limit before a node can be marked out.
+
+Without this margin, rebuilding the node's data could push them to the limit immediately.
 """
 
 _TEMPORARY_OUTAGE_LEVELS: Final = LEVELS[: LEVELS.index("zone") + 1]
@@ -35,7 +36,7 @@ _TEMPORARY_OUTAGE_LEVELS: Final = LEVELS[: LEVELS.index("zone") + 1]
 
 
 class OutChange(NamedTuple):
-    """A decision to mark a node out or in, with the reason."""
+    """A decision to take a node out of placement or to put it back, and the reason for it."""
 
     name: str
     is_out: bool
@@ -47,7 +48,8 @@ class DownNodeTracker:
 
     Args:
         out_after_s: How long a node may be down before being marked out.
-        fill_max: The fill level, from 0 to 1, above which the other nodes rebuild no data.
+        fill_max: The fill level, from 0 to 1, above which the other nodes do not rebuild a down
+            node's data.
     """
 
     def __init__(self, out_after_s: float, fill_max: float) -> None:
@@ -92,7 +94,7 @@ class DownNodeTracker:
         now_ms: int,
         is_confirmed: Callable[[str], bool] = lambda _: True,
     ) -> OutChange | None:
-        """Returns the next change of a node's state, or None if no change is due.
+        """Returns the next decision to mark a node out or back in, or None if no change is due.
 
         Args:
             replica_count: The number of replicas per blob. At least this many nodes must remain.
@@ -162,7 +164,8 @@ def is_confirmed_down(
     Args:
         reports: The reports of the other nodes that responded. A node that runs an earlier release
             sends no report, and is assumed to agree.
-        reachable: The nodes that the leader reaches by either port, including the leader.
+        reachable: The nodes that the leader can reach, including itself. The nodes in `reports`
+            also count as reachable.
     """
     agreeing = [
         peer

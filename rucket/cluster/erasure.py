@@ -82,8 +82,8 @@ def profile_for_domains(
 ) -> Profile | None:
     """Returns the best profile for a cluster in which a whole failure domain can fail.
 
-    The minimum parity is derived from replication, which tolerates the loss of all replicas but
-    one. Returns None if no profile is suitable.
+    The profile tolerates at least as many lost nodes as replication does (`replica_count` - 1),
+    unless the preferred profile itself tolerates fewer. Returns None if no profile is suitable.
 
     Args:
         preferred: The preferred profile.
@@ -123,7 +123,7 @@ class PieceHeader(NamedTuple):
 
 
 class Coder:
-    """Encodes and decodes the stripes of one profile."""
+    """Encodes and decodes stripes using a given erasure coding profile."""
 
     def __init__(self, profile: Profile) -> None:
         self.profile = profile
@@ -140,7 +140,7 @@ class Coder:
         return size_bytes + (self.piece_size_bytes(rest) if rest else 0)
 
     def last_piece(self, fragment_size_bytes: int) -> tuple[int, int]:
-        """Returns the offset and the size of the last piece of a fragment."""
+        """Returns the offset and size of a fragment's last piece."""
         full_size_bytes = self.piece_size_bytes(STRIPE_SIZE_BYTES)
         offset = (fragment_size_bytes - 1) // full_size_bytes * full_size_bytes
         return offset, fragment_size_bytes - offset

@@ -27,7 +27,7 @@ TOLERATED_LOSSES: Final = 2
 
 
 class FitOfBlobs:
-    """Implements `LayoutCheck` of `rucket.jobs.reencoding`.
+    """Checks whether blobs still fit the cluster. Implements `rucket.jobs.reencoding.LayoutCheck`.
 
     Args:
         local: The local blob store.

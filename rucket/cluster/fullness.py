@@ -24,8 +24,8 @@ reserved space, which takes at most one eighth of each device.
 def is_in_full_minority(devices: Callable[[], Sequence[DeviceView]], members: Members) -> bool:
     """Returns whether this node is full while a majority of the nodes has free space. Blocks.
 
-    The condition can hold only for a minority of the nodes. A cluster that is completely full
-    therefore keeps serving reads and deletions.
+    This can be true for only a minority of the nodes. If the whole cluster is full, it is false on
+    every node, so the cluster keeps serving reads and deletions.
     """
     serving = [device for device in devices() if device.state == DeviceState.OK]
     if not serving or not all(map(_is_full, serving)):

@@ -6,7 +6,7 @@ collector uses the minimum over all nodes.
 Watermarks only rise, so the last watermark of an unreachable node remains valid. A single node must
 not stop garbage collection for the whole cluster, so a node is ignored in these cases:
 
-- The node is unreachable and out, or has been unreachable for too long.
+- The node is unreachable and has been marked out, or has been unreachable for too long.
 - The node is stalled and has no open reads (`rucket.service.open_readers`). Such a node reports
   `NO_READERS`.
 
@@ -34,8 +34,8 @@ if TYPE_CHECKING:
 NO_READERS: Final = (1 << 63) - 1
 """The watermark reported by a node that has no readers.
 
-It is higher than any timestamp, so a leader that runs the previous release also handles it
-correctly.
+It is higher than any timestamp, so it never holds back garbage collection, even if the leader runs
+the previous release and treats it as an ordinary watermark.
 """
 
 _logger = logging.getLogger(__name__)
@@ -79,7 +79,7 @@ def cluster_watermark(
 ) -> Callable[[], int | None]:
     """Returns a function that computes the lowest watermark of all nodes.
 
-    The function blocks for at most the time that a node may take to respond.
+    The function blocks until the other nodes have responded or timed out.
 
     Args:
         local_watermark: Returns the lowest watermark of this node's processes.

@@ -27,8 +27,9 @@ if TYPE_CHECKING:
 LEAVING_GRACE_S: Final = 5.0
 """How long a node still counts toward write quorums after it has begun to leave.
 
-The grace period lets uploads in flight succeed. They are committed before the node first scans for
-blobs to move, which happens `rucket.cluster.blobs.surplus_removal.SETTLED_S` after the change.
+The grace period lets uploads in flight succeed. Those uploads are committed before the node first
+scans for blobs to move, which happens `rucket.cluster.blobs.surplus_removal.SETTLED_S` after the
+change.
 """
 
 QUEUED_MAPS_MAX: Final = 16
@@ -51,7 +52,7 @@ def placement_nodes(
 def holders_of(cluster_map: ClusterMap, blob_id: BlobId) -> Sequence[str]:
     """Returns the nodes that should hold a blob's replicas, or its fragments in order.
 
-    The name is empty for a fragment that has no node because the cluster is too small.
+    If the cluster is too small to give a fragment a node, that fragment's entry is an empty string.
     """
     profile = coding_of(blob_id)
     if profile is None:
@@ -67,7 +68,7 @@ class Members:
         clock: Measures `LEAVING_GRACE_S`. Without a clock, there is no grace period.
 
     Attributes:
-        peers: The clients of all other nodes that have not been removed.
+        peers: A client for every other node that has not been removed.
         full_map: The placement that would apply if no node were out.
         is_rebalancing_enabled: Whether fully redundant blobs are moved to their assigned holders.
         cluster_version: The active cluster version, which determines the requests that all peers
@@ -159,7 +160,7 @@ class Members:
         """Returns how many of the given nodes count toward a write quorum.
 
         A leaving node stops counting after `LEAVING_GRACE_S`, because it may be destroyed as soon
-        as the blobs that it held at that time have been moved.
+        as the blobs that it held at the end of that period have been moved.
         """
         staying = names & self._staying
         if len(staying) == len(names) or self._clock is None:
@@ -176,7 +177,7 @@ class Members:
         return frozenset(name for name, node in self._nodes.items() if node.is_out)
 
     def peers_named(self, names: Iterable[str]) -> list[BlobPeer]:
-        """Returns the clients of the named nodes in order, omitting this node and removed nodes."""
+        """Returns a client for each named node, in order, omitting this node and removed nodes."""
         by_name = self._by_name
         return [by_name[name] for name in names if name in by_name]
 

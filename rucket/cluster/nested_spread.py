@@ -1,7 +1,8 @@
 """Placement over nested failure domains: zones contain racks, and racks contain hosts.
 
-For replicas, the nodes are ordered by straw length and then interleaved by failure domain at every
-level. Any prefix of the ranking is therefore spread as evenly as possible.
+For replicas, the nodes are ordered by a pseudorandom score (their straw length) and then
+interleaved by failure domain at every level. For any N, the first N nodes are therefore spread as
+evenly as possible.
 
 For fragments, each fragment number draws the node with the longest straw, and draws again if that
 node's failure domain already has its share. A domain with several fragments distributes them among
@@ -71,7 +72,7 @@ class NestedSpread:
                 break
 
     def rank(self, group: int) -> Sequence[str]:
-        """Ranks all nodes so that any prefix is spread as evenly as possible at each level."""
+        """Ranks all nodes so that the first N are spread as evenly as possible at each level."""
         ordered = sorted(
             self._nodes, key=lambda node: straw_of(group, node.name, node.weight), reverse=True
         )
@@ -189,7 +190,7 @@ def _assign_one_each(
 def _shares(sizes: tuple[int, ...], count: int) -> Sequence[int]:
     """Divides a number of fragments as evenly as possible among domains of the given sizes.
 
-    The remainder goes to the first positions.
+    The remainder goes to the domains that come first in `sizes`.
     """
     shares = [0] * len(sizes)
     remaining = min(count, sum(sizes))

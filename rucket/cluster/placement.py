@@ -5,9 +5,9 @@ to one of `GROUP_COUNT` placement groups. Each node draws a straw whose length d
 and on the node's name and weight, and the longest straws win. Adding or removing a node therefore
 moves only that node's share of the data.
 
-Replicas go to the first nodes of a group's ranking. Each fragment number is assigned a node that
-stays the same when other nodes join or leave. `Policy` defines the failure domains over which
-replicas and fragments are spread.
+Replicas go to the highest-ranked nodes for the group. For erasure-coded blobs, each fragment is
+assigned its own node, and that assignment stays the same when other nodes join or leave. `Policy`
+defines the failure domains over which replicas and fragments are spread.
 
 Source: Weil et al., "CRUSH: Controlled, Scalable, Decentralized Placement of Replicated Data"
 (2006).
@@ -77,9 +77,8 @@ class Policy(NamedTuple):
 
     Attributes:
         replica_count: The number of replicas of each replicated blob.
-        is_nested: Whether replicas are spread over all levels from the level of `rule` downward.
-            Until the cluster has agreed on a policy, this is False and only the level of `rule` is
-            used.
+        is_nested: Whether replicas are also spread over the smaller failure domains within those
+            that `rule` names. This is False until the cluster has agreed on a policy.
     """
 
     rule: Rule = Rule.REPLICATED
@@ -88,7 +87,9 @@ class Policy(NamedTuple):
 
 
 def parse_location(text: str) -> dict[str, str]:
-    """Parses a location such as ``zone=a,rack=7``. The largest level comes first in the result.
+    """Parses a location such as ``zone=a,rack=7``.
+
+    The result is ordered from the largest failure domain to the smallest.
 
     Raises:
         ValueError: The text is not a valid location.
@@ -167,7 +168,7 @@ class ClusterMap:
         return crc32c(msgspec.json.encode([self.policy, nodes]))
 
     def with_nodes(self, nodes: Iterable[ClusterNode]) -> ClusterMap:
-        """Returns the placement with the same policy for a different set of nodes."""
+        """Returns a map that applies the same policy to a different set of nodes."""
         return ClusterMap(nodes, self.policy)
 
     # --- Replicas
@@ -221,7 +222,7 @@ class ClusterMap:
     def fragment_holders(self, blob_id: BlobId, count: int) -> Sequence[str]:
         """The nodes that should each hold one of the `count` fragments of a blob.
 
-        A node's position is the fragment number that it gets for a new blob. A node keeps its
+        For a new blob, the node at position N in the result gets fragment N. A node keeps its
         fragment if its position changes (`rucket.cluster.blobs.fragment_plan`). If there are too
         few nodes, some names are empty.
         """
@@ -246,7 +247,7 @@ def _flat_domain(node: ClusterNode, rule: Rule) -> str:
 
 
 def failure_domains(node: ClusterNode, rule: Rule) -> Sequence[str]:
-    """Returns a node's failure domains, from the level of the rule downward.
+    """Returns a node's failure domains, from the level that `rule` names down to the smallest.
 
     A level that the location omits is represented by the next smaller domain.
     """

@@ -3,7 +3,7 @@
 A larger weight tends to give a longer straw. All nodes rely on identical results, so these
 functions must never change.
 
-Source: straw2 of Ceph 0.94, `bucket_straw2_choose`.
+Source: the straw2 algorithm in Ceph 0.94, `bucket_straw2_choose`.
 """
 
 from __future__ import annotations

@@ -83,7 +83,10 @@ class BackupSettings(Section):
         return self
 
     def missing_setting_message(self, location: str) -> str:
-        """Returns an error message if `location` needs a missing setting, or an empty string."""
+        """Returns an error message if a setting required for `location` is missing.
+
+        Otherwise, returns an empty string.
+        """
         if not location.startswith(S3_SCHEME):
             return ""
         given = {

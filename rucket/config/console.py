@@ -59,14 +59,14 @@ class ConsoleOidcSettings(Section):
 
 
 class ConsoleSettings(Section):
-    """``[console]``. Used by the console process. The supervisor probes the address.
+    """``[console]``. Used by the console process. The supervisor checks that the port is free.
 
     Attributes:
         enabled: serve the web console.
         bind: host and port for the console. It uses the TLS certificate and the trusted proxies of
             ``[server]``. Default: the host of `server.bind`, and the S3 port plus 80.
         public_url: URL at which browsers reach the console behind a proxy, such as
-            ``https://example.com/console``. It is required if the URL has a path.
+            ``https://example.com/console``. Required if the proxy serves the console under a path.
         oidc: single sign-on through OpenID Connect.
     """
 

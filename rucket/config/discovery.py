@@ -26,7 +26,7 @@ class DnsSource:
 
 @dataclass(frozen=True, slots=True)
 class Ec2Source:
-    """``ec2:TAG=VALUE``."""
+    """``ec2:TAG=VALUE``, which discovers the EC2 instances that have the given tag."""
 
     tag: str
     value: str

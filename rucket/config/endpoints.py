@@ -19,7 +19,8 @@ def read_url(url: str, advice: str) -> SplitResult:
     """Parses an http or https URL.
 
     Raises:
-        ValueError: the URL is invalid. The message is `advice`, unless the URL cannot be split.
+        ValueError: the URL is invalid. The message is `advice`, or a generic message if the URL
+            cannot be parsed at all.
     """
     try:
         parts = urlsplit(url)

@@ -1,8 +1,10 @@
 """Translates MinIO's command line and ``MINIO_*`` variables to Rucket's settings.
 
-Only ``rucket server`` uses this translation. Each variable becomes a source of settings, so that an
-error names the variable. Source: MinIO documentation, "MinIO Server" and "Settings", and the
-documentation of Bitnami's image.
+Only ``rucket server`` uses this translation. Each variable is loaded separately, so that an error
+message can name the variable that caused it.
+
+Source: MinIO documentation, "MinIO Server" and "Settings", and the documentation of Bitnami's
+image.
 """
 
 from __future__ import annotations
@@ -57,7 +59,10 @@ _PLACEHOLDER_CREDENTIALS: Final = {
     "access_key": "minio-root",
     "secret_key": "replaced after loading",
 }
-"""Placeholders for MinIO's root credentials, which may contain characters invalid in `[auth]`."""
+"""Placeholders that stand in for MinIO's root credentials while the settings are validated.
+
+The real credentials may contain characters that `[auth]` does not allow.
+"""
 
 _WITHOUT_LISTENERS: Final = {
     "server": {"bind": f"127.0.0.1:{_API_PORT}"},
@@ -438,7 +443,7 @@ def _has_mount_in(directory: str) -> bool:
 
 
 def _plain_settings(variables: _Variables) -> Iterator[tuple[str, Values]]:
-    """Yields the variables that correspond to a single setting."""
+    """Yields a source for each variable that maps directly to one Rucket setting."""
     for section, key, is_list, names in (
         ("server", "region", False, ("MINIO_SITE_REGION", "MINIO_REGION", "MINIO_REGION_NAME")),
         ("server", "domains", True, ("MINIO_DOMAIN",)),

@@ -130,7 +130,8 @@ class TargetSettings(Section):
         """Returns the TLS context for the target, or None if the connection is not encrypted.
 
         Raises:
-            ConfigurationError: a file cannot be loaded, or would have no effect.
+            ConfigurationError: a certificate or key file cannot be loaded, or is configured for a
+                connection that does not use TLS.
         """
         if not uses_tls:
             if self.ca_file or self.client_cert:

@@ -34,8 +34,8 @@ class IssuerSettings(Section):
         max_session_s: maximum duration of a session that is started with a token from this issuer.
         jwks_url: URL of the issuer's public keys. Default: the URL in its discovery document.
         ca_file: CA certificates (PEM) that verify the issuer, instead of the system's CAs.
-        token_file: file with a bearer token for fetching the keys, which Kubernetes requires. The
-            file is read for every fetch.
+        token_file: file with a bearer token for fetching the keys. Kubernetes requires such a
+            token. The file is read for every fetch.
         timeout_s: timeout for each request to the issuer. It also limits how long a sign-in waits
             for the issuer.
         refetch_interval_s: minimum time between two fetches of the keys by a gateway process.

@@ -1,8 +1,8 @@
 """The server's settings, with their limits and defaults.
 
 `rucket.config.sources` loads the values. Every setting has an effect, and the docstring of each
-section names the processes that use it. This module reads no clock, file or environment variable.
-Secrets have the type ``SecretStr``, which prints as asterisks.
+section names the processes that use it. This module does not read the clock, files or environment
+variables. Secrets have the type ``SecretStr``, which prints as asterisks.
 """
 
 from __future__ import annotations
@@ -408,7 +408,7 @@ class AuthSettings(Section):
 
 
 class MetricsSettings(Section):
-    """``[metrics]``. Used by the maintenance process. The supervisor probes the address.
+    """``[metrics]``. Used by the maintenance process. The supervisor checks that the port is free.
 
     Attributes:
         enabled: serve Prometheus metrics at ``/metrics``.

@@ -1,9 +1,9 @@
 """Loads settings from a file, the environment and the command line. Later sources take precedence.
 
 The file is the argument of ``-c``, or else ``./rucket.toml`` or ``/etc/rucket/rucket.toml`` if
-either exists. The variable ``RUCKET__SECTION__FIELD`` sets ``[section] field``. Each variable is a
-separate source. Each source is checked for unknown keys separately, so that an error can name the
-line or variable.
+either exists. The variable ``RUCKET__SECTION__FIELD`` sets ``[section] field``. Each variable
+counts as its own source. Sources are checked for unknown keys one at a time, so that an error can
+name the line or variable.
 """
 
 from __future__ import annotations
@@ -238,8 +238,8 @@ def _closest_key(path: Sequence[str]) -> str | None:
 def _describe(details: ErrorDetails, sources: Sequence[_Source]) -> str:
     """Formats a validation error with the location of the setting.
 
-    The message omits the value, which may be a secret. Rucket's own validators do quote values in
-    their messages, but never secret ones.
+    This function does not add the invalid value to the message, because it may be a secret. Some of
+    Rucket's validators quote the value themselves, but never if it is secret.
     """
     path = [str(part) for part in details["loc"]]
     if details["type"] == "model_type":
@@ -254,7 +254,7 @@ def _describe(details: ErrorDetails, sources: Sequence[_Source]) -> str:
 
 
 def _locations(path: Sequence[str], message: str, sources: Sequence[_Source]) -> list[str]:
-    """Returns the source locations for an error message.
+    """Returns the places where the invalid settings were set, for use in an error message.
 
     For conflicting settings, these are the locations of all settings that the message names.
     Otherwise, the result is the location of the value at `path` or of the list that contains it.

@@ -149,7 +149,7 @@ class DeviceSettings(Section):
     record its state. Every process that writes blobs uses the remaining settings.
 
     Attributes:
-        path: directory on the device that is reserved for Rucket.
+        path: directory on the device. The directory must be reserved for Rucket.
         weight: relative share of new blobs that the device receives. 0 means no new blobs.
         storage_classes: storage classes to store on this device. Default: all classes that no
             device lists. The archive classes GLACIER and DEEP_ARCHIVE are available only if a
@@ -177,7 +177,7 @@ class ArchiveSettings(Section):
     """``[storage.archive]``. Used by the gateway processes.
 
     Attributes:
-        restore_s: delay after RestoreObject until an archived object is readable.
+        restore_s: how long an archived object takes to become readable after RestoreObject.
     """
 
     restore_s: float = Field(default=0.0, ge=0, le=7 * 86_400)
@@ -200,8 +200,9 @@ class AccessLogSettings(Section):
     processes.
 
     Attributes:
-        interval_s: time that each gateway process collects log lines before they are delivered.
-        object_size_bytes: combined size of the lines for all buckets that triggers early delivery.
+        interval_s: how long each gateway process collects log lines before they are delivered.
+        object_size_bytes: lines are delivered early once their total size across all buckets
+            reaches this value.
         backlog_bytes_max: maximum size of undelivered lines. Additional lines are dropped.
     """
 
@@ -217,9 +218,9 @@ class StorageSettings(Section):
         data_dir: data directory, which holds the metadata. It also holds the blobs unless `devices`
             is set.
         devices: devices for blobs. Default: the ``blobs`` directory in `data_dir`.
-        finish_upgrades: when a new release starts writing formats that the previous release cannot
-            read. With ``auto``, each node switches on its first start. With ``manual``, you can
-            roll back until you run ``rucket cluster finish-upgrade``.
+        finish_upgrades: controls when a new release starts writing formats that the previous
+            release cannot read. With ``auto``, each node switches on its first start. With
+            ``manual``, you can roll back until you run ``rucket cluster finish-upgrade``.
     """
 
     data_dir: Annotated[Path, AfterValidator(_absolute)] = Field(

@@ -40,7 +40,7 @@ _logger = logging.getLogger(__name__)
 
 
 def find_sections() -> list[Section]:
-    """Returns the section of each subpackage of `rucket.console.pages`."""
+    """Returns the `Section` defined by each subpackage of `rucket.console.pages`."""
     found = pkgutil.iter_modules(pages.__path__, f"{pages.__name__}.")
     return [importlib.import_module(module.name).SECTION for module in found if module.ispkg]
 

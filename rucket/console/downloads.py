@@ -16,7 +16,7 @@ _SANDBOX: Final = (
     "sandbox; default-src 'none'; style-src 'unsafe-inline'; img-src data:; media-src 'self'; "
     "frame-ancestors 'none'"
 )
-"""The policy that isolates a document in its own origin and disables its scripts and forms."""
+"""A Content Security Policy that gives a document its own origin and disables scripts and forms."""
 
 _MEDIA: Final = re.compile(
     r"image/(png|jpeg|gif|webp|avif|bmp|x-icon|svg\+xml)|(video|audio)/[a-z0-9.-]+"

@@ -20,7 +20,7 @@ class BrokenResponseError(OSError):
 
 
 class Stream:
-    """A response whose body has not been read yet. The request starts immediately.
+    """A response whose body has not been read yet. Creating this object starts the request.
 
     Attributes:
         status: the HTTP status, which is known after `wait_for_headers`.

@@ -1,4 +1,4 @@
-"""The settings and the ports that the console receives from the server."""
+"""The settings and dependencies that the console receives from the server."""
 
 from __future__ import annotations
 

@@ -11,7 +11,7 @@ from rucket.console.page import FormError
 
 
 def revision_of(text: str) -> str:
-    """Returns the digest of a stored value, which its form sends back in a hidden field."""
+    """Returns the digest of a stored value. A form sends the digest back in a hidden field."""
     return hashlib.sha256(text.encode()).hexdigest()[:16]
 
 

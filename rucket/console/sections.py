@@ -36,14 +36,14 @@ class PageRoute:
 
 @dataclass(frozen=True, slots=True)
 class Section:
-    """The routes and the navigation entries of one area."""
+    """The routes and navigation entries for one area of the console."""
 
     routes: Sequence[PageRoute]
     navigation: Sequence[NavItem] = ()
 
 
 def get(path: str, handler: Handler) -> PageRoute:
-    """Declares a route that changes nothing."""
+    """Declares a GET route, whose handler must not change any state."""
     return PageRoute("GET", path, handler)
 
 

@@ -56,7 +56,7 @@ def sign_in_form(
 
 
 def start_session(page: Page, result: Element, next_url: str, federated_name: str = "") -> Response:
-    """Stores the credentials of an STS response in the session cookie.
+    """Stores the credentials from an STS response in the session cookie.
 
     Args:
         federated_name: the name of a user who has signed in through OpenID Connect.

@@ -21,7 +21,7 @@ _IPV6_SUBSCRIBER_BITS: Final = 64
 
 
 class _Limit:
-    """Allows a burst of failures for each name, and then one failure per interval."""
+    """Allows a burst of failures per client or access key, and then one failure per interval."""
 
     def __init__(self, burst: int, interval_s: float) -> None:
         self._interval_s = interval_s

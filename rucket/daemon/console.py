@@ -30,7 +30,10 @@ if TYPE_CHECKING:
     from rucket.store.index.row_versions import RowVersions
 
 _NICENESS: Final = 5
-"""The console's nice value. On a busy core, S3 requests get three times as much CPU time."""
+"""The console's nice value.
+
+On a busy core, a process that serves S3 requests gets three times as much CPU time as the console.
+"""
 
 _logger = logging.getLogger(__name__)
 

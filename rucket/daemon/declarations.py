@@ -28,7 +28,10 @@ _LISTEN_DELAY_S_MAX: Final = 30.0
 
 
 class StartupDeclarations:
-    """The declarations of the running server. Nothing is pending until `prepare` is called."""
+    """The server's ``[declare]`` settings, and whether they have been applied.
+
+    There is nothing to apply until `prepare` is called.
+    """
 
     def __init__(self) -> None:
         self._declarations = Declarations()
@@ -50,7 +53,7 @@ class StartupDeclarations:
     async def apply(
         self, context: ServiceContext, connect_regions: Callable[[], Mapping[str, RegionClient]]
     ) -> None:
-        """Applies the declarations unless they were already applied since the server started."""
+        """Applies the declarations unless they have been applied since the server started."""
         if self._state[0] == _APPLIED:
             return
 

@@ -210,7 +210,7 @@ class IndexRepair:
         return True
 
     def report_replaced(self) -> None:
-        """Records that the index was set aside, which makes a scheduled rebuild unnecessary.
+        """Records that the damaged index was moved aside, so a scheduled rebuild is unnecessary.
 
         Raises:
             StorageFullError, DeviceError: the new state cannot be stored.

@@ -1,7 +1,8 @@
 """The maintenance process, which runs a node's background jobs (`rucket.jobs.runner`).
 
 The process also monitors the cluster, replication backlogs and open files. These monitors are not
-jobs and cannot be paused, because peers, metrics and repair would then act on stale information.
+jobs and cannot be paused. Pausing them would leave peers, metrics and repair with stale
+information.
 """
 
 from __future__ import annotations
@@ -256,7 +257,7 @@ def _build_reencode_job(
     metrics: RepairMetrics,
     throttle: Throttle,
 ) -> Job:
-    """Builds the job that re-encodes blobs with too many or too few fragments for the cluster."""
+    """Builds the job that re-encodes blobs whose fragment count does not suit the cluster."""
     cluster, gateway = settings.cluster, parts.context
     layout_check = FitOfBlobs(parts.devices.blobs, members)
     widening = WideningPolicy(

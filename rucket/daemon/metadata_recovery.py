@@ -1,7 +1,8 @@
 """Finds a source for replacing a node's corrupt metadata: its own log and checkpoints, or its
 peers.
 
-The source is confirmed before anything is set aside (`rucket.datadir.damaged_metadata`).
+The corrupt files are moved aside only after a usable source has been found
+(`rucket.datadir.damaged_metadata`).
 """
 
 from __future__ import annotations
@@ -36,8 +37,9 @@ if TYPE_CHECKING:
     from rucket.ports.member_transport import MemberTransport
 
 SET_ASIDE_MAX: Final = 3
-"""Maximum number of times that corrupt metadata is set aside. After that, the disk is considered
-unreliable.
+"""Maximum number of times that corrupt metadata is moved aside and replaced.
+
+After that, the disk is considered unreliable.
 """
 
 _POLL_INTERVAL_S: Final = 1.0
@@ -49,7 +51,7 @@ _logger = logging.getLogger(__name__)
 async def await_metadata_source(
     settings: Settings, damage: DamagedMetadataError, stop: StopSignal
 ) -> None:
-    """Waits until corrupt metadata can be replaced, and then requests that it be set aside.
+    """Waits until corrupt metadata can be replaced, and then requests that it be moved aside.
 
     Returns without making the request if this node is not in a cluster or is stopping.
     """

@@ -6,8 +6,8 @@ Each step has three phases:
 2. The caller makes the Raft log's records durable.
 3. `finish` returns the remaining messages and the entries to apply.
 
-The `RaftNode` must not be used between `begin` and `finish`. With more than one tick per sync, a
-leader would count entries as durable before they had reached its own disk.
+The `RaftNode` must not be used between `begin` and `finish`. If Raft ran another tick before the
+log was synced, a leader would count entries as durable before they had reached its own disk.
 """
 
 from __future__ import annotations
@@ -40,7 +40,7 @@ class RaftNode:
     """A node of the Raft group.
 
     Args:
-        name: The name of the voter, which must be unique to this Raft log.
+        name: The voter's name. It must never be reused with a different Raft log.
         raft_log: The persistent state, restored from disk.
         applied: The index of the last applied entry.
         clock_s, random: A monotonic clock, and a source of random numbers from 0 to 1.
@@ -178,7 +178,7 @@ class RaftNode:
         return messages, entries
 
     def step_down_if_removed(self) -> None:
-        """Steps down if this leader's own removal has been applied (thesis §4.2.2).
+        """Steps down if this leader's own removal has been applied (Ongaro's thesis, §4.2.2).
 
         The most up-to-date node takes over immediately. pysyncobj alone would keep counting the
         removed leader in every majority.
@@ -211,7 +211,7 @@ class RaftNode:
     def responds_immediately(self, requester: str, term: int) -> bool:
         """Returns whether a read can be served without contacting other nodes.
 
-        This method changes no state, so it may be called between `begin` and `finish`.
+        This method does not change any state, so it may be called between `begin` and `finish`.
         """
         return self._guard.responds_immediately(requester, term)
 
@@ -223,7 +223,7 @@ class RaftNode:
         """Resumes Raft from a position that this node has reached through catch-up.
 
         Matching entries after that position are retained, because other nodes may rely on them
-        (§7).
+        (Raft paper, §7).
         """
         if snapshot_metadata.index > self.applied:
             if self.raft_log.term_at(snapshot_metadata.index) == snapshot_metadata.term:
@@ -246,7 +246,8 @@ class RaftNode:
 
         Returns whether the change was proposed.
 
-        Only the leader can propose a change, and only one change may be pending (thesis §4.1).
+        Only the leader can propose a change, and only one change may be pending (Ongaro's thesis,
+        §4.1).
         """
         if not self.is_leader or name == self.name or not self._can_change():
             return False
@@ -258,7 +259,7 @@ class RaftNode:
 
     @property
     def has_pending_change(self) -> bool:
-        """Whether the Raft log contains a membership change that is not applied yet."""
+        """Whether the Raft log contains a membership change that has not been applied yet."""
         unapplied = self.raft_log.slice(self.applied + 1, self.raft_log.last_index)
         return any(is_membership_change(entry.command) for entry in unapplied)
 

@@ -1,4 +1,4 @@
-"""Chooses the single node that bootstraps a cluster and selects the first voters. No I/O.
+"""Chooses which node will bootstrap the cluster and select its first voters. No I/O.
 
 The choice is based on the handshakes of the nodes that do not yet belong to a cluster:
 

@@ -53,7 +53,7 @@ _logger = logging.getLogger(__name__)
 
 
 class CatchUpHost(Protocol):
-    """The view of the local node used during catch-up."""
+    """The operations that catch-up needs from the local node."""
 
     def send(self, name: str, message: Message) -> None:
         """Sends a message to another node."""
@@ -126,7 +126,7 @@ class CatchUp:
         self._requested_s = 0.0
 
     def on_response(self, name: str, message: Fetched | CheckpointPiece) -> None:
-        """Stores a response for the next step."""
+        """Stores a response so that the next step can process it."""
         if isinstance(message, Fetched):
             self._fetched = name, message
         else:

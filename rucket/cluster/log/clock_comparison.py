@@ -51,7 +51,7 @@ class Deviation(NamedTuple):
 
 
 class ClockComparison:
-    """This node's measurements of the clocks of other nodes."""
+    """This node's measurements of the other nodes' clocks."""
 
     def __init__(self) -> None:
         self._samples: dict[str, deque[_Sample]] = {}
@@ -64,7 +64,7 @@ class ClockComparison:
         samples.append(_Sample(sampled_s, uncertainty_ms, wall_ms - sampled_s * 1000))
 
     def forget(self, node: str) -> None:
-        """Discards the samples of a node that has become unreachable."""
+        """Discards the clock samples for a node that has become unreachable."""
         self._samples.pop(node, None)
 
     def has_samples(self, nodes: Collection[str]) -> bool:
@@ -137,12 +137,12 @@ class ClusterClock:
         self._comparison.record_sample(node, wall_ms, requested_s, self._clock.monotonic_s())
 
     def forget(self, node: str) -> None:
-        """Discards the samples of a node that has become unreachable."""
+        """Discards the clock samples for a node that has become unreachable."""
         self._comparison.forget(node)
 
     @property
     def is_wrong(self) -> bool:
-        """Whether this node's clock is too far from those of a majority of the voters."""
+        """Whether this node's clock differs too much from the time that most voters agree on."""
         local = self.deviations.get(self._node)
         return local is not None and local.is_wrong
 

@@ -32,7 +32,8 @@ class CommittedCommands:
         log: The WAL, which holds only committed commands.
 
     Attributes:
-        tip: The last command. The tip lags behind `last` while commands are being written.
+        tip: Identifies the last command whose write has finished. It lags behind `last` while
+            commands are being written.
     """
 
     def __init__(self, log: Wal) -> None:
@@ -85,7 +86,7 @@ class CommittedCommands:
 
         Entries after `last_index` are not copied.
 
-        Blocks, and must be called during startup.
+        This method blocks and must be called during startup.
         """
         start = raft_log.index_containing(self.last)
         if start is None:

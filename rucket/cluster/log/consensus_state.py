@@ -59,7 +59,7 @@ class ConsensusState:
         self.had_data = self.is_unsaved = False
 
     def observe(self, name: str, record_number: int) -> bool:
-        """Records a voter's newest durable record number, and returns whether the number is new.
+        """Stores the number of a voter's newest durable record, and returns whether it increased.
 
         The report may come from the voter itself or from another node.
         """
@@ -72,7 +72,7 @@ class ConsensusState:
     def record_numbers(self, voters: Collection[str]) -> tuple[tuple[str, int], ...]:
         """Returns the highest record number seen from each voter.
 
-        The numbers of nodes that are not voters are discarded.
+        Entries for nodes that are not voters are discarded.
 
         If `voters` is empty, all numbers are returned, because a node that has lost its Raft log
         does not know the voters.

@@ -76,12 +76,13 @@ class _Peer:
 
     Attributes:
         history: The history from the peer's latest handshake.
-        is_checked: Whether this node has completed every comparison that is possible.
-        is_matched: Whether the peer's history needs no further lookup during this connection.
+        is_checked: Whether this node has completed all the comparisons that it can make.
+        is_matched: Whether the comparison found no conflict, so the lookup does not have to be
+            repeated while this connection lasts.
         differs: Whether this node has found a conflict.
         is_rejected: Whether a majority confirmed this node's leadership after the conflict.
-        claimed_record: The number of a Raft log record that the peer has seen from this node but
-            that is missing locally.
+        claimed_record: A record number that the peer has seen from this node, if that record is
+            missing from the local Raft log. Otherwise 0.
     """
 
     name: str
@@ -97,7 +98,7 @@ class _Peer:
 
 
 def tips_conflict(first: Tip, second: Tip) -> bool:
-    """Return whether two commands conflict, which means that their histories have diverged."""
+    """Returns whether two commands conflict, which means that their histories have diverged."""
     if not (first.hlc and second.hlc):
         return False
     if first.sequence_number != second.sequence_number:
@@ -108,7 +109,7 @@ def tips_conflict(first: Tip, second: Tip) -> bool:
 
 
 def raft_log_conflicts(raft_log: RaftLog, other: History) -> bool:
-    """Return whether another node's last committed entry conflicts with the local Raft log."""
+    """Returns whether another node's last committed entry conflicts with the local Raft log."""
     committed = raft_log.commit_index
     if not (other.index and committed >= raft_log.first_index > 0):
         return False
@@ -129,7 +130,8 @@ class DivergenceDetector:
         session: random bytes that identify this process.
 
     Attributes:
-        excluded: the consensus names of the peers with which no Raft message may be exchanged.
+        excluded: the consensus names of the peers that this node must not exchange Raft messages
+            with.
     """
 
     def __init__(self, session: bytes, ports: DivergencePorts) -> None:
@@ -142,7 +144,7 @@ class DivergenceDetector:
 
     # --- handshakes
     def describe(self, *, is_leader: bool) -> History:
-        """Return this node's committed position and comparison results for a handshake."""
+        """Returns this node's committed position and comparison results for a handshake."""
         raft_log, peers = self._ports.raft_log(), self._peers.values()
         term = raft_log.term_at(raft_log.commit_index) if raft_log.is_bootstrapped else None
         index = 0 if term is None else raft_log.commit_index
@@ -161,13 +163,13 @@ class DivergenceDetector:
         )
 
     def observe(self, handshake: Handshake, claimed_record: int) -> None:
-        """Compare the history in a peer's handshake with the local history.
+        """Compares the history in a peer's handshake with the local history.
 
         Nodes that run an earlier release do not send a history.
 
         Args:
-            claimed_record: The number of a record that the peer has seen from this node but that
-                the local Raft log lacks, or 0 if there is none.
+            claimed_record: The highest record number that the peer has seen from this node, if that
+                record is missing from the local Raft log. Otherwise 0.
         """
         node, history = node_of(handshake.name), handshake.history
         peer = self._peers.get(node)
@@ -188,7 +190,7 @@ class DivergenceDetector:
         self._update_exclusion(peer)
 
     def link_lost(self, name: str) -> None:
-        """Discard the result of a successful comparison when the connection to a peer is lost.
+        """Discards the result of a successful comparison when the connection to a peer is lost.
 
         The histories can diverge while the nodes are disconnected.
         """
@@ -196,11 +198,11 @@ class DivergenceDetector:
             peer.is_checked = peer.is_matched = peer.rejects_this_node = False
 
     def is_trusted(self, name: str, leader: str | None) -> bool:
-        """Return whether to trust the Raft log record numbers that a peer reports for the voters.
+        """Returns whether to trust the Raft log record numbers that a peer reports for the voters.
 
-        A node with a different history still reports the records that a restored voter has lost. If
-        the majority trusted that report, the restored voter would give up its vote and the cluster
-        would lose its quorum.
+        Suppose that a voter was restored from a snapshot and now belongs to the majority. A peer
+        with the old history still reports the records that this voter has lost. If that report were
+        trusted, the voter would give up its vote and the cluster would lose its quorum.
         """
         peer = self._peers.get(node_of(name))
         if peer is None:
@@ -211,10 +213,10 @@ class DivergenceDetector:
         return is_mutual and name not in self._conflicting
 
     def claimed_record(self, name: str) -> int:
-        """Return the record number that a peer reported but the local Raft log did not contain.
+        """Returns the number of the Raft log record that, according to a peer, this node has lost.
 
-        Returns 0 if the peer has reported no such record. Otherwise, the peer stays excluded from
-        Raft until it is trusted or is found to have a different history.
+        Returns 0 if the peer has not reported a lost record. Otherwise, the peer stays excluded
+        from Raft until it is trusted or is found to have a different history.
         """
         peer = self._peers.get(node_of(name))
         return 0 if peer is None else peer.claimed_record
@@ -251,7 +253,7 @@ class DivergenceDetector:
         )
 
     async def _look_up(self) -> None:
-        """Check the last command of each lagging peer against the local write-ahead log."""
+        """Checks the last command of each lagging peer against the local write-ahead log."""
         while self._lookups:
             peer = self._lookups.pop(next(iter(self._lookups)))
             other = peer.history.tip
@@ -267,7 +269,7 @@ class DivergenceDetector:
         self._is_looking_up = False
 
     def _read_tip(self, number: int) -> Tip | None:
-        """Read a command from the write-ahead log. Return None if it is unavailable. Blocks."""
+        """Reads a command from the write-ahead log. Returns None if it is unavailable. Blocks."""
         try:
             with closing(LogTail(self._ports.disk, self._ports.log_directory)) as tail:
                 return tip_of(tail.read(number - 1, number, 1)[0])
@@ -305,14 +307,14 @@ class DivergenceDetector:
             )
 
     def _is_ahead(self, peer: _Peer) -> bool:
-        """Return whether a peer has applied more commands than this node has received."""
+        """Returns whether a peer has applied more commands than this node has received."""
         raft_log = self._ports.raft_log()
         received = raft_log.sequence_number_at(raft_log.last_index)
         return peer.history.tip.sequence_number > max(received, self._ports.commands.last)
 
     # --- the leader
     def may_read(self, name: str) -> bool:
-        """Return whether a leader may confirm the reads of a peer."""
+        """Returns whether this leader may give a read index to a peer."""
         peer = self._peers.get(node_of(name))
         if peer is None:
             return True
@@ -321,7 +323,7 @@ class DivergenceDetector:
         return peer.is_matched and name not in self.excluded
 
     def reject_diverged(self, leader: RaftNode) -> None:
-        """Reject the peers with a conflicting history, once a majority has confirmed this leader.
+        """Rejects the peers with a conflicting history, once a majority has confirmed this leader.
 
         A confirmed leader has every committed command (Raft §5.4), so a peer with more commands
         conflicts as well.
@@ -349,7 +351,7 @@ class DivergenceDetector:
     # --- a node without a leader
     @property
     def problem(self) -> str:
-        """A message about history conflicts that may explain a missing leader. Empty if none."""
+        """Describes any history conflicts, which may be why there is no leader. Empty if none."""
         if not self._conflicting:
             return ""
         nodes = ", ".join(sorted(map(node_of, self._conflicting)))
@@ -359,7 +361,7 @@ class DivergenceDetector:
         )
 
     def stop_if_rejected(self) -> None:
-        """Stop this node if the cluster's leader has rejected its history.
+        """Stops this node if the cluster's leader has rejected its history.
 
         Call this method only while this node is not following a leader.
 

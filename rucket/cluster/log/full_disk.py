@@ -1,4 +1,7 @@
-"""Handles a full disk. The node acknowledges nothing, and the other nodes continue without it."""
+"""Retries log writes while the disk is full.
+
+In the meantime, this node does not acknowledge anything, and the other nodes continue without it.
+"""
 
 from __future__ import annotations
 

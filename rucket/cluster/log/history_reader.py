@@ -1,8 +1,8 @@
 """Reads the cluster's log from the local WAL, and older records from other nodes.
 
-A node that joined from a checkpoint has the log only from that position onward, but may have to
-continue work that earlier leaders began before that position. All nodes store the same commands
-under the same sequence numbers.
+A node that joined from a checkpoint has only the records after that checkpoint. It may need older
+records to continue an earlier leader's work, such as delivering notifications. Any node that still
+has them can supply them, because all nodes store the same commands under the same sequence numbers.
 """
 
 from __future__ import annotations
@@ -42,7 +42,8 @@ class ClusterLogReader(LogReader):
 
         Raises:
             LogPositionLostError: No node has the record that follows `after`.
-            DeviceUnavailableError: A node that may have the record is unreachable but not yet out.
+            DeviceUnavailableError: A node that may have the record is unreachable and has not been
+                marked out yet.
         """
         try:
             return self._local.read(after, last, size_bytes_max)

@@ -29,7 +29,7 @@ class Learners:
     """The leader's view of the learners, with a cache of the commands that they may lack.
 
     Attributes:
-        positions: The last command of each learner, by name.
+        positions: The sequence number of each learner's last command, keyed by name.
     """
 
     def __init__(self) -> None:
@@ -47,17 +47,17 @@ class Learners:
             self._size_bytes -= len(self._cache.popleft().payload)
 
     def recent(self, sequence_number: int) -> LogEntry | None:
-        """Return a command if it is still cached."""
+        """Returns a command if it is still cached."""
         position = sequence_number - self._cache[0].sequence_number if self._cache else -1
         return self._cache[position] if 0 <= position < len(self._cache) else None
 
     def record_progress(self, name: str, position: int) -> None:
-        """Records the last command that a learner reports."""
+        """Records the log position that a learner has reported."""
         self.positions[name] = position
         self._sent.setdefault(name, position)
 
     def pause_streaming(self, name: str) -> None:
-        """Stops sending commands to a learner that is catching up and could not use them."""
+        """Stops sending commands to a learner that is catching up, since it cannot use them yet."""
         self._sent.pop(name, None)
 
     def on_disconnected(self, name: str) -> None:
@@ -70,8 +70,8 @@ class Learners:
     ) -> Mapping[str, LearnerHeartbeat]:
         """Returns the heartbeat to send to each learner.
 
-        All entries up to `snapshot_metadata` are applied, and `hlc` is the timestamp of the last
-        command.
+        `snapshot_metadata` identifies the last entry that the leader has applied, and `hlc` is the
+        timestamp of the last command.
         """
         reported_s, reported_index = self._last_heartbeat
         if snapshot_metadata.index == reported_index and now_s - reported_s < LEARNER_HEARTBEAT_S:
@@ -101,7 +101,7 @@ class LearnerWork(NamedTuple):
 
     Attributes:
         leader: The leader that sent the latest message.
-        snapshot_metadata: The entry that the learner reaches by applying `commands`.
+        snapshot_metadata: The learner's Raft position once it has applied `commands`.
         has_gap: Whether further commands must be fetched from `fetch_from`.
     """
 
@@ -116,8 +116,8 @@ class Learner:
     """The state of this node while it follows the leader as a learner.
 
     Attributes:
-        snapshot_metadata: The position reached. None if the node is a voter or has not followed a
-            leader yet.
+        snapshot_metadata: The Raft position that this node has reached. None if the node is a voter
+            or has not followed a leader yet.
         is_history_verified: Whether the local WAL is known to match the cluster's history.
     """
 
@@ -127,7 +127,7 @@ class Learner:
         self._heartbeats: list[tuple[str, LearnerHeartbeat]] = []
 
     def observe(self, name: str, heartbeat: LearnerHeartbeat) -> None:
-        """Stores a message from the leader for the next step."""
+        """Stores a message from the leader so that the next step can process it."""
         self._heartbeats.append((name, heartbeat))
 
     def follow(self, snapshot_metadata: SnapshotMetadata) -> None:

@@ -42,7 +42,8 @@ class LeaseHolder:
     def prepare_request(self, member: RaftNode) -> bool:
         """Returns whether the next read index request should ask for a lease.
 
-        If so, this node also promises not to vote, as a lease requires.
+        If so, this node also promises not to vote for a while, which helps to prevent a new leader
+        from being elected during the lease.
         """
         now_s = self._clock.monotonic_s()
         if now_s - self._idle_since_s < IDLE_S_MIN or not member.may_request_lease:

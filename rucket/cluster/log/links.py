@@ -123,7 +123,7 @@ class Links:
         self._listener: Listener | None = None
 
     async def start(self) -> None:
-        """Starts listening, and spawns a task for each peer that keeps its link connected."""
+        """Starts listening, and spawns one task per peer to keep the link connected."""
         self._listener = await self._transport.listen(self._serve)
         for node in self._links:
             self._tasks.spawn_essential(self._maintain_link(node), f"link-{node}")
@@ -187,7 +187,7 @@ class Links:
             await self._tasks.sleep(_RECONNECT_S)
 
     async def _run_connection(self, link: _Link, node: str, connection: Connection) -> NoReturn:
-        """Runs an outgoing connection, over which the peer sends only handshakes."""
+        """Handles an outgoing connection until it fails. The peer sends back only handshakes."""
         link.connection = connection
         link.handshakes_sent_s.clear()
         self._send_handshake(link, connection)

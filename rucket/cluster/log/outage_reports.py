@@ -22,7 +22,7 @@ _logger = logging.getLogger(__name__)
 
 
 async def report_outages(tasks: Tasks, log: ReplicatedLog) -> NoReturn:
-    """Logs the loss of the leader, once per reason, and logs the recovery."""
+    """Logs a warning when the leader is lost, when the cause changes, and when service resumes."""
     reported = ""
     check_count = 0
     while True:

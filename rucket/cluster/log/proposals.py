@@ -2,7 +2,7 @@
 
 Proposals are numbered and are resent after a reconnect, and the leader drops duplicates. After
 an election, it is unknown at first whether the pending proposals were committed. Once an entry of
-the new term is applied locally, all surviving entries of earlier terms are applied too. Any
+the new term has been applied locally, so have all surviving entries from earlier terms. Any
 proposal that is still pending at that point was lost, and is sent to the new leader.
 
 Each proposal is abandoned at a deadline, before its client is told that the outcome is unknown.
@@ -34,7 +34,7 @@ class Proposals:
     """This node's proposals that have not yet been applied locally.
 
     Args:
-        session: A unique identifier of this process.
+        session: A unique identifier for this process.
     """
 
     def __init__(self, session: bytes) -> None:

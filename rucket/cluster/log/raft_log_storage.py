@@ -2,7 +2,7 @@
 
 Raft is safe only if voters keep their state. A Raft log is therefore moved aside if it is corrupt
 or lacks records that other nodes have already seen. The node continues with an empty Raft log under
-a new consensus name.
+a new consensus name, so Raft treats it as a different node.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ WAL.
 """
 
 _PERSIST_INTERVAL_S: Final = 5.0
-"""The minimum interval between saves of the other voters' record numbers."""
+"""The minimum interval between saves of ``consensus.json``, which tracks each voter's progress."""
 
 _logger = logging.getLogger(__name__)
 
@@ -150,12 +150,12 @@ class RaftLogStorage:
 
     # --- Record numbers of other voters
     def record_position(self, name: str, record_number: int) -> bool:
-        """Stores another voter's latest Raft log record number, and returns whether it is new."""
+        """Stores the number of another voter's latest record, and returns whether it increased."""
         is_voter = name in self.raft_log.members_at(self.raft_log.last_index)
         return is_voter and self.consensus_state.observe(name, record_number)
 
     async def save_periodically(self) -> NoReturn:
-        """Periodically saves the other voters' record numbers.
+        """Periodically saves the number of the latest Raft log record seen from every other voter.
 
         After a restart, this node may be the only node that knows these numbers.
         """
@@ -178,7 +178,7 @@ class RaftLogStorage:
         )
 
     def close(self) -> None:
-        """Saves the record numbers and closes the files."""
+        """Saves any changes to ``consensus.json`` and closes the files."""
         if self._has_changes:
             with suppress(OperatingError):
                 self.consensus_state.save()
@@ -187,7 +187,7 @@ class RaftLogStorage:
     async def restart_after_rollback(
         self, local_name: str, known_record_number: int, node: str
     ) -> NoReturn:
-        """Records that the Raft log was rolled back, and restarts this node without a vote.
+        """Records that the Raft log was rolled back, and restarts this node as a non-voter.
 
         `local_name` is the name of this node. `node` is the peer that has seen a record that the
         Raft log lacks. No further messages may be sent to that peer.

@@ -13,7 +13,7 @@ if TYPE_CHECKING:
     from rucket.ports.tasks import Promise, Tasks
 
 RESPONSE_S_MAX: Final = 1.0
-"""The timeout for a read index request. The request is then repeated, possibly to another node."""
+"""How long to wait for a read index before resending the request, possibly to another node."""
 
 
 _SESSION_BITS: Final = 31
@@ -24,8 +24,9 @@ class ReadBarriers:
     """The reads that are waiting for a read index.
 
     Args:
-        session: Four random bytes that identify this process. A response to a previous process
-            would not cover the writes that were acknowledged since then.
+        session: Four random bytes that identify this process. They prevent it from accepting a
+            response meant for a previous process, which would not cover the writes acknowledged
+            since then.
     """
 
     def __init__(self, tasks: Tasks, session: bytes) -> None:
@@ -74,7 +75,7 @@ class ReadBarriers:
             self._requested_s = 0.0  # Retry at once with the current leader.
 
     def on_applied(self, index: int) -> None:
-        """Wakes the readers whose read index is now applied."""
+        """Wakes the readers whose read index has now been applied."""
         self._applied = index
         waiting = []
         for read_index, promises in self._awaiting_apply:

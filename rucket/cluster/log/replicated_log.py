@@ -6,7 +6,7 @@ WAL and applies them.
 
 Each node keeps two logs. The *Raft log* holds terms, votes and entries that may still be truncated,
 and is synced before other nodes learn of a change. The *WAL* holds only committed commands, exactly
-as on a single node. The WAL needs no sync of its own, because the Raft log still has any commands
+as on a single node. The WAL does not need its own sync, because the Raft log still has any commands
 lost in a power failure. Events, checkpoints, backups and repair therefore read the same WAL with
 one node or many, and a single node can join a cluster without conversion.
 
@@ -140,7 +140,7 @@ class ReplicatedLogPorts:
 
     Attributes:
         commands: The WAL, which syncs only on request.
-        create_raft_log_storage: Creates the storage of the Raft log, which syncs every write.
+        create_raft_log_storage: Creates the Raft log's storage, which syncs every write.
     """
 
     disk: Disk
@@ -158,7 +158,7 @@ class ReplicatedLog(Log, LinkHandler, CatchUpHost):
     """The replicated log on one node. Call `open` first, in a thread that may block.
 
     Args:
-        nodes: The names of the nodes that are known at startup. See `set_nodes`.
+        nodes: The names of the nodes that are known at startup. `set_nodes` updates them later.
         lease: This node's read lease.
     """
 
@@ -365,7 +365,7 @@ class ReplicatedLog(Log, LinkHandler, CatchUpHost):
 
     @property
     def is_ready(self) -> bool:
-        """Whether this node can serve clients, because it has joined and has a leader."""
+        """Whether this node can serve clients, meaning that it has joined and has a leader."""
         return self.state in SERVING and self._has_seen_leader and not self._is_leaderless()
 
     def view(self) -> ClusterView:
@@ -418,7 +418,7 @@ class ReplicatedLog(Log, LinkHandler, CatchUpHost):
 
     @property
     def _voters(self) -> frozenset[str]:
-        """The consensus names of the voters."""
+        """The names that the voters use in Raft, each in the form ``node/incarnation``."""
         if self._learner.snapshot_metadata is not None:
             return frozenset(self._learner.snapshot_metadata.members)
         return frozenset() if self._member is None else self._member.members
@@ -499,7 +499,7 @@ class ReplicatedLog(Log, LinkHandler, CatchUpHost):
         self._wake()
 
     def _record_position(self, name: str, record_number: int) -> None:
-        """Stores a voter's latest Raft log record number, as reported by another node."""
+        """Stores the number of a voter's latest Raft log record, as reported by another node."""
         if name != self._name and self._storage.record_position(name, record_number):
             self._has_new_record_numbers = True
 
@@ -687,11 +687,11 @@ class ReplicatedLog(Log, LinkHandler, CatchUpHost):
         await self._storage.compact(member.applied, self._commands.log.synced_sequence_number)
 
     async def _handle_divergence(self) -> None:
-        """Disconnect the peers that have a different history.
+        """Disconnects the peers that have a different history.
 
         Raises:
-            RolledBackStateError: this node was restored from a snapshot, and restarts without a
-                vote.
+            RolledBackStateError: this node was restored from a snapshot, and must restart as a
+                non-voter.
             DivergedHistoryError: the majority has a different history.
         """
         if self._known_record[0]:
@@ -716,9 +716,10 @@ class ReplicatedLog(Log, LinkHandler, CatchUpHost):
     def _next_batch(self, member: RaftNode) -> bytes | None:
         """Returns the leader's next entry, or None.
 
-        A batch, which may be empty, follows each election and each membership change. That batch
-        provides a checksum for comparing the term across nodes, and forces every voter to persist
-        the commit of the change.
+        The leader appends a batch after each election and each membership change, even if the batch
+        is empty. After an election, the batch's checksum lets nodes compare their histories for the
+        new term. After a membership change, the batch forces every voter to record on disk that the
+        change was committed.
         """
         if not member.is_leader:
             return None
@@ -793,8 +794,9 @@ class ReplicatedLog(Log, LinkHandler, CatchUpHost):
     def _request_read_index(self) -> None:
         """Requests a read index for the waiting readers if another node is the leader.
 
-        A leader defers the request to its next step, because its messages act as heartbeats and a
-        node with a hung disk must not send any.
+        If this node is the leader, it defers the request to its next step, which cannot run while
+        the disk is hung. A leader's messages act as heartbeats, so a leader with a hung disk must
+        not send any.
         """
         leader = self._leader
         if leader == self._name:
@@ -860,7 +862,7 @@ class ReplicatedLog(Log, LinkHandler, CatchUpHost):
             )
 
     def _broadcast_record_numbers(self) -> None:
-        """Broadcasts the latest known Raft log record number of each voter.
+        """Broadcasts the number of the latest Raft log record seen from each voter.
 
         Every node needs these numbers to detect a rollback, because a returning voter may first
         contact a peer that has had no recent contact with it.
@@ -955,10 +957,10 @@ class ReplicatedLog(Log, LinkHandler, CatchUpHost):
 
         This node must have all commands up to that position.
 
-        A former voter keeps its Raft log until that position reaches the end of the log, because
-        the acknowledged entries may exist nowhere else. If the Raft log ends with an entry that was
-        never committed, it is enough to reach the next leader's first entry, because that leader
-        has all committed entries (§5.4).
+        A former voter keeps its Raft log until it has caught up to the end of that log, because the
+        entries that it acknowledged may exist nowhere else. If the Raft log ends with an entry that
+        was never committed, it is enough to reach the next leader's first entry, because that
+        leader has all committed entries (Raft paper, §5.4).
         """
         self._learner.follow(snapshot_metadata)
         raft_log = self._raft_log

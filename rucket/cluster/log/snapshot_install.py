@@ -1,9 +1,9 @@
 """Installs another node's checkpoint if this node is too far behind to catch up from a WAL.
 
-1. The running node fetches the checkpoint in chunks, verifies it, gives it its final name, and
+1. The running node fetches the checkpoint in chunks, verifies it, renames the finished file, and
   exits.
-2. The next start finds that file, replaces all index rows with its rows, starts a new WAL after
-  its position, and removes the file.
+2. On the next start, the node finds that file and replaces all index rows with the rows in it. The
+  node then starts a new WAL after the checkpoint's position and removes the file.
 
 A new node loads the rows in many transactions. A returning node needs a single transaction, because
 its other processes keep running and may be about to act on a read barrier or a commit. They must
@@ -84,7 +84,7 @@ class IncomingSnapshot:
         self._file: File | None = None
 
     def close(self) -> None:
-        """Closes the file of an incomplete transfer."""
+        """Closes the partially fetched file, if it is open."""
         if self._file is not None:
             self._file.close()
             self._file = None
@@ -122,7 +122,7 @@ class IncomingSnapshot:
 def install_snapshot(disk: Disk, paths: SnapshotPaths, index: Index, random: Random) -> int:
     """Replaces all index rows with a fetched checkpoint, if there is one.
 
-    Blocks, and must be called before anything else is opened.
+    This function blocks and must be called before anything else is opened.
 
     Returns:
         The new position of the index, or 0 if there was no fetched checkpoint.

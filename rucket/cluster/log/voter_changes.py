@@ -57,8 +57,8 @@ class VoterReconciler:
 
         Args:
             reachable: The other nodes that are reachable.
-            learners: The last command of each learner.
-            handshakes: The latest handshake of each node.
+            learners: The sequence number of each learner's last command.
+            handshakes: The latest handshake from each node.
         """
         now_s, voters = self._clock.monotonic_s(), member.members
         if now_s - self._reconciled_s < _RECONCILE_INTERVAL_S:
@@ -97,7 +97,7 @@ class VoterReconciler:
     def _report_completed(self, member: RaftNode) -> None:
         """Logs each membership change that has taken effect.
 
-        A new voter is logged only after it has acknowledged entries of the Raft log.
+        A promotion is logged only after the new voter has acknowledged Raft log entries.
         """
         if not self._unreported or member.has_pending_change:
             return

@@ -80,7 +80,10 @@ def _imbalance(names: Iterable[str], nodes: Mapping[str, ClusterNode]) -> list[i
 
 
 def next_change(view: VoterView) -> tuple[str, str] | None:
-    """Returns the next membership change and its node, or None if none is possible or needed."""
+    """Returns the next membership change as an operation and the name of the affected node.
+
+    Returns None if no change is possible or needed.
+    """
     eligible = {
         name
         for name, node in view.nodes.items()

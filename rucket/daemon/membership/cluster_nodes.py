@@ -94,7 +94,10 @@ class KnownCluster(NamedTuple):
 def read_cluster(
     index: IndexReader, cluster: ClusterSettings, voters: Collection[str] = ()
 ) -> KnownCluster:
-    """Reads the current cluster state from the index. See `current_nodes` for `voters`."""
+    """Reads the current cluster state from the index.
+
+    The nodes named in `voters` are included even if they have been removed from the cluster.
+    """
     nodes = current_nodes(index, cluster, voters)
     with index.snapshot() as snapshot:
         is_rebalancing_enabled = snapshot.get(Table.META, REBALANCE_PAUSED) is None
@@ -109,7 +112,10 @@ async def follow_nodes(
     update: Callable[[KnownCluster], None],
     voters: Callable[[], Collection[str]] = tuple,
 ) -> NoReturn:
-    """Periodically passes the cluster state to `update`. See `current_nodes` for `voters`."""
+    """Periodically passes the cluster state to `update`.
+
+    The nodes that `voters` returns are included even if they have been removed from the cluster.
+    """
     while True:
         try:
             update(read_cluster(index, cluster, voters()))
@@ -199,7 +205,7 @@ async def _is_needed(context: ServiceContext, index: IndexReader) -> bool:
     """Whether the cluster still needs this node. True if the node is a voter or is not leaving.
 
     A node that rejoins under its old name replays the log records of its earlier removal, so it can
-    wrongly appear to be leaving.
+    wrongly appear to be leaving. This function therefore waits for a read barrier first.
     """
     if context.cluster is None:
         return False

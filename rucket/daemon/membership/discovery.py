@@ -123,8 +123,8 @@ class DiscoveredCluster(ClusterSettings):
 def with_members(settings: Settings, clock: Clock, sleep: Callable[[float], None]) -> Settings:
     """Returns the settings with the cluster's nodes filled in, if discovery is configured.
 
-    A server that starts with the result must call `write_members`. Blocks for at most
-    `cluster.discover_timeout_s` plus the duration of a query.
+    If the caller starts a server with these settings, it must also call `write_members`. This
+    function blocks for at most `cluster.discover_timeout_s` plus the duration of a query.
 
     Raises:
         ConfigurationError: this server is not among the nodes, or a setting is invalid.

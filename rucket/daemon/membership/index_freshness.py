@@ -1,8 +1,8 @@
 """Tracks whether this node's index has caught up with the cluster.
 
-A returning node replays every state that the cluster went through in its absence. If it removed
-replicas based on such a stale state, it could assume that its peers hold replicas while those peers
-assume the same about this node.
+A returning node replays every state that the cluster went through in its absence. It must not
+remove replicas based on such a stale state. Otherwise, this node and its peers could each delete a
+replica on the assumption that the others still have theirs.
 """
 
 from __future__ import annotations

@@ -56,8 +56,9 @@ class KnownVersions:
 async def raise_version_in_cluster(
     tasks: Tasks, store: Store, index: IndexReader, random: Random, node: KnownVersions
 ) -> None:
-    """If this node is the leader, proposes its cluster version once all nodes have announced that
-    version. Returns when that version is active.
+    """Runs until the cluster version that this node supports is active.
+
+    If this node is the leader, it proposes that version once all nodes have announced it.
     """
     reported: set[str] = set()
     while True:
@@ -93,7 +94,9 @@ async def raise_version_in_cluster(
 
 
 def _older_nodes(nodes: Iterable[ClusterNode], node: KnownVersions) -> set[str]:
-    """Returns the nodes that have not announced this node's version since this node started.
+    """Returns the nodes that have not announced support for this node's cluster version.
+
+    Only announcements received since this node started are counted.
 
     The check includes connected nodes that are not yet in the index, and excludes nodes that have
     left.

@@ -42,7 +42,7 @@ class DocumentEditor:
     is_removable: bool = True
 
     def routes(self) -> list[PageRoute]:
-        """Returns the routes of the page."""
+        """Returns the routes for this page."""
         path = f"/buckets/{{bucket}}/settings/{self.setting}"
         view_path = f"{path}/xml" if self.has_form else path
         routes = [

@@ -41,7 +41,7 @@ GROUPS: Final = {
     },
     "Bucket": {"regions": "Regions", "delete": "Delete bucket"},
 }
-"""The title of each settings page by its path segment, grouped as in the navigation."""
+"""The settings page titles, keyed by path segment and grouped as in the navigation."""
 
 TITLES: Final = {name: title for group in GROUPS.values() for name, title in group.items()}
 _DIGITS_MAX: Final = 18
@@ -50,7 +50,7 @@ _DIGITS_MAX: Final = 18
 def render_setting(
     page: Page, setting: str, template: str, status: int = 200, **context: Any
 ) -> Response:
-    """Renders a template inside the settings navigation."""
+    """Renders a bucket settings page, including the navigation menu."""
     bucket = page.params["bucket"]
     return page.render(
         f"buckets/{template}.html",
@@ -80,7 +80,7 @@ def with_settings_layout(setting: str, handler: Handler) -> Handler:
 
 
 def redirect_after_save(page: Page, setting: str, toast: str) -> Response:
-    """Returns to a settings page after a change."""
+    """Redirects back to a settings page after a change has been saved."""
     path = f"/buckets/{page.params['bucket']}/settings/{setting}"
     return page.redirect(page.url(path), toast=toast)
 

@@ -49,7 +49,11 @@ async def list_buckets(page: Page) -> Response:
 
 
 async def _list_through_s3(page: Page, prefix: str) -> dict[str, Any]:
-    """Lists names without sizes, for a client outside ``server.admin_networks``."""
+    """Lists buckets through the S3 API, which does not report their sizes.
+
+    This is the fallback for clients that cannot use the admin API because they are outside
+    ``server.admin_networks``.
+    """
     query = {
         "prefix": prefix or None,
         "continuation-token": page.query.get("token"),
@@ -109,7 +113,7 @@ def _valid_name(text: str) -> str:
 
 
 async def summary_of(page: Page) -> dict[str, Any] | None:
-    """Returns the size and state of the page's bucket, or None if the user may not see them."""
+    """Returns the current bucket's size and state, or None if the user may not see them."""
     path = f"/_admin/v1/account/buckets/{page.params['bucket']}"
     summary: dict[str, Any] | None = await if_allowed(page.api.admin("GET", path))
     return summary

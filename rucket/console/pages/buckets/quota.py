@@ -60,7 +60,7 @@ async def show_quota(page: Page) -> Response:
 
 
 async def save_quota(page: Page) -> Response:
-    """Sets both limits. An empty field means no limit."""
+    """Sets the size limit and the object limit. An empty field means no limit."""
     form = await page.form()
     size, unit = form.get("size", "").strip(), form.get("unit", "")
     if size and not (_AMOUNT.fullmatch(size) and unit in _UNITS):

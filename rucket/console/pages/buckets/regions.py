@@ -24,14 +24,14 @@ def _settings_text(placement: dict[str, Any]) -> str:
 
 
 async def show_regions(page: Page) -> Response:
-    """Shows where the bucket is read and written."""
+    """Shows the bucket's home region and its consistency and read settings."""
     placement = await page.api.admin("GET", _path(page))
     revision = revision_of(_settings_text(placement))
     return render_setting(page, "regions", "regions", placement=placement, revision=revision)
 
 
 async def save_regions(page: Page) -> Response:
-    """Changes where the bucket is read and written."""
+    """Saves the bucket's home region and its consistency and read settings."""
     form = await page.form()
     stored = await page.api.admin("GET", _path(page))
     require_revision(_settings_text(stored), form.get("revision", ""))

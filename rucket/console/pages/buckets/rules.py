@@ -75,7 +75,7 @@ class RuleEditor:
     choices: Callable[[Page], Awaitable[Mapping[str, Any]]] = _no_choices
 
     def routes(self) -> list[PageRoute]:
-        """Returns the routes of the list and the form."""
+        """Returns the routes for the rule list and the rule form."""
         path = f"/buckets/{{bucket}}/settings/{self.setting}"
         return [
             get(path, with_settings_layout(self.setting, self._show_list)),

@@ -25,8 +25,9 @@ class Subresource:
     """A kind of bucket configuration in the S3 API.
 
     Attributes:
-        not_found_code: The error code for a bucket without this configuration. If it is empty, S3
-            returns an empty document instead and has no DELETE operation.
+        not_found_code: The error code for a bucket without this configuration. Leave it empty for
+            configurations where S3 returns an empty document instead of an error. These have no
+            DELETE operation.
     """
 
     name: str
@@ -34,7 +35,7 @@ class Subresource:
     not_found_code: str = ""
 
     async def load(self, page: Page) -> StoredConfiguration:
-        """Reads the configuration of the page's bucket."""
+        """Reads this configuration for the bucket named in the URL."""
         request = page.api.s3("GET", page.params["bucket"], query={self.name: ""})
         return StoredConfiguration(self, await optional(request, self.not_found_code))
 
@@ -73,7 +74,7 @@ class StoredConfiguration:
 
     @property
     def headers(self) -> dict[str, str]:
-        """The settings that are not part of the document."""
+        """The settings that S3 returns in headers rather than in the document."""
         response_headers = {} if self.reply is None else self.reply.headers
         return {
             name: response_headers[name] for name in _PRESERVED_HEADERS if name in response_headers

@@ -65,7 +65,7 @@ async def show_account(page: Page) -> Response:
 
 
 async def save_account(page: Page) -> Response:
-    """Changes an account's contact details and whether it is disabled."""
+    """Saves an account's contact details, and enables or disables the account."""
     form = await page.form()
     fields = {name: form.get(name, "").strip() for name in ("display_name", "email")}
     await page.api.admin(
@@ -88,7 +88,7 @@ async def create_key(page: Page) -> Response:
 
 
 async def delete_key(page: Page) -> Response:
-    """Deletes an access key of an account's root user."""
+    """Deletes an access key that belongs to an account's root user."""
     key_id = _segment(page.query.get("key", ""))
     await page.api.admin("DELETE", f"{_path(page)}/access-keys/{key_id}")
     return page.redirect(ACCOUNT.url(page, entity_name(page)), toast="Deleted the access key.")

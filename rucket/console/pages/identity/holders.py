@@ -75,7 +75,7 @@ async def show_holder(kind: EntityKind, page: Page) -> Response:
 
 
 async def _is_user_disabled(page: Page, name: str) -> bool:
-    """Returns whether mc has disabled the user. IAM does not report this state."""
+    """Returns whether the user was disabled with MinIO's ``mc``. IAM does not report this."""
     # No valid name sorts between this marker and the user's own name.
     after = f"{name.lower()[:-1]}{chr(max(ord(name.lower()[-1]) - 1, 1))}~"
     query = {"after": after, "limit": 1}
@@ -182,7 +182,10 @@ async def delete_holder(kind: EntityKind, page: Page) -> Response:
 
 
 async def _remove_dependents(page: Page, kind: EntityKind, name: str) -> None:
-    """Removes keys and members before policies, so that removing a Deny grants no access."""
+    """Removes an entity's access keys or group members, and then its policies.
+
+    The policies are removed last, because removing a Deny could otherwise give someone more access.
+    """
     selector = kind.selector(name)
     attached, inline = (
         await attached_policies(page, kind, name),
@@ -201,7 +204,7 @@ async def _remove_dependents(page: Page, kind: EntityKind, name: str) -> None:
 
 
 async def add_membership(kind: EntityKind, page: Page) -> Response:
-    """Adds the page's user to the chosen group, or the chosen user to the page's group."""
+    """Adds a user to a group, from either the user's page or the group's page."""
     choice = (await page.form()).get("choice", "").strip()
     user, group = _membership(kind, entity_name(page), choice)
     await page.api.iam("AddUserToGroup", UserName=user, GroupName=group)
@@ -222,7 +225,7 @@ def _membership(kind: EntityKind, name: str, other: str) -> tuple[str, str]:
 
 
 async def add_tag(kind: EntityKind, page: Page) -> Response:
-    """Sets a tag of a user or role."""
+    """Sets a tag on a user or role."""
     form, name = await page.form(), entity_name(page)
     tag = {"Key": form.get("key", ""), "Value": form.get("value", "")}
     await page.api.iam(f"Tag{kind.title}", Tags=[tag], **kind.selector(name))
@@ -230,7 +233,7 @@ async def add_tag(kind: EntityKind, page: Page) -> Response:
 
 
 async def remove_tag(kind: EntityKind, page: Page) -> Response:
-    """Removes a tag of a user or role."""
+    """Removes a tag from a user or role."""
     name = entity_name(page)
     await page.api.iam(
         f"Untag{kind.title}", TagKeys=[page.query.get("key", "")], **kind.selector(name)

@@ -43,7 +43,8 @@ class EntityKind:
     def path(self) -> str:
         """The URL path of the list page.
 
-        Entity names are passed in the query instead of the path, because ``..`` is a valid name.
+        Entity names are passed in the query instead of the path, because ``..`` is a valid name and
+        browsers would treat it as the parent directory in a path.
         """
         return f"/identity/{self.plural.lower()}"
 
@@ -76,7 +77,7 @@ class Outcome(NamedTuple):
 
 
 async def attempt(request: Awaitable[T]) -> Outcome:
-    """Awaits a request and captures a denial, so that the rest of the page can still be shown."""
+    """Awaits a request and catches AccessDenied, so the rest of the page can still be shown."""
     try:
         return Outcome(await request, None)
     except ApiError as error:

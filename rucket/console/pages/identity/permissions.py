@@ -89,7 +89,7 @@ async def show_inline(kind: EntityKind, page: Page) -> Response:
 
 
 async def save_inline(kind: EntityKind, page: Page) -> Response:
-    """Stores an inline policy. A new policy does not replace one with the same name."""
+    """Stores an inline policy. A new policy is rejected if its name is already in use."""
     name, form = entity_name(page), await page.form()
     text, policy = submitted_policy(form.get("policy", "")), page.query.get("policy", "")
     if policy:

@@ -1,4 +1,4 @@
-"""The pages for the objects of a bucket."""
+"""The pages for browsing and managing the objects in a bucket."""
 
 from rucket.console.pages.objects import (
     archives,

@@ -121,7 +121,10 @@ async def _members(
 
 
 async def _data_of(stream: Stream | None) -> AsyncIterator[bytes]:
-    """Yields an object's bytes. Each read has a timeout, because a thread is waiting for it."""
+    """Yields an object's bytes.
+
+    Each read has a timeout, so that a stalled read cannot block the archive's thread forever.
+    """
     if stream is None:
         return
     chunks, remaining = aiter(stream), int(stream.headers["content-length"])

@@ -32,7 +32,10 @@ async def delete_object(page: Page) -> Response:
 
 
 async def delete_selected(page: Page) -> Response:
-    """Deletes the selected objects. Keys are percent-encoded, because forms change line breaks."""
+    """Deletes the selected objects.
+
+    The keys arrive percent-encoded, because browsers normalize line breaks in form values.
+    """
     location = ObjectLocation(page)
     keys = [unquote(each) for each in (await page.form()).getlist("key") if each]
     if not 1 <= len(keys) <= PAGE_SIZE:

@@ -30,7 +30,7 @@ _INPUT_FIELD_TRANSLATION: Final = str.maketrans("\0", "\ufffd", "\r\n")
 
 
 async def save_tags(page: Page) -> Response:
-    """Replaces the tags of a version, unless it has changed since the form was built."""
+    """Replaces a version's tags, unless the object has changed since the form was shown."""
     location = ObjectLocation(page)
     if (await _stored_metadata(page, location))["revision"] != (await page.form()).get("revision"):
         raise FormError(
@@ -46,7 +46,7 @@ async def save_tags(page: Page) -> Response:
 
 
 async def save_metadata(page: Page) -> Response:
-    """Replaces the metadata of the revision that the form was built from."""
+    """Replaces a version's metadata, unless the object has changed since the form was shown."""
     location, form = ObjectLocation(page), await page.form()
     stored = (await _stored_metadata(page, location))["user_metadata"]
     # A value that was not edited is taken from the object, because the field may have changed it.
@@ -102,7 +102,8 @@ async def _stored_metadata(page: Page, location: ObjectLocation) -> Any:
 def _origin(page: Page, location: ObjectLocation) -> str:
     """Returns the URL of the page from which a lock was changed.
 
-    A lock request always specifies a version, even if that page showed the current object.
+    A lock request always specifies a version, even if that page showed the current object. In that
+    case, the ``current`` query parameter is set and the URL omits the version.
     """
     return location.object_url(version=None if page.query.get("current") else location.version)
 

@@ -49,11 +49,11 @@ class ObjectLocation:
         return key
 
     def url(self, action: str = "", /, **query: str | None) -> str:
-        """Returns the URL of a page or action of this bucket."""
+        """Returns the URL of a page or action for this bucket."""
         return self._page.url(f"/buckets/{self.bucket}/objects/{action}".rstrip("/"), **query)
 
     def object_url(self, action: str = "details", /, **query: str | None) -> str:
-        """Returns the URL of a page or action of this object and version."""
+        """Returns the URL of a page or action for this object and version."""
         return self.url(action, **{"key": self.key, "version": self.version, **query})
 
     def crumbs(self, path: str) -> list[tuple[str, str]]:

@@ -68,7 +68,7 @@ async def text_preview(page: Page) -> Response:
 
 
 async def share(page: Page) -> Response:
-    """Creates a share link for the public S3 address."""
+    """Creates a share link that points to the public S3 address."""
     location, form = ObjectLocation(page), await page.form()
     query = {
         "x-rucket-share": "",

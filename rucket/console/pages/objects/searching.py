@@ -1,4 +1,4 @@
-"""Searches all keys under a prefix. The browser requests one bounded step at a time."""
+"""Searches all keys under a prefix. The browser requests one batch at a time."""
 
 from __future__ import annotations
 

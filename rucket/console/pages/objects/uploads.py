@@ -1,4 +1,4 @@
-"""Passes a browser's uploads to the S3 API, so that the bucket needs no CORS rules.
+"""Passes a browser's uploads to the S3 API, so that the bucket does not need CORS rules.
 
 The browser computes a CRC32 of each part, which the server verifies. An upload replaces an existing
 object only if the request has `replace=1`.
@@ -90,7 +90,11 @@ async def abort_upload(page: Page) -> Response:
 
 
 def _upload_id(page: Page) -> str:
-    """Returns the upload ID. Without one, the S3 request would address the object itself."""
+    """Returns the upload ID from the query.
+
+    A missing ID is rejected, because the S3 request would then act on the object instead of the
+    upload.
+    """
     upload_id = page.query.get("upload", "")
     if not upload_id:
         raise FormError("The request has no upload ID. Start the upload again.")

@@ -73,7 +73,7 @@ async def undelete(page: Page) -> Response:
 
 
 async def delete_version(page: Page, location: ObjectLocation, version: str, etag: str) -> None:
-    """Permanently deletes a version. A delete marker has an empty ETag."""
+    """Permanently deletes a version. For a delete marker, `etag` is an empty pair of quotes."""
     # The ID "null" is reused by every write while versioning is suspended.
     headers = {"if-match": etag} if version == "null" else {}
     query = {"versionId": version}

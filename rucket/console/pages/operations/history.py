@@ -23,7 +23,7 @@ async def show_metrics(page: Page) -> Response:
 
 
 async def show_charts(page: Page) -> Response:
-    """Renders the charts of all nodes or of one node.
+    """Renders the charts for all nodes or for one node.
 
     The ``brief`` query parameter omits the less important charts.
     """

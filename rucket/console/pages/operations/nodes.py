@@ -22,7 +22,7 @@ async def list_nodes(page: Page) -> Response:
 
 
 async def show_node(page: Page) -> Response:
-    """Renders the page of one node."""
+    """Renders the page for one node."""
     overview = await page.api.admin("GET", "/_admin/v1/overview")
     name = page.params["name"]
     if all(node["name"] != name for node in overview["nodes"]):

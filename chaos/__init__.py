@@ -23,5 +23,5 @@
     execution            runs a scenario and returns its verdicts
     presentation         renders the report
 
-These are black-box tests. They depend on no server internals except Rucket's process roles.
+These are black-box tests. The only internal detail they rely on is Rucket's process roles.
 """

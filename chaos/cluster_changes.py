@@ -24,11 +24,11 @@ class SwitchPlacement:
         return f"rolling restart to {self.placement} placement"
 
     def begin(self, stage: Stage) -> None:
-        """Restart all nodes. Returns when the new placement is in effect."""
+        """Restart all nodes, and wait until the new placement is in effect."""
         stage.cluster.switch_placement(self.placement)
 
     def end(self, stage: Stage) -> None:
-        """Keep the new placement."""
+        """Do nothing, because the placement change is permanent."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -38,8 +38,8 @@ class Grow:
     name: str = "nodes join"
 
     def begin(self, stage: Stage) -> None:
-        """Add and start the nodes. Returns when they are ready."""
+        """Add and start the nodes, and wait until they are ready."""
         stage.cluster.grow()
 
     def end(self, stage: Stage) -> None:
-        """Keep the new nodes."""
+        """Do nothing, because the new nodes stay in the cluster."""

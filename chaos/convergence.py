@@ -25,7 +25,7 @@ if TYPE_CHECKING:
     """A region's view of a bucket: the reported attributes of each entry, by name."""
 
     VersionName = tuple[str, str]
-    """A key and a version id."""
+    """A key and a version ID."""
 
 _BUCKET_TIMEOUT_S = 60.0
 _PAUSE_S = 0.25
@@ -122,7 +122,7 @@ class _Contents:
 
 
 def _read_listings(client: S3Client, bucket: str) -> BucketView:
-    """Return the object listing, including its order, and the version listing."""
+    """List the objects and their versions, recording each object's position in the listing."""
     view: dict[str, object] = {}
     try:
         for page in pages_of(client, "list_objects_v2", Bucket=bucket):

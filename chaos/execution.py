@@ -1,4 +1,4 @@
-"""Runs a scenario on a stage and evaluates the result."""
+"""Runs a scenario against the system under test and evaluates the result."""
 
 from __future__ import annotations
 

@@ -28,7 +28,7 @@ class NetworkFault:
     toxics: tuple[Toxic, ...]
 
     def begin(self, stage: Stage) -> None:
-        """Add the toxics."""
+        """Add the toxics (Toxiproxy's network faults) to the proxy."""
         for toxic in self.toxics:
             stage.proxy.add(toxic)
 
@@ -95,7 +95,7 @@ class RestoreSnapshot:
     name: str = "started from an old copy"
 
     def begin(self, stage: Stage) -> None:
-        """Kill the server, copy its data and restart it."""
+        """Kill the server and copy its data, then restart the server."""
         kill_group(stage.pid)
         stage.copy_data()
         stage.start_server()
@@ -109,12 +109,12 @@ class RestoreSnapshot:
 
 @dataclass(frozen=True, slots=True)
 class DamageLog:
-    """Kills the server and corrupts its log."""
+    """Kills the server and corrupts its write-ahead log."""
 
     name: str = "log damaged"
 
     def begin(self, stage: Stage) -> None:
-        """Kill the server and corrupt its log."""
+        """Kill the server and corrupt its write-ahead log."""
         kill_group(stage.pid)
         stage.damage_log()
 
@@ -144,7 +144,10 @@ class KillOne:
 
 @dataclass(frozen=True, slots=True)
 class Pause:
-    """Suspends all processes of a role with SIGSTOP, as a machine stall or a debugger would."""
+    """Sends SIGSTOP to all processes with the given role.
+
+    This simulates a stalled machine or a process paused in a debugger.
+    """
 
     role: Role
 

@@ -1,6 +1,6 @@
 """The nodes of a cluster or the regions of a deployment, and the links between them.
 
-Each node or region is a member of the group and has a separate stage.
+Each node or region is a member of the group and is controlled through its own `Stage`.
 """
 
 from __future__ import annotations
@@ -75,7 +75,7 @@ class _DirectedLink:
         self._applied_delay_ms: int | None = None
 
     def add_delay(self, cause: int, delay_ms: int) -> None:
-        """Add a delay on behalf of one fault. If several delays are active, the longest applies."""
+        """Add a fault's delay. If several faults delay the traffic, the longest delay applies."""
         with self._lock:
             self._delays_ms[cause] = delay_ms
             self._apply()
@@ -117,7 +117,7 @@ class Links:
         }
 
     def block(self, sender: int, receiver: int, cause: int = 0) -> None:
-        """Hold back all traffic from `sender` to `receiver`, whichever side connected.
+        """Hold back all traffic from `sender` to `receiver`, no matter who opened the connection.
 
         The traffic is delayed rather than dropped. As after a real network partition, connections
         that have not timed out resume when the link is restored.
@@ -203,7 +203,7 @@ class Group(Generic[_MemberT]):
         return next(number for number in range(len(self.members)) if member_name(number) == leader)
 
     def is_backfilled(self, number: int) -> bool:
-        """Return whether any responsive node reports that the member holds all its data."""
+        """Return whether any responsive node reports that member `number` has caught up."""
         return any(self._request_all(lambda admin: admin.is_caught_up(member_name(number))))
 
     def remove(self, number: int) -> None:

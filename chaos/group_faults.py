@@ -1,4 +1,4 @@
-"""Reversible faults for the members of a group and the links between them."""
+"""Reversible faults for cluster nodes, regions and the links between them."""
 
 from __future__ import annotations
 
@@ -166,7 +166,7 @@ class Split:
 def _run_concurrently(action: Callable[[Stage], None], members: list[Stage]) -> None:
     """Run an action on all members concurrently.
 
-    A failure on one member therefore does not prevent the action on the other members.
+    If the action fails on one member, it still runs on the others.
     """
     with ThreadPoolExecutor(len(members)) as threads:
         futures = [threads.submit(action, member) for member in members]

@@ -1,4 +1,7 @@
-"""Faults that select their target nodes when they start, so that many can run concurrently."""
+"""Faults that select their target nodes at injection time.
+
+Each fault skips nodes where it would conflict with an active fault, so many can run concurrently.
+"""
 
 from __future__ import annotations
 
@@ -19,7 +22,7 @@ if TYPE_CHECKING:
 
 
 class Component(StrEnum):
-    """A part of a node. Only one fault at a time may affect each component.
+    """The component of a node that a fault affects. Only one fault may affect it at a time.
 
     If two faults affected the same component, clearing either fault would clear both.
     """
@@ -45,7 +48,7 @@ class ActiveFaults:
     def reserve(
         self, candidates: Iterable[int], component: Component, count_max: int
     ) -> tuple[int, ...]:
-        """Reserve a component on up to `count_max` of the given nodes, and return those nodes.
+        """Reserve `component` for a fault on up to `count_max` nodes, and return those nodes.
 
         Nodes on which another fault has already reserved the component are skipped.
         """
@@ -56,7 +59,7 @@ class ActiveFaults:
         return reserved
 
     def release(self, members: Iterable[int], component: Component) -> None:
-        """Release the reserved component on the given nodes."""
+        """Release `component` on the given nodes, so that other faults can target it."""
         with self._lock:
             self._reserved.difference_update((number, component) for number in members)
 
@@ -111,7 +114,7 @@ class RandomFault:
         )
 
     def begin(self, stage: Stage) -> None:
-        """Inject the fault on the matching nodes that have no fault of the same kind.
+        """Inject the fault on matching nodes, skipping any whose `component` is already reserved.
 
         Raises:
             NoTargetNodeError: No such node is currently available.

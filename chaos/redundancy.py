@@ -58,7 +58,7 @@ class TrackedObject:
     _last_stored: dict[str, int | None] = field(init=False)
 
     def __post_init__(self) -> None:
-        """Initialize the most recent location to the initial location."""
+        """Start tracking the blob from its initial location."""
         self.last = self.first
         self._last_stored = _stored_by_node(self.first)
 

@@ -502,7 +502,7 @@ _CLUSTER = (
 _LARGE_BODIES = Load(sizes_bytes=(9_000, 100_000, 1024 * 1024, 1_500_000))
 _SIX_NODE_SETTINGS = {"server": {"workers": 1}, "cluster": {"repair_fill_max": 1}}
 _REBALANCE_THRESHOLDS = replace(_KEEPS_SERVING, baseline_success_share_min=0.95)
-"""Thresholds for the rebalancing scenarios, with a lower success rate outside of faults.
+"""Thresholds for the rebalancing scenarios, which allow more failures while no fault is active.
 
 The fault-free periods last only a few seconds, so a single request can account for more than 1% of
 the total.

@@ -29,8 +29,8 @@ class SpareReplicaResult:
     """The result of the redundancy check.
 
     Attributes:
-        after_s: Time from the final reads until there were enough replicas. This is an upper
-            bound, because the nodes are polled.
+        after_s: Time from the scenario's final reads until there were enough replicas. This is an
+            upper bound, because the nodes are polled.
         unreadable: The data that was still unreadable at the timeout. Empty if the check passed.
     """
 

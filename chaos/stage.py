@@ -139,7 +139,7 @@ class Stage:
         self._server.restore_data()
 
     def damage_log(self) -> None:
-        """Corrupt the log of the stopped server."""
+        """Corrupt the stopped server's write-ahead log."""
         assert isinstance(self._server, LocalServer), (
             "the scenario does not declare that it needs a Rucket server started by the harness"
         )

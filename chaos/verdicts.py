@@ -384,7 +384,7 @@ def _check_reads(scenario: Scenario, records: ClientRecords, events: Sequence[Ev
 
 
 def _check_recovery(scenario: Scenario, records: ClientRecords, events: Sequence[Event]) -> Verdict:
-    """Check the recovery time, measured from the start of the repair to include server startup."""
+    """Check the recovery time. Timing begins when the repair starts, so server startup counts."""
     ordered = sorted(events, key=lambda event: event.repair_start_s)
     next_starts_s = [
         min((later.start_s for later in ordered[number + 1 :]), default=math.inf)

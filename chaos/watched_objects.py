@@ -72,7 +72,7 @@ class Observations:
 
 
 class WatchedObjects:
-    """A set of large objects and a few small replicated objects. The load never touches them."""
+    """Large objects and a few small replicated ones that the workload's clients never access."""
 
     def __init__(self, cluster: ChangingCluster, bucket: str, rebalance: Rebalance) -> None:
         self._cluster = cluster

@@ -1,6 +1,6 @@
 """Clients that write, read, delete and list objects, and record every request and result.
 
-Each request is sent once, unless the load enables retries.
+Each request is sent once, unless the workload sets `has_retries`.
 """
 
 from __future__ import annotations
@@ -96,7 +96,7 @@ def connect(connection: Connection, endpoint: str, *, has_retries: bool = False)
 
 @cache
 def _session() -> boto3.session.Session:
-    """Return a shared session. Loading the S3 service model takes longer than a request."""
+    """Return a shared session, because loading the S3 service model is slower than a request."""
     return boto3.session.Session()
 
 
@@ -198,7 +198,7 @@ class Clients:
             client.close()
 
     def check(self) -> None:
-        """Verify that no client thread crashed, which would invalidate the run.
+        """Verify that no client thread has crashed. A crash would invalidate the run.
 
         Raises:
             ChaosError: A client thread raised an exception.

@@ -111,7 +111,7 @@ def _run(options: argparse.Namespace) -> int:
 
 
 def _estimated_duration(count: int) -> str:
-    """Estimate the duration of `count` tests, assuming that a D1 run takes ten minutes."""
+    """Estimate how long `count` tests will take, assuming ten minutes for the D1 test set."""
     return f"{max(1, round(count / 74))} min"
 
 

@@ -1,4 +1,4 @@
-"""Runs and monitors the suite's pytest as a child process.
+"""Runs the suite with pytest in a child process, and monitors its progress.
 
 Tests that need additional storage classes run in a separate pass, because those classes multiply
 the parameters of other tests. If workers must share accounts, tests that need exclusive accounts

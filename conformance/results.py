@@ -66,7 +66,7 @@ class Run:
 
     @property
     def by_id(self) -> Mapping[str, Result]:
-        """The results by node id."""
+        """The results by pytest node ID."""
         return {result.node_id: result for result in self.results}
 
     def score(self, selection: Selection, tests: Iterable[ListedTest]) -> tuple[int, int] | None:
@@ -109,7 +109,7 @@ def _result(node_id: str, entries: list[dict[str, Any]]) -> Result:
 
 
 def cause_of(detail: str) -> str:
-    """Summarize pytest's failure output in a line, using the S3 operation and error if present."""
+    """Summarize pytest's failure output in one line, with the S3 operation and error if any."""
     if match := _TIMEOUT.search(detail):
         return f"timeout after {match[1]} s"
     if matches := _CLIENT_ERROR.findall(detail):

@@ -1,9 +1,9 @@
 """Defines the sets of tests that count towards a score.
 
-D1 contains the tests that a correct S3 server can pass: AWS behaviour and Ceph's documented
-deviations from it. D0 is the subset that AWS also passes. D2 extends D1 with IAM, STS and SNS.
-IAM contains only the IAM and STS tests of D2. Tests that no server can pass, and Ceph-specific
-tests, appear only in `all`.
+D1 contains the tests that a correct S3 server can pass. They cover AWS behaviour and Ceph's
+documented deviations from it. D0 is the subset that AWS also passes. D2 extends D1 with IAM, STS
+and SNS. IAM contains only the IAM and STS tests of D2. Tests that no server can pass, and
+Ceph-specific tests, appear only in `all`.
 
 lists/classification.csv (id, cls, sub, needs, reason, markers) assigns each test a class:
 

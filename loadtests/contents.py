@@ -1,8 +1,8 @@
 """Self-verifying object bodies, which let every read be compared with the original write.
 
 A body consists of a header line that identifies the write, followed by bytes from a shared random
-pool at an offset derived from the header. Generating and comparing a body therefore needs no hash
-of its contents.
+pool at an offset derived from the header. A body can therefore be generated and verified without
+hashing its contents.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""The results of a load test and the results file."""
+"""Load test results and the file in which they are saved."""
 
 from __future__ import annotations
 

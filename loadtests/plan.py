@@ -17,7 +17,7 @@ PROFILE_NAMES = (
 )
 """The keys of `loadtests.users.PROFILES`."""
 VERSIONED, LOCKED = "versioned", "locked"
-"""The profiles that need a bucket with versioning and with object lock, respectively."""
+"""Profile names. `VERSIONED` needs a versioned bucket, and `LOCKED` needs object lock."""
 
 
 @dataclass(frozen=True, slots=True)

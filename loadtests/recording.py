@@ -87,7 +87,7 @@ class Operation:
         return self.latency.count + self.errors.total()
 
     def add(self, other: Operation) -> None:
-        """Merge the results of another worker or another second."""
+        """Merge in the results from another worker or another one-second interval."""
         self.latency.counts.update(other.latency.counts)
         self.errors.update(other.errors)
         self.bytes_moved += other.bytes_moved
@@ -136,7 +136,7 @@ class Recording:
 
     @property
     def seconds(self) -> range:
-        """The range from the first to the last second in which a request finished."""
+        """The range of seconds from the first completed request to the last."""
         if not self.by_second:
             return range(0)
         return range(min(self.by_second), max(self.by_second) + 1)

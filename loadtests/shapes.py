@@ -31,7 +31,7 @@ class Shape(Protocol):
         """Return the target number of users, or None when the run is over."""
 
     def observe(self, throughput: Throughput) -> None:
-        """Receive a function that reports the throughput so far. Called periodically."""
+        """Called periodically so that the shape can react to the throughput measured so far."""
 
 
 class ShapeName(StrEnum):
@@ -80,7 +80,7 @@ class Ramp:
 
     @property
     def warm_up_s(self) -> float:
-        """No warm-up is excluded, because the ramp itself is being measured."""
+        """There is no warm-up period, because the ramp itself is being measured."""
         return 0.0
 
     def users_at(self, run_time_s: float) -> int | None:

@@ -66,7 +66,7 @@ def run_swarm(
     worker_count: int,
     show_status: Callable[[str], None],
 ) -> SwarmResult:
-    """Run a load test to completion, varying the number of simulated users by the load shape.
+    """Run a load test to completion. `shape` sets the number of simulated users over time.
 
     Raises:
         LoadTestError: The workers did not start, or a worker exited during the run.
@@ -104,7 +104,7 @@ def run_swarm(
 
 
 class _ShapeDriver:
-    """Drives a run according to its shape."""
+    """Runs a load test, adjusting the number of users to follow the load shape."""
 
     def __init__(
         self,
@@ -175,7 +175,7 @@ class _Adaptor(LoadTestShape):
 
 
 def _shifted(recording: Recording, offset_s: float) -> Recording:
-    """Shift a recording so that second 0 is the start of the first user."""
+    """Shift a recording so that second 0 is when the first user started."""
     shift = int(offset_s)
     return Recording(
         {second - shift: found for second, found in recording.by_second.items()},

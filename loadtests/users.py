@@ -68,7 +68,7 @@ class S3User(User):
         self.s3.close()
 
     def random_key(self) -> str:
-        """Return a random key of this user. The key may not exist yet."""
+        """Return one of this user's keys at random. The key may not exist yet."""
         return f"{self.name}/{self.rng.randrange(self.key_count):04}"
 
     def next_content(self, size_bytes: int) -> ObjectContent:
@@ -274,7 +274,7 @@ class Listing(S3User):
 class Mixed(S3User):
     """A mixed workload with a realistic distribution of object sizes.
 
-    Every 20 requests comprise, on average, 10 full reads, 4 ranged reads, 5 writes and a delete.
+    On average, 50% of the requests are full reads, 20% ranged reads, 25% writes and 5% deletes.
     """
 
     sizes_bytes: ClassVar[tuple[int, ...]] = (_KIB, 16 * _KIB, 64 * _KIB, 256 * _KIB, _MIB)

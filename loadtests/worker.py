@@ -1,4 +1,7 @@
-"""A worker process that runs users: `python -m loadtests.worker NUMBER`, with its plan on stdin."""
+"""A worker process that simulates users.
+
+It is started as `python -m loadtests.worker NUMBER` and reads its plan from stdin.
+"""
 
 from __future__ import annotations
 

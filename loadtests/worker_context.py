@@ -1,4 +1,4 @@
-"""The state shared by a worker's simulated users, and the recording that is sent to the master."""
+"""The state shared by a worker's simulated users, including results to send to the master."""
 
 from __future__ import annotations
 
@@ -27,6 +27,6 @@ class WorkerContext:
     recording: Recording = field(default_factory=Recording)
 
     def take_recording(self) -> Recording:
-        """Return the recording since the previous call, and start a new recording."""
+        """Return the results recorded since the previous call, and start a new recording."""
         recording, self.recording = self.recording, Recording()
         return recording

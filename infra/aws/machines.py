@@ -51,7 +51,9 @@ def create_machine(
     *,
     keep_disk: bool,
 ) -> tuple[aws.ec2.Instance, HostAddress]:
-    """Create a host's instance. The returned address resolves once the disk is attached.
+    """Create a host's instance.
+
+    Pulumi makes the returned address available only after the disk has been attached.
 
     Raises:
         TopologyError: `mount_point` is not a valid mount point.
@@ -126,7 +128,10 @@ def create_machine(
 
 
 def _image(instance_type: str) -> str:
-    """Return the latest Debian 12 AMI for the instance type. A host needs no extra packages."""
+    """Return the latest Debian 12 AMI for the instance type.
+
+    The stock image already includes every package that a host needs.
+    """
     architectures = aws.ec2.get_instance_type(instance_type=instance_type).supported_architectures
     architecture = "arm64" if "arm64" in architectures else "x86_64"
     image = aws.ec2.get_ami(

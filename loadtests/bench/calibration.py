@@ -40,7 +40,7 @@ def _time_workload_s() -> float:
 def background_calibration() -> Iterator[list[float]]:
     """Run the calibration workload in a background process, which uses about a tenth of a core.
 
-    The median is appended to the yielded list when the context exits.
+    The workload's median CPU time is appended to the yielded list when the context exits.
     """
     found: list[float] = []
     command = [sys.executable, "-m", "loadtests.bench.calibration"]

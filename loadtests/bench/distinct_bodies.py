@@ -20,7 +20,7 @@ BLOCK_BYTES = 1024 * 1024
 
 @dataclass(frozen=True, slots=True)
 class DistinctBody:
-    """An incompressible body that consists of a shared prefix and a suffix, with its hash."""
+    """An incompressible body and its hash. The body is a shared prefix plus a per-key suffix."""
 
     shared: memoryview
     suffix: bytes

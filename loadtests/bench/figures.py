@@ -1,7 +1,7 @@
 """Benchmark samples and their statistics.
 
 A sample is a single run of a workload against a store. All stores run within each round, so the
-samples of a round share the same machine conditions. The ratio of two stores is therefore the
+samples of a round share the same machine conditions. Two stores are therefore compared using the
 median of the per-round ratios, not the ratio of two medians.
 """
 
@@ -96,7 +96,7 @@ def percentile(values: Sequence[float], fraction: float) -> float:
 
 
 def summarize(samples: Sequence[Sample]) -> Summary:
-    """Summarize the rounds of a workload against a store. `samples` must not be empty."""
+    """Summarize all rounds for one workload and store. `samples` must not be empty."""
     rates = [sample.per_second for sample in samples]
     latencies = sorted(latency for sample in samples for latency in sample.latencies_s)
     rate = median(rates)

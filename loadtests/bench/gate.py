@@ -106,7 +106,7 @@ def write_baseline(path: Path, measured: Sequence[Cost]) -> None:
 
 
 def to_lines(verdicts: Sequence[Verdict]) -> list[str]:
-    """Format the gate's result as a line per workload."""
+    """Format the results of the regression gate, one line per workload."""
     lines = []
     for verdict in verdicts:
         cost, change = verdict.cost, verdict.change

@@ -2,7 +2,7 @@
 
 The generator uses little CPU, because it shares a machine with the server. Requests are signed
 before timing starts. Responses are read into a reusable buffer, and their bodies are discarded
-unless the request needs them.
+unless the request sets `keep_body`.
 
 Each connection follows a `Script`, a generator that yields requests and receives their responses.
 The module implements the subset of RFC 9112 that S3 stores use: persistent connections with
@@ -58,7 +58,7 @@ class Request:
 
 @dataclass(frozen=True, slots=True)
 class Response:
-    """A response's status, headers and body size. The body is kept only if the request needs it."""
+    """A response's status, headers and body size. The body is kept only if `keep_body` was set."""
 
     status: int
     headers: dict[str, str]
@@ -79,7 +79,7 @@ class RunMeasurement:
 
     @property
     def unit_count(self) -> int:
-        """The number of timed request sequences (units), summed over all labels."""
+        """The total number of units. A unit is a sequence of requests that are timed together."""
         return sum(len(times) for times in self.latencies_s.values())
 
 

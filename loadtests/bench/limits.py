@@ -29,7 +29,7 @@ PUT_LIMITS = ((MIB, 0.6),)
 
 @dataclass(frozen=True, slots=True)
 class LimitSummary:
-    """The target's rate compared with a machine limit. Rates are per second."""
+    """The target's rate compared with the machine's maximum rate. Rates are per second."""
 
     name: str
     limit: str
@@ -48,7 +48,7 @@ class LimitSummary:
 
 @dataclass(frozen=True, slots=True)
 class Comparison:
-    """The measurement functions for the store and for the machine's limit.
+    """Two functions that measure the store's rate and the machine's maximum rate.
 
     Each function runs for a given duration and returns a rate.
     """
@@ -67,7 +67,9 @@ def measure_limits(
     seconds: float,
     progress: Callable[[str], None],
 ) -> list[LimitSummary]:
-    """Measure the target against every limit. `disk` is a directory on the target's disk.
+    """Compare the target with the machine's maximum read and write rates.
+
+    `disk` is a directory on the target's disk.
 
     Raises:
         EndpointError: nginx or wrk is missing.
@@ -146,8 +148,8 @@ def _get_pair(store: Store, size: int, wanted: float, port: int, directory: Path
 def _put_pair(store: Store, size: int, wanted: float, directory: Path) -> Comparison:
     """Compare durable PUTs with hashing, writing and syncing the same bytes directly.
 
-    The bodies are unsigned, as SDKs send them over TLS, because the direct writes do not compute
-    SHA-256 either.
+    The direct writes do not compute SHA-256, so the PUT bodies are left unsigned to keep the
+    comparison fair. SDKs also send unsigned bodies over TLS.
     """
 
     def run_target(seconds: float) -> float:

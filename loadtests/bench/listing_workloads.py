@@ -1,8 +1,8 @@
 """Listing workloads: pages of 1,000 keys, and first pages of listings with a delimiter.
 
-The keys are spread evenly over 1,000 folders, 50 for each initial letter. The same page can
-therefore be requested whether the data set has ten thousand keys or a million. Comparing the two
-shows whether the cost of a page grows with the number of skipped keys.
+The keys are spread evenly over 1,000 folders, 50 for each initial letter. The folders are the same
+whether the data set has ten thousand keys or a million, so the same page can be requested from
+both. Comparing the two shows whether the cost of a page grows with the number of skipped keys.
 """
 
 import enum
@@ -101,7 +101,9 @@ def folders() -> list[str]:
 
 
 def upload_listing_objects(store: Store, object_count: int) -> None:
-    """Upload `object_count` one-byte objects evenly across the folders, unless they exist.
+    """Upload `object_count` one-byte objects, spread evenly across the folders.
+
+    Does nothing if the objects have already been uploaded.
 
     Raises:
         LoadError: A PUT failed, or a batch took longer than `SEED_SECONDS_MAX`.

@@ -68,7 +68,7 @@ def measure_memory(
     connection_count: int,
     log: Callable[[str], None],
 ) -> Memory:
-    """Measure memory when the server is empty, filled, and holding idle connections.
+    """Measure memory usage at startup, after uploading objects, and with idle connections open.
 
     Raises:
         EndpointError, LoadError: The store is unreachable or sends an unexpected response.

@@ -34,7 +34,7 @@ port = {metrics_port}
 
 
 class ProcessTree:
-    """A set of processes and their descendants, with a monotonic total CPU time."""
+    """A set of processes and their descendants. Their total CPU time never decreases."""
 
     def __init__(self, *pids: int) -> None:
         try:
@@ -73,8 +73,8 @@ class ProcessTree:
 def local_rucket(data_dir: Path | None) -> Iterator[tuple[Endpoint, int]]:
     """Start `rucket serve` with default settings on free ports, and yield its endpoint and PID.
 
-    The data is stored in a new directory under `data_dir` (or the temporary directory), which is
-    deleted on exit.
+    The data is stored in a new directory under `data_dir` (or the temporary directory). The new
+    directory is deleted on exit.
 
     Raises:
         EndpointError: The server exited or was not ready in time. The message includes the end

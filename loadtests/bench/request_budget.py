@@ -137,7 +137,7 @@ def measure(request_count: int, data_dir: Path | None) -> Budget:
 
 
 def measure_minio(program: Path, request_count: int, data_dir: Path | None) -> Budget:
-    """Measure the same requests on a MinIO server that uses directories as drives.
+    """Measure the cost of each request type on a MinIO server that uses directories as drives.
 
     Raises:
         EndpointError: MinIO could not be started.
@@ -170,7 +170,7 @@ def _calls_in(outputs: Sequence[Path]) -> Iterator[SystemCall]:
 
 
 def totals(budget: Budget) -> Limits:
-    """Return the totals across all processes for the columns in the regression gate."""
+    """Return the counts checked by the regression gate, summed over all processes."""
     return {
         kind: {str(column): processes[ALL][column] for column in GATED}
         for kind, processes in budget.items()
@@ -178,7 +178,7 @@ def totals(budget: Budget) -> Limits:
 
 
 def _strace_prefix(output: Path) -> tuple[str, ...]:
-    """Return a command prefix that traces a server's system calls and keeps its process ID."""
+    """Return a command prefix that traces a server's system calls without changing its PID."""
     ignored = ",".join(sorted(WAITING))
     options = ("-D", "-f", "--seccomp-bpf", "-ttt", "-yy", "-s", "0", "-e", f"trace=!{ignored}")
     return ("strace", *options, "-o", str(output))

@@ -66,7 +66,7 @@ def measure(
     """Run all workloads, and return the samples ordered by workload, round and store.
 
     Raises:
-        LoadError: A request failed or returned wrong data. No results may be reported.
+        LoadError: A request failed or returned wrong data. This invalidates all results.
     """
     samples = []
     for workload in chosen:

@@ -67,7 +67,7 @@ class Workload(Protocol):
 
 @dataclass(frozen=True, slots=True)
 class PutObjects:
-    """Uploads new objects. With unsigned bodies, the store does not need to compute SHA-256."""
+    """Uploads new objects. If `signs_bodies` is false, the store can skip computing SHA-256."""
 
     size_bytes: int
     signs_bodies: bool = True
@@ -248,7 +248,7 @@ class DeleteObjects:
 
 @dataclass(frozen=True, slots=True)
 class MultipartUploads:
-    """Runs 64 MiB multipart uploads, each with the same eight sequential parts."""
+    """Runs 64 MiB multipart uploads. Each upload sends the same eight parts, one at a time."""
 
     @property
     def name(self) -> str:

@@ -64,7 +64,7 @@ def read_output(text: str) -> Rate:
     """Parse the output of wrk.
 
     Raises:
-        LoadError: wrk reported failed requests or no rate.
+        LoadError: wrk reported failed requests, or its output does not include a request rate.
     """
     for marker in ("Non-2xx", "Socket errors"):
         if marker in text:

@@ -2,7 +2,8 @@
 
 The script runs every few seconds, so it imports only a small part of the standard library. As in
 the server, the listen address comes from the environment or else from /etc/rucket/rucket.toml.
-A server that was started like MinIO writes its URL to RUCKET_ENDPOINT_FILE, which takes precedence.
+A server that was started with a MinIO-style command line writes its URL to RUCKET_ENDPOINT_FILE,
+which takes precedence.
 """
 
 from __future__ import annotations

@@ -20,8 +20,9 @@ def child_process(
 ) -> Iterator[subprocess.Popen[bytes]]:
     """Runs a command in its own session until the context ends.
 
-    Ctrl-C does not reach processes in another session. An interrupt inside `Popen` would leave the
-    child running, so interrupts are deferred until `Popen` has returned.
+    Ctrl-C does not reach processes in another session, so this function must stop the child itself.
+    An interrupt inside `Popen` would leave the child running, so interrupts are deferred until
+    `Popen` has returned.
 
     Args:
         stop: makes the process exit. The context then waits for the exit.

@@ -1,7 +1,7 @@
 """Prints the Python interpreter to use, preferring the system interpreter if it is faster.
 
 Distribution packages and the official Python images are built with profile-guided optimization. By
-default, pyenv builds are not, and need about 20% more CPU time per request (see
+default, pyenv skips this optimization, so its builds need about 20% more CPU time per request (see
 docs/operations/sizing.md). This script runs before the virtual environment exists, so it uses only
 the standard library.
 """
@@ -20,7 +20,7 @@ def choose_python(current: str, build_options: str, system: str = SYSTEM_PYTHON)
     """Return the interpreter from which to create the virtual environment.
 
     Args:
-        current: The interpreter that was found by name.
+        current: The interpreter that is running this script.
         build_options: The ``configure`` arguments that `current` was built with.
         system: The distribution's interpreter.
     """

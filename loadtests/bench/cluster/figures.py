@@ -63,8 +63,8 @@ class NodeLossResult:
         member_count: The number of nodes, including the lost node.
         failed_after_s: Time from when the node stopped responding until its peers marked it
             failed.
-        whole_after_s: Time from the remedy until every node held all its replicas and
-            fragments.
+        whole_after_s: Time from the remedy (replacing or removing the lost node) until every node
+            held all its replicas and fragments.
         size_bytes: The amount of data transferred between nodes for the repair.
         before_p99_ms, during_p99_ms: The p99 client latency before and during the repair, by
             method.

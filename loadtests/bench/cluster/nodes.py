@@ -113,7 +113,7 @@ class BenchCluster:
                 continue
 
     def lose_data(self, number: int) -> None:
-        """Delete all data of a stopped node."""
+        """Delete all data on a stopped node."""
         self._cluster.servers[number].lose_data()
 
     def start(self, number: int) -> None:

@@ -156,8 +156,9 @@ def _await_repair(
 ) -> tuple[tuple[float, int], ...]:
     """Poll the nodes until no blob has been missing for `SETTLED_S`, and return the progress.
 
-    The returned progress excludes the settling period. A node that has just started reports no
-    missing blobs, so a minimum amount of data must also have been fetched.
+    The returned progress excludes the settling period. A node that has just started does not report
+    its missing blobs yet, so this function also waits until a minimum amount of data has been
+    fetched.
     """
     progress = [(0.0, 0)]
     while True:

@@ -178,7 +178,7 @@ def failover_table(report: ClusterReport) -> Table:
 
 
 def loss_table(report: ClusterReport) -> Table:
-    """Build the repair table, with a row for each remedy."""
+    """Build the repair table, with a row for each recovery action."""
     return Table(
         "permanent loss of a node",
         (
@@ -204,7 +204,7 @@ def loss_table(report: ClusterReport) -> Table:
 
 
 def client_latency_table(report: ClusterReport) -> Table:
-    """Build the table of client latency during repair, with a row per remedy and method."""
+    """Build the table of client latency during repair, by recovery action and request method."""
     rows = [(each, method) for each in report.losses for method in (READ, WRITE)]
     missed = {n for n, (each, method) in enumerate(rows) if each.slowdown(method) >= SLOWDOWN_MAX}
     return Table(

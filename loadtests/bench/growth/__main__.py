@@ -165,7 +165,7 @@ def _running_nodes(groups: Sequence[CpuGroup], data_dir: Path | None) -> Iterato
 
 @contextmanager
 def _cpu_limits(groups: Sequence[CpuGroup], cores: float) -> Iterator[None]:
-    """Apply the CPU limits temporarily, so that setup and shutdown run at full speed."""
+    """Limit CPU usage only inside the context, so that setup and shutdown run at full speed."""
     try:
         for group in groups:
             group.limit(cores)

@@ -7,7 +7,9 @@ store a replica of the body. In a cluster of `n` nodes, a request therefore cost
     every node:             each + (divided + away · (1 - 3/n)) / n
     the leader, on top:     follower · (n - 1)
 
-`away` is the extra cost if the node that received the request has no replica.
+`each` is the cost that every node pays, `divided` is the cost that is spread over the cluster, and
+`follower` is the leader's cost per follower. `away` is the extra cost if the node that received the
+request does not store a replica.
 
 Commands are replicated, synced and applied in batches. With few clients, most of the node process's
 time goes to work that is done once per batch. That work does not limit throughput, because
@@ -32,7 +34,7 @@ MB = 1_000_000
 COMMAND_BYTES = 500
 """The size of a PUT command, excluding the body."""
 INLINE_MAX_BYTES = 8 * 1024
-"""A body up to this size is inlined in its command, which is sent to all nodes."""
+"""A body up to this size is embedded in the PUT command, which is sent to all nodes."""
 
 
 class Usage(NamedTuple):
@@ -58,8 +60,8 @@ class Load:
     """The measurements of a single workload.
 
     Attributes:
-        leader, other: The usage per second. `other` is the mean of the followers, or the usage
-            of the only node.
+        leader, other: The resource usage per second. `other` is the average across the followers.
+            If there is only one node, both fields describe that node.
         yardstick_s: The CPU time of the calibration workload during the measurement.
         batch_size: The mean number of commands in a batch. Has no meaning for reads.
     """
@@ -208,7 +210,7 @@ class Idle(NamedTuple):
 
 
 def fit_to_commands(points: Sequence[Point]) -> Cost:
-    """Fit the cost of work that every node does, with an extra share for the leader."""
+    """Fit a cost model for work that runs on every node and costs more on the leader."""
     each, divided = _fit_line(
         [1 / point.node_count for point in points], [point.other for point in points]
     )
@@ -221,7 +223,7 @@ def fit_to_commands(points: Sequence[Point]) -> Cost:
 
 
 def fit_to_requests(points: Sequence[Point]) -> Cost:
-    """Fit the cost of work done by only a few nodes, regardless of which node is the leader."""
+    """Fit a cost model for work that runs on only a few nodes and costs no more on the leader."""
     divided, remote_share = _fit_line(
         [1 - REPLICA_COUNT / point.node_count for point in points],
         [point.leader + point.other * (point.node_count - 1) for point in points],
@@ -268,8 +270,8 @@ class Model:
     Attributes:
         node_process, others: The CPU seconds per request, excluding `batch`.
         written: The bytes written per request, excluding `batch`.
-        idle_leader, idle_other: The idle cost of the node process and of the remaining
-            processes.
+        idle_leader, idle_other: The idle cost on the leader and on a follower, each as a pair of
+            (node process, remaining processes).
     """
 
     method: str

@@ -191,7 +191,7 @@ def measured_table(report: GrowthReport) -> Table:
 
 
 def batch_table(report: GrowthReport) -> Table:
-    """Build the table that splits the cost of a small PUT between its command and its batch."""
+    """Build the table that splits the cost of a small PUT into per-command and per-batch costs."""
     rows: list[tuple[Cell, ...]] = []
     for cluster in report.clusters:
         low_load, high_load = cluster.loads[0], cluster.crowded

@@ -30,7 +30,7 @@ LOG_TAIL_LINES = 15
 
 
 def main(arguments: Sequence[str] | None = None) -> int:
-    """Run the sections and write the page. Fails if any section of the page has no figures."""
+    """Run the benchmarks and write the page. Fails if any section is left without results."""
     return run_command(_parser(), arguments)
 
 

@@ -1,4 +1,4 @@
-"""Stores a benchmark run's machine description and section results in a report directory."""
+"""Stores benchmark results and a description of the machine in a report directory."""
 
 import subprocess
 from collections.abc import Mapping
@@ -62,7 +62,7 @@ def begin_run(
 
 
 def read_run(report: Path) -> RunRecord:
-    """Return the record of the run in a report directory.
+    """Read the run's description from a report directory.
 
     Raises:
         OSError: The directory contains no run.

@@ -64,7 +64,7 @@ def _throughput(summaries: Sequence[Summary], ratios: Sequence[Ratio], heading: 
 
 
 def failover(report: bytes) -> str:
-    """Render how writes are affected when a node is killed."""
+    """Render a table that shows how killing a node affects writes."""
     return table(
         (
             "Killed node",

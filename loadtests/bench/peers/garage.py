@@ -127,7 +127,7 @@ def _apply_layout(nodes: list[_Node]) -> None:
 
 
 def _accepts_requests(endpoint: Endpoint) -> bool:
-    """Whether a node has received the layout and the key."""
+    """Whether a node has received the cluster layout and the access key."""
     try:
         Store(endpoint).s3().list_buckets()
     except (BotoCoreError, ClientError):

@@ -54,8 +54,10 @@ def running_minio(program: Path, folder: Path, name: str, node_count: int) -> It
 
 
 def _is_ready(port: int, node_count: int) -> bool:
-    """Whether a server has a write quorum. A distributed deployment must also be able to keep its
-    quorum without this server.
+    """Whether the server is ready, meaning that it has a write quorum.
+
+    In a distributed deployment, the server counts as ready only if the other servers would still
+    have a quorum without it.
     """
     query = "?maintenance=true" if node_count > 1 else ""
     url = f"http://{LOOPBACK}:{port}/minio/health/cluster{query}"

@@ -78,10 +78,11 @@ def peer_process(
 
 
 def await_peer(name: str, servers: Sequence[PeerProcess], condition: Callable[[], bool]) -> None:
-    """Wait until `condition` holds while all servers keep running.
+    """Wait until `condition` is true. Fail early if a server exits.
 
     Raises:
-        EndpointError: A server exited, or the wait timed out. The message includes its log.
+        EndpointError: A server exited, or the wait timed out. The message includes the end of the
+            server's log.
     """
 
     def is_ready() -> bool:

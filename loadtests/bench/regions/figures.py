@@ -164,7 +164,7 @@ def acknowledgement_timeline(
 
 
 def backlog_empty_since(samples: Sequence[tuple[float, Backlog]]) -> float | None:
-    """Return when the reported backlog last became empty, or None if it is not empty."""
+    """Return the time when the reported backlog last became empty, or None if it is not empty."""
     since_s = None
     for at_s, backlog in reversed(samples):
         if backlog.record_count:

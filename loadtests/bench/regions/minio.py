@@ -159,7 +159,7 @@ def minio_pair(folder: Path, minio: Path, mc: Path) -> Iterator[RegionPair]:
         mc: The client binary, which is used to configure replication.
 
     Raises:
-        EndpointError: Either binary could not be run or reported an error.
+        EndpointError: `minio` or `mc` failed to start or reported an error.
     """
     secret = secrets.token_hex(16)
     first, second = (MinioServer(minio, folder / name, secret) for name in SITES)

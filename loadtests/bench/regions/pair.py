@@ -148,7 +148,7 @@ class RucketRegion:
 
 
 def read_backlog(metrics: str, region: str) -> Backlog | None:
-    """Parse the backlog of `region` from the metrics of the region that replicates to it."""
+    """Parse the source region's metrics to find the backlog waiting to be sent to `region`."""
     found = [
         re.search(rf'^rucket_replication_{name}{{region="{region}"}} (\S+)$', metrics, re.MULTILINE)
         for name in ("backlog_records", "lag_seconds")

@@ -1,4 +1,7 @@
-"""A client for a region's admin API, a JSON API on the S3 port that uses root credentials."""
+"""A client for a region's admin API.
+
+This JSON API is served on the S3 port. The client authenticates with the root credentials.
+"""
 
 from __future__ import annotations
 
@@ -222,7 +225,8 @@ class AdminClient:
         """Drain a node, or remove a lost node immediately. An unknown node is ignored.
 
         The server refuses to forcibly remove a reachable node that is not safe to destroy. A node
-        that has just died still counts as reachable, so that refusal is retried for a short time.
+        that has just died still counts as reachable, so this method retries for a short time if the
+        request is refused for that reason.
 
         Raises:
             AdminApiError: The server refuses the removal. The message gives the reasons.
@@ -304,7 +308,7 @@ class AdminClient:
         return () if body["is_safe"] else tuple(body["reasons"]) or ("No reason was given.",)
 
     def backlogs(self) -> dict[str, NodeBacklog]:
-        """Return the repair backlog of each reachable node, by its name."""
+        """Return the repair backlog of each reachable node, keyed by node name."""
         found = {}
         for node in self._request("GET", "/_cluster/nodes", base="").get("nodes", ()):
             if node["role"] != "unreachable":

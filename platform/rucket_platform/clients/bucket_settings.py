@@ -41,7 +41,7 @@ class _Setting:
     Attributes:
         read: Returns the current value.
         write: Replaces the value.
-        remove: Restores the default of a new bucket, as far as S3 allows.
+        remove: Resets the setting to the default for a new bucket, as far as S3 allows.
     """
 
     read: Callable[[Client, str], Any]
@@ -192,7 +192,7 @@ def _document_setting(
 ) -> _Setting:
     """Define a setting that S3 stores as a document, given the names of its boto3 methods.
 
-    `parameter` is the name of the argument in which the write method takes the document. If
+    `parameter` is the keyword argument used to pass the document to the write method. If
     `is_wrapped` is true, the read method returns the document under a key with the same name.
     Otherwise the whole response is the document.
     """

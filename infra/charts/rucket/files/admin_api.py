@@ -1,4 +1,4 @@
-"""A client for the admin API of the release's pods."""
+"""A client for the admin API served by the pods in this Helm release."""
 
 from __future__ import annotations
 
@@ -51,7 +51,7 @@ class AdminApi:
 
     Args:
         domain: the DNS domain of the pods, as it appears in their certificate.
-        credentials: the root key, if it is not mounted below `SECRETS`.
+        credentials: the root key, if it is not mounted under `SECRETS`.
     """
 
     def __init__(self, domain: str, credentials: Credentials | None = None) -> None:

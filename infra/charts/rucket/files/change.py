@@ -57,9 +57,10 @@ class Change:
         return workload
 
     def wait(self, get_blocker: Callable[[], str]) -> None:
-        """Polls the callback until it returns an empty string instead of a reason to wait.
+        """Polls `get_blocker` until it returns an empty string.
 
-        The wait is limited only by the deadline of the Kubernetes Job.
+        Any other result is logged as the reason for waiting. The wait is limited only by the
+        deadline of the Kubernetes Job.
         """
         reported = ""
         while text := get_blocker():

@@ -27,7 +27,7 @@ def enlarge_volumes(change: Change) -> None:
     """Prepares the volumes so that Kubernetes will accept the new claim templates.
 
     Raises:
-        RefusedError: the change would detach a volume from its pod while it still holds data.
+        RefusedError: the change would detach a volume that still holds data.
     """
     workload = change.current()
     _require_same_data_claim(change, workload)
@@ -63,7 +63,10 @@ def enlarge_volumes(change: Change) -> None:
 
 
 def bytes_of(quantity: str) -> int:
-    """Parses a Kubernetes quantity. Kubernetes rewrites sizes, for example 1024Gi as 1Ti."""
+    """Converts a Kubernetes quantity to bytes.
+
+    Sizes cannot be compared as strings, because Kubernetes normalizes them (1024Gi becomes 1Ti).
+    """
     found = re.fullmatch(r"([0-9.]+(?:e[0-9]+)?)([mkKMGTPE]?)(i?)", quantity)
     if found is None:
         raise RefusedError(f"The volume size {quantity!r} is invalid. Use a size such as 100Gi.")

@@ -4,7 +4,7 @@ One PodDisruptionBudget counts only the pods that are labelled `in-sync`. A seco
 the eviction of pods without a label. A new pod has no label, so it blocks all evictions until the
 guard has verified its data, even while the guard is not running.
 
-Source: Rook's managed disruption budgets, which follow the health of the data.
+Source: Rook's managed disruption budgets, which are adjusted according to data health.
 """
 
 from __future__ import annotations

@@ -1,11 +1,11 @@
 """The init container of every pod.
 
-The script writes the pod's settings. In a cluster, it also adds the node of a new pod to the
+The script writes the pod's settings. In a cluster, it also adds a new pod's node to the
 cluster, marks the pod's data as unverified, and opens the pod's readiness gate unless a rolling
 update is in progress.
 
-During an upgrade, a pod of the previous chart can restart with this script. The script must
-therefore work without NAMESPACE, ZONES and GUARDED.
+During an upgrade, a pod created by the previous chart version may restart and run this script. The
+script must therefore work without the environment variables NAMESPACE, ZONES and GUARDED.
 """
 
 from __future__ import annotations
@@ -122,9 +122,9 @@ def report_start(api: KubernetesApi, set_name: str, name: str) -> None:
 def open_gate_outside_rollouts(api: KubernetesApi, set_name: str, name: str) -> None:
     """Opens the pod's readiness gate, unless the gate must pause a rolling update.
 
-    The gate stays closed if the pod with the next lower ordinal is the next to be restarted. The
-    gate of the first pod never stays closed, and two adjacent pods never both keep their gates
-    closed. A cluster with a quorum therefore has a ready pod even while the guard is down.
+    Pod N keeps its gate closed if the update will restart pod N-1 next. The gate of the first pod
+    never stays closed, and two adjacent pods never both keep their gates closed. A cluster with a
+    quorum therefore has a ready pod even while the guard is down.
     """
     workload = read_workload(api, set_name)
     if workload is None or (pod := workload.pod(name)) is None or not pod.is_held:

@@ -1,6 +1,7 @@
 """Drains nodes before a change removes their pods.
 
-A pod cannot know whether it is being stopped permanently, so its node must leave the cluster first.
+A pod cannot drain its own node at shutdown, because it cannot tell a restart from a permanent
+removal. The hook therefore removes the node from the cluster beforehand.
 
 Source: the CockroachDB operator, which decommissions one node at a time before it scales down.
 """

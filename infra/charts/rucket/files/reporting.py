@@ -15,7 +15,7 @@ if TYPE_CHECKING:
 REPEAT_S = 30 * 60
 """The interval at which an ongoing warning is recorded again.
 
-Kubernetes deletes events after an hour.
+Warnings must be repeated because Kubernetes deletes events after an hour.
 """
 
 

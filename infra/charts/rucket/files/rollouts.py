@@ -1,10 +1,10 @@
 """Pauses rolling updates of the StatefulSet until the next pod passes `ok-to-stop`.
 
 Kubernetes restarts the next pod as soon as the previous pod is ready. The guard therefore keeps the
-readiness gate of the previous pod closed until the next pod can stop. Unlike a partition or the
-OnDelete strategy, this keeps `helm --wait` and `kubectl rollout status` working.
+readiness gate of the previous pod closed until the next pod can stop. Unlike a partitioned update
+or the OnDelete strategy, this keeps `helm --wait` and `kubectl rollout status` working.
 
-Source: Strimzi's roller, which checks the availability of partitions before each restart.
+Source: Strimzi's roller, which checks the availability of Kafka partitions before each restart.
 """
 
 from __future__ import annotations

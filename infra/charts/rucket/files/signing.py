@@ -1,7 +1,7 @@
 """Signs requests with AWS Signature Version 4.
 
-The scripts of the chart use only the standard library, because they run in the image of any
-Rucket release.
+The chart's scripts use only the standard library, because they must work with every version of the
+Rucket image.
 """
 
 from __future__ import annotations

@@ -1,8 +1,8 @@
 """The node process, which owns the log and writes the index.
 
-The process runs recovery and then accepts commands from the gateways, which the store orders and
-applies. It periodically syncs the index, so that a restart has little to replay and the log stays
-short.
+The process runs recovery and then accepts commands from the gateways. The store orders and applies
+those commands. The process periodically syncs the index, so that a restart has little to replay and
+the log stays short.
 """
 
 from __future__ import annotations
@@ -106,8 +106,10 @@ async def _serve(
 
 
 async def _raise_version(node: NodeParts, run_task: asyncio.Future[None]) -> None:
-    """Raises the cluster version before serving, so that this release's rules apply from the first
-    request. If the disk is full, the next start tries again.
+    """Raises the cluster version before the node starts serving.
+
+    This release's rules then apply from the first request. If the disk is full, the node tries
+    again the next time it starts.
     """
     version = node.directory.read_identity().announced_version
     raise_task = asyncio.ensure_future(

@@ -102,7 +102,10 @@ def _repair_metadata(settings: Settings) -> bool:
 
 
 def _check_data_and_addresses(settings: Settings) -> Settings:
-    """Runs the data and address checks, and returns the settings with the discovered nodes."""
+    """Checks the data and the listen addresses, and discovers the cluster's nodes.
+
+    Returns the settings, updated to include those nodes.
+    """
     check_data(settings)
     check_addresses(settings)
     with _exit_on_signals():
@@ -113,8 +116,10 @@ def _check_data_and_addresses(settings: Settings) -> Settings:
 
 @contextmanager
 def _exit_on_signals() -> Iterator[None]:
-    """Makes SIGTERM and SIGINT exit this process while it has no children. The kernel applies no
-    default signal action to PID 1 of a container.
+    """Makes SIGTERM and SIGINT exit this process while it has no children.
+
+    Explicit handlers are needed because the process may be PID 1 in a container, and the kernel
+    does not apply default signal actions to PID 1.
     """
     numbers = (signal.SIGTERM, signal.SIGINT)
     previous_handlers = [

@@ -53,7 +53,7 @@ class Shutdown:
 
     @property
     def next_deadline(self) -> float:
-        """The latest time at which `advance` must be called again."""
+        """The deadline for the next call to `advance`."""
         return min(self._stage_ends_at, self._give_up_at)
 
     def advance(self) -> bool:

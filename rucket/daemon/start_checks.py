@@ -1,8 +1,9 @@
-"""Startup checks, which find every reason to refuse a start before anything is written.
+"""Checks whether the server can start. All of the checks run before anything is written.
 
-A successful start stores information that later starts must match: the identity and format of the
-data directory and its devices, the required master keys, and the cluster's nodes. A refused start
-changes nothing, so it can be retried with different settings or with the previous release.
+When the server starts successfully, it stores information that must match on every later startup:
+the identity and format of the data directory and its devices, the required master keys, and the
+cluster's nodes. If a check fails, nothing has changed yet, so the operator can try again with
+different settings or with the previous release.
 """
 
 from __future__ import annotations

@@ -84,10 +84,11 @@ def check_location(path: Path) -> None:
 
 
 def check_mounts(data_dir: Path, devices: Sequence[str]) -> None:
-    """Checks that the declared file systems of the data directory and any new devices are mounted.
+    """Checks that the file systems for the data directory and any new devices are mounted.
 
-    Registered devices are not checked. If such a device is not mounted, it counts as lost, and the
-    server still serves the blobs on the other devices.
+    Only mounts declared in fstab or a systemd unit are checked. Devices that are already registered
+    are skipped. If such a device is not mounted, it counts as lost, and the server still serves the
+    blobs on the other devices.
 
     Raises:
         DataDirectoryError: a file system is not mounted, or the data directory is unusable.
@@ -125,7 +126,7 @@ def refuse_minio_data(path: Path) -> None:
 
 
 def is_in_use(path: Path) -> bool:
-    """Whether a server holds the lock on a data directory. Creates no files."""
+    """Whether a server holds the lock on a data directory. Does not create any files."""
     try:
         descriptor = os.open(path / LOCK_NAME, os.O_RDONLY | os.O_CLOEXEC)
     except OSError:
@@ -187,7 +188,10 @@ def _lock(descriptor: int, path: Path) -> None:
 
 
 def _is_alive(pid_text: str) -> bool:
-    """Whether a process with this PID is running. A zombie has already released its files."""
+    """Whether a process with this PID is running.
+
+    A zombie does not count as running, because it has already released its files.
+    """
     try:
         with open(f"/proc/{int(pid_text)}/stat", "rb") as file:  # noqa: PTH123 -- not a real file
             return file.read().rpartition(b")")[2].split()[0] != b"Z"

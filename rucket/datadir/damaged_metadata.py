@@ -10,8 +10,8 @@ A corrupt index is rebuilt from the log, and a corrupt log is restored from peer
     server         moves the index, or also the log and checkpoints, to damaged-*/ and restarts
 
 Nothing is set aside until a replacement is available. If a majority of nodes is damaged at once,
-each node waits unchanged, so its remaining data can still be repaired. A standalone server refuses
-to start and prints the repair commands.
+each node leaves its files untouched and waits, so its remaining data can still be repaired. A
+standalone server refuses to start and prints the repair commands.
 """
 
 from __future__ import annotations
@@ -45,7 +45,9 @@ class DamagedMetadataError(CorruptionError):
 
 @contextmanager
 def classify_metadata_damage(*, is_member: bool) -> Iterator[None]:
-    """Classifies corruption found while opening the log and the index.
+    """Reports corruption found while opening the log and the index as `DamagedMetadataError`.
+
+    On a standalone server, the original error propagates unchanged.
 
     Raises:
         DamagedMetadataError: the log or the index of a cluster node is corrupt.
@@ -60,8 +62,10 @@ def classify_metadata_damage(*, is_member: bool) -> Iterator[None]:
 
 @contextmanager
 def classify_index_damage(path: str, *, is_member: bool) -> Iterator[None]:
-    """Classifies index corruption found while the node is running. Corrupt responses from peers are
-    not a reason to set anything aside.
+    """Reports corruption in a running cluster node's index as `DamagedMetadataError`.
+
+    Other errors propagate unchanged. For example, a corrupt response from a peer must not cause
+    this node to replace its own index.
 
     Raises:
         DamagedMetadataError: the index of a cluster node is corrupt.
@@ -104,9 +108,9 @@ _FORMAT: Final = DocumentFormat[tuple[str, bool]](
 
 
 def record_damage(directory: DataDirectory, disk: Disk, *, includes_log: bool) -> None:
-    """Requests that the server set the index aside after its processes exit.
+    """Asks the server to move the index to ``damaged-*/`` once all child processes have exited.
 
-    With `includes_log`, the log and checkpoints are set aside as well.
+    With `includes_log`, the log and checkpoints are moved as well.
 
     Raises:
         StorageFullError, DeviceError: the request cannot be written.

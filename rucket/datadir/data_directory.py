@@ -80,8 +80,8 @@ class NodeIdentity:
     """The content of ``rucket.json``.
 
     Attributes:
-        made_for: 0, unless a release created the directory in an older format to allow a rollback.
-            In that case, this is the newest cluster version supported by that release.
+        made_for: normally 0. If the directory was created in an older format to allow a rollback,
+            this is the newest cluster version supported by the release that created it.
     """
 
     format_version: int

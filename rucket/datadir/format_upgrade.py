@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 class FormatUpgrader:
     """Upgrades the directory's format before rows of a newer cluster version are committed.
 
-    Earlier releases therefore refuse the directory before it contains data that they cannot read.
+    This ensures that earlier releases refuse to open a directory containing data they cannot read.
     """
 
     def __init__(self, directory: DataDirectory) -> None:

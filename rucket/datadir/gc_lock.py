@@ -1,7 +1,8 @@
 """A lock that suspends garbage collection while a backup copies blobs.
 
 Backups take a shared flock(2) on a file, and each garbage collection batch takes an exclusive lock.
-The kernel releases the lock when a process dies, so a killed backup blocks nothing.
+The kernel releases the lock when a process dies, so garbage collection resumes even if a backup is
+killed.
 """
 
 from __future__ import annotations

@@ -114,7 +114,7 @@ class KeyRegistry:
         """Registers a key. The change is durable on return.
 
         Raises:
-            StorageFullError, DeviceError: the file cannot be written and is unchanged.
+            StorageFullError, DeviceError: the file could not be written and was left unchanged.
             CorruptionError, UnknownFormatError: see `read`.
         """
         keys = self.read()

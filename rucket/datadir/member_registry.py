@@ -62,7 +62,7 @@ class MemberRegistry:
         """Replaces the registry. The change is durable on return.
 
         Raises:
-            StorageFullError, DeviceError: the file cannot be written and is unchanged.
+            StorageFullError, DeviceError: the file could not be written and was left unchanged.
         """
         self._disk.make_directory(posixpath.dirname(self._path))
         MEMBERS.write(self._disk, self._path, dict(members))

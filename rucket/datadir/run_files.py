@@ -71,7 +71,9 @@ def repair_work_file(directory: DataDirectory) -> RunFile[NodeReport]:
 
 
 def absent_replicas_file(directory: DataDirectory) -> RunFile[dict[str, int]]:
-    """Returns the file that counts the missing replicas and fragments of each node that is down."""
+    """Returns the file that records, for each node that is down, how many replicas and fragments
+    are unavailable.
+    """
     return RunFile(directory.absent_replicas, dict[str, int], {})
 
 

@@ -56,7 +56,7 @@ class DeviceAdministration(Devices):
 
     @override
     def lost_objects(self, number: int, after: str) -> LostObjectPage:
-        """Returns a page of the objects that would be lost with a device.
+        """Returns a page of the objects that would be lost if a device failed permanently.
 
         Scans the tables in sequence. Includes blobs that were moved to the device from other
         devices.

@@ -85,7 +85,8 @@ def check_node_devices(storage: StorageSettings) -> None:
 def prepare_node_devices(storage: StorageSettings) -> None:
     """Initializes the data directory and new devices, and checks existing devices.
 
-    The supervisor calls this at startup. The resulting device states hold until the next start.
+    The supervisor calls this at startup. The device states determined here remain in effect until
+    the server restarts.
 
     Raises:
         DataDirectoryError: a device is unusable. The message explains the fix.
@@ -162,7 +163,8 @@ def open_device(
 ) -> DeviceBlobs:
     """Builds a device's blob store without any I/O.
 
-    See `generate_token` for `is_placed_locally`.
+    In a cluster, `is_placed_locally` is used to choose IDs that place new blobs on this node (see
+    `generate_token`).
     """
     disk, random = OsDisk(), SystemRandom()
     settings = packed or PackedSettings()
@@ -439,7 +441,7 @@ def open_node_devices(
 
 
 def _capacity_bytes(disk: OsDisk, path: str) -> int:
-    """Returns the size of a device, or 1 if the device is inaccessible."""
+    """Returns a device's capacity in bytes. An inaccessible device counts as 1 byte."""
     try:
         return max(1, disk.capacity_bytes(path))
     except (DeviceError, FileNotFoundError):
@@ -447,11 +449,12 @@ def _capacity_bytes(disk: OsDisk, path: str) -> int:
 
 
 def has_spread_replicas(devices: Iterable[DeviceBlobs]) -> bool:
-    """Returns whether this node may have stored a replica on a device other than the one in its
-    blob ID.
+    """Returns whether any replica on this node may be on a different device than its blob ID
+    specifies.
 
-    A node that does so also stores packed replicas in mirror files. The check therefore looks for
-    an accessible device that has held a mirror file.
+    A node that spreads replicas across its devices in this way also stores packed replicas in
+    mirror files. This function therefore checks whether any accessible device has ever held a
+    mirror file.
     """
     for device in devices:
         with suppress(DeviceError):

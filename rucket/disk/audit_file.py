@@ -32,8 +32,8 @@ class AuditFile:
     """Appends lines to `path`.
 
     Args:
-        size_bytes_max: the size at which the file is renamed to ``PATH.00000001`` and so on. 0
-            disables rotation.
+        size_bytes_max: the size at which the file is rotated, or 0 to disable rotation. Rotated
+            files are numbered, starting with ``PATH.00000001``.
         retained_count: the number of rotated files to keep. 0 keeps all of them.
     """
 
@@ -79,7 +79,7 @@ class AuditFile:
 
     @contextmanager
     def _locked(self) -> Iterator[int]:
-        """Opens and locks the file that `path` refers to, after rotating it if it is full."""
+        """Opens and locks the file at `path`. If the file is full, it is rotated first."""
         deadline_s = time.monotonic() + _LOCK_TIMEOUT_S
         self._path.parent.mkdir(parents=True, exist_ok=True)
         while time.monotonic() < deadline_s:

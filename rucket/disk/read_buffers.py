@@ -1,9 +1,9 @@
 """A pool of buffers for large reads. A buffer is reused once nothing references it.
 
-A newly allocated buffer must be zeroed and is not in the CPU cache, which accounts for 7% of the
-server's cost of a 1 MiB GET. Callers do not return buffers explicitly, because they cannot know
-when the last chunk of a response has been handed to the kernel. The pool checks CPython's reference
-count instead (sys.getrefcount).
+A newly allocated buffer must be zeroed and is not in the CPU cache. This overhead accounts for 7%
+of the cost of serving a 1 MiB GET. Callers do not return buffers explicitly, because they cannot
+know when the last chunk of a response has been handed to the kernel. The pool checks CPython's
+reference count instead (sys.getrefcount).
 """
 
 from __future__ import annotations

@@ -35,7 +35,7 @@ _CHUNK_SIZE_BYTES: Final = 1024 * 1024
 
 
 def key_at_fraction(index: IndexReader, fraction: float) -> bytes:
-    """Returns the key that lies roughly `fraction` of the way through all blob IDs. Blocks."""
+    """Returns a scan position roughly `fraction` of the way through the sorted blob IDs. Blocks."""
     prefixes: list[bytes] = []
     position: bytes | None = b""
     try:
@@ -156,7 +156,10 @@ def scrub_blobs(
 def scrub_unlisted(
     index: IndexReader, blobs: BlobSource, blob_id: BlobId, result: ScrubStepResult
 ) -> None:
-    """Reports a blob that cannot be opened. `HeldBlobs` might not list such a blob."""
+    """Reports a blob that cannot be opened.
+
+    The regular blob scan could miss such a blob, because `HeldBlobs` might not list it.
+    """
     _verify_range(index, blobs, blob_id, 0, result)
 
 

@@ -1,8 +1,8 @@
 """The job that creates checkpoints of the index.
 
-A checkpoint is due when the WAL has grown since the last checkpoint by more than both
-``storage.wal.checkpoint_log_bytes`` and the size of the index. Checkpoints therefore never write
-more data than the WAL does.
+A checkpoint is due when the data written to the WAL since the last checkpoint exceeds
+``storage.wal.checkpoint_log_bytes`` or the size of the index, whichever is larger. Checkpoints
+therefore never write more data than the WAL does.
 
 A checkpoint is a single read transaction over the whole index, on a dedicated thread and
 connection. It is the only exception to the rule that read transactions are short, because there is

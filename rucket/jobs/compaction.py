@@ -81,7 +81,7 @@ class PacedCompaction:
 
     Args:
         tasks: Runs the blocking steps.
-        compactions: The compaction of each device. Must not be empty.
+        compactions: One `Compaction` per device. Must not be empty.
         bytes_per_s_max: Limit on the combined read and write rate.
         idle_s: The pause after a pass.
         throttle: The I/O budget shared with other jobs.
@@ -106,8 +106,9 @@ class PacedCompaction:
         """Returns the compaction job. Damage on a device does not block the other devices.
 
         Args:
-            retry_s: the pause after a failed step. The default is only `IDLE_INTERVAL_S`. A pass
-                can fail because the disk is full, and the next pass is then needed to free space.
+            retry_s: the pause after a failed step. The default, `IDLE_INTERVAL_S`, is deliberately
+                short. If a pass fails because the disk is full, another pass must run soon to free
+                space.
         """
         return Job(
             name=name,

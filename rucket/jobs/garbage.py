@@ -2,16 +2,18 @@
 
 A blob becomes garbage when its last reference is removed, and `apply` then adds it to the garbage
 list. Once no reader needs the earlier state (`rucket.service.open_readers`), the blob is deleted
-and then removed from the list. A crash in between only repeats the deletion. A reader that has the
-blob open can continue, and a reader that finds the blob missing retries with a fresh snapshot.
-Deletion is irreversible, so collection stops if a listed blob does not appear to be garbage.
+and then removed from the list. If the process crashes between these steps, the deletion is simply
+repeated. A reader that has the blob open can continue, and a reader that finds the blob missing
+retries with a fresh snapshot. Deletion is irreversible, so collection stops if a listed blob does
+not appear to be garbage.
 
 An orphan is a stored blob that has no record in the index. This happens if a gateway writes a blob
 and then crashes or gets no response to its commit, or if this node misses the blob's deletion. Each
-node searches its own devices and deletes only local data. A blob's age only selects candidates. The
-log decides whether a candidate may be deleted (`rucket.state.rules.abandoned_blobs`), so a wrong
-clock cannot lose data. Before that, every row that could reference a candidate is read, because a
-damaged index can be rebuilt but a deleted blob cannot.
+node searches its own devices and deletes only local data. A blob's age is used only to select
+candidates. Whether a candidate may be deleted depends on the order of commands in the log
+(`rucket.state.rules.abandoned_blobs`), so an incorrect clock cannot cause data loss. Before
+deleting anything, the job also reads every row that could reference a candidate, in case the
+reference counts are damaged. A damaged index can be rebuilt, but a deleted blob cannot.
 """
 
 from __future__ import annotations
@@ -56,7 +58,10 @@ _logger = logging.getLogger(__name__)
 def garbage_job(
     collect: Callable[[], Awaitable[int]], interval_s: float = GARBAGE_INTERVAL_S
 ) -> Job:
-    """Returns the garbage collection job. `collect` runs `GarbageCollector.step` when permitted."""
+    """Returns the garbage collection job.
+
+    `collect` runs `GarbageCollector.step`, unless a backup has suspended garbage collection.
+    """
     return Job(
         name=JobName.GARBAGE,
         step=until_idle(interval_s, collect),
@@ -174,7 +179,8 @@ async def _remove(context: ServiceContext, permit: removal.Permit) -> int:
 async def remove_orphans(context: ServiceContext, candidates_max: int = CANDIDATES_MAX) -> int:
     """Scans this node's blobs once and deletes the local replicas of orphans.
 
-    Nothing is deleted before cluster version 4, because older nodes would accept a late commit.
+    Nothing is deleted before cluster version 4, because older nodes would still accept a delayed
+    commit that references a deleted blob.
 
     Args:
         candidates_max: Approximate number of candidates to keep in memory. Each batch of candidates
@@ -221,7 +227,10 @@ def _untracked_blobs(context: ServiceContext, blob_ids: Sequence[BlobId]) -> lis
 
 
 async def _remove_unreferenced(context: ServiceContext, blob_ids: Sequence[BlobId]) -> int:
-    """Removes the blobs that no row references. Removes nothing if any row is unreadable."""
+    """Removes the given blobs unless a row references them.
+
+    If any row is unreadable, all of the blobs are kept.
+    """
     search = BlobUserSearch(context.index, blob_ids)
     while not search.is_complete:
         search.scan_next()

@@ -40,8 +40,9 @@ _ROWS_PER_STEP: Final = 1000
 
 
 def history_job(context: ServiceContext, conflict_ms: int, interval_s: float = _INTERVAL_S) -> Job:
-    """Returns the job that expires replication history. See `expire_history` for
-    `conflict_ms`.
+    """Returns the job that expires replication history.
+
+    `conflict_ms` specifies how long the losing version of a conflict is kept.
     """
 
     async def expire() -> int:
@@ -92,7 +93,10 @@ async def expire_history(context: ServiceContext, conflict_ms: int) -> int:
 async def _expire_rows(
     context: ServiceContext, table: Table, expired_hlc_of: Callable[[bytes], int | None]
 ) -> int:
-    """Removes the rows of a table for which `expired_hlc_of` returns a timestamp."""
+    """Removes expired rows from a table.
+
+    `expired_hlc_of` returns a row's timestamp if the row has expired, and None otherwise.
+    """
     count = 0
     start = b""
     while True:

@@ -2,8 +2,8 @@
 
 A pass lists the versions of every bucket that has rules, key by key and newest first. Actions use
 the same commands as client requests and refer to a specific version, so a newer object is never
-affected and Object Lock is enforced. Versions that await replication are postponed. An interrupted
-pass starts over, but does not repeat the actions that it has completed.
+affected and Object Lock is enforced. Actions on a version are postponed while it is waiting to be
+replicated. An interrupted pass starts over, but does not repeat the actions that it has completed.
 
 If several actions are due for a version, permanent deletion takes precedence, then the transition
 to the coldest class, then a delete marker. `rucket.service.s3.lifecycle_rules` computes the due
@@ -209,7 +209,7 @@ class LifecyclePass:
     def _removal(
         self, bucket: BucketInfo, matching: Sequence[LifecycleRule], version: RankedVersion
     ) -> Callable[[], Coroutine[Any, Any, str]] | None:
-        """Returns the removal that is due for a version, or None if the version stays."""
+        """Returns a function that expires or removes a version, or None if neither is due."""
         if version.metadata.is_delete_marker and version.noncurrent_since_ms is None:
             is_due = version.is_only_version and any(
                 self._marker_is_due(r, version) for r in matching
@@ -262,8 +262,9 @@ class LifecyclePass:
         version: RankedVersion,
         by_ms: int,
     ) -> str | None:
-        """Returns the coldest class to which a transition is due by `by_ms`, or None if there is
-        none.
+        """Returns the storage class that a version should move to by `by_ms`, if any.
+
+        If several transitions are due, the coldest class is chosen.
         """
         current_class, due = version.metadata.storage_class, list[str]()
         for rule in matching:

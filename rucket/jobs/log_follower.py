@@ -39,8 +39,8 @@ if TYPE_CHECKING:
 UNCOMMITTED_RECORDS_MAX: Final = 1000
 
 INDEXED_POSITION_VERSION: Final = 3
-"""From this cluster version on, every release reads the position from the index instead of a
-file.
+"""From this cluster version on, all nodes read follower positions from the index instead of from
+local files.
 """
 
 _READ_SIZE_BYTES_MAX: Final = 256 * 1024
@@ -114,7 +114,8 @@ class LogFollower:
 
     Args:
         name: The name of the stream that stores the position.
-        loss_notes: Returns the notes to commit together with a position that skips lost records.
+        loss_notes: Called when the follower has to skip records that are no longer in the log.
+            Returns the `StreamNote` entries to commit along with the new position.
 
     Attributes:
         backlog_count: The number of unread records at the last check.

@@ -35,7 +35,7 @@ _logger = logging.getLogger(__name__)
 
 
 class MissedDeletions:
-    """Follows the log on a cluster node and repeats its garbage deletions locally.
+    """Follows the log on a cluster node and repeats the leader's garbage deletions locally.
 
     Args:
         log: A dedicated reader of this node's log.

@@ -71,7 +71,8 @@ class NotificationCleanup:
     """Removes obsolete notification state and tracks undefined targets. Runs on the leader.
 
     Args:
-        follow_undefined: Builds a delivery to an `UndefinedSink`, given the ID of a target.
+        follow_undefined: Takes the ID of a target that is missing from the settings, and returns a
+            `NotificationDelivery` that uses an `UndefinedSink`.
     """
 
     def __init__(
@@ -138,7 +139,9 @@ class NotificationCleanup:
             committed(await context.commits.commit(command))
 
     async def _update_undefined(self) -> None:
-        """Starts tracking newly undefined targets, and drops any that no rule refers to."""
+        """Tracks targets that are missing from the settings, and drops them once they are no longer
+        used by any rule.
+        """
         context = self._context
         found = context.index.read(target_positions).keys() - self._defined
         now_s = context.clock.monotonic_s()

@@ -1,7 +1,8 @@
 """Delivers the bucket notifications of a single target, at least once and in order per key.
 
-Each target follows the log from its own position and uses its own threads, so an outage delays no
-other target. The position advances only after the target has acknowledged all messages before it.
+Each target follows the log from its own position and uses its own threads, so an outage at one
+target does not delay the others. The position advances only after the target has acknowledged all
+messages before it.
 
 A broker can accept part of a batch. A batch therefore never contains two messages for the same key,
 so that a later event cannot arrive before an earlier event has been acknowledged.

@@ -10,8 +10,9 @@ scans all rows and does the following for each affected extent:
 
 The data, whether encrypted or not, and all metadata stay the same. Rows that share a blob also
 share its copy. Each extent is committed separately, so a restart or a new leader repeats almost no
-work. Checks become less frequent over time. The early checks find blobs that were being written
-while the cluster was changing, and the later checks retry unreadable blobs.
+work. The job keeps checking for blobs to re-encode, at increasing intervals. The early checks find
+blobs that were being written while the cluster was changing, and the later checks retry unreadable
+blobs.
 """
 
 from __future__ import annotations
@@ -53,7 +54,7 @@ if TYPE_CHECKING:
 
 SCAN_INTERVAL_S_MIN: Final = 30.0
 SCAN_INTERVAL_S_MAX: Final = 60 * 60.0
-"""Upper limit of the interval between checks, which doubles after each check."""
+"""The interval between checks doubles after each check, up to this limit."""
 
 REDUNDANCY_WAIT_S_MAX: Final = 60.0
 """How long to wait for the nodes to store a copy."""
@@ -85,7 +86,9 @@ class LayoutCheck(Protocol):
         ...
 
     def is_too_wide(self, blob_id: bytes) -> bool:
-        """Returns whether a blob has too many fragments for the nodes or their failure domains."""
+        """Returns whether a blob has too many fragments to spread safely across the cluster's nodes
+        and failure domains.
+        """
         ...
 
     def is_as_safe(self, blob_id: BlobId, other_id: BlobId) -> bool:
@@ -109,7 +112,7 @@ class Widening(Protocol):
         ...
 
     def is_too_narrow(self, extent: Extent) -> bool:
-        """Whether a new blob of this size would use less space or tolerate more failures."""
+        """Whether the extent would use less space or tolerate more failures if rewritten now."""
         ...
 
     def has_capacity(self) -> bool:
@@ -132,7 +135,7 @@ class ReencodeJob:
     Args:
         bytes_per_s_max: The rate limit for copying.
         throttle: The I/O budget shared with other jobs.
-        widening: The widening policy, or None if blobs are never widened.
+        widening: Decides when blobs are re-encoded with more fragments. None disables this.
     """
 
     def __init__(
@@ -288,7 +291,10 @@ class ReencodeJob:
     def _search(
         self, table: Table, start: bytes, stop: bytes | None, storage_class: str = ""
     ) -> Iterator[_Candidate | None]:
-        """Yields the affected extents in a range of rows. Damaged rows are left to the scrubber."""
+        """Scans a range of rows and yields the extents that need re-encoding.
+
+        Damaged rows are left to the scrubber.
+        """
         position: bytes | None = start
         while position is not None:
             found: list[_Candidate] = []
@@ -368,9 +374,10 @@ class ReencodeJob:
         return moved
 
     def _require_improvement(self, extent: Extent, moved: Extent) -> None:
-        """Raises an error if a blob was copied to gain fragments but the copy still has too few.
+        """Raises an error if a blob needed more fragments but its new copy still has too few.
 
-        A write falls back to replicas when nodes fail. Such a copy must not replace a healthy blob.
+        This can happen because writes fall back to replicas when nodes fail. Such a copy must not
+        replace a healthy blob.
         """
         if not self._layout_check.is_too_wide(extent.blob_id) and self._is_too_narrow(moved):
             raise DeviceUnavailableError(

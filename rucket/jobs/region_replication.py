@@ -4,8 +4,9 @@ The stream reads the applied log records after its position and deduplicates the
 sends the current state of those rows in batches. Once the other region has stored a batch durably,
 the position advances. The position is committed every second, so that a new leader can resume.
 
-If the response is WANTED, the version's data is sent in chunks in the background. If the response
-is AHEAD, or the region is unreachable or refuses, the stream retries indefinitely.
+If the other region needs a version's data (WANTED), the data is sent in chunks in the background.
+The stream retries indefinitely if that region is unreachable, rejects the request, or reports that
+a change's timestamp is ahead of its own clock (AHEAD).
 
 If there is no position yet or the log has been truncated past it, a full sync runs concurrently
 (`rucket.service.geo.full_sync`). The position advances past a change only after the other region
@@ -101,8 +102,8 @@ class StreamPorts(msgspec.Struct, frozen=True):
 
     Attributes:
         tasks: A task runner with dedicated threads, because the other region may be slow.
-        index, log, outgoing: Dedicated to this stream. They block and are used by one thread at a
-            time.
+        index, log, outgoing: Dedicated to this stream. Their methods block and are called from one
+            thread at a time.
     """
 
     gateway: ServiceContext
@@ -158,7 +159,10 @@ class RegionStream:
         self._delay_s = _RETRY_DELAY_S_MIN
 
     def job(self) -> Job:
-        """Returns the replication job, which starts sending once this region has joined."""
+        """Returns the replication job.
+
+        The job does not send anything until this region has joined multi-region replication.
+        """
         has_joined = False
 
         async def replicate() -> StepResult:
@@ -292,8 +296,9 @@ class RegionStream:
             self._sent_ms = sent_ms
 
     async def _refresh_handshake(self) -> None:
-        """Repeats the handshake, and restarts the stream if the other region has lost data. This
-        detects a loss that did not interrupt the connection.
+        """Repeats the handshake, and restarts the stream if the other region has lost data.
+
+        This detects data loss even if the connection was never interrupted.
         """
         handshake, recorded = await self._handshake(), self._committed
         has_lost_data = handshake.heard is None or (
@@ -334,7 +339,9 @@ class RegionStream:
         return position or applied, self._new_full_sync(applied) if position is None else None
 
     def _new_full_sync(self, position: StreamPosition, since_hlc: int = 0) -> FullSync:
-        """Returns a full sync that runs while the log is followed from `position`.
+        """Returns the initial state for a full sync.
+
+        While the sync runs, the stream continues to follow the log from `position`.
 
         `since_hlc` is the time at which the other region fell behind. The default is the current
         time.
@@ -396,7 +403,7 @@ class RegionStream:
         resume.
 
         The position is stored in the other region first and then locally. The local position
-        therefore never exceeds the state that the other region is certain to have.
+        is therefore never ahead of what the other region is known to have stored.
         """
         assert self._position is not None, "the replication stream has started"
         position = self._uploads.resume_position(self._position)
@@ -426,7 +433,7 @@ class RegionStream:
     # --- Sending
 
     async def _send_next(self) -> float:
-        """Sends a batch of new changes and a batch of the full sync."""
+        """Sends a batch of new changes, and then advances the full sync if one is running."""
         assert self._position is not None, "the replication stream has started"
         try:
             found = await self._tasks.run_blocking(self._next_changes, self._position)
@@ -468,7 +475,7 @@ class RegionStream:
             self._full_sync = self._new_full_sync(self._position)
 
     async def _send_sync_batch(self, full_sync: FullSync) -> bool:
-        """Sends a batch of the full sync, omitting data that the other region may already have.
+        """Sends the next full sync batch, omitting data that the other region may already have.
 
         Returns False while earlier large versions are still in transit.
         """

@@ -153,7 +153,10 @@ class _RowsStep:
 
 
 def _row_count(statistics: BucketStatistics) -> int:
-    """Returns the number of rows that a recount reads. The number of parts is an estimate."""
+    """Returns roughly how many rows must be read to recount a bucket.
+
+    The number of multipart upload parts is estimated from their total size.
+    """
     upload_bytes = 0 if statistics.quota is None else statistics.quota.upload_bytes
     return (
         upload_bytes // PART_SIZE_BYTES_MIN

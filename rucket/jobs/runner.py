@@ -38,7 +38,7 @@ LOG_REPEAT_INTERVAL_S: Final = 60 * 60.0
 
 YIELD_FACTOR: Final = 2.0
 YIELD_S_MAX: Final = 0.5
-"""Maximum pause of a job that yields CPU time to requests.
+"""The longest pause for a job that yields CPU time to requests.
 
 The pause is normally `YIELD_FACTOR` times the duration of the step. It is capped because a very
 long step must have been waiting for something other than the CPU.
@@ -282,8 +282,9 @@ class Runner:
             await self._pause(run, await self._run_once(run))
 
     async def _run_once(self, run: _JobRun) -> float:
-        """Runs a step unless the job is paused or belongs on another node. Returns the next
-        pause.
+        """Runs a step unless the job is paused or belongs on another node.
+
+        Returns the number of seconds to wait before the next step.
         """
         job, now_ms = run.job, self._ports.clock.wall_ms
         is_requested, run.is_requested = run.is_requested, False

@@ -151,17 +151,18 @@ class ScrubPorts:
 
     Attributes:
         index: A dedicated reader, because the scrubber uses it in worker threads.
-        index_problems: Returns structural damage in the index, which may hide rows. Blocks.
+        index_problems: Checks the index for structural damage, which may hide rows. Blocks.
         blobs: All blobs on this node.
         whole_blobs: The blobs that this node stores at full size, as opposed to fragments. None
             means all blobs.
         replace: Requests a new replica or fragment for a quarantined blob, without blocking. None
             if no other node has the data.
-        start_fraction: Where the scan starts among all blobs, from 0 to 1. The blobs before that
-            point are scrubbed last. Nodes use different values, so that they do not read the
-            replicas of a blob at the same time.
-        index_repair: None if index damage is only reported.
-        held: The blobs of a cluster node. None means all referenced blobs.
+        start_fraction: How far into the list of blobs the scan starts, from 0 to 1. The blobs
+            before that point are scrubbed last. Nodes use different values, so that they do not
+            read the replicas of a blob at the same time.
+        index_repair: Repairs a damaged index. If None, the damage is only reported.
+        held: Lists the blobs stored on this cluster node. If None, all referenced blobs are
+            scrubbed.
         may_be_unlisted: Returns whether a damaged blob could be missing from the `held` listing.
             The row scan reports such a blob if it cannot be opened.
     """
@@ -215,7 +216,7 @@ class Scrubber:
         return 0.0 if self._cursor is None else progress_of(self._cursor)
 
     def start_next_cycle(self) -> None:
-        """Starts the next cycle at the next step, if the current cycle is complete."""
+        """Makes the next step start a new cycle, unless a cycle is still in progress."""
         cursor = self._cursor
         if cursor is not None and cursor.stage is ScrubStage.RESTING:
             self._cursor = self._new_cycle(cursor.last_completed_ms)
@@ -413,8 +414,8 @@ def quarantine_report(
 def progress_of(cursor: ScrubCursor) -> float:
     """Returns the completed fraction of a cycle, from 0 to 1.
 
-    Blob IDs are random from the third byte, so the cursor's position in the ID space approximates
-    the fraction of blobs verified.
+    Blob IDs are random from the third byte onward, so the cursor's position in the ID space
+    approximates the fraction of blobs verified.
     """
     match cursor.stage:
         case ScrubStage.ROWS:

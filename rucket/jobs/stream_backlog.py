@@ -45,7 +45,10 @@ class WatchedStream(Protocol):
         ...
 
     def oldest_pending_hlc(self, snapshot: Snapshot, position: StreamPosition | None) -> int:
-        """Returns the timestamp of the oldest pending change before the position, or 0 if none."""
+        """Returns the timestamp of the oldest unsent change before `position`, or 0 if none.
+
+        A stream can move past a change and send it later, for example as part of a full sync.
+        """
         ...
 
     def report_lag(self, record_count: int, since_hlc: int) -> None:

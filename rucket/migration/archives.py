@@ -187,7 +187,7 @@ def _check_entry(path: Path, entry: zipfile.ZipInfo, *, is_repeated: bool) -> No
 
 
 def _is_iam_export(files: dict[str, bytes]) -> bool:
-    """Whether the files are an IAM export, rather than a bucket that is named ``iam-assets``."""
+    """Whether the files are an IAM export and not an export of a bucket named ``iam-assets``."""
     return (
         any(name.startswith(f"{_IAM_DIRECTORY}/") for name in files)
         and f"{_IAM_DIRECTORY}/quota.json" not in files

@@ -36,7 +36,7 @@ def serialize(root: Element) -> bytes:
 def canonical(element: Element) -> tuple[object, ...]:
     """Returns a canonical form of a document, so that equivalent documents compare equal.
 
-    It ignores the order of elements, empty elements, and the elements that the server adds.
+    Elements are sorted. Empty elements and elements added by the server are left out.
     """
     children = [
         canonical(child)

@@ -50,7 +50,10 @@ class RefusedError(OperatingError):
 
 
 def parse_xml(document: bytes) -> Element:
-    """Parses XML and drops its namespaces. The XML must be validated or come from the server."""
+    """Parses XML and drops its namespaces.
+
+    Only pass XML that has already been validated or that came from the server.
+    """
     root = fromstring(document)  # noqa: S314 -- `archives` has rejected document type declarations
     for element in root.iter():
         element.tag = element.tag.rpartition("}")[2]
@@ -78,7 +81,7 @@ class Destination:
         self.account_id = caller.findtext(".//Account", "")
 
     def read_json(self, path: str, **query: str) -> Any:
-        """Returns a JSON document."""
+        """Sends a GET request and returns the parsed JSON response."""
         return json.loads(self._call("GET", path, query))
 
     def find(self, path: str, **query: str) -> bytes | None:
@@ -105,7 +108,7 @@ class Destination:
         return set() if response is None else {each.text or "" for each in response.iterfind(path)}
 
     def accepts_key(self, access_key_id: str, secret: str) -> bool:
-        """Returns whether the server accepts a signature with this key."""
+        """Returns whether the server accepts a request signed with this key."""
         credentials = replace(
             self._credentials,
             access_key_id=access_key_id,

@@ -1,8 +1,8 @@
 """Imports policies, groups, users and service accounts.
 
-Any policy may contain a Deny statement. A group or user is therefore imported only if all of its
-policies and groups were imported. A user receives its keys last, so an interrupted import never
-leaves a working key that lacks a restriction.
+Any policy may contain a Deny statement, so leaving out a policy could grant extra access. A group
+or user is therefore imported only if all of its policies and groups were imported. A user receives
+its keys last, so an interrupted import never leaves a working key that lacks a restriction.
 """
 
 from __future__ import annotations
@@ -35,7 +35,7 @@ if TYPE_CHECKING:
 _MINIO: Final = "/minio/admin/v3"
 _ENABLED: Final = "enabled"
 _UNFINISHED_TAG: Final = "rucket-import-unfinished"
-"""Marks a user whose import has not finished, so that the next import may continue it."""
+"""Marks a partially imported user, so that the next run can finish importing that user."""
 
 _EXTERNAL: Final = (
     "These policies belong to an identity that MinIO does not store, such as an LDAP or OpenID "

@@ -182,7 +182,10 @@ def _statement_set(document: dict[str, Any] | None) -> frozenset[object] | None:
 
 
 def _unordered(value: object, depth: int) -> object:
-    """Converts JSON to sets. A single value equals a list that contains only that value."""
+    """Converts parsed JSON to nested sets, so that comparisons ignore order.
+
+    A single value is treated the same as a list that contains only that value.
+    """
     if depth > _DEPTH_MAX:
         raise MalformedPolicy("The policy is nested too deeply.")
     if isinstance(value, dict):

@@ -21,7 +21,7 @@ class Status(enum.StrEnum):
     CREATED = "created"
     UNCHANGED = "unchanged"
     SKIPPED = "skipped"
-    """The item has no equivalent in Rucket, or has no effect on MinIO."""
+    """The item has no equivalent in Rucket, or had no effect even in MinIO."""
 
     CONFLICT = "conflict"
     """A different item with the same name already exists and was left unchanged."""
@@ -44,7 +44,7 @@ class Item:
 
     @property
     def is_imported(self) -> bool:
-        """Whether the destination has the item, so that other items may depend on it."""
+        """Whether the item exists at the destination. If so, dependent items can be imported."""
         return self.status in (Status.CREATED, Status.UNCHANGED)
 
 

@@ -24,7 +24,11 @@ _SITE_REPLICATOR: Final = "site-replicator-0"
 
 
 def check_importable(key_id: str, account: ServiceAccount, now_ms: int) -> None:
-    """Raises NotImportedError if the service account must not be imported as a usable key."""
+    """Raises NotImportedError if the service account must be skipped.
+
+    This applies to MinIO's site replication key, expired accounts, and accounts that belong to an
+    LDAP or OpenID Connect identity.
+    """
     if key_id == _SITE_REPLICATOR:
         raise NotImportedError(
             Status.SKIPPED,

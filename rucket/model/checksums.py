@@ -25,7 +25,7 @@ class ChecksumAlgorithm(StrEnum):
 
     @property
     def digest_size_bytes(self) -> int:
-        """The length of a digest. CRCs and xxHashes are big-endian integers."""
+        """The digest size in bytes. CRC and xxHash digests are encoded as big-endian integers."""
         return _DIGEST_SIZE_BYTES[self]
 
     @property

@@ -75,7 +75,7 @@ class OwnershipControls(Configuration, frozen=True):
 
 
 class Tag(Configuration, frozen=True):
-    """A tag of a bucket or an object."""
+    """A tag on a bucket or an object."""
 
     key: str
     value: str = ""
@@ -111,7 +111,7 @@ class CorsConfiguration(Configuration, frozen=True):
 
 
 class DefaultRetention(Configuration, frozen=True):
-    """The default retention period of new versions, in either days or years."""
+    """The default retention period for new versions, in either days or years."""
 
     mode: Literal["GOVERNANCE", "COMPLIANCE"]
     days: Number | None = None
@@ -119,7 +119,7 @@ class DefaultRetention(Configuration, frozen=True):
 
 
 class ObjectLockRule(Configuration, frozen=True):
-    """The default retention of new versions."""
+    """The default retention settings for new versions."""
 
     default_retention: DefaultRetention | None = None
 
@@ -161,8 +161,8 @@ class LifecycleAnd(Configuration, frozen=True):
 class LifecycleFilter(Configuration, frozen=True):
     """Selects the objects that a lifecycle rule applies to. All conditions must match.
 
-    S3 documents a single condition, or several inside ``And``. Clients written for other servers
-    send several conditions without ``And``.
+    The S3 documentation allows a single condition, or several inside ``And``. Clients written for
+    other servers send several conditions without ``And``.
     """
 
     prefix: str | None = None

@@ -1,4 +1,4 @@
-"""Parses the dates in documents that are stored verbatim."""
+"""Parses date strings from documents that Rucket stores exactly as the client sent them."""
 
 from __future__ import annotations
 

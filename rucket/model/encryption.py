@@ -121,7 +121,7 @@ def streams_of(metadata: ObjectMetadata) -> tuple[Stream, ...]:
 
 
 def chunk_count(plain_size_bytes: int, chunk_size_bytes: int) -> int:
-    """Returns the number of chunks for a body of this size, which is at least 1."""
+    """Returns the number of chunks for a body of this size. Even an empty body has one chunk."""
     return max(1, -(-plain_size_bytes // (chunk_size_bytes - TAG_SIZE_BYTES)))
 
 

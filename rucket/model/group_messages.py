@@ -8,10 +8,11 @@ Nodes send these requests only from cluster version `GROUPS_VERSION` on.
     POST  /copies/run      IDs in ascending order           the number of IDs that were handled
                                                             (u32), then a batch of those blobs
 
-The response contains one value for each group. If the node holds the same fragment number for every
-blob in the group, the value is that number. If the node holds a replica of every blob, the value is
--1. Otherwise, the value is `UNCONFIRMED`. A bulk read omits missing, damaged and large blobs.
-`rucket.model.replica_messages` defines IDs and batches. All integers are big-endian.
+The response to ``/copies/groups`` contains one value for each group. If the node holds the same
+fragment number for every blob in the group, the value is that number. If the node holds a replica
+of every blob, the value is -1. Otherwise, the value is `UNCONFIRMED`. A bulk read omits missing,
+damaged and large blobs. `rucket.model.replica_messages` defines IDs and batches. All integers are
+big-endian.
 """
 
 from __future__ import annotations
@@ -76,7 +77,7 @@ class BulkRead(NamedTuple):
     Attributes:
         handled_count: The number of requested IDs that the node has processed, counted from the
             start of the list.
-        blobs: The blobs among those IDs that the node has read and verified.
+        blobs: The ID and data for each of those blobs that the node was able to read and verify.
     """
 
     handled_count: int

@@ -60,7 +60,10 @@ class Ping(_Header, frozen=True, tag=1):
 
 
 class StoreBatch(_Header, frozen=True, tag=2):
-    """Stores the blobs in the body (`rucket.model.replica_messages.encode_batch`) durably."""
+    """Asks the server to store a batch of blobs durably.
+
+    The message body contains the blobs, encoded by `rucket.model.replica_messages.encode_batch`.
+    """
 
     call: int
     trace: str = ""

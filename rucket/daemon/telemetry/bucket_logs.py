@@ -25,7 +25,7 @@ _logger = logging.getLogger(__name__)
 
 
 class BucketAccessLogs:
-    """Buffers the bucket access log lines for the requests of this process."""
+    """Buffers the bucket access log lines for the requests that this process handles."""
 
     def __init__(self, log: ServerAccessLog, writer: AccessLogWriter) -> None:
         self._log = log

@@ -17,7 +17,7 @@ if TYPE_CHECKING:
 
 LOG_INTERVAL_S: Final = 60.0
 TRACKED_CLIENTS_MAX: Final = 1000
-"""The maximum number of key, address and reason combinations that are tracked at once."""
+"""The maximum number of (access key, address, reason) combinations to track at once."""
 
 LINES_MAX: Final = 100
 """The maximum number of lines per `LOG_INTERVAL_S`.
@@ -48,7 +48,7 @@ class _RejectedClient(NamedTuple):
 
 
 class AuthFailureLog:
-    """Logs authentication failures with rate limiting."""
+    """A rate-limited log of authentication failures."""
 
     def __init__(self) -> None:
         self._logged: dict[_RejectedClient, tuple[float, int]] = {}  # last log time, requests since
@@ -101,7 +101,7 @@ def _loggable_key(client: _RejectedClient) -> str:
 
 
 def claimed_key(report: RequestReport) -> str:
-    """Returns the unverified access key in a request. The key may not belong to the sender."""
+    """Returns a request's access key without verifying that the key belongs to the sender."""
     found = _CREDENTIAL.search(report.headers.get("authorization", ""))
     key = (found[1] or found[2]) if found else report.access_key_id
     if not key and (url_match := _CREDENTIAL_IN_URL.search(report.target)):

@@ -1,4 +1,4 @@
-"""Records every request of a gateway process in the metrics, the access logs and the error log."""
+"""Records a gateway process's requests in the metrics, the access logs and the error log."""
 
 from __future__ import annotations
 

@@ -98,8 +98,10 @@ def build_tracer(settings: Settings, context: ServiceContext) -> tuple[Tracer, S
 
 
 def trace_background_work(settings: Settings, context: ServiceContext) -> SpanExporter | None:
-    """Lets outgoing calls start traces in the current task and the tasks that it spawns. Returns
-    None if tracing is disabled.
+    """Enables tracing for the current task and any tasks that it spawns.
+
+    An outgoing call from these tasks can then start a new trace. Returns the span exporter, or None
+    if tracing is disabled.
     """
     if not settings.tracing.is_enabled:
         return None

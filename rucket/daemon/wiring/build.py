@@ -197,7 +197,7 @@ class NodeParts:
 
     def _load_checkpoint_if_empty(self) -> None:
         """Loads a checkpoint into an empty index if the log does not start at the first record.
-        This happens after a corrupt index was set aside.
+        This happens after a corrupt index has been moved aside.
         """
         with self.index.snapshot() as snapshot:
             applied, _ = applied_position(snapshot)
@@ -352,7 +352,8 @@ def build_maintenance(
     """Builds the maintenance process. The node must already have prepared the data directory.
 
     Maintenance always syncs its writes, so that moving data never reduces its durability. Rows are
-    cached only if `row_versions` is given, because the node uses it to announce changes.
+    cached only if `row_versions` is given, because that is how the node process signals that a
+    cached row has changed.
     """
     return _build_client(settings, row_versions, thread_count, ALWAYS, serves_requests=False)
 

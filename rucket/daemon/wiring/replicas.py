@@ -243,8 +243,10 @@ def build_replica_repair(
     is_current: Callable[[], bool],
     resources: JobResources,
 ) -> ReplicaParts:
-    """Builds the jobs that repair missing replicas and remove surplus replicas. See
-    `SurplusRemoval` for `is_current`.
+    """Builds the jobs that repair missing replicas and remove surplus replicas.
+
+    `is_current` returns whether this node has recently confirmed that its view of blob placement is
+    up to date (see `SurplusRemoval`).
     """
     directory, index = resources.directory, resources.open_index()
     metrics = RepairMetrics(

@@ -1,4 +1,4 @@
-"""Replicates batches of logged changes, preserving the order of the versions of each key."""
+"""Replicates batches of logged changes, keeping each key's versions in order."""
 
 from __future__ import annotations
 
@@ -187,8 +187,9 @@ class Batch:
             return self._failure_notes(change, str(error))
 
     def _failure_notes(self, change: LoggedChange, reason: str) -> list[StreamNote]:
-        """Returns the failure records for a version that has repeatedly failed to replicate, so
-        that later changes can proceed.
+        """Returns the failure records for a version that has repeatedly failed to replicate.
+
+        Recording the failure lets replication skip this version and continue with later changes.
         """
         with self._sender.context.index.snapshot() as snapshot:
             bucket = find_bucket(snapshot, change.bucket)

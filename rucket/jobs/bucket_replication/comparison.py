@@ -1,8 +1,8 @@
 """Compares a bucket with its target key by key, to find versions that the log does not cover.
 
-A comparison is needed for objects that are older than their rule, after a target outage that
-outlasts the log, and to retry rejected versions. Versions are matched by ETag, and versions that
-the target already has are not sent.
+A comparison is needed when objects existed before their rule was added, when a target has been down
+for so long that the log no longer holds the changes it missed, and when rejected versions are
+retried. Versions are matched by ETag, and versions that the target already has are not sent.
 
 If a key gets a new version during a comparison, its missing versions are sent first. An older
 version may still be sent late because it was rejected earlier. The newest version is then sent
@@ -53,7 +53,7 @@ _VERSIONS_PER_PAGE = 100
 _FAILURES_PER_PAGE = 100
 _FAILURES_PER_KEY_MAX = 10_000
 _INLINE_RETRIES_MAX = 50
-"""The threshold for retrying a key's failed versions before a new version is sent.
+"""The maximum number of failed versions to retry before sending a new version of the same key.
 
 If the key has more failed versions than this, the new version is sent without retrying them.
 """
@@ -69,8 +69,8 @@ async def scan_next(sender: Sender, until_hlc: int) -> list[StreamNote]:
         The progress records to commit. Empty if no comparison is pending.
 
     Raises:
-        TargetUnavailableError: The target is unreachable. The next attempt detects the versions
-            already sent.
+        TargetUnavailableError: The target is unreachable. The next attempt skips any versions that
+            have already been sent.
     """
     with sender.context.index.snapshot() as snapshot:
         comparisons = comparisons_of(snapshot, sender.name)
@@ -148,7 +148,7 @@ class MissingVersions(NamedTuple):
 
 
 def missing_earlier_versions(sender: Sender, bucket_id: int, key: str) -> MissingVersions | None:
-    """Returns which earlier versions of a key may be missing at the target. Called when the log
+    """Determines which earlier versions of a key may be missing at the target. Called when the log
     contains a new version of the key.
 
     The result is None if no version is missing. Missing versions must be sent first, because a

@@ -1,8 +1,9 @@
 """Follows the log for a replication target and sends its changes in order, at least once.
 
 The follower reads the applied records after its position and sends the changes that match a rule.
-It advances the position once every change is sent or recorded as rejected. Between batches, it runs
-comparisons for changes that are missing from the log (`rucket.jobs.bucket_replication.comparison`).
+It advances the position once every change has been sent or recorded as rejected. Between batches,
+it runs comparisons for changes that are missing from the log
+(`rucket.jobs.bucket_replication.comparison`).
 
 Each target has its own stream, so an unavailable target does not delay other targets. A stream
 exists while any bucket has rules for the target. The first rule starts the stream, and the log is
@@ -180,7 +181,7 @@ class Follower:
         return {(bucket_id, pending.after) for _, bucket_id, pending in notes}
 
     async def _start_stream(self, applied: StreamPosition) -> int:
-        """Creates the replication stream once any bucket has a rule for the target."""
+        """Creates the replication stream if at least one bucket has a rule for the target."""
         now_s = self._context.clock.monotonic_s()
         if self._buckets_scanned_at_s is not None and (
             now_s - self._buckets_scanned_at_s < _BUCKET_SCAN_INTERVAL_S
@@ -426,7 +427,7 @@ async def end_unknown_streams(context: ServiceContext) -> list[tuple[str, str]]:
     If such a target is configured again, all versions are compared.
 
     Returns:
-        Pairs of a bucket name and an unconfigured target that the bucket's rules refer to.
+        A (bucket name, target name) pair for each unconfigured target in each bucket's rules.
     """
     known = {"", *context.settings.replication_targets}
     with context.index.snapshot() as snapshot:

@@ -1,7 +1,7 @@
 """Replicates large objects separately, so that they do not delay other objects for hours.
 
-The follower records the keys as deferred and continues. This module compares each deferred key with
-the target and sends the missing versions.
+When the log follower reaches a large object, it marks the object's key as deferred and moves on.
+This module compares each deferred key with the target and sends the missing versions.
 """
 
 from __future__ import annotations

@@ -71,7 +71,7 @@ _ATTEMPTS_MAX = 5
 
 
 class LocalTarget:
-    """The `ReplicaTarget` for buckets of this server."""
+    """The `ReplicaTarget` for buckets on this server."""
 
     def __init__(self, context: ServiceContext) -> None:
         self._context = context

@@ -95,7 +95,10 @@ class Sender:
     lanes: Lanes = field(default_factory=lambda: Lanes(math.inf))
 
     def find_source(self, snapshot: Snapshot, change: LoggedChange) -> FoundSource | None:
-        """Returns the version that a logged change affects, if a rule sends it to this target."""
+        """Finds the version affected by a logged change.
+
+        Returns None unless the version exists and a rule selects it for replication to this target.
+        """
         bucket = find_bucket(snapshot, change.bucket)
         if bucket is None or bucket.bucket_id != change.bucket_id:
             return None
@@ -144,8 +147,10 @@ class Sender:
         destinations: Mapping[DestinationBucket, ReplicationRule],
         changed: tuple[str, ...] = (),
     ) -> list[StreamNote]:
-        """Applies a version's in-place changes to its replicas. See `SourceVersion` for
-        `changed`.
+        """Updates the replicas of a version that has been modified in place.
+
+        `changed` lists the modified fields. If it is empty, any field may have changed (see
+        `SourceVersion`).
         """
         notes: list[StreamNote] = []
         matching = [destination for destination in destinations if destination.target == self.name]

@@ -5,7 +5,7 @@ PlatformError            base class, with a message that explains what to do
 ├── UnreadableFile       a user-edited file is not valid text or TOML
 ├── ToolError            a pinned tool is unavailable
 ├── WaitTimeout          a condition was not met in time
-├── ServerUnreachable    a region's endpoint does not respond
+├── ServerUnreachable    a region's endpoint did not respond
 ├── AdminApiError        the server refused an admin request
 ├── SubstrateError       a node cannot be run, observed or stopped
 │   ├── PortInUse        another process uses a required port
@@ -13,7 +13,7 @@ PlatformError            base class, with a message that explains what to do
 │   │   ├── HostOff         the host is switched off or disconnected
 │   │   └── HostKeyUnknown  the host's key is unknown or has changed
 │   └── NodeStartFailed  a node exited or did not become ready
-├── EngineUnavailable    no container engine responds
+├── EngineUnavailable    no container engine responded
 ├── ImageError           the container image cannot be built
 ├── TargetError          the server under test is unusable
 ├── FaultError           a fault could not be injected or cleared
@@ -56,7 +56,7 @@ class WaitTimeout(PlatformError):
 
 
 class ServerUnreachable(PlatformError):
-    """A region's endpoint does not respond."""
+    """A region's endpoint did not respond."""
 
 
 class AdminApiError(PlatformError):
@@ -97,7 +97,7 @@ class HostUnreachable(SubstrateError):
 
 
 class HostOff(HostUnreachable):
-    """No SSH connection to a host can be established. A rejected login is a different error."""
+    """SSH could not connect to a host. A rejected login raises a different error."""
 
 
 class HostKeyUnknown(HostUnreachable):
@@ -122,7 +122,7 @@ class NodeStartFailed(SubstrateError):
 
 
 class EngineUnavailable(PlatformError):
-    """No container engine responds."""
+    """No container engine responded."""
 
     def __init__(self, address: str, reason: str) -> None:
         super().__init__(

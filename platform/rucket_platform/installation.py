@@ -1,4 +1,4 @@
-"""Locates the programs of this installation, the user's cache, and a project's state."""
+"""Locates Rucket's installed programs, the user's cache, and a project's state."""
 
 from __future__ import annotations
 

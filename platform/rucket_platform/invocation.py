@@ -55,7 +55,7 @@ def command(name: str, stack: str | None = None, **options: str) -> str:
 
 
 def program(name: str) -> str:
-    """Return the command that runs a program of this installation, such as `rucket` or `python`."""
+    """Return the command for running an installed program, such as `rucket` or `python`."""
     return (
         f".venv/bin/{name}" if uses_make() else shlex.quote(shell_name(scripts_directory() / name))
     )

@@ -25,7 +25,7 @@ def connect_engine(*, timeout_s: int = _TIMEOUT_S) -> DockerClient:
     """Connect to the engine. The caller must close the client.
 
     Raises:
-        EngineUnavailable: The engine does not respond.
+        EngineUnavailable: The engine did not respond.
     """
     try:
         client = docker.from_env(timeout=timeout_s)

@@ -43,9 +43,9 @@ def empty_bucket(client: S3Client, bucket: str) -> None:
     """Delete all contents of a bucket, bypassing governance retention if necessary.
 
     Raises:
-        ResourceRefused: A version cannot be deleted. The message names the key and its
-            protection.
-        ClientError: The server refused another request.
+        ResourceRefused: A version could not be deleted. The message names the key and says what
+            protects it.
+        ClientError: The server refused some other request, such as a listing.
     """
     failures: list[_DeleteFailure] = []
     for page in _version_pages(client, bucket):

@@ -108,7 +108,7 @@ class IamClient:
         self.call_if_exists("delete_access_key", UserName=name, AccessKeyId=access_key_id)
 
     def delete_user(self, name: str) -> None:
-        """Delete a user with its access keys and policies, if it exists."""
+        """Delete a user, if it exists, along with its access keys and policies."""
         record = self.find_user(name)
         if record is None:
             return
@@ -121,7 +121,7 @@ class IamClient:
         self.call_if_exists("delete_user", UserName=name)
 
     def list_all(self, operation: str, list_field: str, **parameters: Any) -> list[Any]:
-        """Call a paginated operation, and concatenate the given list field of all its pages."""
+        """Call a paginated operation, and collect the items in `list_field` from every page."""
         items = []
         while True:
             page = self.call(operation, **parameters)

@@ -49,7 +49,7 @@ class ListingProgress:
     """Tracks the pages of one listing.
 
     Args:
-        description: names the listing in errors.
+        description: The name to use for the listing in error messages.
     """
 
     def __init__(self, description: str) -> None:
@@ -62,7 +62,7 @@ class ListingProgress:
         """Record a truncated page, given the marker of the next page and the page's entries.
 
         Raises:
-            IncompleteListingError: Requesting the next page is impossible or would never end.
+            IncompleteListingError: The marker is missing, or the listing is making no progress.
         """
         if entries and entries != self._entries:
             self._entries, self._empty_count = entries, 0

@@ -76,7 +76,7 @@ class Buckets:
 
         Raises:
             ResourceRefused: The server refused the request, for example because of bad credentials.
-            ServerUnreachable: The region does not respond.
+            ServerUnreachable: The region did not respond.
         """
         try:
             pages = list(pages_of(self._client, "list_buckets"))
@@ -94,7 +94,7 @@ class Buckets:
 
         Raises:
             ResourceRefused: The bucket belongs to another account.
-            ServerUnreachable: The region does not respond.
+            ServerUnreachable: The region did not respond.
         """
         try:
             self._client.head_bucket(Bucket=bucket)
@@ -111,7 +111,7 @@ class Buckets:
 
         Raises:
             ResourceRefused: The server refused the request, for example because the bucket exists.
-            ServerUnreachable: The region does not respond.
+            ServerUnreachable: The region did not respond.
         """
         try:
             if self._region == "us-east-1":
@@ -135,7 +135,7 @@ class Buckets:
 
         Raises:
             ResourceRefused: The server refused a request.
-            ServerUnreachable: The region does not respond.
+            ServerUnreachable: The region did not respond.
         """
         try:
             return {
@@ -148,11 +148,13 @@ class Buckets:
             raise self._unreachable(error) from error
 
     def configure(self, bucket: str, changes: Mapping[str, object]) -> None:
-        """Apply setting changes to the bucket. None removes a setting. The call is idempotent.
+        """Change the bucket's settings.
+
+        A value of None removes the setting. The call is idempotent.
 
         Raises:
             ResourceRefused: The server refused a change. The message names the setting.
-            ServerUnreachable: The region does not respond.
+            ServerUnreachable: The region did not respond.
         """
         for name in application_order(changes):
             try:
@@ -172,7 +174,7 @@ class Buckets:
         Raises:
             ResourceRefused: The bucket is not empty and `force` is false, or the server refused a
                 request.
-            ServerUnreachable: The region does not respond.
+            ServerUnreachable: The region did not respond.
         """
         try:
             if force:

@@ -220,7 +220,7 @@ def _nodes(hosts: HostsArgs, regions: tuple[topology.Region, ...]) -> list[dict[
 
 
 def _storage(declared: Mapping[str, Any], hosts: HostsArgs) -> dict[str, Any]:
-    """Return the `[storage]` settings, with manual finalization of upgrades by default.
+    """Return the `[storage]` settings. By default, upgrades must be finalized manually.
 
     A rollback omits this default, because the earlier release may not support the setting.
     """

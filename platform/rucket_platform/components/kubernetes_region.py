@@ -35,7 +35,7 @@ class KubernetesRegionArgs(RegionArgs):
     `directory` holds only the region's credentials, and `command` is ignored.
 
     Attributes:
-        topology: The whole topology, whether or not its regions replicate.
+        topology: The whole topology. It is required even if replication is disabled.
         hosts: The hosts of the other regions, or None if all regions run in Kubernetes.
     """
 

@@ -119,7 +119,10 @@ class Region(pulumi.ComponentResource):
         self.register_outputs(self.outputs)
 
     def _consoles(self) -> dict[str, Any]:
-        """Return the web console URLs. By default, each URL uses its node's endpoint host."""
+        """Return the web console URLs.
+
+        Unless `public_url` is set, a console's URL has the same host as its node's endpoint.
+        """
         region = self._args.region
         urls = [
             region.settings_of(declared).get(CONSOLE, {}).get("public_url")

@@ -89,7 +89,7 @@ class RucketContainer(DockerContainer):
         buckets: The names of buckets to create. They belong to the root user.
         settings: Additional sections of `rucket.toml`, such as `{"server": {"workers": 1}}`.
         publish_address: The address on the engine's machine at which the ports are published.
-            Use `0.0.0.0` for a remote engine, whose host name Testcontainers then determines.
+            Use `0.0.0.0` for a remote engine. Testcontainers then looks up the engine's host name.
         start_timeout_s: The maximum time to wait for the server to become ready.
         **options: Options for `DockerContainer`, which passes them to the engine's `create`.
 

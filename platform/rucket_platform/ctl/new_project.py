@@ -64,10 +64,10 @@ def main(arguments: list[str]) -> int:
 
 
 def create_project(directory: Path, template: str, stack: str) -> list[str]:
-    """Write the files of a template and return their names. No file is ever overwritten.
+    """Write a template's files and return their names. No file is ever overwritten.
 
     Raises:
-        StackError: The stack name is invalid, or a file of the template already exists.
+        StackError: The stack name is invalid, or one of the files already exists.
     """
     check_stack_name(stack)
     files = {f"Pulumi.{stack}.yaml": _stack_file(template)}

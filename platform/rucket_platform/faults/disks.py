@@ -47,7 +47,7 @@ class SmallDisk:
 
 
 def fill(directory: Path) -> None:
-    """Use up all free space of the file system that is mounted at `directory`.
+    """Use up all free space on the file system that is mounted at `directory`.
 
     Raises:
         FaultError: Allocation failed for a reason other than a full disk.
@@ -86,7 +86,7 @@ def can_mount() -> bool:
 
 @contextmanager
 def small_disk(size_bytes: int) -> Iterator[SmallDisk]:
-    """Mount a small tmpfs until the context exits.
+    """Mount a small tmpfs, and unmount it when the context exits.
 
     Raises:
         FaultError: The file system could not be mounted.

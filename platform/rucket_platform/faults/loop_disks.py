@@ -125,7 +125,7 @@ def _supports_fault(fault: Callable[[LoopDisk], None]) -> bool:
 
 @contextmanager
 def loop_disk(size_bytes: int) -> Iterator[LoopDisk]:
-    """Create and mount a loop disk until the context exits.
+    """Create and mount a loop disk, and remove it when the context exits.
 
     Raises:
         FaultError: The disk could not be created or mounted.

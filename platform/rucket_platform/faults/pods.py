@@ -49,7 +49,7 @@ class PodFault(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class BreakablePod:
-    """A pod that is available for fault injection. Its node has the same name.
+    """A pod that is available for fault injection. It has the same name as its Rucket node.
 
     Attributes:
         keeps_data: Whether the stack file has `data: keep`.

@@ -1,7 +1,7 @@
 """Kills or signals a server's processes, either all together or by role.
 
-Rucket's processes share a command line, so their roles are read from the process names. Other
-servers support only the role "group".
+Rucket's processes all have the same command line, so their roles are read from the process names.
+For servers other than Rucket, the only available role is "group".
 """
 
 from __future__ import annotations

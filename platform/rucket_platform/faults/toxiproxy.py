@@ -1,4 +1,4 @@
-"""Injects network faults between clients and a server with Toxiproxy.
+"""Uses Toxiproxy to inject network faults between clients and a server.
 
 Source: https://github.com/Shopify/toxiproxy, README, "Toxics" and "HTTP API".
 """
@@ -25,8 +25,8 @@ _HOST = "127.0.0.1"
 _TIMEOUT_S = 20.0
 """The timeout for Toxiproxy API requests.
 
-A request to change a toxic blocks until in-flight data is delivered, and the receiving process may
-be suspended.
+The timeout is long because a request to change a toxic blocks until in-flight data is delivered,
+which can take a while if the receiving process is suspended.
 """
 _START_TIMEOUT_S = 15.0
 
@@ -99,7 +99,7 @@ class Proxy:
         """Verify that the proxy is still running, so that its failure is not blamed on the server.
 
         Raises:
-            FaultError: Toxiproxy does not respond.
+            FaultError: Toxiproxy did not respond.
         """
         self._send_request("GET", f"/proxies/{self._name}")
 
@@ -120,7 +120,7 @@ class Toxiproxy:
         """Create a proxy that forwards a local port to `host` and `port`.
 
         Raises:
-            FaultError: Toxiproxy cannot listen on the port or does not respond.
+            FaultError: Toxiproxy could not listen on the port or did not respond.
         """
         self._count += 1
         name = f"proxy-{self._count}"
@@ -135,7 +135,7 @@ def run_toxiproxy(executable: Path) -> Iterator[Toxiproxy]:
     """Run a Toxiproxy server until the context exits.
 
     Raises:
-        FaultError: Toxiproxy did not start or does not respond.
+        FaultError: Toxiproxy did not start or did not respond.
     """
     (api_port,) = find_free(_HOST, 1)
     command = [str(executable), "-host", _HOST, "-port", str(api_port)]
@@ -156,7 +156,7 @@ def proxy_to(executable: Path, host: str, port: int, scheme: str = "http") -> It
     the loopback address.
 
     Raises:
-        FaultError: Toxiproxy did not start or does not respond.
+        FaultError: Toxiproxy did not start or did not respond.
     """
     with run_toxiproxy(executable) as toxiproxy:
         (listen_port,) = find_free(_HOST, 1)

@@ -22,7 +22,7 @@ _PROCS_FILE = "cgroup.procs"
 
 @dataclass(frozen=True, slots=True)
 class _Version:
-    """The cgroup root and the limit syntax of a cgroup version."""
+    """The root directory and limit syntax for one version of cgroups."""
 
     root: Path
     file: str
@@ -48,7 +48,7 @@ class WriteLimit:
 
         Args:
             device: The device's major and minor numbers, such as "7:0".
-            writes_per_s: The combined limit of all the processes.
+            writes_per_s: The maximum write rate for all the processes combined.
 
         Raises:
             FaultError: This machine does not support write limits.

@@ -21,9 +21,9 @@ class HealthChecker:
     Args:
         regions: The regions whose nodes are checked.
         interval_s: The time between two checks of a node.
-        idle_timeout_s: If a node has been unreachable for this long, connections that have been
-            idle equally long are reset. A dead machine does not close its connections, so clients
-            would otherwise hang.
+        idle_timeout_s: Once a node has been unreachable for this long, its connections are reset if
+            they have also been idle for this long. A dead machine does not close its connections,
+            so clients would otherwise hang.
     """
 
     def __init__(

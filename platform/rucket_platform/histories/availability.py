@@ -41,7 +41,7 @@ def success_rate(attempts: Sequence[Attempt], start_s: float, end_s: float) -> f
 
 
 def recovery_s(attempts: Sequence[Attempt], healed_s: float) -> float:
-    """Return how long requests took to succeed consistently after a fault was cleared.
+    """Return the time from clearing a fault until requests were succeeding consistently again.
 
     Recovery ends with the last failed attempt, or with the first success if nothing failed. The
     result is infinite if the final attempt failed or no attempt followed.

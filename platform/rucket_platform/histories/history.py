@@ -30,8 +30,8 @@ class Operation:
     """A single operation on a key.
 
     Attributes:
-        values: The value that a write, create or replace stores, or the values that a read may
-            have returned. None means that the object does not exist.
+        values: For a write, create or replace, the value to store. For a read, the values that it
+            may have returned. None means that the object does not exist.
         started_s: The time at which the client sent the request.
         ended_s: The time at which the client received the response. Infinite if the outcome is
             unknown.

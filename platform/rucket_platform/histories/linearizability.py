@@ -71,10 +71,12 @@ class _Search:
     in-flight operations that complete later in the history, and operations with unknown outcomes.
 
     Two rules prune the search. Without them, a one-second outage would create too many
-    configurations. First, an operation with an unknown outcome can take effect later or never, so a
-    configuration that has used fewer such operations subsumes a configuration that has used more.
-    Only the minimal sets are kept. Second, equivalent operations are interchangeable, so the oldest
-    is always used first.
+    configurations.
+
+    First, an operation with an unknown outcome can always be applied later, or never. A
+    configuration that has applied only a subset of these operations therefore subsumes one that has
+    applied more, so only the minimal sets are kept. Second, equivalent operations are
+    interchangeable, so the oldest is always applied first.
     """
 
     def __init__(self, operations: Sequence[Operation]) -> None:

@@ -45,10 +45,10 @@ class VersionRead:
 
 @dataclass(slots=True)
 class Versions:
-    """The recorded writes, reads and final listing of versions.
+    """The writes and reads recorded during a run, and the final version listing.
 
     Attributes:
-        listed: The version IDs of each key at the end, newest first, excluding delete markers.
+        listed: Each key's version IDs in the final listing, newest first, excluding delete markers.
     """
 
     writes: list[VersionWrite] = field(default_factory=list)
@@ -93,7 +93,7 @@ def version_problems(versions: Versions) -> list[str]:
 
 
 def _content_mismatches(versions: Versions) -> Iterator[str]:
-    """Report versions that were missing or returned different content than was written."""
+    """Report versions that were missing or whose content differed from what was written."""
     written = {(write.key, write.version_id): write.write_id for write in versions.writes}
     for read in versions.reads:
         # For an unacknowledged write, the first read defines the expected content.
@@ -112,7 +112,7 @@ def _content_mismatches(versions: Versions) -> Iterator[str]:
 def _out_of_order(writes: Sequence[VersionWrite]) -> Iterator[str]:
     """Report versions that are listed in the wrong order.
 
-    If one write ended before another write started, its version must not be listed as newer.
+    If write A ended before write B started, A's version must not be listed as newer than B's.
     """
     newer: VersionWrite | None = None
     for write in writes:
@@ -127,7 +127,7 @@ def _out_of_order(writes: Sequence[VersionWrite]) -> Iterator[str]:
 
 
 def _regressions(reads: Sequence[tuple[VersionRead, int]]) -> Iterator[str]:
-    """Report reads that returned an older version than an earlier, completed read."""
+    """Report reads that returned an old version after a newer version had already been read."""
     by_end = sorted(reads, key=lambda item: item[0].ended_s)
     newest: float = math.inf
     ended = 0

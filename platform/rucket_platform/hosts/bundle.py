@@ -30,7 +30,7 @@ importlib.import_module(ENTRY).main()
 
 @cache
 def program(entry: str) -> bytes:
-    """Return a program that contains the agent and the module `entry`, and calls its `main`."""
+    """Bundle the agent and the module `entry` into a program that calls that module's `main`."""
     files = {
         f"{_AGENT}.{file.name.removesuffix('.py')}": file
         for file in resources.files(_AGENT).iterdir()

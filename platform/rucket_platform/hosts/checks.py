@@ -258,7 +258,8 @@ def _skewed_clocks(found: Sequence[HostFacts]) -> Iterator[str]:
 def _clock_offset_s(entry: HostFacts, other: HostFacts) -> float:
     """Return the smallest possible offset between two hosts' clocks, or 0 if it is tolerable.
 
-    Each clock was read at some point between the request and the response.
+    The exact offset is unknown, because each clock could have been read at any time between the
+    request and the response.
     """
     ahead_s: float = (entry.facts["clock_s"] - entry.responded_s) - (
         other.facts["clock_s"] - other.requested_s

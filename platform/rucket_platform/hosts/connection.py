@@ -1,8 +1,8 @@
 """Sends requests to the agent on a host through the system's OpenSSH.
 
 Everything that works in a terminal therefore works here: `~/.ssh/config`, SSH agents, jump hosts,
-hardware keys and known hosts. `RUCKET_SSH` names another command, such as `ssh -F FILE`. The
-connection to each host stays open for a minute and is reused.
+hardware keys and known hosts. Set `RUCKET_SSH` to use a different command, such as `ssh -F FILE`.
+The connection to each host stays open for a minute and is reused.
 """
 
 from __future__ import annotations
@@ -109,7 +109,7 @@ def call(
         content: A file to send after the request.
 
     Raises:
-        HostUnreachable: The host does not respond, or refuses the login.
+        HostUnreachable: The host did not respond, or refused the login.
         HostKeyUnknown: The host's key is unknown or has changed.
         SubstrateError: The operation failed. The message names the host and gives the reason.
     """

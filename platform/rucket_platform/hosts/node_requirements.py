@@ -29,7 +29,7 @@ def directories_of(
     Args:
         data_dir: The data directory.
         sections: The node's additional settings.
-        root_disk_paths: The devices that the stack file allows on the root disk.
+        root_disk_paths: The devices that the stack file allows to be on the root disk.
     """
     allowed = set(map(_normalized, root_disk_paths))
     roles: dict[str, Literal["data", "blobs", "backup"]] = {_normalized(data_dir): "data"}
@@ -73,5 +73,5 @@ def is_below(path: str, parents: Collection[str]) -> bool:
 
 
 def _normalized(path: str) -> str:
-    """Normalize a path the same way as the server, because systemd ignores paths with `..`."""
+    """Normalize a path as the server does, because systemd ignores paths with `..`."""
     return "/" + posixpath.normpath(path).lstrip("/")

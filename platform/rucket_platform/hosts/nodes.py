@@ -45,8 +45,8 @@ class HostPlan:
         stack: The stack that owns the node.
         node: The node's plan. Its `directory` is the settings directory on the host.
         release: The release to run.
-        hosts: The hosts of all nodes in the region by node name, including this node.
-        root_disk_paths: The devices that the stack file allows on the root disk.
+        hosts: Maps the name of each node in the region, including this one, to its host.
+        root_disk_paths: The devices that the stack file allows to be on the root disk.
     """
 
     stack: str
@@ -104,7 +104,7 @@ class HostObservation:
     """The observed state of a node on a host.
 
     Attributes:
-        observation: The state that all substrates report.
+        observation: The basic state that is reported for every node, wherever it runs.
         release: The current release, or None if there is none.
         used_bytes: The disk usage of the node's data, if it was requested.
     """
@@ -118,7 +118,7 @@ class HostNodes:
     """Runs nodes on hosts. All methods are idempotent and can be retried after an interruption.
 
     Args:
-        restarts: Shared with the stack's regions in Kubernetes, if it has any.
+        restarts: The restart lock, which is shared with any Kubernetes regions in the stack.
     """
 
     def __init__(self, restarts: RestartLock | None = None) -> None:
@@ -151,7 +151,7 @@ class HostNodes:
         return self.observe(plan)
 
     def peers(self, plan: HostPlan) -> HostPeers:
-        """The nodes of the plan's region."""
+        """Return a `HostPeers` for accessing the nodes in this node's region."""
         return HostPeers(plan.stack, plan.node.region, plan.hosts, self._restarts, plan.node.name)
 
     def observe(self, plan: HostPlan, *, with_size: bool = False) -> HostObservation:

@@ -1,4 +1,4 @@
-"""Accesses a region's nodes through their hosts, so that only SSH access is required."""
+"""Accesses a region's nodes through the agent on each host, so only SSH access is required."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ LOST_HOSTS = "RUCKET_LOST_HOSTS"
 
 
 class HostTransport(httpx.BaseTransport):
-    """Sends HTTP requests to a host's own server through the agent.
+    """Sends HTTP requests through the agent to the Rucket server on a host.
 
     Args:
         owner: The node that is expected on the host.

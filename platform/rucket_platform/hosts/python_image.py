@@ -1,7 +1,7 @@
 """Provides a Python container image for hosts that have podman or Docker but no suitable Python.
 
 The local container engine pulls the image and saves it to a file. The file is sent to the hosts, so
-they need no registry access.
+they do not need access to a registry.
 """
 
 from __future__ import annotations

@@ -35,7 +35,7 @@ class RestartLock:
     def acquire(self, region: tuple[str, str]) -> Iterator[None]:
         """Wait until a node of `region` may restart, and hold the lock during the block.
 
-        Nodes of the region that held the lock last have priority.
+        Priority goes to nodes in the same region as the previous lock holder.
         """
 
         def is_next() -> bool:

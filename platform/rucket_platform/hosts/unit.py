@@ -79,7 +79,7 @@ def _access_line(directory: Directory) -> str:
 
 
 def _in_container(text: str, engine: str, *, has_low_ports: bool) -> str:
-    """Remove systemd's sandbox. The engine runs as root and confines the server itself."""
+    """Remove systemd's sandbox, as the container engine runs as root and provides its own."""
     service, _, hardening = text.partition("\nNoNewPrivileges=")
     lines = [line for line in service.splitlines() if not line.startswith(_USER_DIRECTIVES)]
     if has_low_ports:

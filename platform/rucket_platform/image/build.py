@@ -24,7 +24,8 @@ class ImagePlan:
 
     Attributes:
         tag: The image name, such as `rucket:0.1.0`.
-        base: The base image: Debian or the official slim Python image, with `PYTHON_VERSION`.
+        base: The base image, either Debian or the official slim Python image. Its Python version
+            must match `PYTHON_VERSION`.
         architecture: The architecture name that the engine uses.
         arguments: Additional build arguments for the Dockerfile.
     """

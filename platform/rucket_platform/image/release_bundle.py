@@ -79,7 +79,7 @@ def package_chart(helm: Path | str, repository: str, tag: str, destination: Path
 
 
 def assemble(directory: Path, repository: str) -> str:
-    """Write the outputs into `directory`, and return the reference of the image."""
+    """Assemble the release artifacts in `directory`, and return the image reference."""
     if not _REPOSITORY.fullmatch(repository):
         raise ImageError(
             f"{repository!r} is not an image repository. Use a lowercase name such as "

@@ -51,7 +51,7 @@ class AccessKeyKind:
         return dict.fromkeys(changed(("user", "number"), state, inputs), Effect.REPLACE)
 
     def preview(self, state: Properties, inputs: Properties) -> Properties:
-        """Predict the state. A new key is unknown until the region's credentials are known."""
+        """Predict the state. A new key's ID and secret are unknown until the key is created."""
         keys = ("access_key_id", "secret_access_key")
         return {**inputs, **{key: state.get(key, UNKNOWN) for key in keys}}
 
@@ -116,8 +116,8 @@ def _add_key(admin: AdminClient, user: str, key: AccessKeyPair) -> None:
 def _derive_key(connection: Connection, user: str, number: int) -> AccessKeyPair:
     """Derive a key pair, skipping secrets that start with `-` and would be parsed as options.
 
-    Each attempt also has a different key ID, because an earlier release may have created the
-    skipped pair.
+    When a secret is skipped, its key ID is skipped too, because an earlier release may already have
+    created a key with that ID and secret.
     """
 
     def digest(purpose: str, attempt: int) -> bytes:

@@ -36,7 +36,7 @@ class BucketKind:
         return {}
 
     def diff(self, state: Properties, inputs: Properties) -> dict[str, Effect]:
-        """Replace the bucket if its name changes, and update added or removed settings in place."""
+        """Replace the bucket if its name changes, and apply all other changes in place."""
         in_place = changed(("force_destroy", *BUCKET_SETTINGS), state, inputs)
         effects = dict.fromkeys(in_place, Effect.UPDATE)
         return effects | dict.fromkeys(changed(("bucket",), state, inputs), Effect.REPLACE)

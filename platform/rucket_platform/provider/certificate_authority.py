@@ -76,7 +76,7 @@ def issue(ca: Identity, names: Iterable[str]) -> Identity:
 
 
 def needs_renewal(certificate: str) -> bool:
-    """Return whether a certificate is past half of its lifetime and should be renewed."""
+    """Return whether a certificate is over halfway through its lifetime and needs renewal."""
     found = _read(certificate)
     midpoint = (
         found.not_valid_before_utc + (found.not_valid_after_utc - found.not_valid_before_utc) / 2
@@ -85,7 +85,10 @@ def needs_renewal(certificate: str) -> bool:
 
 
 def certificate_problem(identity: Identity, names: Iterable[str]) -> str:
-    """Return why a user-supplied certificate is invalid for `names`, or an empty string."""
+    """Explain why a user-supplied certificate is invalid for `names`.
+
+    Returns an empty string if the certificate is valid.
+    """
     try:
         certificate, key = _read(identity.certificate), _any_private_key(identity.key)
     except (ValueError, TypeError) as error:

@@ -32,8 +32,9 @@ _LOOPBACK = ("localhost", "127.0.0.1", "::1")
 class CertificatesKind:
     """Issues and renews the certificates of a deployment.
 
-    The input `names` lists the names of each node, and `more_names` lists the names that all nodes
-    share. The output `issued` holds each node's certificate, under the same keys as `names`.
+    The input `names` lists each node's DNS names and IP addresses, and `more_names` lists those
+    that all nodes share. The output `issued` holds each node's certificate, under the same keys as
+    `names`.
     """
 
     token = "rucket:platform:Certificates"
@@ -88,7 +89,7 @@ class CertificatesKind:
         )
 
     def update(self, resource_id: str, state: Properties, inputs: Properties) -> Properties:
-        """Issue the certificates that are new or due, and keep the rest."""
+        """Issue any certificates that are missing or due for renewal, and keep the rest."""
         del resource_id
         return self._ensure(state, inputs)
 

@@ -4,8 +4,8 @@ The credentials are stored in the stack's encrypted state and in an owner-only f
 region's nodes. The file keeps data accessible after a `destroy` with `data: keep`. For a region in
 Kubernetes, this is the only local file, and each checkout that deploys the region gets a copy.
 
-Replicating regions share their credentials. A new region takes them from `provider/replication.py`,
-and an existing region keeps its own.
+Replicating regions share their credentials. A new region gets them from the `Replication` resource
+(see `provider/replication.py`), and an existing region keeps its own.
 
 For a cluster, the resource also holds the secret that authenticates the nodes to each other. If the
 cluster grew from a single node, the resource holds that node's sealing key too. The resource
@@ -179,7 +179,7 @@ def _standalone_sealing_key(directory: Path, members: list[str]) -> str | None:
 
 
 def _keys(values: Mapping[str, Any]) -> tuple[str, ...]:
-    """Return the names of a region's credentials. Only a cluster has a cluster secret."""
+    """Return the names of the credential properties, including `cluster_secret` for a cluster."""
     return (*_PAIR, "cluster_secret") if values.get("members") else _PAIR
 
 

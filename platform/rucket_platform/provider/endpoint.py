@@ -40,7 +40,7 @@ class EndpointKind(ServiceKind[LoadBalancerPlan, _Observation]):
         return load_balancer_plan(values)
 
     def state(self, inputs: Properties, observation: _Observation) -> Properties:
-        """Build the state from the inputs and an observation."""
+        """Build the state from the inputs and the load balancer's observed status and PID."""
         status, pid = observation
         return {**inputs, **_address(inputs), "status": status.value, "pid": pid}
 

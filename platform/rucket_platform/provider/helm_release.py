@@ -54,8 +54,8 @@ class HelmReleaseKind:
         """Compare the inputs with the recorded or refreshed state.
 
         Raises:
-            SubstrateError: A new context is unreachable. This is detected before the release is
-                deleted.
+            SubstrateError: The kubeconfig context has changed, and the new one is unreachable.
+                Failing here prevents the old release from being deleted.
         """
         effects = dict.fromkeys(changed((*_IN_PLACE, "status"), state, inputs), Effect.UPDATE)
         effects |= dict.fromkeys(changed(_REPLACING, state, inputs), Effect.REPLACE)
@@ -121,9 +121,9 @@ class HelmReleaseKind:
     def _has_failed(self, plan: ReleasePlan) -> bool:
         """Return whether Helm left a failed release behind.
 
-        A failed installation is recorded in the state only if it left such a release. A release
-        that Helm did not modify does not belong to this stack, and recording an invalid context
-        would break later commands.
+        A failed installation is recorded in the state only if this is true. Without this check, the
+        stack could claim an existing release that Helm never modified, or record an invalid
+        kubeconfig context that would break later commands.
         """
         try:
             return self._releases.status(plan) is NodeStatus.NOT_READY

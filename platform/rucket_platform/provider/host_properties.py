@@ -25,7 +25,7 @@ def host_properties(host: Host) -> dict[str, Any]:
 
 
 def location_changes(state: Mapping[str, Any], inputs: Mapping[str, Any]) -> list[str]:
-    """Return the changed location properties of a service. A move forces a replacement.
+    """Return the changed properties that would move a service, which forces a replacement.
 
     A host is identified by its name, so a new address does not count as a move. `directory` is
     ignored for a service on a host, because the path differs between operators' machines.

@@ -40,7 +40,7 @@ class MonitoringKind(ServiceKind[MonitoringPlan, MonitoringView]):
         return monitoring_plan(values)
 
     def state(self, inputs: Properties, observation: MonitoringView) -> Properties:
-        """Build the state from the inputs and an observation."""
+        """Build the state from the inputs and the services' observed status and addresses."""
         addresses = {
             "prometheus": observation.prometheus,
             "grafana": observation.grafana,

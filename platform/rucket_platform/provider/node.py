@@ -60,10 +60,11 @@ _DESIRED = {"status": NodeStatus.RUNNING.value, "config": ConfigStatus.AS_DECLAR
 
 
 class NodeKind:
-    """Manages nodes on a substrate.
+    """Manages nodes that run as local processes or containers.
 
     Args:
-        may_start_empty: Returns whether the named region may abandon its data.
+        may_start_empty: Returns whether nodes in the given region may start without their previous
+            data.
     """
 
     token = "rucket:platform:Node"
@@ -191,7 +192,7 @@ def with_history(
 
 
 def _sections(inputs: Properties) -> dict[str, Any]:
-    """Return the declared settings, plus the region's stored sealing key for a cluster node."""
+    """Return the declared settings. For a cluster node, add the region's stored sealing key."""
     sections = sections_of(inputs, Path(inputs["directory"]))
     sealing_key = stored_sealing_key(Path(inputs["directory"]).parent)
     if sealing_key is None or CLUSTER not in sections:

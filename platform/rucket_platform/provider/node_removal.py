@@ -64,7 +64,7 @@ def decommission_node(
     *,
     is_lost: bool = False,
 ) -> None:
-    """Like `decommission_local_node`, for a node on any substrate.
+    """Like `decommission_local_node`, but the node does not have to run on this machine.
 
     Args:
         peer_settings: The settings of the region's other nodes, by name.

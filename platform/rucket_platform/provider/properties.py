@@ -24,7 +24,10 @@ def from_engine(values: Mapping[str, PropertyValue]) -> Properties:
 
 
 def to_engine(values: Mapping[str, Any], secrets: frozenset[str]) -> dict[str, PropertyValue]:
-    """Convert plain values to engine properties. Keys in `secrets` are encrypted at any depth."""
+    """Convert plain values to engine properties.
+
+    A value is marked for encryption if its key is in `secrets`, however deeply it is nested.
+    """
     return {
         key: _wrapped(value, secrets).with_secret(key in secrets)
         for key, value in values.items()

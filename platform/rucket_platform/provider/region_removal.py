@@ -40,7 +40,7 @@ def is_declared_lost(region: str) -> bool:
 
 
 class RemovedRegion(Protocol):
-    """A region that is being removed, on any substrate."""
+    """A region that is being removed, whether it runs locally, on hosts or in Kubernetes."""
 
     @property
     def name(self) -> str:
@@ -51,12 +51,12 @@ class RemovedRegion(Protocol):
         """Return the replication status, or None if the region does not replicate.
 
         Raises:
-            PlatformError: The region does not respond.
+            PlatformError: The region did not respond.
         """
         ...
 
     def refuse_clients(self) -> None:
-        """Make the region unreachable for clients while it continues to replicate.
+        """Stop the region from serving clients, but keep its replication running.
 
         Raises:
             PlatformError: The region could not be reconfigured.
@@ -78,7 +78,7 @@ def decommission_region(
         timeout_s: The maximum duration of each wait.
 
     Raises:
-        ResourceRefused: The region does not respond, no other region remains, replication is
+        ResourceRefused: The region did not respond, no other region remains, replication is
             blocked, or the wait timed out.
     """
     if region.name in lost_regions():

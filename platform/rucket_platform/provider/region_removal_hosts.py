@@ -24,7 +24,7 @@ _RESTART_TIMEOUT_S = 180.0
 
 
 class RemovedHostRegion:
-    """Accesses a region through its hosts, since the server ports may be unreachable.
+    """Accesses a region over SSH, since the servers' ports may not be directly reachable.
 
     Args:
         nodes: The `host`, `region` and `node` of each node in the region.

@@ -29,7 +29,7 @@ class RemovedKubernetesRegion:
         """Return the replication status, or None if the release is not installed.
 
         Raises:
-            SubstrateError: No pod responds.
+            SubstrateError: None of the pods responded.
         """
         try:
             return self._plan.pods.geo_status()

@@ -24,9 +24,9 @@ _PROBE_TIMEOUT_S = 2.0
 
 
 class RemovedLocalRegion:
-    """Accesses a local region through the node settings in `directory`.
+    """Accesses a local region using the node settings in `directory`.
 
-    To refuse clients, the nodes restart on random ports.
+    `refuse_clients` restarts the nodes on random ports, so that clients can no longer find them.
     """
 
     def __init__(self, directory: Path, nodes: NodeKind) -> None:
@@ -42,7 +42,7 @@ class RemovedLocalRegion:
         """Return the replication status, or None if the region does not replicate.
 
         Raises:
-            ServerUnreachable: No node responds.
+            ServerUnreachable: None of the nodes responded.
             AdminApiError: The node refused the request.
         """
         if self._client is None:

@@ -76,14 +76,14 @@ class ReplicationKind:
         return effects | dict.fromkeys(changed(("directory",), state, inputs), move_effect)
 
     def preview(self, state: Properties, inputs: Properties) -> Properties:
-        """Predict the state. Values that have yet to be recovered or generated are unknown."""
+        """Predict the state. A secret is unknown until it has been loaded or generated."""
         _require_same_s3_regions(state, inputs)
         return _state(
             inputs, {**dict.fromkeys(_PERSISTED_KEYS, UNKNOWN), **state, **given_pair(inputs)}
         )
 
     def create(self, inputs: Properties) -> tuple[str, Properties]:
-        """Take the secrets from the inputs, the file or a region, or else generate them."""
+        """Take the secrets from the inputs, the secrets file or a region, or else generate them."""
         return inputs["directory"], self._ensure({}, inputs)
 
     def read(self, resource_id: str, state: Properties, inputs: Properties) -> ReadResult | None:

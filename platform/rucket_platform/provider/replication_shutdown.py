@@ -16,18 +16,18 @@ if TYPE_CHECKING:
     from rucket_platform.provider.properties import Properties
 
 REGIONS = "regions_of_deployment"
-"""The input of the credentials resource that lists all regions of the deployment."""
+"""The input in which a credentials resource lists all the regions in the deployment."""
 
 _SHARED = "shared_access_key_id"  # Set only in replicating regions.
 
 
 def check_replication_shutdown(before: Properties, inputs: Properties) -> dict[str, str]:
-    """Reject a change that disables replication while removing a replicating region.
+    """Reject a change that both disables replication and removes a region.
 
-    The check runs on the credentials resource of a region that remains.
+    The check runs on each remaining region's credentials resource. Other resources always pass.
 
     Args:
-        before: The previous inputs. Resources other than credentials always pass.
+        before: The previous inputs.
         inputs: The new inputs.
 
     Returns:

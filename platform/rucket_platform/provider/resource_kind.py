@@ -60,9 +60,10 @@ class ResourceKind(Protocol):
 
     @property
     def desired(self) -> Mapping[str, Any]:
-        """The desired values of observed properties, which can drift and are restored by an update.
+        """The desired values for properties that are observed rather than declared.
 
-        They are treated as inputs, so that a preview shows `"dead" => "running"`.
+        These properties can drift, and an update restores them. They are treated as inputs, so that
+        a preview shows `"dead" => "running"`.
         """
 
     def check(self, inputs: Properties) -> dict[str, str]:
@@ -90,7 +91,7 @@ class ResourceKind(Protocol):
 def changed(
     keys: Collection[str], state: Mapping[str, Any], inputs: Mapping[str, Any]
 ) -> list[str]:
-    """Return the given keys whose input is unknown or differs from the recorded state."""
+    """Return each key in `keys` whose new value is unknown or differs from the recorded value."""
     return [
         key
         for key in keys

@@ -177,7 +177,7 @@ class ChangeCheckArgs:
 
 
 class ChangeCheck(_Resource[ChangeCheckArgs]):
-    """Refuses a change that would lose data, before any other resource changes."""
+    """Runs before any other resource is modified, and refuses changes that would lose data."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -279,7 +279,7 @@ class EndpointArgs:
         regions: A `NAME=URL[,URL...]` entry for each region, without spaces, in order of
             preference.
         host: The host to run on, or None for this machine.
-        release: The release that the nodes on that host run.
+        release: The Rucket release to run on that host. The nodes run the same release.
         proxy_protocol: The names of the regions that receive PROXY protocol headers.
     """
 
@@ -391,7 +391,7 @@ class User(_Resource[UserArgs]):
 
 @dataclass(frozen=True, slots=True)
 class IamUserArgs:
-    """An IAM user of the root account."""
+    """An IAM user in the root account."""
 
     user: str
     policy: Mapping[str, Any] | None
@@ -418,7 +418,7 @@ class IamPolicyArgs:
 
 
 class IamPolicy(_Resource[IamPolicyArgs]):
-    """A managed policy of the root account."""
+    """A managed policy in the root account."""
 
     arn: pulumi.Output[str]
 
@@ -434,7 +434,7 @@ class IamGroupArgs:
 
 
 class IamGroup(_Resource[IamGroupArgs]):
-    """An IAM group of the root account."""
+    """An IAM group in the root account."""
 
     arn: pulumi.Output[str]
 
@@ -454,7 +454,7 @@ class IamRoleArgs:
 
 
 class IamRole(_Resource[IamRoleArgs]):
-    """An IAM role of the root account."""
+    """An IAM role in the root account."""
 
     arn: pulumi.Output[str]
 
@@ -470,7 +470,7 @@ class OidcProviderArgs:
 
 
 class OidcProvider(_Resource[OidcProviderArgs]):
-    """An OpenID Connect provider of the root account."""
+    """An OpenID Connect provider in the root account."""
 
     arn: pulumi.Output[str]
 

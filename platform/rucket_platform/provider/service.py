@@ -90,7 +90,7 @@ class ServiceKind(ABC, Generic[_Plan, _View]):
 
     @abstractmethod
     def state(self, inputs: Properties, observation: _View) -> Properties:
-        """Build the state from the inputs and an observation."""
+        """Build the state from the inputs and the service's observed status."""
 
     def check(self, inputs: Properties) -> dict[str, str]:
         """Accept all inputs, because they were already validated as part of the topology."""

@@ -1,4 +1,4 @@
-"""`rucket:platform:User`: a user of a region. The resource ID is the user's name."""
+"""`rucket:platform:User`: a user in a region. The resource ID is the user's name."""
 
 from __future__ import annotations
 
@@ -46,7 +46,10 @@ class UserKind:
         return {**inputs, "canonical_id": state.get("canonical_id", UNKNOWN)}
 
     def create(self, inputs: Properties) -> tuple[str, Properties]:
-        """Create the user, or adopt an API-created user that remains from an earlier deployment."""
+        """Create the user, or adopt a user left over from an earlier deployment.
+
+        A user that is defined in the server's settings cannot be adopted.
+        """
         name = inputs["user"]
         admin = self._admin()
         existing = admin.find_user(name)

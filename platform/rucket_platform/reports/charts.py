@@ -140,7 +140,10 @@ def _trace(series: Series, position: int, *, is_horizontal: bool) -> go.Bar | go
 
 
 def _add_bands(figure: go.Figure, bands: Sequence[Band]) -> None:
-    """Add the bands. Each name appears once in the legend, because inline labels would overlap."""
+    """Add the bands to the chart.
+
+    Labels on the chart itself would overlap, so each name is shown once in the legend instead.
+    """
     names = list(dict.fromkeys(band.name for band in bands))
     for position, band in enumerate(bands):
         colour = _BAND_COLOURS[names.index(band.name) % len(_BAND_COLOURS)]

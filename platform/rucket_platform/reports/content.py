@@ -121,10 +121,10 @@ class Verdict:
 
 @dataclass(frozen=True, slots=True)
 class Report:
-    """The report of a single run of a test harness.
+    """The report from a single test harness run.
 
     Attributes:
-        about: The subject, time and environment of the run.
+        about: What was tested, when, and in what environment.
     """
 
     title: str

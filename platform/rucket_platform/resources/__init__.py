@@ -1,4 +1,6 @@
-"""Files that ship with the package: the unit, the chart, monitoring files, locks and templates.
+"""Files that ship with the package.
+
+These are the systemd unit, the Helm chart, monitoring files, lock files and templates.
 
 In a checkout, the entries of this directory are symbolic links to the originals. The wheel
 contains the files themselves, so both layouts are read in the same way.

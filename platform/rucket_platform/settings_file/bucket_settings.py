@@ -277,7 +277,10 @@ def _check_lifecycle_rule(rule: Document, path: str) -> None:
 
 
 def _check_lifecycle_filter(rule: Document, path: str) -> None:
-    """Reject tag and size filters on actions whose targets have neither tags nor a size."""
+    """Reject tag and size filters in rules that abort uploads or remove expired delete markers.
+
+    Unfinished uploads and delete markers have no tags or size to filter on.
+    """
     found = rule.get("Filter", {})
     if found.get("And") == {}:
         raise TopologyError(f"{path}.Filter.And", "the value must not be empty")

@@ -35,7 +35,7 @@ def member_settings(region: Region, bind: str) -> dict[str, list[str]]:
 
 
 def member_addresses(sections: Mapping[str, Mapping[str, Any]]) -> dict[str, tuple[str, int]]:
-    """Return each peer's host and first port by name. Empty for a standalone server."""
+    """Map each peer's name to its host and first cluster port. Empty for a standalone server."""
     addresses = {}
     for peer in sections.get(CLUSTER, {}).get("peers", ()):
         name, _, address = peer.partition("=")

@@ -1,4 +1,4 @@
-"""Builds `storage.devices` of `rucket.toml` from the devices of a node on a host."""
+"""Builds the `storage.devices` setting in `rucket.toml` for a node that runs on a host."""
 
 from __future__ import annotations
 

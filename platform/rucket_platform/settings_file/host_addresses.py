@@ -36,7 +36,7 @@ def host_cluster_settings(region: Region, node: Node, topology: Topology) -> dic
 
 
 def host_geo_settings(node: Node, topology: Topology) -> dict[str, Any]:
-    """Return the `[geo]` settings of `node`: all regions and its replication bind address."""
+    """Return the `[geo]` settings for `node`: its bind address and every region's addresses."""
     return {
         "regions": replication_addresses(topology),
         "bind": join_address(wildcard_address(topology.host_of(node)), node.replication_port),
@@ -89,7 +89,7 @@ def peer_addresses_of(node: Node, topology: Topology) -> list[tuple[str, int]]:
 
 
 def wildcard_address(host: Host) -> str:
-    """Return the wildcard address for the address family of the host's public address."""
+    """Return the IPv4 or IPv6 wildcard address, whichever matches the host's public address."""
     return "::" if ":" in host.address else "0.0.0.0"
 
 

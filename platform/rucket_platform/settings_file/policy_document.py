@@ -70,7 +70,7 @@ ACTIONS = """
 
 
 def read_policy(value: Mapping[str, Any], path: str, bucket: str | None) -> dict[str, Any]:
-    """Validate and return the policy of `bucket`, or an identity policy if `bucket` is None.
+    """Validate and return a bucket policy, or an identity policy if `bucket` is None.
 
     Raises:
         TopologyError: The policy is invalid. The error names the first invalid field.
@@ -201,7 +201,7 @@ def _read_statement(value: object, path: str, bucket: str | None) -> dict[str, A
 
 
 def _read_user_statement(statement: Mapping[str, Any], path: str) -> dict[str, Any]:
-    """Check a statement's structure. The server checks IAM actions and condition keys."""
+    """Check a statement's structure. Leave IAM actions and condition keys to the server."""
     for element in ("Principal", "NotPrincipal"):
         if element in statement:
             raise TopologyError(

@@ -1,9 +1,9 @@
 """Derives `server.proxy_networks` for nodes behind the stack's load balancer.
 
-The load balancer relays TCP, so all clients appear to have its address. If `server.admin_networks`
-is set, it would have to list that address for `up` to work, which would admit every client. To
-avoid this, the load balancer sends PROXY protocol headers with the real client addresses, and the
-nodes trust those headers.
+The load balancer relays TCP, so all clients appear to have its address. For `up` to work in a
+region that sets `server.admin_networks`, that setting would have to include the load balancer's
+address, and would then admit every client. To avoid this, the load balancer sends PROXY protocol
+headers with the real client addresses, and the nodes trust those headers.
 """
 
 from __future__ import annotations
@@ -26,8 +26,8 @@ _LOOPBACK_BY_VERSION = {4: "127.0.0.1", 6: "::1"}
 def receives_client_addresses(region: Region, topology: Topology) -> bool:
     """Return whether the load balancer sends PROXY protocol headers to the region.
 
-    This is needed if the region sets `admin_networks` or `proxy_networks`. In the latter case, a
-    trusted load balancer that sent no header would let clients send forged headers.
+    This is needed if the region sets `admin_networks` or `proxy_networks`. In the latter case, the
+    nodes trust the load balancer, so if it did not send its own header, a client could forge one.
     """
     server = region.settings.get(SERVER, {})
     is_requested = bool(server.get("admin_networks") or server.get(PROXY_NETWORKS))

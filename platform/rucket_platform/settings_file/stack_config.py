@@ -69,7 +69,7 @@ def read_topology(config: object) -> Topology:
     """Read and validate a `rucket:topology` object or a `Stack`.
 
     Raises:
-        TopologyError: A field is invalid. The error names the first one.
+        TopologyError: A field is invalid. The error names the first invalid field.
     """
     try:
         stack = declared.Stack.model_validate(config)

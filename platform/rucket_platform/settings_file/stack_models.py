@@ -1,8 +1,8 @@
 """The fields of a stack: the `rucket:topology` object, and the arguments of `deploy`.
 
-These models check keys and types. `stack_config` converts them to a `Topology`, whose validation
-checks values and the rules between fields. The docstrings are published in the JSON Schema and on
-the reference page: run `python -m tests.stack_file_page` after you change this file.
+These models check keys and types. `stack_config` converts them to a `Topology`, which is then
+checked for invalid values and conflicting fields. The docstrings are published in the JSON Schema
+and on the reference page: run `python -m tests.stack_file_page` after you change this file.
 """
 
 from collections.abc import Mapping, Sequence
@@ -60,7 +60,7 @@ class Device(Section):
     """A directory in which a node stores data, usually on a disk of its own."""
 
     path: Text
-    """The directory. A relative path starts from the node's own directory, which is
+    """The directory. A relative path is resolved against the node's own directory, which is
     `/var/lib/rucket` on a host."""
     weight: Number | None = None
     """The device's share of new blobs relative to the node's other devices. The default is 1, and
@@ -73,7 +73,7 @@ class Device(Section):
     """Move this device's blobs to the node's other devices. Hosts only."""
     allow_root_disk: Flag = False
     """Allow the directory to be on the root file system. Otherwise, Rucket may assume that the
-    directory's disk is not mounted. Hosts only.
+    directory's disk is not mounted and refuse to start the node. Hosts only.
     """
 
 
@@ -90,12 +90,12 @@ class Node(Section):
     port: Integer | None = None
     """The port of the S3 and admin APIs. The default on a host is 9000. Required elsewhere."""
     metrics_port: Integer | None = None
-    """The port of `/metrics`. The default on a host is 9001. Required elsewhere."""
+    """The port that serves `/metrics`. The default on a host is 9001. Required elsewhere."""
     console_port: Integer | None = None
-    """The port of the web console. By default, the node serves no console."""
+    """The port that serves the web console. By default, the console is disabled."""
     cluster_port: Integer | None = None
     """The first of two consecutive ports for traffic between the nodes of a cluster. By default,
-    the port after `port` and `metrics_port`."""
+    this is one more than the higher of `port` and `metrics_port`."""
     geo_port: Integer | None = None
     """The port for replication between regions. By default, the next port after the node's other
     ports.
@@ -113,9 +113,9 @@ class Host(Section):
     name: Text
     """The name by which nodes refer to the host."""
     address: Text | None = None
-    """The IP address or DNS name for clients, other regions and SSH. The default is `name`."""
+    """The IP address or DNS name used by clients, other regions and SSH. The default is `name`."""
     private_address: Text | None = None
-    """The address for the other nodes of the region and for metrics. The default is `address`."""
+    """The address used for traffic within the region and for metrics. The default is `address`."""
     user: Text | None = None
     """The SSH user. By default, your OpenSSH configuration decides."""
     port: Integer | None = None
@@ -157,7 +157,7 @@ class Bucket(Section):
     ) = None
     """A canned ACL such as `private`, or the `AccessControlPolicy` document of the S3 API."""
     policy: Document | None = None
-    """The bucket policy. `CanonicalUser: user/NAME` refers to a user of the region."""
+    """The bucket policy. `CanonicalUser: user/NAME` refers to a user in this region."""
     versioning: Literal["Enabled", "Suspended"] | None = None
     """The versioning state."""
     object_lock: Document | None = None
@@ -180,7 +180,7 @@ class User(Section):
     name: Text
     """The user's name."""
     display_name: Text | None = None
-    """The name that listings and ACLs show."""
+    """The name shown in listings and ACLs."""
     email: Text | None = None
     """The email address by which ACLs can refer to the user."""
     access_keys: Integer = 1
@@ -188,10 +188,10 @@ class User(Section):
     policy: Document | None = None
     """An inline IAM policy. It implies `iam: true`."""
     iam: Flag = False
-    """Create an IAM user of the root account, who may do only what policies allow. Otherwise, the
+    """Create an IAM user in the root account, with permissions set only by policies. Otherwise, the
     user is a separate account that can own buckets."""
     policies: Texts | None = None
-    """The managed policies to attach to an IAM user. Each is the name of a policy of this region,
+    """The managed policies to attach to an IAM user. Each is the name of a policy in this region,
     or an ARN. If this field was never declared, attachments are left as they are."""
     boundary: Text | None = None
     """The permissions boundary of an IAM user, as a policy's name or ARN. If this field was never
@@ -201,7 +201,7 @@ class User(Section):
 
 
 class Policy(Section):
-    """A managed IAM policy of the root account."""
+    """A managed IAM policy in the root account."""
 
     name: Text
     """The policy's name."""
@@ -212,26 +212,28 @@ class Policy(Section):
 
 
 class Group(Section):
-    """An IAM group of the root account."""
+    """An IAM group in the root account."""
 
     name: Text
     """The group's name."""
     members: Texts = ()
-    """The names of IAM users of this region."""
+    """The names of the group's members, which must be IAM users in this region."""
     policy: Document | None = None
     """An inline IAM policy."""
     policies: Texts = ()
-    """The managed policies to attach. Each is the name of a policy of this region, or an ARN."""
+    """The managed policies to attach. Each is an ARN or the name of a policy in this region."""
 
 
 class Role(Section):
-    """An IAM role of the root account."""
+    """An IAM role in the root account."""
 
     name: Text
     """The role's name."""
     trust_policy: Document
     """The policy that decides who may assume the role. The principals `root`, `user/NAME`,
-    `role/NAME` and `oidc-provider/HOST` refer to the root account and to this region's entries."""
+    `role/NAME` and `oidc-provider/HOST` refer to the root account and to the users, roles and OIDC
+    providers declared in this region.
+    """
     max_session_s: Integer = 3600
     """The maximum duration of a session, from 3600 to 43200 seconds."""
     description: Text | None = None
@@ -239,7 +241,7 @@ class Role(Section):
     policy: Document | None = None
     """An inline IAM policy."""
     policies: Texts = ()
-    """The managed policies to attach. Each is the name of a policy of this region, or an ARN."""
+    """The managed policies to attach. Each is an ARN or the name of a policy in this region."""
     boundary: Text | None = None
     """The permissions boundary, as a policy's name or ARN."""
     tags: Tags = Field(default_factory=dict)
@@ -247,7 +249,7 @@ class Role(Section):
 
 
 class OidcProvider(Section):
-    """An OpenID Connect provider of the root account. The setting `auth.issuers` must list it."""
+    """An OpenID Connect provider in the root account. The setting `auth.issuers` must list it."""
 
     url: Text
     """The issuer's URL, exactly as in the `iss` claim of its tokens."""
@@ -340,7 +342,7 @@ class Monitoring(Section):
     retention: Text = "15d"
     """How long Prometheus keeps metrics."""
     host: Text | None = None
-    """The host that runs Prometheus and Grafana. The default is the machine that deploys."""
+    """The host that runs Prometheus and Grafana. The default is the machine you deploy from."""
     alertmanagers: Texts = ()
     """The URLs of the Alertmanagers that receive the alerts."""
 
@@ -351,7 +353,7 @@ class Stack(Section):
     regions: Sequence[Region] = ()
     """The regions. At least one is required."""
     substrate: Literal["processes", "containers", "hosts", "kubernetes"] = "processes"
-    """Where the nodes run. Processes and containers run on the machine that deploys."""
+    """Where the nodes run. Processes and containers run on the machine you deploy from."""
     hosts: Sequence[Host] = ()
     """The machines to deploy to. Required with `substrate: hosts`."""
     image: Text | None = None
@@ -371,8 +373,8 @@ class Stack(Section):
     endpoint: Endpoint | None = None
     """Run a load balancer in front of the regions."""
     tls: Tls | None = None
-    """Serve HTTPS. Set `{}` to use the default options. If this field is omitted, nodes serve plain
+    """Serve HTTPS. Use `{}` for the default options. If this field is omitted, nodes serve plain
     HTTP.
     """
     monitoring: Monitoring | None = None
-    """Collect metrics and evaluate the alert rules. Set `{}` to use the default options."""
+    """Collect metrics and evaluate the alert rules. Use `{}` for the default options."""

@@ -18,7 +18,7 @@ _BLOCK_BYTES = 512
 
 
 def prepare(directory: Directory, account: pwd.struct_passwd) -> None:
-    """Create a directory if necessary. An empty directory is assigned to the server's user.
+    """Create a directory if necessary. If it is empty, make the server's user its owner.
 
     Raises:
         Refused: A device holds another user's files.

@@ -1,4 +1,4 @@
-"""Inspects and releases the directories of a node whose disks are being changed."""
+"""Inspects, retires and erases a node's directories when its disks are changed."""
 
 from __future__ import annotations
 

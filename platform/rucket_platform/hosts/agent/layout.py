@@ -3,18 +3,18 @@
 ```
 /opt/rucket/<release>/       bin/rucket, app/, site/
 /opt/rucket/current          link to the active release
-/opt/rucket/proven, before   links to the last two releases that became ready
+/opt/rucket/proven, before   links to the last two releases that started successfully
 /usr/local/bin/rucket        runs the current release
 /etc/rucket/                 mode 0750
 ├── rucket.toml              the server's settings, mode 0600
 ├── node.json                the stack, region and node that own this host
 ├── mounts.json              the mount point of each directory that the node writes to
 ├── check-mounts             checks these mount points before each start
-├── volumes, data_dir        the directories that a container receives
+├── volumes, data_dir        the directories to mount into the container
 ├── tls/                     certificate.pem, key.pem
 └── applied                  digest of what the running server was started with
 /etc/systemd/system/rucket.service
-/etc/systemd/system/rucket.service.d/hidden.conf    while the region leaves its deployment
+/etc/systemd/system/rucket.service.d/hidden.conf    exists while the region is being removed
 /var/lib/rucket              data, unless `devices` names other directories
 
 /etc/rucket-monitoring/      stack (the owner), prometheus/, grafana/

@@ -76,7 +76,7 @@ class Facts(TypedDict):
 
     Attributes:
         free_bytes: The free space in the releases directory and the data directory, in that order.
-        release: The release that last became ready.
+        release: The most recent release that started successfully.
         disk_problems: Reasons why the node must not start, such as a disk that is not mounted.
         disk_warnings: Directories that are on the root disk, perhaps by mistake.
     """
@@ -191,7 +191,7 @@ class NodeSettings(TypedDict):
 
 
 class ProxyRequest(TypedDict):
-    """A signed HTTP request for the host's own server."""
+    """A signed HTTP request for the Rucket server on the host."""
 
     owner: Owner
     method: str
@@ -262,7 +262,7 @@ class ConnectRequest(TypedDict):
 
 
 class ConnectResponse(TypedDict):
-    """The error of each failed connection, keyed by the index of its address."""
+    """The error message for each failed connection, keyed by the index of its address."""
 
     failed: dict[str, str]
 

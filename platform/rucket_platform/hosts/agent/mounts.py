@@ -57,7 +57,7 @@ class MountReport:
     Attributes:
         problems: Reasons why the node must not be started.
         warnings: Directories that may be on the wrong disk.
-        mount_points: The mount point that each directory requires from now on.
+        mount_points: The mount point that later checks will expect for each directory.
         unavailable: Backup directories that must not be created because their disk is missing.
     """
 
@@ -132,7 +132,7 @@ def _check_unrecorded(directory: Directory, actual: Path, result: MountReport) -
 
 
 def _missing_mount(path: Path, actual: Path, recorded: str | None) -> Path | None:
-    """Return an expected mount point for `path` that has no disk mounted, or None.
+    """Return the mount point where a disk for `path` should be mounted but is not, or None.
 
     The expected mount points come from the saved record and from /etc/fstab.
     """

@@ -67,12 +67,12 @@ def matches_runtime(release: Path) -> bool:
 
 
 def current() -> str | None:
-    """Return the release that the service starts."""
+    """Return the release that the service is configured to run."""
     return _target_of("current")
 
 
 def last_known_good() -> str | None:
-    """Return the release that last became ready, which may be older than the current one."""
+    """Return the last release that started successfully. It may not be the current release."""
     if (layout.SETTINGS / "applied").exists():
         return current()
     return _target_of("proven") or current()
@@ -90,7 +90,7 @@ def activate(release: str) -> None:
 def mark_unapplied() -> None:
     """Record that the running server may no longer match the last applied configuration.
 
-    The last two releases that became ready are remembered for a rollback.
+    Also record the last two releases that started successfully, in case a rollback is needed.
     """
     applied, running, earlier = layout.SETTINGS / "applied", current(), _target_of("proven")
     if applied.exists() and running is not None:

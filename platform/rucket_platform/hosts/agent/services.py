@@ -69,7 +69,10 @@ def start(request: StartServicesRequest) -> ServiceStates:
 
 
 def observe(request: ObserveServicesRequest) -> ServiceStates:
-    """Report the state of each installed service. The first service is always reported."""
+    """Report the state of each installed service.
+
+    The first service in the request is included even if it is not installed.
+    """
     config_root, first = Path(request.get("place", layout.MONITORING)), request["services"][0]
     return {
         service["name"]: _state(config_root, service)
@@ -154,7 +157,7 @@ def _replace_unit(service: Service, text: str, timeout_s: float, *, has_standby:
 def _service_lines(
     service: Service, program: list[str], unit: str, *, is_load_balancer: bool
 ) -> str:
-    """Return the lines of the unit's `[Service]` section that run the program unprivileged."""
+    """Return the `[Service]` lines for running the program as an unprivileged user."""
     lines = f"ExecStart={quote_command([*program, *service['arguments']])}\n"
     if is_load_balancer and layout.ENGINE is not None:
         options = f"{_LOW_PORTS_IN_CONTAINER} --env={_SHARES_PORT}"

@@ -44,7 +44,7 @@ def running(port: int, service_lines: str, timeout_s: float) -> Iterator[bool]:
 
 
 def stop() -> None:
-    """Stop and remove the standby, if there is one."""
+    """Stop and remove the standby load balancer, if there is one."""
     if _unit_file().exists():
         system.run("systemctl", "stop", NAME, may_fail=True)
         system.run("systemctl", "reset-failed", NAME, may_fail=True)

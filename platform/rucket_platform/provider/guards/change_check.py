@@ -3,9 +3,9 @@
 Every resource of a deployment waits for its `ChangeCheck`, whose inputs are the layouts of the
 regions. The engine passes the previous and the new inputs to the provider's `Check`.
 
-The `RemovalGuard` depends on resources such as the deployment's credentials, buckets and users. If
-the program no longer declares the deployment, the engine therefore tries to delete the guard first,
-and that deletion fails.
+The `RemovalGuard` depends on resources such as the deployment's credentials, buckets and users, so
+the engine must delete the guard before it can delete them. If the deployment is dropped from the
+program, the guard refuses to be deleted, which protects those resources.
 """
 
 from __future__ import annotations

@@ -4,8 +4,9 @@ The guard is consulted three times. `ChangeCheck` checks the whole deployment be
 changes. Each node and Helm release is checked again before an update and before a deletion, which
 protects stacks whose state has no `ChangeCheck` yet.
 
-A recorded layout only identifies the nodes to inspect. The guard refuses a change only if the nodes
-confirm that they are affected, so the operator can always undo an edit whose deployment failed.
+The guard uses the recorded layout only to find the nodes to inspect, and refuses a change only if
+their actual state shows that they would be affected. This means that the operator can always revert
+an edit that failed to deploy.
 """
 
 from __future__ import annotations

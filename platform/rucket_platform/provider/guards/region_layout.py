@@ -178,7 +178,7 @@ class DeployedRegion:
         return bool(posixpath.normpath(current) == posixpath.normpath(data_dir))
 
     def continues_without(self, node: str) -> bool:
-        """Whether any ready node belongs to a cluster that no longer includes the given node."""
+        """Whether at least one ready node no longer lists `node` as a member of its cluster."""
         remaining = [
             name
             for name, settings in self.settings.items()
@@ -193,7 +193,7 @@ class DeployedRegion:
 
 
 def _known_tables(tables: object) -> dict[str, Any]:
-    """Return the given tables, omitting any whose value is not yet known in a Pulumi preview."""
+    """Return the settings sections in `tables`, except any that are unknown during a preview."""
     if not isinstance(tables, dict):
         return {}
     return {name: table for name, table in tables.items() if isinstance(table, dict)}

@@ -1,6 +1,6 @@
 """`rucket:platform:HostCheck`: runs preflight checks on all hosts and installs the release.
 
-All nodes depend on this resource, so no host changes until all hosts have been checked. The
+All nodes depend on this resource, so no host is modified until all hosts have been checked. The
 connectivity test is slow, so it runs only when the nodes change.
 """
 
@@ -45,7 +45,8 @@ class HostCheckKind:
     """Checks and prepares all hosts of a deployment before any node changes.
 
     Each element of `nodes` has `host`, `region`, `node`, `data_dir`, `ports` and `reaches`. It may
-    also have `root_disk_paths` and `sections`, the settings that name additional directories.
+    also have `root_disk_paths` and `sections`. The latter holds the settings that specify
+    additional directories.
     """
 
     token = "rucket:platform:HostCheck"
@@ -212,10 +213,11 @@ def _raise_if_problems(problems: list[str]) -> None:
 
 
 def _state(inputs: Properties, state: Properties, found: list[HostFacts]) -> Properties:
-    """Return the inputs plus `previous_release`, the release that most hosts ran before.
+    """Return the inputs plus `previous_release`, the release that a rollback would restore.
 
-    After a partial upgrade, this is still the release from before that upgrade. A rollback leaves
-    the value unchanged, so that a failed rollback can be retried.
+    This is the release that most hosts were running before the upgrade, even if that upgrade
+    stopped partway. A rollback leaves the value unchanged, so that a failed rollback can be
+    retried.
     """
     known = state.get("previous_release")
     if inputs["release"] == known == os.environ.get(RELEASE):

@@ -1,8 +1,8 @@
 """`rucket:platform:HostSecrets`: root credentials and the secret shared by nodes or regions.
 
-The secrets are stored in the stack's encrypted state and in the nodes' settings on the hosts. A
-stack that was destroyed with its data kept recovers them from the hosts. Nothing is stored on the
-deploying machine, so any operator can run `up`.
+The secrets are stored in the stack's encrypted state and in the nodes' settings on the hosts. If a
+stack is destroyed but its data is kept, the next deployment recovers the secrets from the hosts.
+Nothing is stored on the deploying machine, so any operator can run `up`.
 
 For a region, the resource also refuses to move nodes or to replace too many at once, because
 acknowledged writes would be lost if empty nodes formed a majority. For a deployment, the resource
@@ -51,7 +51,8 @@ class HostSecretsKind:
     """Manages the secrets shared by the nodes of a region or by the regions of a deployment.
 
     `section` selects the scope, `cluster` or `geo`. Each element of `nodes` has `host`, `region`
-    and `node`. With `geo`, `pods` locates the regions in Kubernetes, as in `ReplicationKind`.
+    and `node`. With `geo`, the input `pods` gives the location of each Kubernetes region, as in
+    `ReplicationKind`.
     """
 
     token = "rucket:platform:HostSecrets"
@@ -75,7 +76,7 @@ class HostSecretsKind:
         return dict.fromkeys(changed(("nodes", "pods", *_GIVEN), state, inputs), Effect.UPDATE)
 
     def preview(self, state: Properties, inputs: Properties) -> Properties:
-        """Predict the state. Values that have yet to be recovered or generated are unknown."""
+        """Predict the state. A secret is unknown until it has been loaded or generated."""
         _require_enough_members(_names(state), inputs)
         _require_same_hosts(state, inputs)
         return {**dict.fromkeys(_PERSISTED_KEYS, UNKNOWN), **state, **inputs, **given_pair(inputs)}

@@ -1,6 +1,6 @@
 """Reads and applies the inline policies, attachments, boundaries and tags of IAM records.
 
-Inputs refer to a managed policy of the stack by its name, and to any other policy by its ARN.
+Inputs refer to the stack's own managed policies by name, and to all other policies by ARN.
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ def _policy_arn_prefix(iam: IamClient) -> str:
 
 
 def tags_of(record: Mapping[str, Any]) -> dict[str, str]:
-    """Return the tags of a record returned by IAM."""
+    """Extract the tags from IAM's description of a record."""
     return {tag["Key"]: tag["Value"] for tag in record.get("Tags", ())}
 
 
@@ -83,7 +83,7 @@ class Permissions:
         return policy
 
     def apply_inline(self, policy: Mapping[str, Any] | None) -> None:
-        """Make the given policy the only inline policy. None removes all inline policies."""
+        """Make the given policy the only inline policy. Pass None to remove them all."""
         removed = self._other_inline()
         if policy is None:
             removed.append(POLICY_NAME)
@@ -130,7 +130,7 @@ class Permissions:
             )
 
     def boundary(self, record: Mapping[str, Any]) -> str | None:
-        """Return the permissions boundary of a user or role returned by IAM."""
+        """Extract the permissions boundary from IAM's description of a user or role."""
         arn = record.get("PermissionsBoundary", {}).get("PermissionsBoundaryArn")
         return None if arn is None else _reference(self.iam, arn)
 

@@ -1,4 +1,4 @@
-"""`rucket:platform:IamGroup`: a group of the root account, with its members and policies."""
+"""`rucket:platform:IamGroup`: a group in the root account, with its members and policies."""
 
 from __future__ import annotations
 

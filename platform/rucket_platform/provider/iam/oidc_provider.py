@@ -1,4 +1,4 @@
-"""`rucket:platform:OidcProvider`: an OpenID Connect provider of the root account.
+"""`rucket:platform:OidcProvider`: an OpenID Connect provider in the root account.
 
 OIDC providers have no IAM path, so a stack uses a tag to mark the providers that it creates.
 """

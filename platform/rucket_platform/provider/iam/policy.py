@@ -1,4 +1,4 @@
-"""`rucket:platform:IamPolicy`: a managed policy of the root account."""
+"""`rucket:platform:IamPolicy`: a managed policy in the root account."""
 
 from __future__ import annotations
 

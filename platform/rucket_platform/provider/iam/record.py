@@ -75,7 +75,7 @@ class IamRecordKind(ABC):
         }
 
     def preview(self, state: Properties, inputs: Properties) -> Properties:
-        """Predict the state."""
+        """Predict the state. The ARN is unknown until the record has been created."""
         return {**inputs, "arn": state.get("arn", UNKNOWN)}
 
     def create(self, inputs: Properties) -> tuple[str, Properties]:

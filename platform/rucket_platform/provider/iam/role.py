@@ -1,6 +1,6 @@
-"""`rucket:platform:IamRole`: a role of the root account, with its trust policy and policies.
+"""`rucket:platform:IamRole`: a role in the root account, with its trust and permissions policies.
 
-The principals `root`, `user/NAME`, `role/NAME` and `oidc-provider/HOST` of a trust policy are
+The principals `root`, `user/NAME`, `role/NAME` and `oidc-provider/HOST` in a trust policy are
 expanded to ARNs here, because only the server knows the account ID.
 """
 

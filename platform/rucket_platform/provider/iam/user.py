@@ -1,4 +1,4 @@
-"""`rucket:platform:IamUser`: a user of the root account, with a policy and access keys.
+"""`rucket:platform:IamUser`: a user in the root account, with a policy and access keys.
 
 The resource's ID is the user's name. The server generates the keys and reveals each secret only
 once, so the stack's state is the only record of them. The resource owns all of the user's keys and

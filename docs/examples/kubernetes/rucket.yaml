@@ -114,8 +114,8 @@ data:
   signing.py: |
     """Signs requests with AWS Signature Version 4.
     
-    The scripts of the chart use only the standard library, because they run in the image of any
-    Rucket release.
+    The chart's scripts use only the standard library, because they must work with every version of the
+    Rucket image.
     """
     
     from __future__ import annotations
@@ -162,7 +162,7 @@ data:
         )
         return headers
   admin_api.py: |
-    """A client for the admin API of the release's pods."""
+    """A client for the admin API served by the pods in this Helm release."""
     
     from __future__ import annotations
     
@@ -215,7 +215,7 @@ data:
     
         Args:
             domain: the DNS domain of the pods, as it appears in their certificate.
-            credentials: the root key, if it is not mounted below `SECRETS`.
+            credentials: the root key, if it is not mounted under `SECRETS`.
         """
     
         def __init__(self, domain: str, credentials: Credentials | None = None) -> None:
@@ -620,7 +620,7 @@ data:
     REPEAT_S = 30 * 60
     """The interval at which an ongoing warning is recorded again.
     
-    Kubernetes deletes events after an hour.
+    Warnings must be repeated because Kubernetes deletes events after an hour.
     """
     
     
@@ -671,12 +671,12 @@ data:
   prepare_pod.py: |
     """The init container of every pod.
     
-    The script writes the pod's settings. In a cluster, it also adds the node of a new pod to the
+    The script writes the pod's settings. In a cluster, it also adds a new pod's node to the
     cluster, marks the pod's data as unverified, and opens the pod's readiness gate unless a rolling
     update is in progress.
     
-    During an upgrade, a pod of the previous chart can restart with this script. The script must
-    therefore work without NAMESPACE, ZONES and GUARDED.
+    During an upgrade, a pod created by the previous chart version may restart and run this script. The
+    script must therefore work without the environment variables NAMESPACE, ZONES and GUARDED.
     """
     
     from __future__ import annotations
@@ -793,9 +793,9 @@ data:
     def open_gate_outside_rollouts(api: KubernetesApi, set_name: str, name: str) -> None:
         """Opens the pod's readiness gate, unless the gate must pause a rolling update.
     
-        The gate stays closed if the pod with the next lower ordinal is the next to be restarted. The
-        gate of the first pod never stays closed, and two adjacent pods never both keep their gates
-        closed. A cluster with a quorum therefore has a ready pod even while the guard is down.
+        Pod N keeps its gate closed if the update will restart pod N-1 next. The gate of the first pod
+        never stays closed, and two adjacent pods never both keep their gates closed. A cluster with a
+        quorum therefore has a ready pod even while the guard is down.
         """
         workload = read_workload(api, set_name)
         if workload is None or (pod := workload.pod(name)) is None or not pod.is_held:
@@ -876,7 +876,7 @@ data:
     the eviction of pods without a label. A new pod has no label, so it blocks all evictions until the
     guard has verified its data, even while the guard is not running.
     
-    Source: Rook's managed disruption budgets, which follow the health of the data.
+    Source: Rook's managed disruption budgets, which are adjusted according to data health.
     """
     
     from __future__ import annotations
@@ -1011,10 +1011,10 @@ data:
     """Pauses rolling updates of the StatefulSet until the next pod passes `ok-to-stop`.
     
     Kubernetes restarts the next pod as soon as the previous pod is ready. The guard therefore keeps the
-    readiness gate of the previous pod closed until the next pod can stop. Unlike a partition or the
-    OnDelete strategy, this keeps `helm --wait` and `kubectl rollout status` working.
+    readiness gate of the previous pod closed until the next pod can stop. Unlike a partitioned update
+    or the OnDelete strategy, this keeps `helm --wait` and `kubectl rollout status` working.
     
-    Source: Strimzi's roller, which checks the availability of partitions before each restart.
+    Source: Strimzi's roller, which checks the availability of Kafka partitions before each restart.
     """
     
     from __future__ import annotations
@@ -1339,7 +1339,7 @@ spec:
         app.kubernetes.io/instance: rucket
         app.kubernetes.io/name: rucket-guard
       annotations:
-        checksum/scripts: f5a39fbe7031c4c0dbfd598f2989958220620863573a0cb876acec3dba3eaed7
+        checksum/scripts: 2682b04bb415793def2f1a875845224b05fc3d75f9d38d3b10bf0cab2a25a281
         checksum/credentials: f1cb6875583384f518539b2eef47afb6d8775c0458e1e00e70d79a4a9415438d
     spec:
       serviceAccountName: "rucket-guard"

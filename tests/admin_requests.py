@@ -19,9 +19,9 @@ SECTIONS: Final[dict[str, list[tuple[str, str, type[msgspec.Struct] | None]]]] =
         (
             "GET /_admin/v1/users?search=&after=&limit=",
             (
-                "Returns all `users`. With any of the parameters, returns one page of the users "
-                "whose names contain `search`. To get the next page, pass the value of `next` as "
-                "`after`."
+                "Returns all `users`. If you set any query parameter, the response is instead one "
+                "page of the users whose names contain `search`. To get the next page, pass the "
+                "value of `next` as `after`."
             ),
             None,
         ),
@@ -58,10 +58,10 @@ SECTIONS: Final[dict[str, list[tuple[str, str, type[msgspec.Struct] | None]]]] =
             "GET /_admin/v1/account/buckets?search=&after=&limit=",
             (
                 "Returns a page of the account's `buckets` whose names contain `search`. Without "
-                "`s3:ListAllMyBuckets`, the page contains only the buckets that you may list. An "
-                "explicit Deny for that action fails the request. To get the next page, pass the "
-                "value of `next` as `after`. The routes in this section are available in every "
-                "account and need no admin action."
+                "`s3:ListAllMyBuckets`, the page contains only the buckets that you may list. The "
+                "request fails if a policy explicitly denies that action. To get the next page, "
+                "pass the value of `next` as `after`. The routes in this section are available in "
+                "every account and do not require admin permissions."
             ),
             None,
         ),
@@ -70,7 +70,7 @@ SECTIONS: Final[dict[str, list[tuple[str, str, type[msgspec.Struct] | None]]]] =
             (
                 "Returns a bucket's `size_bytes`, `object_count`, counts of noncurrent versions "
                 "and uploads, and whether it has `versioning`, `object_lock` or a `public` policy. "
-                "A field is null if you may not perform the S3 action that reveals it. The "
+                "A field is null if you lack the S3 permission to read that information. The "
                 "`quota` of another account's bucket is always null."
             ),
             None,
@@ -78,8 +78,8 @@ SECTIONS: Final[dict[str, list[tuple[str, str, type[msgspec.Struct] | None]]]] =
         (
             "GET /_admin/v1/account/features",
             (
-                "Returns the storage classes, encryption keys and targets that your account can "
-                "use in bucket settings."
+                "Returns the storage classes, encryption keys, replication targets and "
+                "notification targets that your account can use in bucket settings."
             ),
             None,
         ),
@@ -92,8 +92,8 @@ SECTIONS: Final[dict[str, list[tuple[str, str, type[msgspec.Struct] | None]]]] =
             "POST /_admin/v1/account/policy/check",
             (
                 "Validates a policy without storing it. The `type` is `bucket`, `identity` or "
-                "`trust`. Returns whether the policy is `valid`, the `error`, and `warnings`. "
-                "IAM's size quotas are checked only when a policy is stored."
+                "`trust`. The response has the fields `valid`, `error` and `warnings`. IAM's size "
+                "quotas are checked only when a policy is stored."
             ),
             PolicyCheck,
         ),
@@ -103,7 +103,8 @@ SECTIONS: Final[dict[str, list[tuple[str, str, type[msgspec.Struct] | None]]]] =
                 "Simulates a request to one of the account's buckets by an anonymous client or a "
                 "`user` of the account. Simulating another user also requires "
                 "`iam:SimulatePrincipalPolicy`, and testing a `policy` requires "
-                "`s3:PutBucketPolicy`. Without `s3:ListBucket`, the object itself is not examined."
+                "`s3:PutBucketPolicy`. If you lack `s3:ListBucket`, the simulation ignores the "
+                "object's owner, ACL and tags."
             ),
             Simulation,
         ),
@@ -112,7 +113,7 @@ SECTIONS: Final[dict[str, list[tuple[str, str, type[msgspec.Struct] | None]]]] =
         (
             "GET /_admin/v1/overview",
             (
-                "Returns the `state` of the region, its `nodes` with their devices, the "
+                "Returns the `state` of the region, its `nodes` with their devices, the status of "
                 "replication to other `regions`, and the current `problems`. This route and the "
                 "next two also work without a quorum."
             ),
@@ -122,7 +123,7 @@ SECTIONS: Final[dict[str, list[tuple[str, str, type[msgspec.Struct] | None]]]] =
             "GET /_admin/v1/problems",
             (
                 "Returns the `state` of the region, the current `problems` with their runbooks, "
-                "and the `unchecked_nodes`, which sent no recent status."
+                "and the `unchecked_nodes`, which have not reported their status recently."
             ),
             None,
         ),
@@ -139,9 +140,10 @@ SECTIONS: Final[dict[str, list[tuple[str, str, type[msgspec.Struct] | None]]]] =
         (
             "GET /_admin/v1/account/buckets/{name}/history?range=",
             (
-                "Returns the size and object count of a bucket over time, in the same form. The "
-                "last point is the exact current value. The bucket must belong to your account. "
-                "The sizes of noncurrent versions are null without `s3:ListBucketVersions`."
+                "Returns the size and object count of a bucket over time, in the same format as "
+                "the previous route. The last point is the exact current value. The bucket must "
+                "belong to your account. The sizes of noncurrent versions are null if you lack "
+                "`s3:ListBucketVersions`."
             ),
             None,
         ),
@@ -152,8 +154,8 @@ SECTIONS: Final[dict[str, list[tuple[str, str, type[msgspec.Struct] | None]]]] =
             (
                 "Returns a page of the requester's `service_keys`. Set `user` to list another "
                 "user's keys, or `all=true` to list the keys of all users. To get the next page, "
-                "pass the value of `next` as `after`. Users need no admin action to manage "
-                "[their own keys](service-keys.md#who-may-manage-keys)."
+                "pass the value of `next` as `after`. Users do not need admin permissions to "
+                "manage [their own keys](service-keys.md#who-may-manage-keys)."
             ),
             None,
         ),
@@ -169,8 +171,8 @@ SECTIONS: Final[dict[str, list[tuple[str, str, type[msgspec.Struct] | None]]]] =
         (
             "PATCH /_admin/v1/service-keys/{access_key_id}",
             (
-                "Updates the given fields and returns the key. Set `policy` or `expiration` to "
-                "`null` to remove it."
+                "Updates the given fields and returns the key. To remove the key's `policy` or "
+                "`expiration`, set that field to `null`."
             ),
             KeyChange,
         ),
@@ -204,8 +206,8 @@ SECTIONS: Final[dict[str, list[tuple[str, str, type[msgspec.Struct] | None]]]] =
         (
             "GET /_admin/v1/quotas",
             (
-                "Returns a page of `quotas`, which can be empty. To get the next page, pass the "
-                "value of `next` as the query parameter `after`."
+                "Returns a page of `quotas`. A page can be empty even if more pages follow. To get "
+                "the next page, pass the value of `next` as the query parameter `after`."
             ),
             None,
         ),
@@ -287,14 +289,14 @@ SECTIONS: Final[dict[str, list[tuple[str, str, type[msgspec.Struct] | None]]]] =
         ),
         (
             "POST /_cluster/nodes",
-            "Adds a node and returns the share of the data that moves.",
+            "Adds a node and returns the fraction of all stored data that has to move.",
             api._AddNode,
         ),
         (
             "DELETE /_cluster/nodes/{name}",
             (
-                "Removes a node and returns the share of the data that moves. Accepts the query "
-                "parameters `force=true` and `dry_run=true`."
+                "Removes a node and returns the fraction of all stored data that has to move. "
+                "Accepts the query parameters `force=true` and `dry_run=true`."
             ),
             None,
         ),
@@ -328,8 +330,8 @@ SECTIONS: Final[dict[str, list[tuple[str, str, type[msgspec.Struct] | None]]]] =
             (
                 "Checks whether the nodes in `?nodes=a,b` can be [stopped "
                 "safely](cluster.md#checking-before-you-stop-or-erase-nodes). Returns `is_safe`, "
-                "the `reasons`, and a sample of the `objects` at risk. The status is 200 in "
-                "either case."
+                "the `reasons`, and a sample of the `objects` at risk. The HTTP status is 200 "
+                "whether or not it is safe to stop the nodes."
             ),
             None,
         ),
@@ -384,8 +386,8 @@ SECTIONS: Final[dict[str, list[tuple[str, str, type[msgspec.Struct] | None]]]] =
         (
             "PUT /_geo/buckets/{name}",
             (
-                "Updates the bucket's multi-region settings. The body contains any of the strings "
-                "`home_region`, `consistency` and `reads`."
+                "Updates the bucket's multi-region settings. The body has three optional string "
+                "fields: `home_region`, `consistency` and `reads`."
             ),
             None,
         ),

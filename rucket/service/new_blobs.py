@@ -23,7 +23,7 @@ _OLDEST_HLC: Final = 1
 
 
 class NewBlobs:
-    """The uncommitted blobs of a process. Used only on its event loop."""
+    """Tracks this process's uncommitted blobs. Used only on the event loop."""
 
     def __init__(self) -> None:
         self._begun_hlc: dict[BlobId, int] = {}

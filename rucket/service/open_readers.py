@@ -44,13 +44,13 @@ class ReadEpoch:
         self.end()
 
     def end(self) -> None:
-        """Ends a read of this epoch."""
+        """Ends a read that began during this epoch."""
         self.open_count -= 1
         assert self.open_count >= 0, "a read must be ended only once"
 
 
 class OpenReaders:
-    """The open reads of a process. Used only on the event loop.
+    """Tracks this process's open reads. Used only on the event loop.
 
     Args:
         lease_s_max: How long a read can hold back the watermark.

@@ -7,8 +7,8 @@ means that the snapshot was stale, and the caller retries.
 If a blob turns out to be missing or damaged later, the stream raises and the response is aborted.
 Data is never padded.
 
-Pieces are aligned to multiples of the piece size within a blob, so only the first and last piece of
-a range read partial blocks. A blob reader is closed after its last piece, or by
+Pieces are aligned to multiples of the piece size within a blob, so partial blocks are read only at
+the start and end of a range. A blob reader is closed after its last piece, or by
 `ContentStream.aclose`.
 """
 
@@ -33,9 +33,9 @@ if TYPE_CHECKING:
 
 PIECE_SIZE_BYTES = 512 * 1024
 LAST_PIECE_SIZE_BYTES_MAX = (1024 + 64) * 1024
-"""A remainder up to this size is read as a single piece.
+"""If no more than this many bytes remain, they are read as a single piece.
 
-A 1 MiB object therefore needs no stream, even with the authentication tags of encryption.
+A 1 MiB object therefore does not need a stream, even if encryption adds authentication tags.
 """
 
 Piece = Buffer
@@ -285,7 +285,7 @@ class ContentStream:
 
 
 class _BlobCursor:
-    """Iterates over blob ranges. Calls block and must not run concurrently."""
+    """Iterates over blob ranges. The methods are blocking and must not be called concurrently."""
 
     __slots__ = ("_blobs", "_position", "_reader", "_spans")
 

@@ -15,7 +15,7 @@ REGION_STREAM_PREFIX: Final = "geo/"
 """The prefix that is added to a region's name to form its replication stream name."""
 
 LACKS_IAM_KEY: Final = b"lacks-iam"
-"""The stream note key that flags a region whose cluster version cannot store IAM records."""
+"""A stream note with this key means that the region's cluster version cannot store IAM records."""
 
 
 def regions_without_iam_records(snapshot: Snapshot, regions: Iterable[str]) -> list[str]:

@@ -73,7 +73,7 @@ class UploadMemory:
         return self.held_bytes < self._streaming_bytes_max
 
     def release(self, size_bytes: int) -> None:
-        """Releases the memory of a buffer of the given size."""
+        """Releases the memory that was reserved for a buffer of this size."""
         self.held_bytes -= _counted(size_bytes)
 
 

@@ -38,7 +38,7 @@ def is_archived(metadata: ObjectMetadata, now_ms: int) -> bool:
 def request_restoration(
     metadata: ObjectMetadata, requested: Restoration, hlc: int
 ) -> Restoration | Rejected:
-    """Returns an object's restore state after a restore request, or the request's rejection."""
+    """Evaluates a restore request, and returns the object's new restore state or `Rejected`."""
     if metadata.storage_class not in ARCHIVE_CLASSES:
         message = "Restore is not allowed for the object's current storage class"
         details = {"StorageClass": metadata.storage_class}

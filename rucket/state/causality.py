@@ -85,7 +85,7 @@ def with_causal_history(
 def with_change_timestamps(
     metadata: ObjectMetadata, attributes: list[str], hlc: int
 ) -> ObjectMetadata:
-    """Returns a copy of a version that records when the given attributes were last changed."""
+    """Returns a copy of `metadata` with the given attributes marked as last changed at `hlc`."""
     history = metadata.history or VersionHistory()
     changed = {**history.changed, **dict.fromkeys(attributes, hlc)}
     return msgspec.structs.replace(

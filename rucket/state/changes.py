@@ -198,10 +198,10 @@ def has_renamed_bucket(snapshot: Snapshot, command: Command, hlc: int) -> bool:
 
 
 def find_changed_bucket(snapshot: Snapshot, change: BucketChange) -> BucketState | None:
-    """Returns the current state of a changed bucket, which may be a deletion.
+    """Returns the current state of a bucket that was created, configured or deleted.
 
-    Returns None if the bucket was deleted after the change. That deletion is sent later in log
-    order, after the deletions of the bucket's objects.
+    Returns None if a later command has deleted the bucket. That deletion will be sent in log order,
+    so that the bucket's objects are deleted first.
     """
     state = bucket_state(snapshot, change.name)
     if state is None or change.changed_hlc is None:

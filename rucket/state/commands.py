@@ -140,7 +140,7 @@ class DeleteObject(Record, frozen=True, tag=4):
 
     If `version` is set, that version is permanently deleted. Otherwise, an unversioned bucket
     deletes the current version. A versioned bucket adds a delete marker with `commit_id` as its
-    version ID and `requester_id` as its owner. See `PutObject` for `versioning`.
+    version ID and `requester_id` as its owner. `versioning` works as in `PutObject`.
 
     `bypasses_governance` indicates that the requester is allowed to bypass governance retention and
     has asked to do so. `asked_at_ms` is the wall-clock time of the request, or 0 if no version is
@@ -492,7 +492,8 @@ class MergeRemoval(Record, frozen=True, tag=27):
 class MergeBucket(Record, frozen=True, tag=28):
     """Merges the state of a bucket from another region, keeping whichever parts are newer.
 
-    `is_needed` indicates that the bucket contains objects, which restores a locally deleted bucket.
+    `is_needed` indicates that the bucket contains objects. In that case, the bucket is restored if
+    this region has deleted it.
     """
 
     commit_id: Id
@@ -505,8 +506,8 @@ class MergeUser(Record, frozen=True, tag=29):
 
     `changed_hlc` is the timestamp of the change. `removed` lists the deleted users who had this
     name. It maps each canonical ID to the time when that user and their access keys were deleted.
-    `facts` holds the user's attributes. They are merged individually from cluster version 4, and
-    are ignored before that.
+    `facts` holds the user's attributes. They are merged individually in cluster version 4 and
+    later, and ignored in earlier versions.
     """
 
     commit_id: Id
@@ -518,7 +519,7 @@ class MergeUser(Record, frozen=True, tag=29):
 
 
 class MergeAccessKey(Record, frozen=True, tag=30):
-    """Applies another region's change to an access key of the user with ID `canonical_id`."""
+    """Applies another region's change to an access key. `canonical_id` identifies its owner."""
 
     commit_id: Id
     access_key_id: str
@@ -715,7 +716,7 @@ class Audited(Record, frozen=True, tag=41):
     Attributes:
         command: The encoded command, which has the same commit ID and is not an envelope.
         record: A JSON object (`rucket.state.delivery.audit_outbox`).
-        sinks: The names of the destinations of the record.
+        sinks: The names of the audit sinks to deliver the record to.
     """
 
     commit_id: Id
@@ -727,8 +728,8 @@ class Audited(Record, frozen=True, tag=41):
 class Attributed(Record, frozen=True, tag=44):
     """An envelope that records what caused a change to an object. Requires cluster version 5.
 
-    Only event notifications use the origin (`rucket.state.delivery.events`). See `Audited` for
-    `command`.
+    Only event notifications use the origin (`rucket.state.delivery.events`). `command` holds the
+    encoded command, as in `Audited`.
     """
 
     commit_id: Id
@@ -783,7 +784,7 @@ def enclosed_command(envelope: Envelope) -> Command:
 
 
 def decode_envelope(payload: bytes | memoryview) -> Command | Envelope:
-    """Like `decode_command`, but leaves an enclosed command in its envelope."""
+    """Like `decode_command`, but does not unwrap an `Audited` or `Attributed` envelope."""
     if not payload:
         raise MalformedCommandError("an empty payload is not a valid command")
     decode = _decoders.get(payload[0])

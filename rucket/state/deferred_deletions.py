@@ -41,14 +41,14 @@ rows takes a few milliseconds, during which the node serves no other request.
 """
 
 _CONTENTS_PER_LIMIT = 10
-"""Each object may use only a tenth of the limit, because a request can delete 1,000 objects."""
+"""An object gets only a tenth of the removal limit, because a request can delete 1,000 objects."""
 
 _ROWS_PER_SCAN = 1000
 _EXTENTS_PER_ROW = 100
 
 
 class Removal:
-    """Performs the removals of a single command and defers those that exceed the limit.
+    """Removes rows and blob references for one command, deferring any work beyond the limit.
 
     Args:
         limit: See `REMOVAL_LIMITS`.
@@ -61,7 +61,7 @@ class Removal:
         self._remaining_budget = limit
 
     def release_content(self, content: Content, row_id: bytes) -> None:
-        """Releases the blobs of a deleted row, or defers all of them if there are too many.
+        """Releases a deleted row's blobs. If there are too many, they are all released later.
 
         `row_id` must be unique among the rows that the same command releases.
         """
@@ -98,7 +98,7 @@ class Removal:
         self._transaction.put(Table.LEFTOVERS, deferred_rows_key(Table.PARTS, upload_id), b"")
 
     def remove_uploads(self, prefix: bytes) -> None:
-        """Removes the uploads of a deleted bucket, whose row keys start with `prefix`."""
+        """Removes a deleted bucket's uploads. `prefix` is the bucket's key prefix in UPLOADS."""
         while self._remaining_budget > 0:
             uploads = self._transaction.scan(Table.UPLOADS, prefix, prefix_end(prefix), 1)
             if not uploads:

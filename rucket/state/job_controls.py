@@ -1,7 +1,7 @@
 """Operator controls for jobs: the paused state and the last manual start.
 
-The paused state of `rebalance` has its own row. All other controls are stored as stream notes. That
-stream has no log position, so it does not prevent log truncation.
+The paused state of `rebalance` has its own row. All other controls are stored as notes in the
+``jobs`` stream. That stream has no log position, so it does not prevent log truncation.
 
 ::
 

@@ -1,8 +1,9 @@
 """Prevents a deleted bucket from being restored with stale access settings. No I/O.
 
 A deleted bucket is restored if another region has written to it in the meantime. The bucket's
-documents then get a new timestamp, although they are just the versions that the writing region
-happened to have. A policy that the deleting region had removed or narrowed would take effect again.
+configuration documents then get a new timestamp, even though they come from the writing region and
+may be out of date. Without a safeguard, a policy that the deleting region had removed or narrowed
+would take effect again.
 
 Once a bucket has been deleted, each access setting is therefore also kept as an entity with its
 true timestamp. A document that was *carried over*, meaning that it got a new timestamp in the
@@ -50,7 +51,7 @@ def last_settings(snapshot: Snapshot, bucket_name: str) -> Settings:
 def settings_in(state: BucketState) -> list[Entity]:
     """Returns the access settings in a bucket's replicated state, as entities.
 
-    Documents that only got their timestamp when the bucket was restored are excluded.
+    A document is excluded if its timestamp comes from restoring the bucket, not from a real change.
     """
     settings = list(state.last_access_settings.items())
     if (bucket := state.bucket) is not None:
@@ -70,7 +71,7 @@ def settings_in(state: BucketState) -> list[Entity]:
 
 
 def newer_settings(snapshot: Snapshot, states: Sequence[BucketState]) -> list[Entity]:
-    """Returns any access settings that are newer in the given bucket states than in the index.
+    """Returns the access settings in `states` that are newer than those in the index.
 
     The result is empty if no bucket with this name was ever deleted.
     """
@@ -104,7 +105,7 @@ def corrected_documents(state: BucketState) -> dict[str, bytes]:
 
 
 def is_carried_over(state: BucketState, name: str) -> bool:
-    """Returns whether a document got its timestamp when the bucket was restored."""
+    """Returns whether a document's timestamp was assigned when the bucket was restored."""
     bucket = state.bucket
     was_restored = (
         bucket is not None and bucket.owner_id in state.removed and state.hlc > bucket.created_hlc

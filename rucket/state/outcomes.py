@@ -54,8 +54,8 @@ class Committed(Record, frozen=True, tag=1):
             timestamp.
         version_id: The version ID of the created object.
         etag: The unquoted ETag of the created object.
-        existed: For CreateBucket, the owner already had the bucket. For DeleteObject, the object
-            existed. For ChangeObject, the object was already restored.
+        existed: Whether the owner already had the bucket (CreateBucket), the object existed
+            (DeleteObject), or the object had already been restored (ChangeObject).
         checksum: The checksum of the object that a multipart upload produced.
         is_null_version: Whether the created or deleted version has the ID ``null``.
         is_delete_marker: Whether DeleteObject created or removed a delete marker.

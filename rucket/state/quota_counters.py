@@ -1,6 +1,6 @@
-"""Maintains `BucketStatistics.quota`, which holds a bucket's limits and the size of its parts.
+"""Maintains `BucketStatistics.quota`: a bucket's limits and the size of its incomplete uploads.
 
-The limits are a copy of the bucket's quota document, so that a write reads no additional row.
+The limits are copied from the bucket's quota document, which saves a row lookup on every write.
 Parts are counted only while a bucket has a quota. When a quota is first set, the existing uploads
 are counted in key order. If one command cannot count them all, a row in LEFTOVERS schedules the
 remainder for `ClearLeftovers`. This module performs no I/O.
@@ -38,7 +38,8 @@ QUOTAS_VERSION: Final = 5
 ROWS_PER_STEP: Final = 2000
 """A command stops counting uploads once it has read this many rows.
 
-An upload is always counted as a whole. This limit is part of the state machine.
+An upload is always counted as a whole. This limit is part of the state machine, so it must be the
+same on all nodes.
 """
 
 _ROWS_PER_SCAN: Final = 1000

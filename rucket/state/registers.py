@@ -35,10 +35,10 @@ class RegisterKind(enum.StrEnum):
     USER = "user"
     ACCESS_KEY = "access-key"
     REMOVAL = "removal"
-    """The deletion of a bucket, per owner. Retained when the name is reused."""
+    """Records when each owner's bucket was deleted. Retained even if the name is reused."""
 
     USER_REMOVAL = "user-removal"
-    """The deletion of a user, per canonical ID. Retained when the name is reused."""
+    """Records when a user was deleted, by canonical ID. Retained even if the name is reused."""
 
     USER_CLASH = "user-clash"
     """A user name conflict. Records the new name of the user that was created later."""

@@ -54,7 +54,7 @@ _IMPOSSIBLE_EVENTS: Final = frozenset(
     s3:ReducedRedundancyLostObject
     """.split()
 )
-"""Events that never occur in Rucket, so a rule that subscribes to them cannot miss any."""
+"""Events that never occur in Rucket. Rules may subscribe to them, since nothing is missed."""
 
 _READ_EVENTS: Final = frozenset(
     f"s3:ObjectAccessed:{name}"

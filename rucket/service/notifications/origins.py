@@ -1,4 +1,4 @@
-"""Attaches the requester to every command that can produce an event for an object."""
+"""Records who made the request in every command that can produce an object event."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ if TYPE_CHECKING:
 T = TypeVar("T")
 
 EVENT_ORIGIN: Final[ContextVar[EventOrigin | None]] = ContextVar("event_origin", default=None)
-"""The origin of the changes that the current task commits."""
+"""The request or job to which the current task's commits are attributed."""
 
 _WITH_EVENTS: Final = (
     commands.PutObject,

@@ -3,8 +3,9 @@ changes.
 
 A PUT carries the authorization epoch that the gateway read before it checked the request
 (`rucket.state.authorization_epoch`). If `apply` finds a newer epoch, the gateway checks the request
-again. Its index is current by then, because it has applied the rejected command. The second command
-carries no epoch, so frequent changes to identities cannot starve a PUT.
+again. By then, the rejected command has been applied to the gateway's index, so the index is
+current. The command is then retried without an epoch, so frequent changes to identities cannot
+starve a PUT.
 
 The authorization therefore reflects every change that was committed before the body was fully
 received.
@@ -59,7 +60,7 @@ class Admission(NamedTuple):
 async def readmit(
     context: ServiceContext, admission: Admission, plan: WritePlan, command: PutObject
 ) -> tuple[BucketInfo, PutObject]:
-    """Authorizes a request again after `apply` rejected it because its epoch was stale.
+    """Reauthorizes a PUT that `apply` has rejected because of a stale epoch.
 
     Returns the bucket and the command to commit instead. Any blobs that the new command does not
     use are discarded, and all blobs are discarded on failure.
@@ -111,7 +112,7 @@ async def _rewrite_body(
 
 
 def _apply_plan(command: PutObject, plan: WritePlan) -> PutObject:
-    """Updates a command with the bucket, owner, ACL and locks of a new plan, keeping its body."""
+    """Applies a new plan's bucket, owner, ACL and locks to a command. The body is unchanged."""
     bucket, stored = plan.bucket, command.metadata
     metadata = msgspec.structs.replace(
         plan.metadata,

@@ -136,8 +136,8 @@ async def create_bucket(
     """Creates a bucket owned by `requester`. The caller has authorized the request.
 
     If the requester already owns the bucket, it is left unchanged and must match the request. A
-    request with tags always requires a new bucket, because infrastructure tools rely on the error
-    to detect a bucket that belongs to another stack.
+    request with tags always fails if the bucket exists, because infrastructure tools rely on that
+    failure to detect that the bucket belongs to another stack.
 
     Args:
         location_constraint: The requested region, or an empty string for any region.

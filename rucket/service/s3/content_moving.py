@@ -151,7 +151,9 @@ async def _abort_copy(
 
 
 class _ExtentCopy:
-    """Copies an extent into a new blob. Calls block and must not run concurrently.
+    """Copies an extent into a new blob.
+
+    The methods are blocking and must not be called concurrently.
 
     Attributes:
         blob_id: The ID of the new blob, set once the blob is durable.

@@ -7,7 +7,7 @@ the meantime, `apply` returns `Conflicted` and the copy is retried. Inline data 
 The data is read, verified and rewritten in these cases:
 
 - Either the source or the copy is encrypted, but not both.
-- The copy is an encrypted part, which needs its own stream.
+- The copy is an encrypted part, which needs its own encryption stream.
 - The copy's storage class uses different devices.
 
 A copy behaves like a single-part upload. It has no parts, its checksum covers all data, and its
@@ -239,7 +239,7 @@ async def _copy_content(
 
 
 def is_placed_for(blobs: Blobs, content: Content, storage_class: str) -> bool:
-    """Returns whether all blobs of the content are on suitable devices for a storage class."""
+    """Returns whether every blob in `content` is on the right devices for the storage class."""
     return all(
         blobs.is_placed_for(BlobId(extent.blob_id), storage_class) for extent in content.extents
     )
@@ -306,7 +306,7 @@ async def _copy_part_content(
     """Shares or rewrites the data of a part. Returns None if the source has changed.
 
     A part is never inline, and must be on the devices for its storage class. An encrypted part also
-    needs its own stream.
+    needs its own encryption stream.
     """
     context, (source, content) = reader.context, found
     computation = plan.new_checksum()

@@ -38,9 +38,10 @@ class EmptyingStep(NamedTuple):
     """The result of one step.
 
     Attributes:
-        outcomes: Each entry that was deleted (None) or refused (the error).
-        kept_count: The entries that were written after the job began, and the delete markers that
-            still hide a version.
+        outcomes: Pairs of an entry and the error that prevented its deletion. The error is None if
+            the entry was deleted.
+        kept_count: The number of entries that were kept, either because they were written after the
+            job began or because they are delete markers that still hide a version.
         next_cursor: The position of the next step, or None at the end.
     """
 
@@ -59,7 +60,7 @@ async def empty_step(
 
     Args:
         authorize: Raises S3Error if the requester may not delete an entry. Otherwise it returns
-            the deletion with the requester's details.
+            the given `Deletion` with the fields that depend on the requester filled in.
     """
     context.index.read(lambda snapshot: require_version(snapshot, REVISIONS_VERSION))
     entries, kept_count, next_cursor = await _next_entries(context, selection, cursor)
@@ -89,7 +90,7 @@ async def empty_step(
 async def _next_entries(
     context: ServiceContext, selection: Selection, cursor: Cursor
 ) -> tuple[list[ListedVersion], int, Cursor | None]:
-    """Returns the entries of this step, the number of kept delete markers and the next position."""
+    """Returns the entries to delete, the number of delete markers kept, and the next cursor."""
     entries, has_more = await read_entries(context, selection, cursor, ENTRIES_PER_STEP + 1)
     if selection.all_versions and selection.bucket.versioning and not cursor.is_last_pass:
         next_cursor = (

@@ -100,7 +100,7 @@ class Payload(Protocol):
 
     @property
     def md5(self) -> Digest:
-        """The hasher for the ETag, which is also included in `hashers`."""
+        """The hasher that computes the ETag. This hasher is also included in `hashers`."""
         ...
 
     @property
@@ -122,7 +122,7 @@ class Payload(Protocol):
 
 
 class ChecksummedPayload(Payload, Protocol):
-    """A body with a checksum that is stored with the object."""
+    """A body whose checksum is stored with the object."""
 
     def checksum(self) -> Checksum | None:
         """Returns the checksum to store. Call this after the body has been read and verified."""
@@ -247,7 +247,8 @@ async def commit_new_blobs(context: ServiceContext, command: Record, content: Co
 def committing(context: ServiceContext, command: C, content: Content) -> Iterator[C]:
     """Yields the command for the caller to commit, with a timestamp that predates its new blobs.
 
-    After the block, the blobs may be referenced, so `discard` no longer deletes them.
+    Once the `with` block exits, the index might reference the blobs, so `discard` will no longer
+    delete them.
     """
     blob_ids = _blob_ids(content)
     try:
@@ -402,7 +403,8 @@ async def _abort(
 class _BlobSink:
     """Hashes and writes the buffers of a body.
 
-    Calls block and must not overlap, except for `hash` and `write` on the same buffer.
+    The methods are blocking and must not be called concurrently, except that `hash` and `write` may
+    process the same buffer in parallel.
 
     Attributes:
         blob_id: The ID of the blob, set once the blob is durable.
@@ -487,11 +489,11 @@ class _BlobSink:
 def entity_tag(md5: bytes, encryption: bytes | None, random: Random) -> str:
     """Returns the ETag of a new object or part.
 
-    The ETag is normally the MD5, which clients compare. With SSE-KMS and SSE-C, it is random.
-    Source: S3 API Reference, "Object", ETag.
+    Normally the ETag is the MD5, so clients can verify the data. With SSE-KMS or SSE-C it is
+    random. Source: S3 API Reference, "Object", ETag.
 
     Args:
         encryption: The object's encryption record, or None if the object is not encrypted.
-        random: The source of ETags that must reveal nothing about the data.
+        random: Generates the ETag if it must not reveal anything about the data.
     """
     return random.token_bytes(_MD5_SIZE_BYTES).hex() if hides_content(encryption) else md5.hex()

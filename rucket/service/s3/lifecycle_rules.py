@@ -74,7 +74,7 @@ class BucketRules:
     def allows_transition(
         self, rule: LifecycleRule, version: RankedVersion, storage_class: str
     ) -> bool:
-        """Returns whether a version meets the minimum size for a transition by this rule."""
+        """Returns whether a version is large enough to be transitioned under this rule."""
         if self._minimum_size is None or version.metadata.size_bytes >= _SMALL_SIZE_BYTES:
             return True
         if self._minimum_size == _VARIES and storage_class in ARCHIVE_CLASSES:
@@ -173,7 +173,10 @@ def matches_prefix(rule: LifecycleRule, key: str) -> bool:
 
 
 def filters_by_key_only(rule: LifecycleRule) -> bool:
-    """Returns whether a rule filters by key only. Incomplete uploads have no tags or size yet."""
+    """Returns whether a rule filters by key only.
+
+    Only such rules can match incomplete uploads, which do not have tags or a size yet.
+    """
     found = rule.filter
     return found is None or not any(
         part.tag or (part.object_size_greater_than, part.object_size_less_than) != (None, None)

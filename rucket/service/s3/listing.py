@@ -90,7 +90,7 @@ async def list_objects(context: ServiceContext, query: ListingQuery) -> ObjectPa
 
 
 def _scan_snapshot(scan: _PageScan, snapshot: ReadSnapshot) -> None:
-    """Scans as many rows as a single snapshot may read."""
+    """Continues the scan until the page is complete or the per-snapshot row limit is reached."""
     row_count = 0
     while not scan.is_complete and row_count + scan.slice_size <= ROWS_PER_SNAPSHOT_MAX:
         row_count += scan.slice_size
@@ -171,7 +171,7 @@ class _PageScan:
     def _take_first_of_groups(self, rows: list[Row], group_end: KeyGrouping) -> bool:
         """Adds the rows of a skip scan. Returns whether all rows fit in the page.
 
-        In the common case, every row starts a common prefix, and all rows are added in bulk.
+        Usually each row is the first key under a common prefix, so the rows can be added in bulk.
         """
         mark, offset = group_end.delimiter, group_end.offset
         taken = rows[: self.query.limit - self._count()]

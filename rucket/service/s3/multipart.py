@@ -451,8 +451,9 @@ def _checksum_matches(part: Part, requested_part: RequestedPart, upload: Multipa
 
 
 def _summarize_parts(requested: Sequence[RequestedPart], parts: Sequence[Part]) -> CompletedParts:
-    """Computes the total size and the ETag, which is the MD5 of the part ETags plus the part
-    count.
+    """Computes the object's total size and ETag.
+
+    The ETag is the MD5 of the part ETags, followed by a hyphen and the number of parts.
     """
     md5 = hashlib.md5(b"".join(bytes.fromhex(part.etag) for part in parts), usedforsecurity=False)
     return CompletedParts(

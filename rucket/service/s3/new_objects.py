@@ -71,7 +71,7 @@ _YEAR_MS = 365 * _DAY_MS
 
 
 class RequestedAcl(msgspec.Struct, frozen=True):
-    """The ACL in a request, which is a canned ACL, a list of grants, or empty."""
+    """The requested ACL, if any, given as either a canned ACL or a list of grants."""
 
     canned: str = ""
     grants: tuple[Grant, ...] = ()
@@ -118,7 +118,8 @@ def new_metadata(
 
     Raises:
         AccessControlListNotSupported, AccessDenied: The bucket does not allow the ACL.
-        InvalidRequest: The request has a lock, but the bucket does not have Object Lock.
+        InvalidRequest: The request sets a retention period or legal hold, but Object Lock is not
+            enabled on the bucket.
     """
     owner_id, acl = requester.canonical_id, None
     retention, legal_hold = description.retention, description.legal_hold
@@ -150,7 +151,7 @@ def records_released_holds(context: ServiceContext) -> bool:
 
 
 def metadata_of(description: ObjectDescription, owner_id: str) -> ObjectMetadata:
-    """Builds an object's metadata from a description and an owner, without ACL and locks."""
+    """Builds an object's metadata from an `ObjectDescription`, leaving the ACL and locks unset."""
     return ObjectMetadata(
         version_id=b"",
         hlc=0,

@@ -74,7 +74,7 @@ class OpenObject(msgspec.Struct, frozen=True):
 
     Attributes:
         span: The requested byte range, or None if only the metadata is needed.
-        body: The data in `span`, or empty bytes. The caller must close a stream.
+        body: The data in `span`, or empty bytes. If this is a stream, the caller must close it.
     """
 
     metadata: ObjectMetadata
@@ -146,8 +146,8 @@ async def put_object(
 
     Raises:
         NoSuchBucket, NoSuchKey, PreconditionFailed, QuotaExceeded: `apply` rejected the write.
-        S3Error: The body does not match its checksum or size, or the requester has lost the
-            permission in the meantime. Nothing was stored.
+        S3Error: The body does not match its checksum or size, or the requester is no longer allowed
+            to write the object. Nothing was stored.
         OperatingError: The write failed or has an unknown outcome (`CommitUnknownError`).
     """
     encryption = encryption or context.encryption
@@ -221,7 +221,7 @@ def _unchanged_condition(newest: ObjectMetadata | None) -> WriteCondition:
 def find_existing_replica(
     context: ServiceContext, bucket: BucketInfo, key: str, origin: ReplicationStatus
 ) -> StoredObject | None:
-    """Returns the newest version if it is this same replica, stored by an earlier attempt."""
+    """Returns the newest version if an earlier attempt already replicated it from `origin`."""
     return _matching_replica(bucket, _newest_version(context, bucket, key), origin)
 
 

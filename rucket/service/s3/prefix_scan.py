@@ -52,7 +52,7 @@ class Cursor(Record, frozen=True):
         return msgspec.structs.replace(self, key=entry.key, version=name_of(entry.metadata))
 
     def token(self) -> str:
-        """Encodes the position for a client."""
+        """Encodes the position as a token that the client can use to resume the scan."""
         return base64.urlsafe_b64encode(msgspec.msgpack.encode(self)).decode().rstrip("=")
 
 

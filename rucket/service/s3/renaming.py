@@ -41,7 +41,7 @@ class RenameTargets(NamedTuple):
 
 
 RenameLookup = Callable[["Snapshot", bool], RenameTargets]
-"""Looks up both objects, and raises S3Error if the rename is not allowed.
+"""Looks up the source and destination objects, and raises S3Error if the rename is not allowed.
 
 The Boolean argument allows the source to be missing, because an earlier attempt of the same request
 may have succeeded.

@@ -68,7 +68,7 @@ class UploadQuery:
 
 @dataclass(frozen=True, slots=True)
 class ListedUpload:
-    """An upload in a page."""
+    """An incomplete multipart upload in a listing."""
 
     key: str
     upload: MultipartUpload
@@ -76,7 +76,7 @@ class ListedUpload:
 
 @dataclass(frozen=True, slots=True)
 class UploadPage:
-    """A page of uploads. The next markers are empty on the last page."""
+    """A page of uploads. On the last page, both pagination markers are empty."""
 
     uploads: list[ListedUpload]
     common_prefixes: list[str]

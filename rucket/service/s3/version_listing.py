@@ -131,7 +131,7 @@ class _Scan:
                 self._noncurrent = max(self._noncurrent, self._marker_row_key + b"\0")
 
     def scan_next(self, snapshot: Snapshot) -> None:
-        """Reads and merges the next slice of both tables."""
+        """Reads and merges the next slices of rows from OBJECTS and OBJECT_VERSIONS."""
         if self._marker_row_key is not None:
             self._resume_after(snapshot, self._marker_row_key)
             self._marker_row_key = None

@@ -31,7 +31,7 @@ _logger = logging.getLogger(__name__)
 
 
 class IssuerKeys:
-    """A gateway process's cache of the public keys of one issuer."""
+    """Caches one issuer's public keys within a gateway process."""
 
     def __init__(self, issuer: Issuer, tasks: Tasks, clock: Clock) -> None:
         self._issuer = issuer
@@ -46,7 +46,7 @@ class IssuerKeys:
         """Checks that one of the issuer's keys signed the token.
 
         Raises:
-            InvalidIdentityToken: No key of the issuer verifies the signature.
+            InvalidIdentityToken: The signature does not match any of the issuer's keys.
             IDPCommunicationError: The issuer's current keys are unavailable.
         """
         is_verified = self._verifies(token)

@@ -66,7 +66,7 @@ def require_sessions(context: ServiceContext) -> None:
 
 
 def find_role(snapshot: Snapshot, arn: str) -> Role | None:
-    """Returns the role with this ARN, or None if there is none that can be assumed."""
+    """Returns the role with this ARN, or None if it does not exist or cannot be assumed."""
     found = find_by_arn(snapshot, RecordType.ROLE, arn)
     if found is None or not found.is_usable:
         return None
@@ -79,7 +79,7 @@ def find_role(snapshot: Snapshot, arn: str) -> Role | None:
 
 
 def role_accesses(access: Access, request: SessionRequest, role: Role) -> Iterator[Access]:
-    """Yields each action that the request needs on the role, with its condition keys."""
+    """Yields each action that must be authorized to assume the role, with its condition keys."""
     access = access.with_values(
         {
             **request.condition_values(),

@@ -36,7 +36,7 @@ if TYPE_CHECKING:
 
 ROTATION_INTERVAL_MS: Final = 30 * 24 * 3600 * 1000
 RETENTION_MS: Final = (SHARE_LINK_S_MAX + 3600) * 1000
-"""How long a retired key is kept. The extra hour allows for clock skew."""
+"""How long a retired key is kept: the maximum share link lifetime, plus an hour for clock skew."""
 
 _FIRST_KEY_TIMEOUT_S: Final = 20.0
 _RETRY_INTERVAL_S: Final = 60.0

@@ -2,8 +2,8 @@
 
 Revocations are stored as replicated entities. For each session in its chain, a token records the
 timestamp of the newest revocation that applied when that session was issued. A newer revocation
-ends the session. No clock is compared with a token's issue time, so skew cannot let a session
-survive, and a new session works immediately.
+ends the session. The check does not use the token's issue time, so clock skew cannot keep a revoked
+session alive, and a session issued after a revocation works immediately.
 
 Deactivating a key or disabling a user counts as a revocation, so reactivating the key or the user
 does not restore its sessions.

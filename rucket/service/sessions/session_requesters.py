@@ -41,7 +41,7 @@ def key_origin(access_key_id: str, credentials: Credentials) -> KeyOrigin:
 
 
 def provider_of(issuer: str) -> str:
-    """Returns an issuer's name in ARNs and condition keys, which is its URL without the scheme."""
+    """Returns an issuer's URL without the scheme, as it appears in ARNs and condition keys."""
     return issuer.partition("://")[2].rstrip("/")
 
 

@@ -86,7 +86,7 @@ class SessionRequest:
             raise ValidationError("Every key in TransitiveTagKeys must also appear in Tags.")
 
     def packed_policy(self) -> bytes:
-        """Returns the validated inline policy without whitespace, or empty bytes.
+        """Validates and minifies the inline policy. Returns empty bytes if there is no policy.
 
         Raises:
             MalformedPolicyDocument: The policy is invalid.

@@ -21,7 +21,7 @@ class SharedWork:
         self.is_running = False
 
     def start(self) -> None:
-        """Starts the work unless it is running."""
+        """Starts the work unless it is already running."""
         if not self.is_running:
             self.is_running = True
             self._tasks.spawn(self._run(), self._name)

@@ -67,7 +67,8 @@ async def assume_role_with_web_identity(
     Raises:
         InvalidIdentityToken, ExpiredTokenException: The token is not accepted.
         IDPCommunicationError: The issuer's keys are unavailable.
-        AccessDenied: The role does not trust the token, or the token names no permissions.
+        AccessDenied: The role does not trust the token, or no role was requested and the token's
+            claims do not match any group or policy.
     """
     require_sessions(context)
     token = UnverifiedToken.parse(token_text.strip())

@@ -185,8 +185,8 @@ def audiences_of(claims: dict[str, Any], accepted: Collection[str]) -> list[str]
 def names_in(claims: dict[str, Any], claim: str) -> list[str]:
     """Returns the names in a claim, which is a list or a comma-separated string.
 
-    If the token has no top-level claim with this name, the name is treated as a dotted path, such
-    as ``realm_access.roles``.
+    If `claim` is not a top-level claim in the token, it is treated as a dotted path, such as
+    ``realm_access.roles``.
     """
     value: Any = claims.get(claim)
     if value is None:

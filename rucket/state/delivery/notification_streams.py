@@ -61,7 +61,7 @@ _U64: Final = struct.Struct(">Q")
 
 
 class BucketRules(Record, frozen=True):
-    """A bucket's owner and its encoded `StoredNotifications`. Both are empty if it has no rules."""
+    """A bucket's owner and encoded `StoredNotifications`. Both are empty if there are no rules."""
 
     owner_id: str = ""
     document: bytes = b""
@@ -108,7 +108,8 @@ def save_replaced_rules(
 def activate_stored_rules(transaction: Transaction, entry: LogEntry) -> None:
     """Creates any missing target positions after `entry` has raised the cluster version.
 
-    Another region can send rules before this cluster supports notifications.
+    Positions can be missing if another region sent rules before this cluster supported
+    notifications.
     """
     if cluster_version(transaction) >= NOTIFICATIONS_VERSION:
         for bucket in buckets_with(transaction, NOTIFICATION):
@@ -155,7 +156,7 @@ def loss_note(time_ms: int) -> StreamNote:
 
 
 def last_loss_ms(snapshot: Snapshot, target: str) -> int:
-    """Returns when a target last lost events, or 0 if it never has."""
+    """Returns the time at which a target last lost events, or 0 if it never has."""
     note = stream_note(snapshot, STREAM_PREFIX + target, _LOST)
     return 0 if note is None else int(_U64.unpack(note)[0])
 

@@ -83,7 +83,7 @@ def index_record(record_id: str, transaction: Transaction) -> None:
 
 
 def purge_record(record_id: str, transaction: Transaction) -> None:
-    """Removes all rows of a record. This is safe only if no other region knows the record."""
+    """Removes all of a record's rows. This is safe only if no other region has a copy."""
     for fact in kinds.facts_of_record(transaction, record_id):
         purge_entity(transaction, fact.key)
     purge_entity(transaction, kinds.RECORD.key(record_id))

@@ -128,7 +128,7 @@ POLICY_VERSION: Final = iam_kind(31, "policy-version", (_ID, "version"), PolicyV
 DEFAULT_VERSION: Final = iam_kind(32, "policy-default-version", (_ID,), PolicyVersion)
 """A copy of a policy's default version.
 
-The policy therefore still has a document if another region deletes that version.
+The copy ensures that the policy still has a document if another region deletes that version.
 """
 
 PROVIDER_URL: Final = iam_kind(33, "provider-url", (_ID,), str)
@@ -165,7 +165,7 @@ RECORD_KINDS: Final[dict[int, EntityKind[Any]]] = {
 
 
 def facts_of_record(snapshot: Snapshot, record_id: str) -> list[Entity]:
-    """Returns all entities of a record except `RECORD`, including tombstones."""
+    """Returns a record's attribute entities, including tombstones. `RECORD` itself is omitted."""
     return [
         fact
         for kind in RECORD_KINDS.values()
@@ -175,7 +175,7 @@ def facts_of_record(snapshot: Snapshot, record_id: str) -> list[Entity]:
 
 
 def entities_to_replicate(snapshot: Snapshot, entity: Entity) -> list[Entity]:
-    """Returns the entities to send to another region when an entity has changed, in order.
+    """Returns the ordered list of entities to send to another region after `entity` changes.
 
     An IAM record is sent after all of its attributes, so it never exists in the other region
     without its permissions boundary or Deny statements.

@@ -36,7 +36,10 @@ BOUNDED: Final = "bounded"
 """Links a policy ID to the users and roles that use the policy as their permissions boundary."""
 
 OWNED: Final = "owned"
-"""Links the canonical ID of a root user to the account's records. The account part is empty."""
+"""Links the canonical ID of a root user to the account's records.
+
+These links have an empty `account_id`.
+"""
 
 _NAME: Final = "name/"
 _LINK: Final = b"l"
@@ -64,7 +67,7 @@ class Link(NamedTuple):
 
     @property
     def count_key(self) -> bytes:
-        """The key of the counter row that includes this link.
+        """The key of the row in which this link is counted.
 
         All name links of the same record type share one counter.
         """

@@ -106,7 +106,7 @@ class _Writes:
     def check_policies(
         self, account_id: str, attachment: EntityKind[bool], boundary: EntityKind[str]
     ) -> None:
-        """Checks the references to managed policies."""
+        """Validates changes to the attached policies and the permissions boundary."""
         self.require_deleted_values_exist(attachment, "The policy is not attached.")
         self.require_deleted_values_exist(boundary, "There is no permissions boundary to delete.")
         attached = [name for name, value in self.values_for(attachment).items() if value]
@@ -127,7 +127,7 @@ def check_new_user(snapshot: Snapshot, user: User, root_created_hlc: int) -> Non
 
 
 def check_user_writes(snapshot: Snapshot, user: User, written: Sequence[EntityWrite]) -> None:
-    """Checks writes to the name, groups, managed policies, boundary and tags of an IAM user."""
+    """Validates changes to an IAM user's name, groups, managed policies, boundary and tags."""
     writes = _Writes(snapshot, user.canonical_id, written)
     account_id = user.name.partition("/")[0]
     if name := writes.values_for(user_facts.USER_NAME).get(""):
@@ -166,7 +166,7 @@ def check_user_deletion(snapshot: Snapshot, user: User) -> None:
 
 # --- Records
 def check_record_writes(snapshot: Snapshot, written: Sequence[EntityWrite]) -> None:
-    """Checks the creation, change or deletion of a record."""
+    """Checks the preconditions for creating, changing or deleting an IAM record."""
     writes = _Writes(snapshot, written[0].key.owner, written)
     record: kinds.IamRecord | ResolvedRecord | None
     if creation := writes.values_for(kinds.RECORD):

@@ -77,7 +77,7 @@ class BlobUserSearch:
         return not self._tables
 
     def scan_next(self) -> None:
-        """Scans the next batch of rows. Blocks."""
+        """Scans the next batch of rows. This is a blocking call."""
         table = self._tables[0]
         with self._index.snapshot() as snapshot:
             read = read_rows(snapshot, table, self._position, None, _ROWS_PER_SNAPSHOT)

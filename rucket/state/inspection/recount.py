@@ -1,4 +1,4 @@
-"""Recomputes the counters that `apply` maintains. The time is linear in the number of rows."""
+"""Recomputes the counters that `apply` maintains, in time proportional to the number of rows."""
 
 from __future__ import annotations
 
@@ -66,7 +66,9 @@ def recount_bucket(snapshot: Snapshot, bucket_id: int) -> BucketStatistics:
 def recount_quota(
     snapshot: Snapshot, bucket_id: int, quota: QuotaCounters | None
 ) -> QuotaCounters | None:
-    """Recomputes the size of a bucket's parts. The other fields are returned as stored.
+    """Recomputes the total size of a bucket's incomplete uploads.
+
+    The other fields are returned as stored.
 
     Raises:
         CorruptionError: A row is corrupt.

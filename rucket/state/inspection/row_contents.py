@@ -71,7 +71,7 @@ class DecodedRow:
     Attributes:
         key: The named components of the key.
         value: A record or a plain value.
-        content: The content of a row that can reference blobs.
+        content: The row's `Content`, if this type of row can reference blobs.
     """
 
     key: Mapping[str, Field]

@@ -78,7 +78,7 @@ def join_regions(command: JoinRegions, hlc: int, transaction: Transaction) -> Ou
 
 
 def joined_region_name(snapshot: Snapshot) -> str:
-    """Returns this region's name in multi-region replication, or an empty string if not joined."""
+    """Returns this region's name, or an empty string if it is not in a multi-region deployment."""
     return (snapshot.get(Table.META, JOINED_REGION_NAME) or b"").decode()
 
 
@@ -110,7 +110,7 @@ def bucket_state(snapshot: Snapshot, name: str) -> BucketState | None:
 
 
 def removed_hlc_of(state: BucketState, bucket: BucketInfo) -> int:
-    """Returns when a bucket with the same name and owner was last deleted, or 0 if never."""
+    """Returns the last time a bucket with this name and owner was deleted, or 0 if none was."""
     return state.removed.get(bucket.owner_id, 0)
 
 

@@ -80,7 +80,7 @@ def change_node(command: ChangeClusterNode, hlc: int, transaction: Transaction) 
 def removal_refusal(nodes: Iterable[ClusterNode], leaving: ClusterNode, version: int) -> str:
     """Returns the reason why a node cannot be removed, or an empty string if it can.
 
-    Only nodes that have joined count as replacements.
+    Only nodes that have joined count toward the minimum cluster size.
 
     Args:
         nodes: All current and former nodes.

@@ -48,8 +48,8 @@ def put_entities(command: PutEntities, hlc: int, transaction: Transaction) -> Ou
 def merge_entities(command: MergeEntities, hlc: int, transaction: Transaction) -> Outcome:
     """Merges each entity, using the merge rule for its kind.
 
-    An entity with a future timestamp must be retried later, so that every later local write takes
-    precedence over it.
+    If an entity's timestamp is still in the future, the command must be retried later. This ensures
+    that any local write made after the merge takes precedence over the merged entity.
     """
     if not are_storable(transaction, command.entities):
         return UNSTORABLE

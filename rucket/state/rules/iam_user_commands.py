@@ -24,7 +24,7 @@ if TYPE_CHECKING:
 
 
 def create_iam_user(command: CreateIamUser, hlc: int, transaction: Transaction) -> Outcome:
-    """Creates a user together with the user's boundary and tags."""
+    """Creates an IAM user, along with any permissions boundary and tags."""
     user, user_id = command.user, command.user.canonical_id
     keys = [write.key for write in command.writes]
     if (

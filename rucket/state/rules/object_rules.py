@@ -154,8 +154,8 @@ def add_causal_history(
 
     The history records which versions the writer had seen.
 
-    For a null version, the history is based on the null version that it replaces. A writer that has
-    seen the current version may not have seen an older null version.
+    The history of a new null version is based on the null version that it replaces, because a
+    writer that has seen the current version may not have seen an older null version.
     """
     if command.region and metadata.is_null_version and statistics.versioning:
         current = find_version(transaction, command.bucket_id, command.key, NULL_VERSION)
@@ -168,7 +168,7 @@ def delete_object(
     """Deletes a version, or adds a delete marker on top of the current version.
 
     As in S3, deleting a missing object succeeds unless the condition has an ETag. Size and time
-    conditions are ignored in that case.
+    conditions are ignored if the object is missing.
     """
     statistics = find_statistics(transaction, command.bucket_id)
     if statistics is None:

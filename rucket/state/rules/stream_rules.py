@@ -32,7 +32,10 @@ _ADVANCES_FROM_VERSION: Final = 4
 
 
 def update_stream(command: NoteStream, hlc: int, transaction: Transaction) -> Outcome:
-    """Sets the position of a stream, which may move backwards, and writes the notes."""
+    """Saves a stream's position and notes.
+
+    The position may move backwards unless the command sets `only_advances`.
+    """
     name = ordered(command.name)
     if command.position is not None and not _is_outdated(command, transaction):
         transaction.put(Table.STREAMS, name, STREAM_POSITION.encode(command.position))

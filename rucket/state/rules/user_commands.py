@@ -112,8 +112,8 @@ def put_access_key(command: PutAccessKey, hlc: int, transaction: Transaction) ->
     """Creates an access key.
 
     The key records its user's creation time, in case the user ID is later reused. Commands from the
-    IAM API also include that time. For these commands, starting with cluster version 5, `apply`
-    checks that IAM's key quota is not exceeded and that the name still belongs to the same user.
+    IAM API also include that time. In cluster version 5 and later, `apply` rejects such a command
+    if it would exceed IAM's key quota or if the user name now belongs to a different user.
     """
     user = find_user(transaction, command.access_key.user_name)
     expected_hlc = command.access_key.user_created_hlc
@@ -168,7 +168,7 @@ def merge_access_key(command: MergeAccessKey, hlc: int, transaction: Transaction
 
 
 def merge_user(command: MergeUser, hlc: int, transaction: Transaction) -> Outcome:
-    """Merges a user's creation, attributes and deletions from another region."""
+    """Merges a user from another region, including attributes and any recorded deletions."""
     if not supports_entities(transaction):
         return user_merging.merge_user(command, hlc, transaction)
     if not are_storable(transaction, command.facts):
@@ -208,10 +208,10 @@ def _newest_hlc(command: MergeUser) -> int:
 
 
 def _legacy_deletions(snapshot: Snapshot, command: MergeUser) -> list[Entity]:
-    """Returns the deletions that an earlier cluster version recorded only in registers.
+    """Returns the user deletions that an earlier cluster version recorded only in registers.
 
-    That version could resurrect a deleted user, so the user may be in use again. Such a user is
-    kept in any region that already has the user or that never applied the deletion.
+    Earlier versions could resurrect a deleted user, who may now be active again. A region keeps a
+    resurrected user if it already has that user or never applied the deletion.
     """
     known = recorded_changes(snapshot, RegisterKind.USER_REMOVAL, command.name)
     remote, deletions = command.user, []
@@ -288,7 +288,7 @@ def _add_merged_user(record: User, hlc: int, transaction: Transaction) -> User:
 
 
 def _resend_deletion(command: MergeUser, user_id: str, hlc: int, transaction: Transaction) -> bool:
-    """Sends a deletion again if the other region has since changed the deleted user."""
+    """Resends a user's deletion if the other region has since changed its copy of the user."""
     refresh_user(user_id, transaction)
     deleted_hlc = deleted_hlc_of(transaction, user_id)
     has_changed = user_merging.record_user_deletion(command.name, user_id, deleted_hlc, transaction)

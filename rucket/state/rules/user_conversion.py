@@ -2,8 +2,8 @@
 
 Users are converted in batches. The command that raises the cluster version converts the first
 batch. A row in META tracks the position until all users are converted. An unconverted user works as
-before, and is converted early if modified. Cluster version 5 walks the users again, to write their
-rows in IAM_LINKS.
+before, and is converted early if modified. The upgrade to cluster version 5 makes another pass over
+the users to write their rows in IAM_LINKS.
 """
 
 from __future__ import annotations
@@ -46,7 +46,7 @@ def raise_version_and_convert(
 
 
 def convert_users(hlc: int, transaction: Transaction) -> Outcome:
-    """Converts the next batch of users, if any remain."""
+    """Converts the next batch of users to the current format, if any remain."""
     start = transaction.get(Table.META, _POSITION)
     if start is not None:
         _convert_from(start, transaction)

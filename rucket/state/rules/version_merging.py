@@ -180,7 +180,7 @@ def merge_removal(
 ) -> Outcome:
     """Deletes a version and leaves a tombstone.
 
-    A deletion in another owner's bucket of the same name is ignored.
+    Nothing is deleted if the local bucket with that name has a different owner.
     """
     tombstone, location = command.tombstone, (command.bucket_name, command.key)
     if tombstone.hlc >= hlc:
@@ -254,7 +254,7 @@ def _hide(
     transaction: Transaction,
     removal: Removal,
 ) -> None:
-    """Stores a version that lost a conflict as a hidden version.
+    """Stores the loser of a conflict as a hidden version.
 
     The version must already hold references to its blobs.
     """

@@ -1,8 +1,8 @@
 """Service keys, which are user-created access keys with an optional expiry and policy. No I/O.
 
 The policy can only restrict the user's permissions. Each property is a separate entity, so a change
-in one region never undoes a restriction from another region. The properties include the key's
-random `instance` value, because an ID can be reused after a deletion.
+in one region never undoes a restriction from another region. A deleted key's ID can be reused, so
+each property is stored under both the ID and the key's random `instance` value.
 
 A key exists only while all of its entities exist. It therefore never works in a region that has not
 yet received its policy, and a concurrent change cannot restore it after a deletion.

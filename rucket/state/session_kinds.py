@@ -17,7 +17,8 @@ class SessionKey(Record, frozen=True):
 
     Attributes:
         secret: The key material. In the log and the index it is wrapped with the region's sealing
-            key. Between regions it is unwrapped, like the secret of an access key.
+            key. It is sent to other regions without that wrapping, like the secret of an access
+            key.
         created_ms: The creation time. The newest active key encrypts new tokens.
         is_active: Whether every region has received the key.
         retired_ms: The time at which every region had a newer active key, or 0.

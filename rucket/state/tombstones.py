@@ -1,4 +1,4 @@
-"""Tombstones of deleted versions, and conflict records for versions that lost a concurrent write.
+"""Tombstones for deleted versions, and records of versions that lost to a concurrent write.
 
 ::
 
@@ -72,7 +72,10 @@ def find_tombstone(
 
 
 def applies_to_bucket(snapshot: Snapshot, bucket_name: str, tombstone: Tombstone) -> bool:
-    """Returns whether a tombstone applies to the bucket that now has this name, if any."""
+    """Returns whether a tombstone applies to the bucket that is now named `bucket_name`.
+
+    Returns True if there is no such bucket.
+    """
     bucket = find_bucket(snapshot, bucket_name)
     return bucket is None or tombstone.owner_id in ("", bucket.owner_id)
 
@@ -88,10 +91,10 @@ def put_tombstone(
 def keep_foreign_tombstone(
     transaction: Transaction, bucket_name: str, key: str, version: VersionName, tombstone: Tombstone
 ) -> None:
-    """Stores a tombstone that belongs to another owner's bucket of the same name.
+    """Stores a tombstone for a bucket that has the local bucket's name but a different owner.
 
-    That bucket may still win the name conflict in this region. A tombstone of the current bucket is
-    never overwritten.
+    The other owner's bucket may still win the name conflict in this region. The local bucket's
+    tombstones are never overwritten.
     """
     if cluster_version(transaction) < _KEEPS_FOREIGN_FROM_VERSION:
         return
@@ -120,7 +123,8 @@ def conflict_winner(
 def put_conflict(transaction: Transaction, bucket_name: str, key: str, conflict: Conflict) -> None:
     """Records that a version has lost a conflict.
 
-    A hidden version must already hold references to its blobs.
+    If the version is hidden, meaning that it exists only in this record, the references to its
+    blobs must already be in place.
     """
     row_key = history_key(bucket_name, key, name_of(conflict.metadata))
     transaction.put(Table.CONFLICTS, row_key, CONFLICT.encode(conflict))
@@ -147,7 +151,10 @@ def record_conflict(
 def forget_history(
     command: ForgetHistory, hlc: int, transaction: Transaction, removal: Removal
 ) -> Outcome:
-    """Removes the listed rows if they are unchanged, and releases the data of hidden versions."""
+    """Removes the tombstones and conflict records listed in `command`, unless they have changed.
+
+    If a removed record holds a hidden version, that version's data is released.
+    """
     for expired in command.tombstones:
         value = transaction.get(Table.TOMBSTONES, expired.key)
         if value is not None and TOMBSTONE.decode(value).noted_hlc == expired.noted_hlc:

@@ -45,7 +45,7 @@ class SpoolLimits:
 
 
 class AccessLogWriter:
-    """Writes the spool files of a single process. All calls block and must not run concurrently."""
+    """Writes the spool files of a single process. Blocking and not thread-safe."""
 
     def __init__(
         self, disk: Disk, directory: str, clock: Clock, random: Random, limits: SpoolLimits

@@ -53,7 +53,8 @@ async def run_index_flusher(store: FlushableStore, tasks: Tasks) -> NoReturn:
     """Runs forever, flushing the index whenever a flush is due.
 
     If the disk is full, the flush is retried after the interval. The first flush is immediate,
-    because records applied by a killed process are not yet durable.
+    because the previous process may have been killed before it flushed the records that it had
+    applied.
     """
     durable, waited_s, has_free_space = 0, INTERVAL_S, True
     while True:

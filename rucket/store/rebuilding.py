@@ -1,7 +1,7 @@
 """Rebuilds the index from the WAL, starting from a checkpoint if a usable one exists.
 
-The rebuilt index is identical row for row, because the index is a deterministic function of the WAL
-and a checkpoint is the result of that function at a given position.
+The rebuilt index has exactly the same rows as the original, because the index is a deterministic
+function of the WAL and a checkpoint is the result of that function at a given position.
 """
 
 from __future__ import annotations
@@ -90,7 +90,7 @@ def load_checkpoint(
 
 
 def put_rows(transaction: Transaction, rows: Iterable[TableRow]) -> None:
-    """Writes rows that may belong to different tables."""
+    """Writes each row to the table that it belongs to."""
     for table, key, value, attachment in rows:
         transaction.put(table, key, value, attachment)
 

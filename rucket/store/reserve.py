@@ -95,8 +95,8 @@ def free_beyond_reserve(disk: Disk, path: str) -> int:
 def consumes_space(command: Record) -> bool:
     """Returns whether a command must be refused when the remaining space is reserved for deletes.
 
-    The commands that are still accepted either free space eventually, are needed to free space, or
-    keep the cluster running.
+    A command is still accepted if it eventually frees space, is needed in order to free space, or
+    keeps the cluster running.
     """
     if isinstance(command, PutBucketConfiguration):
         return command.configuration != _LIFECYCLE and command.document is not None
@@ -107,7 +107,7 @@ def consumes_space(command: Record) -> bool:
 
 
 class Reserve:
-    """The reserve on the disk that holds the WAL and the index. Calls block briefly.
+    """The reserve on the disk that holds the WAL and the index. Its methods may block briefly.
 
     Attributes:
         has_free_space: Whether commands that store data are accepted, as of the last call to

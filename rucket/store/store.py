@@ -58,7 +58,7 @@ class CommandRefusedError(OperatingError):
 
 
 class LogRetention(Protocol):
-    """A consumer for which part of the log must be retained."""
+    """A log consumer that reports which records it still needs, so that they are retained."""
 
     def first_needed(self) -> int | None:
         """Returns the first record that is still needed, or None if no record is needed. Blocks."""
@@ -72,7 +72,7 @@ class Store:
         log_consumers: The log retains every record that any of these consumers needs.
         row_source: Used to rebuild the index if a log with deferred syncs has lost records that the
             index has already applied.
-        reserve: Space reserved for deletes on the disk of the log and the index.
+        reserve: Space reserved for deletes on the disk that holds the log and the index.
         before_commit: Called with each transaction before it is committed.
     """
 
@@ -113,14 +113,14 @@ class Store:
     def recover(self, acknowledged: int = 0) -> int:
         """Replays the log into the index. Blocks.
 
-        By default, records are durable before they are applied. So if the index or another source
+        By default, records are durable before they are applied. So if the index or `acknowledged`
         is ahead of the log, the log must have lost records. Recovery then stops, because continuing
         would make the loss permanent. A log with deferred syncs is allowed to lose its newest
         records, and in that case the index is rebuilt.
 
         Args:
-            acknowledged: The number of a log record that was durable according to another source,
-                or 0.
+            acknowledged: The sequence number of a record that is known to have been durable, for
+                example because a checkpoint includes it, or 0.
 
         Returns:
             The number of entries replayed.
@@ -218,15 +218,15 @@ class Store:
             self._running = False
 
     def is_ready(self) -> bool:
-        """Returns whether the store is believed to accept commands."""
+        """Returns whether the store currently appears able to accept commands."""
         return self._running and not self._refusing and not self._unapplied
 
     async def read_barrier(self) -> None:
         """Waits until the index contains every write that was acknowledged before the call.
 
         Raises:
-            StorageFullError: The index has no space for some writes that other nodes may already
-                have served.
+            StorageFullError: There is not enough space to apply some writes to the index. Clients
+                may already have seen those writes on other nodes.
         """
         await self._log.read_barrier()
         if self._unapplied:

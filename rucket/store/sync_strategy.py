@@ -10,7 +10,8 @@
 
 The bounds are doubled because new writes are accepted while earlier writes are being synced. If the
 device is so slow that the new writes also become due, writers wait. Under every strategy, all
-writes survive a process crash, because the kernel has them. This module uses no clock and no I/O.
+writes survive a process crash, because the kernel has them. This module does not read the clock or
+perform I/O.
 """
 
 from __future__ import annotations

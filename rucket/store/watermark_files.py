@@ -4,8 +4,9 @@
 
     run/leases/NAME    watermark (HLC, u64), publication count (u64), crc over both (u32)
 
-The kernel releases a file's lock when the process exits for any reason, and an unlocked file is
-ignored. A file is locked before it is linked, so a new watermark is never ignored.
+Each process holds a lock on its own file. The kernel releases the lock when the process exits for
+any reason, and an unlocked file is ignored. A file is locked before it is linked, so a new
+watermark is never ignored.
 """
 
 from __future__ import annotations
@@ -49,7 +50,7 @@ def decode_watermark(data: bytes) -> tuple[int, int] | None:
 
 
 class WatermarkFile:
-    """The `WatermarkPublisher` of a process. All calls block and must not run concurrently.
+    """The `WatermarkPublisher` of a process. Blocking and not thread-safe.
 
     Args:
         directory: The directory of all watermark files, created on demand.

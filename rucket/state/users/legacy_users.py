@@ -4,10 +4,11 @@ Cluster versions before 4 store whole records. Such records come from unconverte
 backups, and from regions that have not finalized their upgrade. A whole record has a single
 timestamp and does not indicate which field was changed, so its other fields may be stale.
 
-An attribute that is inferred from a whole record therefore ranks below every explicit write that
-the record's writer had not seen. To track which writes the writer had seen, each outgoing record
-carries a *receipt* for every explicit write. Receipts are entries of `inactive_access_key_ids` that
-match no key. Earlier releases preserve them through their own changes and never display them.
+An *explicit write* sets a single attribute directly. It takes precedence over a value inferred from
+a whole record, unless the region that wrote the record had already seen the explicit write. To
+track which writes a region has seen, each outgoing record carries a *receipt* for every explicit
+write. Receipts are entries of `inactive_access_key_ids` that match no key. Earlier releases
+preserve them through their own changes and never display them.
 
 Root users have no such list. A whole record can disable any user, but it cannot enable a user that
 an explicit write has disabled.
@@ -54,7 +55,8 @@ A receipt cannot be mistaken for an access key ID, because those IDs never conta
 def with_receipts(user: User, facts: Sequence[Entity]) -> User:
     """Prepares a user record for another region by adding one receipt per explicit attribute write.
 
-    That region may store whole records, and the receipts show which writes it has seen.
+    The other region may still store whole records. When it sends the record back, the receipts show
+    which writes it had seen.
     """
     if user.iam is None:
         return user
@@ -69,7 +71,7 @@ def with_receipts(user: User, facts: Sequence[Entity]) -> User:
 
 
 def without_receipts(user: User) -> tuple[User, dict[EntityKey, int]]:
-    """Removes the receipts from a user record.
+    """Removes the receipts that `with_receipts` added to a user record.
 
     Returns the record, and the timestamp of each attribute write that the record's writer had seen.
     """
@@ -87,7 +89,7 @@ def without_receipts(user: User) -> tuple[User, dict[EntityKey, int]]:
 
 
 def inferred_facts(snapshot: Snapshot, record: User, changed_hlc: int) -> list[Entity]:
-    """Returns the attributes to merge for a whole user record.
+    """Splits a whole user record into the attributes that need to be merged.
 
     The result is empty if a newer record was already merged. The record's `BASELINE` entity makes
     the attributes from earlier records obsolete. An attribute that the record lacks therefore needs

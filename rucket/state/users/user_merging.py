@@ -142,7 +142,7 @@ def access_keys_of(user_name: str, transaction: Transaction) -> list[AccessKey]:
 
 
 def with_local_name(user: User, hlc: int, transaction: Transaction) -> User:
-    """Returns another region's user record under the name that the user has in this region.
+    """Returns a user record from another region, with its name set to the user's local name.
 
     If two users have the same name, the newer user is renamed.
     """
@@ -166,7 +166,10 @@ def with_local_name(user: User, hlc: int, transaction: Transaction) -> User:
 
 
 def move_user(user: User, renamed: User, transaction: Transaction) -> None:
-    """Renames a user's row, register and access keys. The new name must not be in use."""
+    """Renames a user. The new name must not be in use.
+
+    The user's row, access keys and last-writer-wins register all move to the new name.
+    """
     register = find_register(transaction, RegisterKind.USER, user.name)
     access_keys = access_keys_of(user.name, transaction)
     remove_user(user, transaction)
@@ -227,7 +230,7 @@ def _put(user: User, transaction: Transaction) -> None:
 
 
 def merge_access_key(command: MergeAccessKey, hlc: int, transaction: Transaction) -> Outcome:
-    """Applies another region's change to an access key, unless the key was deleted here later.
+    """Applies another region's change to an access key, unless a newer local deletion exists.
 
     A user always arrives before the user's keys. A deleted user's keys are dropped, even if another
     user now has the name.
@@ -251,7 +254,7 @@ def merge_access_key(command: MergeAccessKey, hlc: int, transaction: Transaction
 
 
 def delete_key_rows(access_key: AccessKey, transaction: Transaction) -> None:
-    """Removes the rows of an access key, but not its register."""
+    """Removes an access key's rows, but keeps the register that records when it last changed."""
     transaction.delete(Table.ACCESS_KEYS, access_key.access_key_id.encode())
     attribute = access_key_attribute(access_key.user_name, access_key.access_key_id)
     transaction.delete(Table.USER_ATTRIBUTES, attribute)

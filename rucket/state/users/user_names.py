@@ -1,4 +1,4 @@
-"""Assigns names to IAM users and resolves name conflicts, from cluster version 5. No I/O.
+"""Assigns names to IAM users and resolves name conflicts (cluster version 5 and later). No I/O.
 
 If regions have given the same name to several users, the user who was given the name first keeps
 it. The other users are stored as NAME-ID. The result depends only on the currently requested names,

@@ -148,6 +148,6 @@ def attributes_of(user: User) -> list[tuple[str, str]]:
 
 
 def delete_attributes(transaction: Transaction, user: User) -> None:
-    """Removes a user's attribute rows, leaving only the lookup by name."""
+    """Removes a user's attribute rows, after which the user can be looked up only by name."""
     for attribute, value in attributes_of(user):
         transaction.delete(Table.USER_ATTRIBUTES, user_attribute_key(attribute, value))

@@ -120,7 +120,7 @@ def _is_obsolete(snapshot: Snapshot, fact: Entity) -> bool:
 def is_deleted(user: User, transaction: Transaction) -> bool:
     """Returns whether a recorded deletion applies to the user.
 
-    If the account's root user has been deleted, this also records a deletion for the IAM user.
+    If `user` is an IAM user whose root user has been deleted, this also records `user` as deleted.
     """
     if user.iam is not None and (root_deleted_hlc := deleted_hlc_of(transaction, user.iam.root_id)):
         root_created_hlc = ROOT_CREATED.get(transaction, user.canonical_id) or user.created_hlc
@@ -232,7 +232,10 @@ class UserView:
 
 
 def user_row_problems(snapshot: Snapshot, user: User) -> list[str]:
-    """Returns the differences between a converted user's row and the user's stored attributes."""
+    """Returns the differences between a user's row and the user's individually stored attributes.
+
+    The result is empty if the user is still stored only as a whole record.
+    """
     if not is_converted(snapshot, user.canonical_id):
         return []
     row_facts = facts_in(user)

@@ -91,7 +91,8 @@ async def create_cluster_backup(
 
     Raises:
         BackupTargetError: the target has backups of another store, or has lost a file.
-        CorruptionError: blobs cannot be read. Copied blobs stay for the next run.
+        CorruptionError: some blobs cannot be read. The blobs that were already copied stay on the
+            target, so the next run can reuse them.
     """
     run, target = ports.tasks.run_blocking, ports.target
     await run(_require_same_store, target, initial_manifest.store)

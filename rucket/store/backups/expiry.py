@@ -9,9 +9,11 @@ backup's files are deleted, so the next run can continue an interrupted expiry.
 
 A listing may silently omit a backup, so a file is deleted only if a retired manifest references it.
 A complete or interrupted backup is retired only if the listing shows the configured number of newer
-backups. This is safe because each blob is referenced for one continuous period. If an omitted
-backup is new enough to be kept and shares a blob with a retired backup, the oldest kept backup
-references that blob too.
+backups.
+
+This is safe even if the listing is incomplete, because a blob that appears in two backups
+appears in every backup between them. If an omitted backup is new enough to be kept and shares a
+blob with a retired backup, the oldest kept backup references that blob too.
 """
 
 from __future__ import annotations

@@ -43,8 +43,8 @@ def remove_from_target(
 
     The removal is safe because all of the following hold:
 
-    1. The caller holds the target's lock, so no running backup relies on the file. A target whose
-       lock can be lost checks it before every attempt to delete.
+    1. The caller holds the target's lock, so no running backup relies on the file. If the lock
+       can be lost, the target checks that it is still held before every attempt to delete.
     2. At least one backup is retained, and the caller has read all references in every such backup.
     3. No retained backup references the file.
     4. The file is known to belong to a retired backup. Absence from a listing is not enough.

@@ -1,1 +1,1 @@
-"""Stores blobs, which hold object data, on a node's devices, and manages those devices."""
+"""Manages a node's devices and stores object data on them as blobs."""

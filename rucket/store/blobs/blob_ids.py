@@ -11,8 +11,8 @@
                     (u32, big-endian)
     bytes 12..15    CRC32C of bytes 0..11 (big-endian)
 
-An ID never changes. The location in the ID is only a hint that saves most reads a map lookup. A
-blob that has moved is found through a relocation map or on another device.
+An ID never changes. The location in the ID is only a hint, which lets most reads skip the map
+lookup. A blob that has moved is found through a relocation map or on another device.
 """
 
 from __future__ import annotations
@@ -114,7 +114,8 @@ def new_coded_blob_id(
 ) -> BlobId:
     """Generates an ID for an erasure-coded blob.
 
-    The ID includes a device number, which holders may use to choose the device for their fragment.
+    The ID includes a device number. A node that stores a fragment may use that number to choose a
+    device.
     """
     token = random.token_bytes(_CODED_TOKEN_SIZE_BYTES)
     prefix = bytes([BlobKind.CODED, device_number])

@@ -91,7 +91,7 @@ class _Batch:
 
 
 class DeferredSync:
-    """Tracks a process's unsynced blobs on a device. Calls block unless noted otherwise.
+    """Tracks a process's unsynced blobs on a device. Methods are blocking unless noted otherwise.
 
     Args:
         strategy: Any sync strategy except `always`.
@@ -140,7 +140,7 @@ class DeferredSync:
     def add_reservation(
         self, reservation: UnsyncedReservation, size_bytes: int, blob_count: int = 1
     ) -> None:
-        """Takes ownership of a written reservation, and releases it later.
+        """Takes ownership of a reservation whose data has been written, and releases it later.
 
         Raises:
             DeviceError: An earlier sync has failed. The caller must still release the reservation.

@@ -3,8 +3,8 @@
 Small blobs are packed into segments, and each large blob is stored in its own file.
 
 The blob ID records how the blob was written. A blob with a packed ID is looked up in the mirrors,
-then in the device's own segments, and then as a file. The blob may have been extracted from its
-segment, or may have a format 1 ID that only resembles a packed ID.
+then in the device's own segments, and then as a file. The last step is needed because the blob may
+have been extracted from its segment, or may have a format 1 ID that only resembles a packed ID.
 """
 
 from __future__ import annotations
@@ -62,7 +62,7 @@ class DeviceBlobs(DeviceBlobStore):
         self._pager = Pager(self.walk_ids)
 
     def prepare(self) -> None:
-        """Creates the directories."""
+        """Creates the device's directories for blob files and packed blobs."""
         self.files.prepare()
         self.packed.prepare()
 

@@ -98,7 +98,7 @@ class DeviceOwner:
     """The node that owns the devices.
 
     Attributes:
-        make_directories: Creates the blob directories on a device. Blocks.
+        make_directories: A blocking function that creates the blob directories on a device.
     """
 
     node_id: str
@@ -140,8 +140,8 @@ def record_drained(disk: Disk, paths: DevicePaths, number: int) -> None:
 def record_forgotten(disk: Disk, paths: DevicePaths, number: int) -> None:
     """Records that a lost device is permanently gone. Durable on return.
 
-    After the next start, replicas of the device's blobs from other nodes may be stored on any
-    device. Raises the same errors as `record_drained`.
+    After the next start, the lost blobs may be stored on any device when they are fetched again
+    from other nodes. Raises the same errors as `record_drained`.
     """
     _update_registry_entry(
         disk,
@@ -438,9 +438,9 @@ class _Preparation:
     def _examine_unlisted(self, device: KnownDevice) -> bool:
         """Checks a registered device that is not in the configuration.
 
-        The device is still read as long as it is present. A drained device is removed, but its
-        number stays reserved. Returns False if the directory still has to be initialized, which is
-        the case for the default device of a newly restored data directory.
+        The device is still read as long as it is present. A drained device is marked as removed,
+        but its number stays reserved. Returns False if the directory still has to be initialized,
+        which is the case for the default device of a newly restored data directory.
         """
         if device.use is DeviceUse.DRAINED:
             message = f"device {device.number} ({device.path}) was drained and has been removed"

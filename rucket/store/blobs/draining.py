@@ -15,7 +15,7 @@ A segment is moved as follows:
 4. Remove the copies of records that were deleted in the meantime, and then the segment.
 
 Every copy is a file, because the ID of a packed blob refers to its original segment. Readers try
-the device in the ID first and then the other devices. Open readers are not affected.
+the device encoded in the blob ID first and then the other devices. Open readers are not affected.
 
 A crash at any point loses nothing, because the source is removed only after the copy is durable. A
 partial copy left by a crash is removed before the new copy is linked.
@@ -304,7 +304,8 @@ class DeviceDrain:
     def _find_map(self, segment_id: bytes) -> Mapping[int, RecordLocation]:
         """Returns the relocation map of a segment, or an empty map if the file is damaged.
 
-        Records that a damaged map pointed to are classified as lost, but are still moved.
+        If the map is damaged, the records that it pointed to are classified as lost. The drain
+        still moves them.
         """
         try:
             return self._packed.relocations.get_map(segment_id)

@@ -87,7 +87,7 @@ class FileBlobs(DeviceBlobStore):
         self._pager = Pager(self.walk_ids)
 
     def prepare(self) -> None:
-        """Creates the directories."""
+        """Creates the ``files`` directory and its subdirectories."""
         files = posixpath.join(self._directory, _FILES)
         self._disk.make_directory(files)
         self._disk.make_directories(files, list(_DIRECTORY_NUMBERS))
@@ -132,10 +132,10 @@ class FileBlobs(DeviceBlobStore):
         return blob_ids
 
     def adopt(self, blob_id: BlobId, size_bytes: int) -> FileBlobWriter:
-        """Starts a file for a blob that already has an ID from another device.
+        """Starts copying a blob from another device into a new file. The blob keeps its ID.
 
-        The file must not exist yet when the writer finishes. The file is then synced immediately,
-        regardless of the sync strategy.
+        When the writer finishes, there must be no other file at the blob's path. The new file is
+        synced immediately, regardless of the sync strategy.
         """
         path = self.path(blob_id)
         self._make_parents(posixpath.dirname(path))
@@ -172,7 +172,7 @@ class FileBlobs(DeviceBlobStore):
 
     @override
     def open_cached(self, blob_id: BlobId) -> FileBlobReader | None:
-        """Always returns None, because a path lookup may need disk I/O."""
+        """Always returns None, because this method must not block and opening a file might."""
         del blob_id
         return None
 
@@ -251,7 +251,10 @@ class FileBlobs(DeviceBlobStore):
         return sorted(prefixes)
 
     def _subdirectories(self, directory: str) -> list[tuple[int, str]]:
-        """Returns a (third blob ID byte, path) pair for each existing subdirectory."""
+        """Returns a (number, path) pair for each existing subdirectory.
+
+        A subdirectory holds the blobs whose IDs have that number as their third byte.
+        """
         names = self._disk.list_directory(directory)
         return [
             (_DIRECTORY_NUMBERS[name], f"{directory}/{name}")

@@ -2,12 +2,13 @@
 
 - `create` chooses one of the storage class's writable devices, based on weight and free space. If
   the write fails, the device is flagged for all processes and another device is tried.
-- `open` and `delete` use the device in the blob ID. They also try all other devices if a device was
-  ever drained or if the node stores replicas.
+- `open` and `delete` use the device encoded in the blob ID. They also try all other devices if a
+  device was ever drained or if the node stores replicas.
 - `adopt` copies a blob from a draining device to another device, under the same ID.
 - `create_replica` spreads replicas over the devices by capacity, and packs small replicas into
-  mirrors. Before cluster version 5, it stores a file on the device in the blob ID, where older
-  releases look for it, or on any other device if that device is not writable.
+  mirrors. Before cluster version 5, it stores each replica as a file on the device encoded in the
+  blob ID, where older releases look for it. If that device is not writable, it uses any other
+  device.
 
 After a failed write or sync, no process of the node writes blobs to the device until the next
 start. The reason is that a failed sync may have lost data that the kernel had accepted, and the
@@ -65,7 +66,7 @@ T = TypeVar("T")
 FREE_BYTES_AGE_S_MAX: Final = 1.0
 
 STALL_S_MAX: Final = 2.0
-"""A device that is unresponsive for this long gets no new blobs while another is available."""
+"""New blobs avoid a device that has been unresponsive for this long, if another is available."""
 
 REPLICA_HEADROOM_BYTES: Final = 32 * 1024 * 1024
 """The free space that must remain after storing a replica, because deletions need space in the WAL
@@ -160,8 +161,9 @@ class NodeBlobs(Blobs):
 
     Args:
         devices: All devices of the node. Must not be empty.
-        has_relocated_blobs: Whether blobs may be on any device. That is the case after a device was
-            drained, and after replicas were stored on a substitute for the device in their ID.
+        has_relocated_blobs: Whether blobs may be on any device. That is the case once a device has
+            been drained, or a replica has been stored on a device other than the one encoded in its
+            ID.
         stalled_s: Returns how long a device has made no progress on this process's pending I/O.
         has_replicas: Whether the node may store replicas, which can be on any device.
         cluster_version: Returns the active cluster version without blocking.
@@ -211,8 +213,8 @@ class NodeBlobs(Blobs):
     def is_placed_for(self, blob_id: BlobId, storage_class: str) -> bool:
         """Returns whether a blob is on a device that serves `storage_class`.
 
-        The result is False for a blob from a draining or drained device, because the destination
-        may serve a different class.
+        The result is False for a blob from a draining or drained device, because the drain may move
+        the blob to a device that serves a different class.
         """
         number = self._origin_device(blob_id)
         device = self._devices.get(number)
@@ -805,8 +807,8 @@ def _write_batch(
 class _FailoverReader:
     """A `BlobReader` for a blob that may exist on two devices.
 
-    A failed device is still read while it is present. If a read fails, the reader switches to the
-    copy.
+    Blobs are still read from a failed device as long as it is present. If a read fails, the reader
+    switches to a copy on another device, if there is one.
     """
 
     __slots__ = ("_blob_id", "_blobs", "_holder", "_reader", "size_bytes")

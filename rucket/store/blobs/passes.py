@@ -14,7 +14,7 @@ BYTES_PER_STEP: Final = 1024 * 1024
 
 
 class PassRunner:
-    """Runs passes repeatedly. After a failure, the next step starts a new pass.
+    """Runs one pass after another, in steps. If a step fails, the next step starts a new pass.
 
     Args:
         start_pass: Starts a pass, which yields the bytes read and written for each unit of work.

@@ -20,7 +20,8 @@ def write_replicas(disk: Disk, files: FileBlobs, replicas: Sequence[tuple[BlobId
     """Writes replicas of another node's blobs under the given IDs. Durable on return.
 
     Raises:
-        StorageFullError, DeviceError: a blob cannot be written. Some may be stored by then.
+        StorageFullError, DeviceError: a blob cannot be written. Others may already have been
+            stored.
     """
     writers: list[FileBlobWriter] = []
     try:

@@ -2,8 +2,8 @@
 
 The ranking uses weighted rendezvous hashing on the blob ID. A device's share is its weight
 multiplied by its capacity. All processes compute the same ranking, so a read finds a replica on the
-first device that it tries. Adding or removing a device changes only that device's share of the
-rankings. All blobs of a segment have the same ranking, so they share a mirror.
+first device that it tries. Adding or removing a device normally leaves the other devices in the
+same relative order. All blobs of a segment have the same ranking, so they share a mirror.
 """
 
 from __future__ import annotations

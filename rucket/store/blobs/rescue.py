@@ -7,8 +7,9 @@ For each referenced blob that the device should have:
 3. Remove the copy if the blob is no longer referenced.
 
 Nothing is deleted from the source device, which may refuse deletes, and clients continue to read
-from it. Each blob therefore needs to be checked only once per server run. Deleted blobs are
-not copied, even if the device still has them. A crash at any step is safe.
+from it. Because the device's contents do not change, each blob needs to be checked only once per
+server run. Deleted blobs are not copied, even if the device still has them. A crash at any step is
+safe.
 """
 
 from __future__ import annotations
@@ -110,7 +111,8 @@ class DeviceRescue:
     def _list(self) -> Iterator[BlobId]:
         """Yields the referenced blobs that the device should have.
 
-        These are the blobs first written to the device, replicas, and blobs from drained devices.
+        These are the blobs that were first written to the device, plus any replicas that it stores
+        and any blobs that were moved to it from drained devices.
         """
         prefixes = tuple(bytes([kind, self._number]) for kind in BlobKind)
         for prefix in prefixes:

@@ -41,7 +41,10 @@ class CheckpointLogRetention:
         self._directory = directory
 
     def first_needed(self) -> int:
-        """Returns the first record after the second-newest checkpoint, or 1 if there is none."""
+        """Returns the sequence number of the first record after the second-newest checkpoint.
+
+        Returns 1 if there are fewer than two checkpoints.
+        """
         checkpoints = list_checkpoints(self._disk, self._directory)
         if len(checkpoints) < RETAINED_COUNT:
             return 1

@@ -1,7 +1,7 @@
 """Stores a node's request and capacity statistics in one ring file for each time range.
 
 The offset of a sample is computed from its time, so a file never grows beyond its range and needs
-no header. A record that is left over from an earlier pass is recognized by its start time.
+no header. After the ring wraps around, an outdated record is recognized by its start time.
 """
 
 from __future__ import annotations

@@ -1,8 +1,9 @@
 """A per-process cache of frequently read index rows.
 
 Without this cache, taking a snapshot and looking up two rows accounted for a third of the cost of a
-small GET, because SQLite's locks are shared between processes and its code and pages are rarely in
-the CPU cache. Each process therefore caches rows and validates them against `RowVersions`.
+small GET. SQLite is slow here because its locks are shared between processes, and because its code
+and pages are rarely in the CPU cache. Each process therefore caches rows and validates them against
+`RowVersions`.
 
 Every cached row that a `read` uses was loaded before the `read` began and is still unchanged. The
 rows therefore form a consistent snapshot as of the start of the `read`. After any cache miss, the

@@ -1,4 +1,4 @@
-"""An index wrapper that marks changed rows, so that other processes can cache rows."""
+"""An index wrapper that marks changed rows, so that other processes can validate their caches."""
 
 from __future__ import annotations
 

@@ -78,7 +78,7 @@ class OffloadingIndexReader:
 
 
 class _WatchedReader(IndexReader):
-    """An `IndexReader` for a single thread that detects disk reads.
+    """A single-threaded `IndexReader` that detects disk reads.
 
     Every request takes a snapshot, so this object also serves as the snapshot context manager to
     avoid an allocation.

@@ -1,9 +1,9 @@
 """The checksum appended to every value and attachment in the index. No I/O.
 
-The checksum covers everything that damaged pages could mix up: the table, whether the data is a
-value or an attachment, and the length of the key. An attachment's checksum also covers the checksum
-of its value. This binds the attachment to a specific version of a row, wherever the attachment is
-stored.
+A damaged page could make intact data appear in the wrong place. The checksum therefore covers not
+only the data, but also the table, the key, the key's length, and whether the data is a value or an
+attachment. An attachment's checksum also covers the checksum of its value. This binds the
+attachment to a specific version of a row, wherever the attachment is stored.
 """
 
 from __future__ import annotations

@@ -10,8 +10,8 @@ values and attachments end with a CRC32C (`rucket.store.index.row_checksum`). Ev
 own connection, and only the node process writes.
 
 The node creates any missing tables when it opens the index. The original tables have fixed root
-pages, and `_root_pages_view_sql` records the root pages of later tables. Both allow a damaged
-schema to be detected.
+pages, and `_root_pages_view_sql` records the root pages of later tables. Every table therefore has
+a known root page, and a mismatch shows that the schema is damaged.
 """
 
 from __future__ import annotations
@@ -217,7 +217,7 @@ class SqliteIndexReader(IndexReader):
 
 
 class FreshIndexReader(IndexReader):
-    """A thread-safe `IndexReader` for occasional reads, which opens a connection per snapshot.
+    """A thread-safe `IndexReader` for occasional reads. It opens a new connection per snapshot.
 
     Args:
         open_reader: Opens a connection, which takes a few tenths of a millisecond.
@@ -459,7 +459,8 @@ def _original_root_pages() -> dict[str, int]:
 def _root_pages_view_sql(roots: dict[str, int]) -> str:
     """Returns the SQL for a view that records the root pages of tables added in later releases.
 
-    The view is never queried.
+    The view is never queried. Its SQL text is compared with the actual root pages to detect a
+    damaged schema.
     """
     added_tables = sorted(roots.keys() - _original_root_pages().keys())
     return f"CREATE VIEW {_ROOT_PAGES_VIEW} AS SELECT " + ", ".join(

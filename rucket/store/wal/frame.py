@@ -1,4 +1,4 @@
-"""Binary format of the write-ahead log (WAL). This module uses no clock and no I/O.
+"""Binary format of the write-ahead log (WAL). This module does not read the clock or perform I/O.
 
 The WAL is a sequence of segments, which are fixed-size files that start out filled with zeros. A
 segment contains a header followed by frames. Each frame starts at a multiple of `BLOCK_SIZE_BYTES`,
@@ -116,7 +116,7 @@ def decode_segment_header(block: bytes, name: str) -> SegmentHeader:
 
 
 class CheckedFrame(NamedTuple):
-    """A frame with a valid checksum whose records have not been decoded yet."""
+    """A frame whose checksum has been verified, but whose records have not been decoded yet."""
 
     first_sequence_number: int
     last_sequence_number: int

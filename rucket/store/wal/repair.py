@@ -73,7 +73,10 @@ class SalvagePlan:
 
     @property
     def last_sequence_number(self) -> int:
-        """The last record that is kept, or `first_sequence_number - 1` if none is kept."""
+        """The sequence number of the last record that is kept.
+
+        If no records are kept, this is `first_sequence_number - 1`.
+        """
         return self.kept[-1].last_sequence_number if self.kept else self.first_sequence_number - 1
 
 
@@ -252,7 +255,8 @@ def create_empty_log(
 ) -> None:
     """Durably creates an empty WAL whose first record will be `first_sequence_number`.
 
-    The segment contains only a header, so the first write starts a new segment.
+    The WAL's only segment has a header but no space for frames, so the first write starts a new
+    segment.
 
     Raises:
         StorageFullError, DeviceError: The segment cannot be written.

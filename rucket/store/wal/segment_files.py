@@ -26,8 +26,9 @@ _TEMPORARY_SUFFIX = ".new"
 _ZEROS = bytes(1024 * 1024)
 _ON_DEMAND_SIZE_BYTES = 4 * 1024 * 1024
 _CAPACITY_DIVISOR = 32
-"""A preallocated segment takes at most 1/32 of the disk, so that the preallocated segments of two
-logs fit in the reserved space.
+"""A preallocated segment takes at most 1/32 of the disk, or 4 MiB if that is larger.
+
+A cluster node has two logs, and both of their preallocated segments must fit in the reserved space.
 """
 
 
@@ -148,7 +149,8 @@ class SegmentFiles:
         """Creates a spare segment before it is needed. The segment is smaller on a small disk.
 
         A cluster node has two logs, which create their spares at the same time when the node
-        catches up. Full-size spares could take all the space that deletions have just freed.
+        catches up. On a small disk, two full-size spares could take all the space that deletions
+        have just freed.
 
         Raises:
             StorageFullError: Too little space would remain for deletes.
@@ -167,8 +169,8 @@ class SegmentFiles:
     def create_spare(self, needed_bytes: int = 0) -> SpareSegment:
         """Creates a zero-filled spare segment that can hold a frame of the given size.
 
-        The zeros are actually written. Syncing blocks that are only preallocated also writes file
-        system metadata, which takes several times as long.
+        The zeros are actually written to disk. If the space were only preallocated, later syncs
+        would also have to write file system metadata, and would take several times as long.
         """
         return self._create_spare(max(self._segment_size_bytes, BLOCK_SIZE_BYTES + needed_bytes))
 

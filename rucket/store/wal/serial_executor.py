@@ -1,4 +1,4 @@
-"""Serializes syncs and rollovers of the newest WAL segment, which must not overlap."""
+"""Runs syncs and rollovers of the newest WAL segment one at a time, so that they never overlap."""
 
 from __future__ import annotations
 

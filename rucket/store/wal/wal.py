@@ -5,9 +5,9 @@
     submit ──> pending ──> batch by batch: timestamp, encode, write, sync ──> apply
 
 The next batch accumulates while the current batch is synced. The batch size therefore adapts to the
-load, and a lone writer waits only for its own sync. While syncs are fast, they run on the event
-loop and new commands queue in the sockets. A failed write or sync stops the WAL permanently,
-because the state of the device is unknown until recovery has read it.
+load, and a lone writer waits only for its own sync. As long as syncs are fast, they run on the
+event loop, and new commands wait in the socket buffers meanwhile. A failed write or sync stops the
+WAL permanently, because the state of the device is unknown until recovery has read it.
 
 With a strategy other than `always` (`rucket.store.sync_strategy`), a batch is applied as soon as it
 is written, and is synced later in the background. A frame's watermark is still the last record that
@@ -266,7 +266,7 @@ class Wal(Log):
                 timer.cancel()
 
     async def _wait_for_work(self) -> None:
-        """Waits until there are commands to write. Starts any sync that is due before returning."""
+        """Waits until there are commands to write. If a sync is due by then, starts that sync."""
         while True:
             if self._failure is not None:
                 raise self._failure
@@ -488,7 +488,10 @@ class Wal(Log):
 
     @override
     async def read_barrier(self) -> None:
-        """Returns immediately, because a single node applies entries before acknowledging them."""
+        """Returns immediately, because the index already contains every acknowledged write.
+
+        A single node always applies entries before acknowledging them.
+        """
 
     @override
     def replay(self, after: int) -> Iterator[Sequence[LogEntry]]:

@@ -1,4 +1,4 @@
-"""The routes below ``/_admin/v1/account``, which every signed-in user may call.
+"""The routes under ``/_admin/v1/account``, which every signed-in user may call.
 
 Each handler requires the same permission as the S3 or IAM request that would return the same
 information.

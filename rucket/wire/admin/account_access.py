@@ -1,4 +1,4 @@
-"""Authorizes the routes below ``/_admin/v1/account``, which use S3 and IAM actions."""
+"""Authorizes requests under ``/_admin/v1/account`` by checking S3 and IAM permissions."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ def access_to(request: Request, action: str) -> Access:
 def permitted_bucket(
     context: ServiceContext, request: Request, name: str, action: str
 ) -> BucketInfo:
-    """Returns a bucket after authorizing a bucket action.
+    """Returns a bucket after checking that the requester may perform `action` on it.
 
     Raises:
         NoSuchBucket: The bucket does not exist.

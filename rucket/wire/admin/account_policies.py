@@ -40,7 +40,7 @@ class PolicyCheck(msgspec.Struct, forbid_unknown_fields=True):
 
 
 class AccountPolicies:
-    """The handlers of the policy routes below ``/_admin/v1/account``."""
+    """The handlers for the policy routes under ``/_admin/v1/account``."""
 
     def __init__(self, context: ServiceContext) -> None:
         self._context = context
@@ -109,7 +109,7 @@ class AccountPolicies:
 
 
 def _unknown_actions(policy: BucketPolicy) -> list[str]:
-    """Warns about S3 actions that match nothing, which are usually typing errors."""
+    """Returns warnings for ``s3:`` actions that Rucket does not recognize (usually typos)."""
     texts = {
         text: None
         for statement in policy.statements

@@ -502,8 +502,9 @@ def _user_object(view: UserView) -> dict[str, object]:
 def _backlog_object(
     work: NodeWork | None, *, is_counting: bool = False
 ) -> dict[str, int | None] | None:
-    """Returns a node's backlog as a dictionary. The status response includes it alongside the
-    unlabeled arrays in its `work` and `nodes` fields.
+    """Returns a node's backlog as a dictionary, for the `left` field of a response.
+
+    The `work` and `nodes` fields also report the backlog, but as JSON arrays without field names.
     """
     if work is None:
         return None

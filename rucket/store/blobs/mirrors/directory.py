@@ -26,9 +26,9 @@ _MIRROR_NAME: Final = re.compile(r"([0-9a-f]{12})\.mirror")
 
 
 class MirrorDirectory:
-    """Locates the mirror files below an existing root directory.
+    """Locates the mirror files under an existing root directory.
 
-    All methods except `segment_path` block.
+    All methods except `segment_path` are blocking.
     """
 
     def __init__(self, disk: Disk, root: str) -> None:

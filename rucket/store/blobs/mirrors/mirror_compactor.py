@@ -10,8 +10,8 @@ A pass scans each mirror that has changed since the previous pass:
 - A mirror without records is removed, unless it has a bad sector or contains unreadable data that
   belongs to a referenced blob.
 
-The scan takes no lock. Each change locks its range and reads the records again. A range that a
-writer has locked is left for the next pass.
+The scan does not take any locks. Before changing a byte range, the compactor locks the range and
+reads its records again. A range that a writer has locked is left for the next pass.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Inspects mirrors for `rucket inspect` and `rucket verify`. All calls block and only read."""
+"""Inspects mirrors for `rucket inspect` and `rucket verify`. Blocking and read-only."""
 
 from __future__ import annotations
 

@@ -2,7 +2,7 @@
 
 1. Lock the byte range of the records, and check that the mirror has not been removed.
 2. Write each record whose range is a hole, as a pending record.
-3. Sync the mirror. Concurrent writers of a process share the sync.
+3. Sync the mirror. Concurrent writers in the same process share the sync.
 4. Seal the records and release the lock.
 
 A record is written only into a hole, so no stored replica is ever overwritten. Records are aligned
@@ -52,8 +52,10 @@ if TYPE_CHECKING:
 _PADDING: Final = memoryview(bytes(RECORD_ALIGNMENT_BYTES))
 
 _SPLIT_THRESHOLD_BYTES: Final = 256 * 1024
-"""Large writes may bypass the page cache. The first block of a large record is written separately,
-so that sealing the record does not have to read that block from the disk.
+"""For a blob of at least this size, the record's first block is written separately.
+
+A single large write might bypass the page cache. Sealing the record would then have to read the
+first block back from the disk.
 """
 
 
@@ -79,7 +81,8 @@ class MirrorWriter:
         Returns the replicas that were not stored, which the caller must store as files.
 
         Raises:
-            StorageFullError, DeviceError: A mirror cannot be written. Some replicas may be stored.
+            StorageFullError, DeviceError: A mirror cannot be written. Some replicas may already
+                have been stored.
         """
         unstored: list[tuple[BlobId, Buffer]] = []
         by_mirror: dict[bytes, dict[int, _Replica]] = {}

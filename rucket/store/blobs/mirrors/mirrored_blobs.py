@@ -5,8 +5,9 @@ blob ID therefore locates the record, and records never move. Deleting a replica
 and `rucket.store.blobs.mirrors.mirror_compactor` later turns the record into a hole.
 
 A row may reference a blob before its replica is complete, and peers rely on a replica as soon as
-this node reports it. A sealed record is known to be complete and durable. A pending record is
-treated as missing unless the reader can verify and sync it.
+this node reports it. The node must therefore never report an incomplete replica. A sealed record is
+known to be complete and durable. A pending record is treated as missing unless the reader can
+verify and sync it.
 """
 
 from __future__ import annotations

@@ -113,7 +113,7 @@ class OpenMirrors:
             mirror.file.close()
 
     def close_idle(self) -> None:
-        """Evicts the mirrors that were not acquired since the previous call."""
+        """Evicts the mirrors that have not been acquired since the previous call."""
         with self._lock:
             idle = [mirror for mirror in self._cached.values() if not mirror.is_recent]
             for mirror in self._cached.values():

@@ -245,7 +245,10 @@ class Compactor:
             file.close()
 
     def _check_header(self, file: File, segment_id: bytes, path: str) -> None:
-        """Logs a warning if the segment header is damaged. Records have their own checksums."""
+        """Logs a warning if the segment header is damaged.
+
+        The records can still be used, because they have their own checksums.
+        """
         try:
             header = decode_segment_header(file.read_at(0, _HEADER_COST_BYTES), path)
         except CorruptionError as error:

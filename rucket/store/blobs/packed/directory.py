@@ -24,7 +24,7 @@ _DIRECTORY_COUNT: Final = 16
 
 
 class PackedDirectory:
-    """The directory layout below `root`. All calls block, except those that only build a path."""
+    """The directory layout under `root`. All calls block, except those that only build a path."""
 
     def __init__(self, disk: Disk, root: str) -> None:
         self._disk = disk
@@ -32,7 +32,7 @@ class PackedDirectory:
         self.relocation_directory = posixpath.join(root, "moved")
 
     def prepare(self) -> None:
-        """Creates the directories."""
+        """Creates the directories for segments and relocation maps."""
         for number in range(_DIRECTORY_COUNT):
             self._disk.make_directory(self._shard_path(number))
         self._disk.make_directory(self.relocation_directory)

@@ -1,9 +1,9 @@
 """Packs the small blobs of a device into segments, avoiding a file and directory sync per blob.
 
 A blob's ID contains the original location of its record. The record stays there until the compactor
-moves the live records and removes the segment. A relocation map then holds the new locations. A
-typical read therefore needs an open file and one or two reads, and no map lookup. Records are
-immutable except for their tombstone field.
+moves the live records and removes the segment. A relocation map then holds the new locations.
+Reading a blob that has not moved takes only one or two reads from an open file, without a map
+lookup. Records are immutable except for their tombstone field.
 
 A command references a blob only after `finish` has synced the record or queued it for a deferred
 sync (`rucket.store.blobs.deferred_sync`). If the gateway dies before sending the command, the
@@ -80,7 +80,7 @@ _logger = logging.getLogger(__name__)
 
 
 class PackedBlobs:
-    """The packed blobs below `root`, which `prepare` must have initialized. All calls block.
+    """The packed blobs under `root`, which `prepare` must have initialized. All calls block.
 
     Args:
         segment_size_bytes: Size of new segments, if the device has enough free space.
@@ -109,7 +109,7 @@ class PackedBlobs:
         self._pager = Pager(self.walk_ids)
 
     def prepare(self) -> None:
-        """Creates the directories."""
+        """Creates the directories for segments and relocation maps."""
         self.directory.prepare()
 
     def close(self) -> None:

@@ -63,7 +63,7 @@ class SegmentContents:
         lost: Records that have no map entry although their original segment is gone.
         deleted_relocated: Original locations of the records that were moved here and then deleted.
         deleted_and_moved: Original locations of deleted records whose map entry points elsewhere.
-            The compactor was killed before it could delete those copies.
+            The compactor copied these records, but was killed before it could delete the copies.
         deleted: Offsets of the records that have a tombstone.
         relocated_count: Number of records, live or dead, that a map points to.
         damaged_tombstone_count: Number of tombstones on records with unreadable headers.

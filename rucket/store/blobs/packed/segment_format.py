@@ -180,7 +180,7 @@ def decode_record_header(
 
 
 def has_tombstone(data: bytes) -> bool:
-    """Returns whether `data` starts a deleted record, even if the record is otherwise damaged."""
+    """Returns whether the record at the start of `data` has a tombstone, even if it is damaged."""
     tombstone = data[TOMBSTONE_OFFSET_BYTES : TOMBSTONE_OFFSET_BYTES + len(TOMBSTONE)]
     return data.startswith(RECORD_MAGIC) and tombstone in _TOMBSTONES
 

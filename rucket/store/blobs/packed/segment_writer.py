@@ -50,7 +50,8 @@ class WriterPorts:
     """The dependencies of a segment writer.
 
     Attributes:
-        is_placed_locally: See `generate_token`.
+        is_placed_locally: Returns whether the blobs in a segment with the given ID would be placed
+            on this node. See `generate_token`.
     """
 
     disk: Disk
@@ -86,7 +87,7 @@ class OpenSegment:
         return not self.group.has_failed and self.end + size_bytes <= self.size_bytes
 
     def close_if_unused(self) -> None:
-        """Closes and thereby unlocks a retired segment once no writer uses it."""
+        """Closes the segment if it is retired and has no writers. Closing releases its lock."""
         if self.is_retired and not self.writer_count:
             self.file.close()
 

@@ -8,8 +8,9 @@
     SlowDown                                                                     response, or error
 
 Little work is done before a request is shed or its signature is verified, and no body is read until
-an operation has authorized the request. The application awaits only the ports, so the same code
-runs in the simulator. It has no knowledge of storage.
+an operation has authorized the request. Every asynchronous call goes through the interfaces in
+`rucket.ports`, so the same code runs in the simulator. The application does not depend on how data
+is stored.
 """
 
 from __future__ import annotations

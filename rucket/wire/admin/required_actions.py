@@ -89,18 +89,18 @@ _ACCOUNT_TABLE: Final = """
     POST    /_admin/v1/account/policy/check                       none
     POST    /_admin/v1/account/policy/simulate                    s3:GetBucketPolicy
 """
-"""The routes open to all signed-in users. Each handler authorizes the action listed here."""
+"""The routes that any signed-in user may call. Each handler authorizes the action listed here."""
 
 REQUIRED_ACTIONS: Final = {
     f"{method} {path}": prefix + action
     for prefix, table in (("admin:", _TABLE), ("", _ACCOUNT_TABLE))
     for method, path, action in map(str.split, table.strip().splitlines())
 }
-"""The action of each route, by its method and path template."""
+"""The action that each route requires, keyed by method and path template."""
 
 ACCOUNT_PATH: Final = "/_admin/v1/account"
 REQUEST: Final = "rucket.request"
-"""The ASGI scope key that holds the `S3Request` of a route below `ACCOUNT_PATH`."""
+"""The ASGI scope key that holds the `S3Request` for routes under `ACCOUNT_PATH`."""
 
 SERVICE_KEYS_PATH: Final = "/_admin/v1/service-keys"
 ACCESS: Final = "rucket.access"
@@ -114,7 +114,8 @@ def authorize_route(
 ) -> None:
     """Checks that the requester may use the route that `scope` selects.
 
-    Only the root user may send a request that has no action, such as one for an unknown path.
+    If no action is defined for a request, for example because its path is unknown, only the root
+    user may send it.
 
     Raises:
         AccessDenied: The request is not allowed.
@@ -138,7 +139,11 @@ def authorize_route(
 
 
 def _action_of(routes: Sequence[BaseRoute], scope: Scope) -> str | None:
-    """Selects the route in the same way as the router, so that the two cannot disagree."""
+    """Returns the action that the request's route requires, or None.
+
+    Routes are matched just as the router matches them, so the action always belongs to the handler
+    that will run.
+    """
     for route in routes:
         if isinstance(route, Route) and route.matches(dict(scope))[0] is Match.FULL:
             return REQUIRED_ACTIONS.get(f"{scope['method']} {route.path_format}")

@@ -91,7 +91,7 @@ def is_aws_chunked(headers: Mapping[str, str]) -> bool:
 
 
 def response_overrides(parameters: QueryParameters, *, is_anonymous: bool) -> dict[bytes, bytes]:
-    """Returns the response headers that the ``response-…`` parameters of a GET override.
+    """Returns the header overrides from a GET request's ``response-…`` query parameters.
 
     Raises:
         InvalidRequest: the request is anonymous.

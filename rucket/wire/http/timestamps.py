@@ -8,7 +8,8 @@
     RFC 850, asctime, RFC 5322 with a numeric zone   read, never written
 
 S3 reports modification times in whole seconds everywhere, so that headers and listings agree.
-Formatting therefore truncates. This module reads no clock.
+The formatting functions therefore drop the milliseconds, except for `format_exact_iso8601`. This
+module never reads the clock.
 """
 
 from __future__ import annotations
@@ -79,7 +80,10 @@ def format_iso8601(timestamp_ms: int) -> str:
 
 
 def format_exact_iso8601(timestamp_ms: int) -> str:
-    """Formats a timestamp as ``2013-05-24T00:00:00.123Z``, for deadlines that clients wait for."""
+    """Formats a timestamp as ``2013-05-24T00:00:00.123Z``, keeping the milliseconds.
+
+    Use this for deadlines, so that a client waiting for one does not act too early.
+    """
     return f"{format_iso8601(timestamp_ms)[:-4]}{timestamp_ms % _SECOND_MS:03d}Z"
 
 

@@ -1,4 +1,4 @@
-"""Headers that are passed as query parameters, because users of a presigned URL send no headers.
+"""Reads headers from query parameters, so that a presigned URL works without extra headers.
 
 ::
 

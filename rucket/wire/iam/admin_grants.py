@@ -1,9 +1,9 @@
-"""Requires ``admin:GrantAdminActions`` for IAM changes that can give someone admin actions.
+"""Requires ``admin:GrantAdminActions`` for IAM changes that can grant admin permissions.
 
 Storing or attaching a policy is one such change. Other changes remove a restriction on the admin
-actions that a user, group or role already has. Such a restriction can be a Deny statement, a
-permissions boundary, or a condition on a name or a tag. All of these checks apply only in the root
-user's account.
+actions that a user, group or role has already been granted. Such a restriction can be a Deny
+statement, a permissions boundary, or a condition on a name or a tag. All of these checks apply only
+in the root user's account.
 """
 
 from __future__ import annotations
@@ -52,7 +52,7 @@ def authorize_removal(call: Call, subject: Subject, documents: Iterable[bytes]) 
 
     Removing a Deny statement that names admin actions always requires the permission to grant admin
     actions. Removing a general Deny statement, such as ``"Action": "*"``, requires that permission
-    only if the user, group or role has admin actions.
+    only if the user, group or role has been granted admin actions.
     """
     for document in documents:
         denied = denied_admin_actions(document)

@@ -4,8 +4,9 @@
 
     POST /            Action=CreateUser&UserName=backup&Version=2010-05-08
 
-Parameters are form-encoded and responses are XML. The signature covers the hash of the body, which
-is not sent in a header. Each module of this package contributes a table of operations.
+Parameters are form-encoded and responses are XML. The signature covers the hash of the body, but
+clients do not send that hash in a header. Each module of this package contributes a table of
+operations.
 
 Source: IAM API Reference, and AWS Security Token Service API Reference.
 """
@@ -56,7 +57,8 @@ if TYPE_CHECKING:
 BODY_SIZE_BYTES_MAX: Final = 512 * 1024
 """The request body size limit.
 
-It fits the longest policy that AWS accepts, even with every character percent-encoded.
+It is large enough for the longest policy that AWS accepts, even with every character
+percent-encoded.
 """
 
 _PARAMETERS_MAX: Final = 4096
@@ -145,7 +147,7 @@ async def run(call: Call) -> Value:
 
 
 def error_response(error: S3Error, request_id: str, operation_name: str = "") -> S3Response:
-    """Formats an error in the XML namespace of its operation."""
+    """Builds an error response, using the XML namespace of the operation that failed."""
     if isinstance(error, InvalidAccessKeyId):
         error = InvalidClientTokenId()
     elif isinstance(error, InvalidToken):

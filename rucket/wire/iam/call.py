@@ -44,7 +44,10 @@ class Operation(NamedTuple):
 
 
 class Call:
-    """An IAM or STS request in progress. The parameter methods raise `ValidationError`."""
+    """An IAM or STS request in progress.
+
+    The methods that read parameters raise `ValidationError` for a missing or invalid value.
+    """
 
     def __init__(
         self,
@@ -68,7 +71,7 @@ class Call:
         return value
 
     def optional(self, name: str) -> str | None:
-        """Returns a parameter, which may be empty, or None if the request does not have it."""
+        """Returns a parameter's value (possibly empty), or None if the parameter is absent."""
         return self._parameters.get(name)
 
     def number(self, name: str, low: int, high: int, default: int) -> int:

@@ -72,7 +72,7 @@ def encode_policy(document: bytes) -> str:
 
 # --- Inline policies
 def inline_policies_of(snapshot: Snapshot, subject: Subject) -> dict[str, bytes]:
-    """Returns the inline policies of a user, group or role by name."""
+    """Returns the inline policies of a user, group or role, keyed by policy name."""
     if subject.type == USER and subject.user.iam is not None:
         return subject.user.iam.policies
     return values_of(snapshot, INLINE_POLICY, subject.id)

@@ -56,9 +56,7 @@ def _role_result(call: Call, role: ResolvedRecord) -> Value:
 
 
 def _setting_writes(call: Call, role_id: str) -> list[EntityWrite]:
-    """Returns the entity writes that store the request's Description and MaxSessionDuration
-    parameters, if they are present.
-    """
+    """Returns one `EntityWrite` each for Description and MaxSessionDuration, if they are given."""
     writes = []
     if (description := call.optional("Description")) is not None:
         validate_parameter("Description", description, ROLE_DESCRIPTION)

@@ -1,7 +1,8 @@
 """The access keys that an account's root user manages through IAM, by omitting UserName.
 
-These keys are stored as service keys with a fixed name. Unlike the access keys of the admin API,
-service keys can be deactivated and can belong to a user who is defined in the configuration.
+These keys are stored as service keys with a fixed name. Service keys are used because they can be
+deactivated and can belong to a user defined in the configuration. Access keys created through the
+admin API support neither.
 """
 
 from __future__ import annotations

@@ -69,8 +69,8 @@ UNSUPPORTED_ACTIONS: Final = {
 def reject_unsupported_action(action: str) -> None:
     """Refuses an action in `UNSUPPORTED_ACTIONS`.
 
-    Call this before authentication, because SNS clients sign for a service that Rucket does not
-    know.
+    Call this before authentication. Some of these actions belong to SNS, and a request signed for
+    that service would fail authentication instead of getting this more helpful error.
 
     Raises:
         InvalidAction: The action is deliberately not supported.

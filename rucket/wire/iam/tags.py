@@ -41,7 +41,10 @@ def requested_tags(call: Call, subject_type: str) -> list[Tag]:
 def authorize_creation(
     call: Call, subject_type: str, resource: str, tags: Sequence[Tag], keys: Keys | None = None
 ) -> None:
-    """Authorizes the creation of a subject. Creating it with tags needs the tagging action too."""
+    """Authorizes a request to create an IAM resource, such as a user or role.
+
+    If the request includes tags, the requester also needs permission to tag the resource.
+    """
     all_keys = {**_condition_keys(tags), **(keys or {})}
     call.authorize(resource, all_keys)
     if tags:
@@ -49,13 +52,13 @@ def authorize_creation(
 
 
 def tag_writes(subject_type: str, subject_id: str, tags: Sequence[Tag]) -> list[EntityWrite]:
-    """Returns the entity writes that store the given tags."""
+    """Returns an `EntityWrite` to store each of the given tags."""
     kind = USER_TAG if subject_type == USER else TAG
     return [kind.write(subject_id, tag, _entity_name(subject_type, tag.key)) for tag in tags]
 
 
 def tags_element(snapshot: Snapshot, subject: Subject) -> dict[str, Value]:
-    """Returns the Tags element of a subject, which is omitted if there are no tags."""
+    """Returns the Tags element for `subject`, or an empty dict if there are no tags."""
     tags = _tags_by_name(snapshot, subject)
     return {"Tags": [*tags.values()]} if tags else {}
 

@@ -2,8 +2,8 @@
 
 `rucket.net.cluster.link_client` is the client.
 
-The requests of a connection run concurrently on the threads of their devices. Only the chunks of a
-single upload are written in order. The service never calls another node.
+Requests on the same connection run concurrently, each in the thread pool for the device it uses.
+Only the chunks of a single upload are written in order. The service never calls another node.
 """
 
 from __future__ import annotations
@@ -85,7 +85,7 @@ class LinkService:
 
     Args:
         tasks: a dedicated thread pool. See `ReplicaApp` for the reason.
-        begin_span: starts the span of a request that belongs to the given remote span.
+        begin_span: starts a trace span for a request, as a child of the given remote span.
 
     Attributes:
         reserved_bytes: the memory that is reserved for the pending requests of all links.
@@ -103,7 +103,7 @@ class LinkService:
         self.reserved_bytes = 0
 
     def wrap(self, application: Application) -> Application:
-        """Returns an application that accepts links and passes on all other requests."""
+        """Wraps `application` to handle link upgrade requests. Other requests pass through."""
 
         async def route(scope: Scope, receive: Receive, send: Send) -> None:
             is_link = scope["raw_path"] == _PATH and _UPGRADE_HEADER in scope["headers"]
@@ -284,8 +284,10 @@ class ServedLink(ServingHandler):
             self._send_data(request, *found)
 
     def _read_cached(self, request: Read) -> tuple[int, Buffer] | None:
-        """Tries to serve a read without waiting for the device. Returns None on any error, so that
-        the caller reads from the device and reports the error from there.
+        """Tries to serve a read without waiting for the device.
+
+        Returns None if the data is not cached or an error occurs. The caller then reads from the
+        device, and reports an error only if that read fails.
         """
         try:
             reader = self._store.open_cached(BlobId(request.blob_id))
@@ -397,7 +399,7 @@ def _available_bytes(reader: BlobReader, request: Read) -> int:
 
 
 class _Upload:
-    """A blob that is being received. The methods block and are called sequentially."""
+    """A blob that is being received. Its methods are blocking and are called one at a time."""
 
     def __init__(self, store: ReplicaStore, first: StorePiece, span: Span) -> None:
         self.number = first.upload

@@ -2,7 +2,7 @@
 
 `rucket.model.region_messages` defines the messages, `rucket.net.region_client` is the client, and
 `rucket.service.geo` applies the changes. Every caller has already authenticated with a certificate
-of the deployment.
+issued for this deployment.
 """
 
 from __future__ import annotations

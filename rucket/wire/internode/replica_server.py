@@ -116,19 +116,22 @@ async def _permit_all(blob_ids: Sequence[BlobId]) -> removal.Permit:
 class ReplicaApp:
     """The ASGI application for replica requests.
 
+    The `watermark_hlc`, `report`, `disk_usage`, `log`, `jobs` and `monitoring` callbacks are
+    blocking.
+
     Args:
         store: the blobs stored on this node.
         tasks: a dedicated thread pool. Sharing the request threads could cause a deadlock, because
             they wait for peers that may in turn be waiting for this service.
-        watermark_hlc: returns this node's garbage collection watermark. Blocks.
-        report: returns this node's report, which includes its backlog. Blocks.
-        disk_usage: returns the usage of this node's devices. Blocks.
-        log: returns the log records after a sequence number. Blocks, and raises
-            LogPositionLostError if they are unavailable.
-        jobs: returns the status of this node's background jobs. Blocks.
+        watermark_hlc: returns this node's garbage collection watermark.
+        report: returns this node's report, which includes its backlog.
+        disk_usage: returns the usage of this node's devices.
+        log: returns the log records after a sequence number. Raises LogPositionLostError if they
+            are unavailable.
+        jobs: returns the status of this node's background jobs.
         permit_deletion: decides which of the blobs in a delete request are deleted.
         groups: checks placement groups. If None, no group is confirmed.
-        monitoring: returns the JSON response to a query for monitoring data. Blocks, and raises
+        monitoring: returns the JSON response to a query for monitoring data. Raises
             FileNotFoundError if the query is unknown.
     """
 
@@ -274,9 +277,7 @@ class ReplicaApp:
         return [confirmation_of(itertools.islice(numbers, len(each))) for each in groups]
 
     async def _read_run(self, scope: Scope, receive: Receive) -> bytes:
-        """Reads the requested blobs in order, and stops at the first blob that is on a different
-        device.
-        """
+        """Reads the requested blobs in order, as long as they are on the same device."""
         store, blob_ids = self._store, await _read_ids(self._tasks, scope, receive)
         device = store.device_of(blob_ids[0])
         device_blob_ids = list(
@@ -381,7 +382,10 @@ async def _abort_replica(
 
 
 class _IncomingReplica:
-    """Receives a blob followed by its CRC32C. The methods block and are called sequentially."""
+    """Receives a blob followed by its CRC32C.
+
+    The methods are blocking and are called one at a time.
+    """
 
     def __init__(self, store: ReplicaStore, blob_id: BlobId, size_bytes: int | None) -> None:
         self._store = store

@@ -7,7 +7,7 @@
 Requests are signed like S3 requests. Bodies are JSON, and those that may contain a secret are
 encrypted (`rucket.service.minio.payload_encryption`).
 
-Source: the requests of ``mc`` RELEASE.2025-08-13 and the responses of a MinIO server.
+Source: requests sent by ``mc`` RELEASE.2025-08-13 and responses from a MinIO server.
 """
 
 from __future__ import annotations
@@ -56,7 +56,7 @@ if TYPE_CHECKING:
     from rucket.wire.sigv4.signature import SigningContext
 
 BUCKET: Final = "minio"
-"""The first path segment of MinIO's own APIs. It is reserved as a bucket name."""
+"""The first path segment of MinIO's own APIs. The name is reserved, so buckets cannot use it."""
 
 OPERATION: Final = "MinioAdmin"
 """The operation name for all MinIO admin requests in logs and metrics."""
@@ -76,14 +76,14 @@ _VERSION: Final = "v3"
 
 
 class RequestParts(NamedTuple):
-    """Builds the parts of a request that depend on its authentication."""
+    """The functions that build the `S3Request` and its `Body` after authentication."""
 
     request: Callable[[QueryParameters, Requester], S3Request]
     body: Callable[[SigningContext | None], Body]
 
 
 class MinioApi:
-    """Serves the requests of one gateway process."""
+    """Serves MinIO's admin API. Each gateway process has one instance."""
 
     def __init__(self, context: ServiceContext) -> None:
         self._context = context

@@ -1,4 +1,4 @@
-"""``mc admin policy attach``, ``detach`` and ``entities``, and the older ``policy set``."""
+"""Serves ``mc admin policy attach``, ``detach`` and ``entities``, and the older ``policy set``."""
 
 from __future__ import annotations
 

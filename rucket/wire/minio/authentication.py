@@ -31,7 +31,9 @@ class Signer:
 
 
 def authenticate(context: ServiceContext, exchange: Exchange) -> Signer:
-    """Verifies a Version 4 signature. Version 2 would not cover the query parameters.
+    """Verifies a Version 4 signature.
+
+    Version 2 is not accepted, because it would leave the query parameters unsigned.
 
     Raises:
         S3Error: The request is not signed, or the credentials or the signature are invalid.

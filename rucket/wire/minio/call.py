@@ -1,7 +1,7 @@
 """The context of a MinIO admin API request.
 
-The handlers define no permissions of their own. They run the operations of the IAM API, or make the
-same checks as those operations and as the admin API.
+The handlers do not define their own permissions. They either run IAM operations, or perform the
+same permission checks as Rucket's IAM and admin APIs.
 """
 
 from __future__ import annotations

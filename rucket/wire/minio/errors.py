@@ -1,4 +1,4 @@
-"""The errors of MinIO's admin API. Clients and scripts test for some of its codes."""
+"""Error responses for MinIO's admin API. Clients and scripts rely on some of the error codes."""
 
 from __future__ import annotations
 

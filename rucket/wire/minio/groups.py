@@ -1,4 +1,4 @@
-"""``mc admin group``: IAM groups."""
+"""Implements ``mc admin group`` using IAM groups."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""``mc admin policy create``, ``info``, ``ls`` and ``rm``: managed policies."""
+"""Implements ``mc admin policy create``, ``info``, ``ls`` and ``rm`` using managed policies."""
 
 from __future__ import annotations
 

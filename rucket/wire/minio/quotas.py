@@ -1,4 +1,7 @@
-"""``mc quota``: the limit on a bucket's size. Any object count limit is left unchanged."""
+"""Implements ``mc quota``, which manages a bucket's size limit.
+
+Any object count limit is left unchanged.
+"""
 
 from __future__ import annotations
 

@@ -1,6 +1,7 @@
 """Serves ``mc admin info``, and the bucket usage that ``mc stat`` shows.
 
-Each part of a response needs the same permission as the equivalent request to Rucket's own APIs.
+To see each part of a response, the requester needs the permission that Rucket's own APIs require
+for the same information.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""``mc admin user svcacct`` and ``mc admin accesskey``: service keys."""
+"""Implements ``mc admin user svcacct`` and ``mc admin accesskey`` using service keys."""
 
 from __future__ import annotations
 

@@ -91,7 +91,10 @@ _REPLACEMENTS: Final = (
 
 
 def unsupported_error(name: str) -> MinioError:
-    """Builds the error for a path that is relative to ``/minio/admin/v3/`` or to ``/minio/``."""
+    """Builds the error for an unsupported request.
+
+    `name` is the request path, relative to ``/minio/admin/v3/`` or to ``/minio/``.
+    """
     feature = f"the MinIO request {name[:_NAME_LENGTH_MAX]!r}"
     advice = "Run `rucket admin --help` to see Rucket's own commands"
     for pattern, *replacement in _REPLACEMENTS:

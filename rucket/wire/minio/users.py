@@ -1,4 +1,7 @@
-"""``mc admin user``: IAM users with an access key whose ID is the user's name."""
+"""Implements ``mc admin user``.
+
+Each MinIO user is stored as an IAM user whose access key ID is the same as the user name.
+"""
 
 from __future__ import annotations
 
@@ -152,7 +155,10 @@ async def _remove(call: AdminCall) -> None:
 
 
 async def _delete_service_keys(call: AdminCall, user: Subject) -> None:
-    """Frees the IDs of the user's service keys, which are unusable once the user is deleted."""
+    """Deletes the user's service keys, so that their IDs can be reused.
+
+    The keys stop working anyway once the user has been deleted.
+    """
     for key in await service_keys.all_service_keys(call.context, user.id):
         await service_keys.delete_service_key(call.context, key)
 

@@ -23,7 +23,9 @@ _HEADER_SIZE_BYTES_MAX: Final = 3072
 def denial_header(
     trail: DecisionTrail, operation: str, request_headers: Mapping[str, str]
 ) -> list[tuple[bytes, bytes]]:
-    """Returns the header if the client requested it and may see the reason, or an empty list.
+    """Returns the header that explains why a request was denied.
+
+    The list is empty unless the client asked for an explanation and is allowed to see it.
 
     Presigned URLs and form uploads get no explanation, because they are used by someone other than
     the signer.

@@ -122,7 +122,7 @@ class Exchange:
         Raises:
             ClientGoneError: the client disconnected before the response was complete.
             Exception: the body iterator failed. The client sees a broken connection, because the
-                headers announced more bytes.
+                headers announced more bytes than were sent.
         """
         self.status = status = response.status
         self.response_headers = response.headers
@@ -160,8 +160,8 @@ class Exchange:
     async def _discard_rest(self) -> None:
         """Drains the rest of the request body if it is short.
 
-        The HTTP server closes a connection that has unread input after the response. A client that
-        is still sending might then never see the response.
+        If any input is still unread once the response has been sent, the HTTP server closes the
+        connection. A client that is still sending might then never see the response.
         """
         try:
             await self._tasks.within(

@@ -1,4 +1,4 @@
-"""Refuses MinIO's extensions to bucket requests, which would otherwise look like listings."""
+"""Rejects MinIO-specific bucket requests, so that they are not mistaken for listing requests."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ _REFUSALS: Final = {
 def refuse_minio_extensions(query: Mapping[str, str]) -> None:
     """Checks the query of a request that has no object key.
 
-    Call this before authentication, because the signature of ``mc watch`` is not valid in S3.
+    Call this before authentication, because ``mc watch`` does not follow S3's signing rules.
 
     Raises:
         OperationNotImplemented: A parameter selects an operation that only MinIO has.

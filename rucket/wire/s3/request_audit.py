@@ -41,7 +41,7 @@ _MS_PER_S: Final = 1000
 
 
 class RequestAudit:
-    """Tracks the requests of a gateway process while the audit log is enabled.
+    """Tracks the requests handled by a gateway process while the audit log is enabled.
 
     Args:
         scope: the value of ``audit.requests``.

@@ -308,7 +308,7 @@ def _not_implemented(name: str) -> OperationNotImplemented:
 
 
 def _check_object_parameters(method: str, subresource: str, query: QueryParameters) -> None:
-    """Rejects parameter combinations that would execute a different request than intended."""
+    """Rejects parameter combinations that would make the server do something unintended."""
     has_part_number = "partNumber" in query
     is_part_upload = method == "PUT" and subresource == "uploadId"
     if has_part_number != is_part_upload and method in ("PUT", "DELETE", "POST"):

@@ -47,7 +47,7 @@ def is_s3_control(raw_path: bytes, headers: Mapping[str, str]) -> bool:
 
 
 def resource_of(raw_path: bytes) -> RequestTarget:
-    """Returns the bucket whose tags the request addresses.
+    """Extracts the bucket from the ARN in a tagging request's path.
 
     Raises:
         InvalidRequest: the path does not contain an ARN.

@@ -76,7 +76,7 @@ _RESOURCES: Final = {
     "RestoreObject": "RESTORE",
     "UploadPart": "PART",
 }
-"""The log resource names that cannot be derived from the operation name."""
+"""The resource name to log for each operation, if it cannot be derived from the operation name."""
 
 _WORDS: Final = re.compile(r"(?<=[a-z])(?=[A-Z])")
 _OBJECT_NAME: Final = re.compile(r"(?:Get|Head|Put|Post|Delete|Rename|Restore)Object(Acl)?$")
@@ -159,8 +159,10 @@ class ServerAccessLog:
     def _copy_source_line(
         self, report: RequestReport, bucket: BucketInfo, source: CopySource
     ) -> str:
-        """Formats the log line for the source of a copy. If the copy failed, the line reports the
-        error, because it is unknown whether the source or the destination caused it.
+        """Formats the log line for the source of a copy.
+
+        If the copy failed, the error may have come from either the source or the destination, so
+        this line reports it too.
         """
         return self._line(
             report,
@@ -248,7 +250,7 @@ def _copy_source(report: RequestReport) -> CopySource | None:
 
 
 def _resource(operation: str, *, has_key: bool) -> str:
-    """Returns the S3 log resource name of an operation, such as ``CORS`` for ``GetBucketCors``."""
+    """Returns the resource name to log, such as ``CORS`` for ``GetBucketCors``."""
     known = _RESOURCES.get(operation)
     if known is not None:
         return known

@@ -173,7 +173,7 @@ READ_ROUTES = {
         for subresource, (name, _) in _UNSUPPORTED_BY_ID.items()
     },
 }
-"""The GET route of each subresource."""
+"""The GET route for each subresource."""
 
 WRITE_ROUTES = {
     **{name: Route(f"Put{each.operation}", each.put) for name, each in _DOCUMENTS.items()},
@@ -184,7 +184,7 @@ WRITE_ROUTES = {
     "replication": Route("PutBucketReplication", put_bucket_replication),
     "versioning": Route("PutBucketVersioning", put_bucket_versioning),
 }
-"""The PUT route of each subresource."""
+"""The PUT route for each subresource."""
 
 DELETE_ROUTES = (
     {
@@ -211,4 +211,4 @@ DELETE_ROUTES = (
         )
     }
 )
-"""The DELETE route of each subresource."""
+"""The DELETE route for each subresource."""

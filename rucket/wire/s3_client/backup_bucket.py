@@ -1,4 +1,4 @@
-"""Requests to the bucket that holds backups: retries, checksums and error messages."""
+"""Sends requests to the backup bucket, and handles retries, checksums and error messages."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ class S3Location(NamedTuple):
 
 
 class BackupBucket:
-    """Sends requests for the keys under one prefix. All calls block."""
+    """Sends requests for the keys under one prefix. All methods are blocking."""
 
     def __init__(self, peer: S3Peer, location: S3Location, sleep: Callable[[float], None]) -> None:
         self._peer = peer

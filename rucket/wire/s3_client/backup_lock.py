@@ -5,16 +5,16 @@ wall clocks, and it does not depend on conditional writes.
 
 ::
 
-    LOCK          a token of the holder; absent or "released" if the lock is free
-    LOCK.claim    a token of the process that most recently tried to acquire the lock
+    LOCK          a token written by the holder; absent or "released" if the lock is free
+    LOCK.claim    a token written by the process that most recently tried to acquire the lock
 
 Acquisition is the fast path of Lamport's mutual exclusion algorithm ("A Fast Mutual Exclusion
 Algorithm"): write the claim, check that the lock is free, write the lock, and check that the claim
 is unchanged. At most one process passes all four steps, no matter how requests from different
 processes interleave.
 
-The holder writes no heartbeat, because a bucket with Object Lock would retain every version. It
-reads the claim periodically, and rewrites the lock only in response to a new claim. A contender
+The holder does not write a heartbeat, because a bucket with Object Lock would retain every version.
+It reads the claim periodically, and rewrites the lock only in response to a new claim. A contender
 takes over a lock that stays unchanged for four periods after its claim. The holder's lease lasts
 three periods from its last check, so the holder stops before a takeover can happen.
 
@@ -41,7 +41,7 @@ if TYPE_CHECKING:
     from rucket.wire.s3_client.backup_bucket import BackupBucket
 
 PERIOD_S: Final = 10.0
-"""How often the holder checks the lock and the claim."""
+"""How often the lock holder reads the ``LOCK`` and ``LOCK.claim`` objects."""
 
 _LOCK: Final = "LOCK"
 _CLAIM: Final = "LOCK.claim"
@@ -65,7 +65,7 @@ class _Stored(NamedTuple):
 
 
 class S3BackupLock:
-    """A lock on the backups under one key prefix. All calls block."""
+    """A lock on the backups under one key prefix. All methods are blocking."""
 
     def __init__(
         self,
@@ -93,7 +93,7 @@ class S3BackupLock:
     @contextmanager
     def held(self) -> Iterator[None]:
         """Holds the lock for the duration of the context. If the previous holder was killed,
-        acquiring the lock takes four check periods.
+        acquiring the lock takes four times `period_s`.
 
         Raises:
             BackupTargetError: another process holds the lock.
@@ -112,7 +112,7 @@ class S3BackupLock:
             self._is_held = False
 
     def raise_if_lost(self) -> None:
-        """Raises BackupTargetError if an earlier check found that the lock is lost."""
+        """Raises BackupTargetError if an earlier check found that the lock had been lost."""
         if self._loss_reason:
             raise self._bucket.error(
                 f"this process has lost the backup lock: {self._loss_reason}. Run the backup "
@@ -120,7 +120,10 @@ class S3BackupLock:
             )
 
     def check(self) -> None:
-        """Confirms with the store that the lock is still held, and responds to a new claim.
+        """Confirms with the store that the lock is still held.
+
+        If another process has tried to acquire the lock since the last check, this method rewrites
+        the lock to show that the holder is still alive.
 
         Raises:
             BackupTargetError: the lock is not held, or the store is unreachable.

@@ -42,7 +42,8 @@ class ListingProgress:
             has_new_entries: whether the page had an entry that no earlier page had.
 
         Raises:
-            IncompleteListingError: requesting the next page is impossible or would never end.
+            IncompleteListingError: the next page cannot be requested, or the listing has stopped
+                making progress.
         """
         if not marker:
             raise IncompleteListingError("a truncated page has no continuation token")

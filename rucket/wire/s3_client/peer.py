@@ -43,7 +43,10 @@ _SETTINGS_CODES: Final = frozenset(
     SignatureDoesNotMatch
     """.split()
 )
-"""Errors that are unrelated to any object or bucket. An operator must fix the keys or the clock."""
+"""Error codes that are not specific to an object or bucket.
+
+To resolve these errors, an operator must correct the credentials or the system clock.
+"""
 
 _TRANSIT_CODES: Final = frozenset(
     """
@@ -65,7 +68,7 @@ class WrongRegionError(ReplicaRefusedError):
     """A request was signed for the wrong region, or sent to the endpoint of the wrong region.
 
     Args:
-        region: the region that the server expects; empty if it names none.
+        region: the region that the server expects. Empty if the response does not specify one.
     """
 
     def __init__(self, message: str, code: str, region: str) -> None:
@@ -205,7 +208,7 @@ def _try_send(call: PeerCall, chunk: Buffer) -> bool:
 
 
 def _check_response(response: PeerResponse) -> PeerResponse:
-    """Returns a successful response, or raises the exception that corresponds to its error."""
+    """Returns `response` if the request succeeded, and otherwise raises the matching exception."""
     is_error = response.status // 100 != 2  # noqa: PLR2004 - 2xx
     if not is_error and b"<Error>" not in response.body[:1024]:
         return response

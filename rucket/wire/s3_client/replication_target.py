@@ -461,7 +461,7 @@ def _headers_of(metadata: ObjectMetadata, rule: ReplicationRule, now_ms: int) ->
 
 
 def _parts_of(metadata: ObjectMetadata) -> Sequence[PartSummary]:
-    """Returns the parts in which to send an object. Empty if it is sent in a single request."""
+    """Returns the parts to upload. The result is empty if the object is sent in one request."""
     if metadata.parts or metadata.size_bytes <= PUT_SIZE_BYTES_MAX:
         return metadata.parts
     size_bytes = max(_PART_SIZE_BYTES_MIN, -(-metadata.size_bytes // _PARTS_MAX))

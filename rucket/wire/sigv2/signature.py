@@ -56,7 +56,8 @@ def verify_signature(
     """Computes the signature and compares it in constant time.
 
     Raises:
-        SignatureDoesNotMatch: the error includes the details that a client needs for debugging.
+        SignatureDoesNotMatch: the signatures differ. The error includes details that help to debug
+            the client.
     """
     names = URL_SIGNED_PARAMETERS if parsed.is_url else SIGNED_PARAMETERS
     texts = strings_to_sign(request, parsed.date, bucket_of_host, names)

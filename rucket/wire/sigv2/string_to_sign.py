@@ -44,7 +44,7 @@ SIGNED_PARAMETERS = _words(
     response-content-language response-content-type response-expires
     """
 )
-"""The parameters listed in the user guide, plus additional parameters that clients sign."""
+"""The signed query parameters: those in the S3 User Guide, plus others that clients sign."""
 
 URL_SIGNED_PARAMETERS = SIGNED_PARAMETERS | _words(
     """
@@ -58,8 +58,9 @@ URL_SIGNED_PARAMETERS = SIGNED_PARAMETERS | _words(
 )
 """The parameters that must be signed in a URL, so that its recipient cannot change the operation.
 
-The additional subresources are newer than version 2, and clients leave them unsigned. That is
-accepted with header authentication, which only the key's owner uses, but not in a shared URL.
+The subresources added here are newer than Signature Version 2, so clients do not sign them. Rucket
+tolerates this with header authentication, because the key's owner sends the request. A presigned
+URL, however, may be used by someone else.
 """
 
 

@@ -132,7 +132,10 @@ def verify(
 
 
 def _split_signature(value: str) -> tuple[str, str]:
-    """Separates the signature from the rest of the header. A missing signature is empty."""
+    """Separates the signature from the rest of the header.
+
+    If the header has no signature, an empty string is returned in its place.
+    """
     text, _, signature = value.rpartition("Signature=")
     # bytes.isalnum is several times faster than str.isalnum, which consults Unicode tables.
     if signature.encode().isalnum() and text.endswith((" ", ",")):  # SDKs put the signature last
@@ -147,7 +150,7 @@ def _split_signature(value: str) -> tuple[str, str]:
 
 
 def _parse_fields(text: str, region: str, services: frozenset[str]) -> _AuthFields:
-    """Parses the header without its signature. Raises the same errors as `parse`."""
+    """Parses all header fields except the signature. Raises the same errors as `parse`."""
     scheme, _, rest = text.partition(" ")
     if scheme != ALGORITHM:
         raise _unsupported(scheme, text)

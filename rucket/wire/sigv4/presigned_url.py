@@ -137,7 +137,10 @@ def verify(
 
 
 def _split_signature(raw_query: bytes) -> tuple[bytes, str]:
-    """Separates the signature from the rest of the query. A missing signature is empty."""
+    """Separates the signature from the rest of the query.
+
+    If the query has no signature, an empty string is returned in its place.
+    """
     raw_fields, _, signature = raw_query.rpartition(b"&X-Amz-Signature=")
     if signature.isalnum() and raw_fields:  # SDKs put the signature last
         return raw_fields, signature.decode()
@@ -150,8 +153,9 @@ def _split_signature(raw_query: bytes) -> tuple[bytes, str]:
 
 
 def _parse_fields(raw_fields: bytes, region: str) -> _AuthFields:
-    """Parses the query without its signature. Raises AuthorizationQueryParametersError if
-    invalid.
+    """Parses all authentication parameters except the signature.
+
+    Raises AuthorizationQueryParametersError if a parameter is missing or invalid.
     """
     parameters = _parameters(raw_fields)
     if not all(parameters.get(name) for name in _REQUIRED):

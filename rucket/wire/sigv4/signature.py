@@ -106,7 +106,7 @@ class SigningContext(msgspec.Struct, frozen=True):
         signing_key: 32 bytes derived from the secret. Never log this value.
         scope: ``day/region/service/aws4_request``.
         timestamp: ``YYYYMMDDTHHMMSSZ``.
-        seed_signature: the request's signature, from which the first chunk's signature chains.
+        seed_signature: the request's signature, which starts the chain of chunk signatures.
     """
 
     signing_key: bytes
@@ -213,8 +213,8 @@ def signing_key(secret_access_key: str, day: str, region: str, service: str) -> 
 def sign(key: bytes, text: str) -> str:
     """Signs a string and returns 64 lowercase hexadecimal digits.
 
-    This is HMAC-SHA256 (RFC 2104 §2) with cached keyed hash states, which costs half as much as
-    `hmac.digest`.
+    This is HMAC-SHA256 (RFC 2104 §2). The initial hash states are cached for each key, which makes
+    this function twice as fast as `hmac.digest`.
     """
     keyed_inner, keyed_outer = _keyed_hashes(key)
     inner = keyed_inner.copy()
@@ -236,7 +236,8 @@ def verify_signature(
     """Computes the signature and compares it in constant time.
 
     Raises:
-        SignatureDoesNotMatch: the error includes the details that a client needs for debugging.
+        SignatureDoesNotMatch: the signatures differ. The error includes details that help to debug
+            the client.
     """
     scope = parsed.scope
     canonical = canonical_request(
@@ -259,8 +260,9 @@ def verify_signature(
 def _without_cookies(request: SignedRequest, parsed: ParsedSignature) -> str:
     """Builds the canonical request for an error response, with the Cookie header redacted.
 
-    Browsers send the console's cookie to every port of its host. A script in an uploaded page could
-    otherwise list that header as signed, and read the viewer's session from the error.
+    Browsers send the console's cookie to every port on the same host. Without redaction, a script
+    in an uploaded page could list Cookie as a signed header and then read the viewer's session from
+    the error.
     """
     if "cookie" in request.headers:
         headers = {**request.headers, "cookie": "REDACTED"}

@@ -31,7 +31,7 @@ class SigningCredentials:
     Args:
         secret_access_key: the secret, which is never sent.
         service: the service to sign for. Set this when calling another API, such as EC2.
-        session_token: the token of temporary credentials, or an empty string.
+        session_token: the token for temporary credentials, or an empty string.
     """
 
     access_key_id: str

@@ -23,8 +23,8 @@ def escape(text: str) -> str:
 def escape_lossy(text: str) -> str:
     """Like `escape`, but replaces characters that XML forbids with U+FFFD.
 
-    Use this where a client cannot request URL encoding, because a single such key would make the
-    whole response unparsable.
+    Use this where a client cannot request URL encoding. Otherwise, one forbidden character in an
+    object key would make the whole response unparsable.
     """
     return escape(_FORBIDDEN_IN_XML.sub("\ufffd", text))
 
@@ -38,8 +38,8 @@ def prefix_element(prefix: str, *, url_encoded: bool) -> str:
     """Renders the Prefix element of a listing response.
 
     With ``encoding-type=url``, only some clients decode the prefix. botocore (ListObjects) and the
-    first Java SDK (ListMultipartUploads) do not. Therefore, only the characters that decoding would
-    change or that XML forbids are encoded.
+    first Java SDK (ListMultipartUploads) do not. To suit both kinds of client, a character is
+    encoded only if XML forbids it or if URL decoding would change it.
     """
     if url_encoded:
         prefix = _CHANGED_BY_DECODING.sub(lambda match: quote(match.group()), prefix)

@@ -239,7 +239,7 @@ class Element:
         return found[0].text
 
     def required_text(self, name: str) -> str:
-        """Returns the text of the only child with this name, which must not be empty."""
+        """Returns the text of the only child with this name. The text must not be empty."""
         text = self.optional_text(name)
         if not text:
             raise MalformedXML

@@ -336,8 +336,10 @@ def _owner(element: str, canonical_id: str, owners: Owners) -> str:
 def _contents(
     entries: Sequence[ListedObject], owners: Owners, restores: Mapping[str, str], encode: Encode
 ) -> list[str]:
-    """Renders the listing entries. A page can have a thousand entries, so this makes a single pass
-    that calls no Python function.
+    """Renders the listing entries.
+
+    A page can have a thousand entries, so they are rendered in a single pass, and the helper
+    functions called for each entry are cached.
     """
     owner_elements = {owner_id: _owner("Owner", owner_id, owners) for owner_id in owners}
     contents = [

@@ -46,8 +46,10 @@ UPLOAD_OPERATIONS: Final = frozenset(
 )
 
 _UPLOAD_MISSING_STATUSES: Final = frozenset({HTTPStatus.FORBIDDEN, HTTPStatus.NOT_FOUND})
-"""The status codes that a region may return if it does not have the upload. Such a region responds
-with 403 if the user has access only as the upload's initiator.
+"""The status codes that a region may return if it does not have the upload.
+
+403 is included because a user may have access only as the upload's initiator, and a region without
+the upload cannot confirm who started it.
 """
 
 _KEEPALIVE: Final = re.compile(rb"\A(<\?xml[^>]*>\n?) +")

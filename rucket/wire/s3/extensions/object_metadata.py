@@ -1,8 +1,8 @@
 """GetObjectMetadata, PutObjectMetadata and RevertObject.
 
-The two write operations preserve all other attributes of the object
+PutObjectMetadata and RevertObject preserve every object attribute that the request does not change
 (`rucket.service.s3.rewriting`). They need the same permissions as a CopyObject request that sets
-each of those attributes.
+those attributes explicitly.
 """
 
 from __future__ import annotations
@@ -63,7 +63,7 @@ _HEADERS_SIZE_BYTES_MAX: Final = 8 * 1024
 
 
 class EditableMetadata(msgspec.Struct, forbid_unknown_fields=True):
-    """The response of GetObjectMetadata and the body of PutObjectMetadata."""
+    """The document that GetObjectMetadata returns and PutObjectMetadata accepts."""
 
     revision: str
     content_headers: dict[str, str]
@@ -79,7 +79,10 @@ async def get_metadata(request: S3Request, context: ServiceContext) -> S3Respons
 
 
 async def put_metadata(request: S3Request, context: ServiceContext) -> S3Response:
-    """Replaces the metadata of the current version, unless the object has changed."""
+    """Replaces the metadata of the current version.
+
+    The request fails if the object has changed since the client read its metadata.
+    """
     if "versionId" in request.query:
         raise InvalidArgument("Only the current version can be edited.", ArgumentName="versionId")
     accessible_version(request, context, "HeadObject")

@@ -218,7 +218,7 @@ class FormFile:
         return [] if self._hasher is None else [self._hasher]
 
     def hasher_of(self, algorithm: ChecksumAlgorithm) -> Hasher | None:
-        """Returns the hasher for `algorithm`, or None if the body does not compute it."""
+        """Returns the hasher for `algorithm`, or None if the form has no such checksum."""
         declared = self.declared_checksum
         return self._hasher if declared is not None and declared.algorithm is algorithm else None
 

@@ -166,7 +166,7 @@ class ObjectSelection:
     def _content_headers(self, metadata: ObjectMetadata) -> Headers:
         """Returns the object's content headers.
 
-        For signed API requests, the values are byte for byte as uploaded, because tools compare
+        For signed API requests, the values are returned exactly as uploaded, because tools compare
         them and copy them to other stores. Browsers, which send no Authorization header, get a
         readable encoding.
         """
@@ -185,7 +185,10 @@ class ObjectSelection:
         ]
 
     def _covering_checksum(self, metadata: ObjectMetadata) -> Checksum | None:
-        """Returns the checksum that covers exactly the bytes sent, which clients will verify."""
+        """Returns the stored checksum for exactly the bytes being sent, or None if there is none.
+
+        Clients verify the response body against this checksum.
+        """
         if self._part_number is None or not metadata.parts:
             byte_range = self._byte_range(metadata)
             is_whole = byte_range is None or byte_range.size_bytes == metadata.size_bytes

@@ -88,7 +88,7 @@ _UNCONDITIONAL = WriteCondition()
 
 
 def bucket_in(snapshot: Snapshot, request: S3Request, operation: str) -> BucketInfo:
-    """Returns the request's bucket after authorizing an operation and its headers.
+    """Authorizes the operation and any actions that its headers require, and returns the bucket.
 
     Raises:
         NoSuchBucket: the bucket does not exist.
@@ -165,7 +165,9 @@ def _original_version_id(headers: Mapping[str, str]) -> str:
 def authorize_copied_tags(
     request: S3Request, bucket: BucketInfo, operation: str, tags: Mapping[str, str]
 ) -> None:
-    """Authorizes copying the source's tags, because copied tags can also grant access.
+    """Checks that the requester may set the source object's tags on the copy.
+
+    Policies can grant access based on tags, including tags that were copied.
 
     Raises:
         AccessDenied: a policy forbids the requester to set these tags.
@@ -271,8 +273,10 @@ def write_condition(headers: Mapping[str, str]) -> WriteCondition:
 
 
 def _entity_tags(header: str | None) -> tuple[str, ...]:
-    """Parses the ETags in a conditional header and sorts them, so that the command is
-    deterministic. A header that lists no ETags never matches.
+    """Parses the ETags in a conditional header and sorts them.
+
+    Sorting makes the resulting write command deterministic. A header that lists no ETags never
+    matches.
     """
     if header is None:
         return ()
@@ -302,7 +306,9 @@ def existing_object_access(request: S3Request, operation: str) -> Access:
 def accessible_version(
     request: S3Request, context: ServiceContext, operation: str
 ) -> tuple[ObjectMetadata, BucketInfo]:
-    """Authorizes an operation and its headers, and returns the requested version and its bucket.
+    """Returns the requested version and its bucket.
+
+    Also authorizes the operation and any actions that the request's headers require.
 
     Raises:
         NoSuchBucket, NoSuchKey, NoSuchVersion, MethodNotAllowed, AccessDenied: see
@@ -322,8 +328,9 @@ def bypasses_governance(request: S3Request, bucket: BucketInfo, operation: str) 
 
 
 def upload_bucket(snapshot: Snapshot, request: S3Request, operation: str) -> BucketInfo:
-    """Returns the bucket of the request's upload. The upload's initiator needs no further
-    permission, unless access is explicitly denied.
+    """Authorizes a request for a multipart upload, and returns the bucket.
+
+    The user who started the upload is allowed unless access is explicitly denied.
 
     Raises:
         NoSuchBucket, AccessDenied: see `bucket_in`.
@@ -348,7 +355,7 @@ def upload_bucket(snapshot: Snapshot, request: S3Request, operation: str) -> Buc
 
 
 def bucket_for_upload_write(snapshot: Snapshot, request: S3Request, operation: str) -> BucketInfo:
-    """Returns the bucket of an upload after authorizing the requester to continue the upload.
+    """Checks that the requester may continue a multipart upload, and returns the bucket.
 
     S3 accepts encryption headers only when an upload is created. A policy that requires these
     headers is therefore evaluated against the upload's stored encryption settings.
@@ -376,7 +383,10 @@ def bucket_for_upload_write(snapshot: Snapshot, request: S3Request, operation: s
 
 
 def _encryption_of_upload(snapshot: Snapshot, name: UploadName) -> bytes | None:
-    """Returns an upload's encryption record. Includes completed uploads, to support retries."""
+    """Returns an upload's encryption record.
+
+    Completed uploads are searched too, because a client may retry its completion request.
+    """
     upload = find_upload(snapshot, name.bucket.bucket_id, name.key, name.upload_id)
     if upload is not None:
         return upload.template.encryption

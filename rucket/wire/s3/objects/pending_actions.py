@@ -94,7 +94,7 @@ def expiration_headers(bucket: BucketInfo, key: str, metadata: ObjectMetadata | 
 
 
 def abort_headers(bucket: BucketInfo, key: str, initiated_ms: int) -> Headers:
-    """Returns the headers with the date on which a lifecycle rule will abort an upload, if any."""
+    """Returns the abort date and rule ID headers if a lifecycle rule will abort the upload."""
     found = None
     if LIFECYCLE in bucket.configurations:
         found = abort_of(bucket, key, initiated_ms)

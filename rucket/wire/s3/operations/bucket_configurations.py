@@ -112,7 +112,7 @@ class FixedDocument:
     get_operation: str = ""
 
     async def get(self, request: S3Request, context: ServiceContext) -> S3Response:
-        """Returns the fixed configuration."""
+        """Returns the configuration, which is the same for every bucket."""
         bucket_of(context, request, self.get_operation or f"Get{self.operation}")
         return xml_response(document(self.root, self.content))
 
@@ -143,7 +143,7 @@ def delete_configuration(operation_name: str, name: str) -> Operation:
 
 
 def absent_configuration(operation_name: str, not_found_error: type[S3Error]) -> Operation:
-    """Builds an operation that always reports a missing configuration, for unsupported kinds."""
+    """Builds a handler for an unsupported configuration type. It always reports "not found"."""
 
     async def operation(request: S3Request, context: ServiceContext) -> S3Response:
         raise not_found_error(BucketName=bucket_of(context, request, operation_name).name)

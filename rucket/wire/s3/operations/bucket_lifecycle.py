@@ -47,10 +47,11 @@ async def get_bucket_lifecycle(request: S3Request, context: ServiceContext) -> S
 
 
 async def put_bucket_lifecycle(request: S3Request, context: ServiceContext) -> S3Response:
-    """Replaces the lifecycle rules of a bucket. By default, small objects are not transitioned.
+    """Replaces the lifecycle rules of a bucket.
 
-    The minimum size setting is stored because Terraform and Pulumi wait until they can read it
-    back.
+    By default, small objects are not transitioned, but a request header can change the minimum
+    size. That setting is stored with the rules, because Terraform and Pulumi wait until they can
+    read it back.
     """
     bucket = bucket_of(context, request, "PutBucketLifecycleConfiguration")
     document = await read_small_body(request.body, CONFIGURATION_SIZE_BYTES_MAX)

@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 
 
 async def get_object(request: S3Request, context: ServiceContext) -> S3Response:
-    """Sends an object, or a range or part of it."""
+    """Sends a whole object, a byte range, or one part of a multipart object."""
     selection = select_object(request, context, "GetObject")
 
     access, version = existing_object_access(request, "GetObject"), requested_version(request)

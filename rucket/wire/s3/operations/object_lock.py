@@ -114,7 +114,7 @@ async def put_object_legal_hold(request: S3Request, context: ServiceContext) -> 
 
 
 def _with_retention(request: S3Request, document: bytes) -> S3Request:
-    """Converts the retention in the request body to headers, for policy conditions to test.
+    """Copies the retention from the body into headers, so that policy conditions can test it.
 
     Parse errors are deferred, so that only an authorized requester sees them.
     """

@@ -65,7 +65,7 @@ async def delete_object_tagging(request: S3Request, context: ServiceContext) -> 
 
 
 def _with_tags(request: S3Request, document: bytes) -> S3Request:
-    """Converts the tags in the request body to a header, for policy conditions to test.
+    """Copies the tags from the body into a header, so that policy conditions can test them.
 
     Parse errors are deferred, so that only an authorized requester sees them.
     """

@@ -1,4 +1,4 @@
-"""Bucket tags through the S3 Control API, which infrastructure tools use.
+"""The S3 Control API operations that infrastructure tools use to tag buckets.
 
 These are the same tags that GetBucketTagging returns. Source: S3 API Reference, "Amazon S3
 Control", ListTagsForResource, TagResource, UntagResource.

@@ -1,8 +1,8 @@
 """Builds the client-facing URLs that appear in responses.
 
-The signature covers the Host header, so a proxy cannot change it, and the request's host and path
-are what the client used. Only the scheme is uncertain, because a proxy that is not in
-`server.proxy_networks` may terminate TLS.
+The signature covers the Host header, so a proxy cannot change it. The request therefore has the
+same host and path that the client used. Only the scheme is uncertain, because a proxy that is not
+in `server.proxy_networks` may terminate TLS.
 """
 
 from __future__ import annotations

@@ -159,8 +159,8 @@ class IncomingBytes:
     def has_unread_bytes(self) -> bool:
         """Whether the client is sending bytes that no operation has read.
 
-        This is false for a client that awaits ``100 Continue``, which sends no body after a final
-        response.
+        This is false while the client is waiting for ``100 Continue``. If such a client gets a
+        final response instead, it never sends the body.
         """
         return not self.has_ended and (self._has_started or "expect" not in self._headers)
 
@@ -351,7 +351,7 @@ class ChecksummedBody:
 
     Args:
         body: the request body, which verifies the declared digests.
-        algorithm: the algorithm to store. None uses the declared algorithm or the default.
+        algorithm: the algorithm to store. If None, the declared algorithm or the default is used.
     """
 
     __slots__ = (

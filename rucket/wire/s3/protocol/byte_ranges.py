@@ -44,7 +44,7 @@ def resolve_range(header: str | None, size_bytes: int) -> ByteRange | None:
         The range clipped to the object, or None if the whole object should be sent.
 
     Raises:
-        InvalidRange: the range contains no byte of the object.
+        InvalidRange: the range does not overlap the object.
     """
     if header is None:
         return None

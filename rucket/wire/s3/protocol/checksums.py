@@ -306,7 +306,10 @@ def full_object_checksum(algorithm: ChecksumAlgorithm, digest: bytes) -> Checksu
 
 
 def composite_checksum(algorithm: ChecksumAlgorithm, digests: Sequence[bytes]) -> Checksum:
-    """Builds a COMPOSITE checksum, which is ``base64-N`` over the digests of N parts."""
+    """Builds a COMPOSITE checksum by hashing the concatenated part digests.
+
+    The value has the form ``base64-N``, where N is the number of parts.
+    """
     hasher = new_hasher(algorithm)
     hasher.update(b"".join(digests))
     value = f"{encode_digest(hasher.digest())}-{len(digests)}"

@@ -1,8 +1,8 @@
 """The headers that almost every request has.
 
-A request with only these headers uses no optional feature, so a single subset test replaces a check
-for each feature. Operations must therefore handle these headers in the same way, regardless of the
-result of that test.
+A request with only these headers does not use any optional feature, so operations can skip their
+feature checks after a single subset test. The headers listed here must be handled the same way
+whether or not an operation takes that shortcut.
 """
 
 from __future__ import annotations

@@ -17,7 +17,7 @@ from rucket.wire.http.percent_encoding import percent_decode
 _VERSION_PARAMETER = "?versionId="
 _ARN_PREFIX = "arn:"
 _ADDRESS = re.compile(r"\Ahttps?://[^/?#%]+(?=/)", re.IGNORECASE)
-"""The scheme and host at the start of the source. A URL inside the key is part of the key."""
+"""Matches a leading scheme and host in a copy source, but not a URL within the object key."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -78,7 +78,7 @@ def _default_headers(allowed_origins: Sequence[str], origin: str, headers: list[
     """Allows all methods and headers for the origins in ``server.cors_origins``.
 
     As in MinIO, the response echoes the origin and allows credentials. Rucket's APIs ignore
-    cookies, so a page gains no access without a signature.
+    cookies, so this is safe: a web page must still sign its requests to act as a user.
     """
     if not any(Pattern(each, has_variables=False).matches(origin) for each in allowed_origins):
         return [_VARY] if allowed_origins else []

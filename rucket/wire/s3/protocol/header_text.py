@@ -94,8 +94,9 @@ def _payload(word: re.Match[str]) -> bytes:
 
 
 def _extend_parameters(text: str) -> str:
-    """Adds an RFC 8187 form of each non-ASCII parameter, which clients prefer if they support
-    it.
+    """Rewrites each non-ASCII parameter as an ASCII fallback plus an RFC 8187 encoded value.
+
+    Clients that support RFC 8187 use the encoded value.
     """
     names = {match[1].lower() for match in _PARAMETER.finditer(text)}
 

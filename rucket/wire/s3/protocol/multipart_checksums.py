@@ -1,8 +1,9 @@
 """Checksums for multipart uploads, both for each part and for the completed object.
 
-An upload that requests no algorithm stores CRC64NVME, regardless of what its parts declare. The
-declared checksums are still verified and echoed, and the object gets a full-object checksum.
-Source: S3 User Guide, "Checking object integrity for multipart uploads".
+If an upload is created without a checksum algorithm, Rucket stores CRC64NVME checksums, even if the
+client declares other checksums for the parts. The declared checksums are still verified and echoed,
+and the object gets a full-object checksum. Source: S3 User Guide, "Checking object integrity for
+multipart uploads".
 """
 
 from __future__ import annotations
@@ -31,7 +32,7 @@ _OBJECT_SIZE = "x-amz-mp-object-size"
 
 
 def stored_algorithm(upload: MultipartUpload) -> ChecksumAlgorithm:
-    """Returns the algorithm of the checksums that are stored for an upload's parts."""
+    """Returns the algorithm used to compute the stored checksum for each part of an upload."""
     if not upload.checksum_algorithm:
         return DEFAULT_ALGORITHM
     return ChecksumAlgorithm(upload.checksum_algorithm)

@@ -60,11 +60,11 @@ class EntityTagList:
     weak: frozenset[str] = frozenset()
 
     def matches_strongly(self, etag: str) -> bool:
-        """Whether an existing object's unquoted ``etag`` matches, ignoring weak ETags."""
+        """Whether an existing object's unquoted ``etag`` matches a strong ETag or ``*``."""
         return self.is_any or etag in self.strong
 
     def matches_weakly(self, etag: str) -> bool:
-        """Whether an existing object's unquoted ``etag`` matches, including weak ETags."""
+        """Whether an existing object's unquoted ``etag`` matches any listed ETag or ``*``."""
         return self.is_any or etag in self.strong or etag in self.weak
 
 

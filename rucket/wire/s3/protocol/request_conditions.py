@@ -39,11 +39,12 @@ class RequestConditions(msgspec.Struct, frozen=True, eq=False):
     because every request creates an instance.
 
     Attributes:
-        prefix: for a request that is not a listing, the prefix of a listing that would include the
-            object.
+        prefix: the ``s3:prefix`` value for a request that is not a listing. It is used to check
+            whether the requester may list the object.
         version_id, etag: the values for an object other than the request's own target.
-        is_listing: whether listing parameters are exposed as condition keys. Other operations
-            ignore these parameters, so a client could set them freely to satisfy a condition.
+        is_listing: whether listing parameters are exposed as condition keys. Only listings expose
+            them. Other operations ignore these parameters, so a client could otherwise add them
+            just to satisfy a condition.
     """
 
     request: S3Request
@@ -90,7 +91,7 @@ def access_of(
     Args:
         action: the policy action.
         key: the object key, if it differs from the request's key.
-        prefix: the prefix of a listing that would include the object.
+        prefix: the ``s3:prefix`` value used to check whether the requester may list the object.
         version_id: the version of that object, if the request specifies it.
         etag: the ETag that the object is required to have.
     """

@@ -1,4 +1,4 @@
-"""Request reports for the access log, the metrics and the error log."""
+"""Describes finished requests for the access log, the metrics and the error log."""
 
 from __future__ import annotations
 

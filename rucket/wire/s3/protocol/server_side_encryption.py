@@ -184,7 +184,7 @@ async def encryption_of_write(
 
 
 def check_existing_encryption(bucket: BucketInfo, record: bytes | None) -> None:
-    """Checks that the bucket accepts a new version that reuses an existing encryption record.
+    """Checks that the bucket allows a new version to reuse an existing encryption record.
 
     Raises:
         AccessDenied: the record is for SSE-C, which the bucket blocks.
@@ -202,8 +202,9 @@ def _check_customer_keys_allowed(bucket: BucketInfo) -> None:
 
 
 def encryption_of_read(request: S3Request, context: ServiceContext) -> ObjectEncryption:
-    """Returns the object that decrypts data for a read. It uses the server's keys and any SSE-C
-    keys in the request.
+    """Returns the `ObjectEncryption` used to decrypt data for a read.
+
+    It uses the server's keys and any SSE-C keys in the request.
 
     Raises:
         InvalidArgument, InvalidRequest: a key is invalid or was sent without TLS.
@@ -371,7 +372,10 @@ def _context(headers: Mapping[str, str]) -> bytes:
 
 
 def _customer_key(request: S3Request, settings: ServiceSettings, prefix: str) -> MasterKey | None:
-    """Parses the SSE-C key in the headers with `prefix`. All three headers or none must be set."""
+    """Parses the SSE-C key from the headers that start with `prefix`.
+
+    If any of the three SSE-C headers is present, all three are required.
+    """
     headers = request.headers
     if _CUSTOMER_HEADERS[prefix].isdisjoint(headers):
         return None

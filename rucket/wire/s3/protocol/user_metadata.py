@@ -17,7 +17,9 @@ SIZE_BYTES_MAX = 2 * 1024
 
 
 def collect_user_metadata(headers: Mapping[str, str]) -> dict[str, str]:
-    """Returns the request's decoded user metadata, by lowercase name without the prefix.
+    """Returns the request's decoded user metadata.
+
+    The keys are the lowercase header names without the ``x-amz-meta-`` prefix.
 
     Raises:
         MetadataTooLarge: the names and values exceed 2 KiB in UTF-8.

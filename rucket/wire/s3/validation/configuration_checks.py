@@ -121,8 +121,10 @@ def check_tagging(tagging: Tagging, bucket: BucketInfo, context: ServiceContext)
 def check_ownership(
     controls: OwnershipControls, bucket: BucketInfo, context: ServiceContext
 ) -> OwnershipControls:
-    """Checks that there is exactly one ownership rule. ACLs cannot be disabled while they grant
-    access to other users.
+    """Checks that there is exactly one ownership rule.
+
+    A rule that disables ACLs is rejected if the bucket's ACL still grants access to anyone other
+    than the owner.
     """
     del context
     if len(controls.rule) != 1:

@@ -57,7 +57,7 @@ def check_replication(
     """Validates the rules and returns their stored form, in which every rule has an ID.
 
     Raises:
-        InvalidRequest, InvalidArgument, MalformedXML: S3 would also reject the rules.
+        InvalidRequest, InvalidArgument, MalformedXML: the rules do not meet S3's requirements.
         OperationNotImplemented: a rule uses an unsupported feature.
         AccessDenied: the bucket's owner may not use the target.
     """

@@ -6,10 +6,10 @@
     KeyPrefixEquals docs/   ReplaceKeyWith moved.html           /docs/a ──> /moved.html
     HttpErrorCodeReturnedEquals 404   HostName example.org      /nothing ──> //example.org/nothing
 
-The part of the URL that comes from the visitor is percent-encoded. Configured text keeps all
-characters that are valid in a URL, because many sites replace a prefix with ``#!/`` or ``?key=``.
-Source: S3 User Guide, "Configure redirection rules to use advanced conditional redirects", and RFC
-3986 §2.
+The part of the URL that comes from the visitor is percent-encoded. In the part that comes from the
+rule, all valid URL characters are left unencoded, because many sites replace a prefix with ``#!/``
+or ``?key=``. Source: S3 User Guide, "Configure redirection rules to use advanced conditional
+redirects", and RFC 3986 §2.
 """
 
 from __future__ import annotations

@@ -3,7 +3,7 @@
 A client that requests encryption, a lock or a grant and gets a 200 assumes that it took effect.
 Values that have no effect are accepted. Like S3, Rucket rejects If-None-Match with a specific ETag
 on a write. Clients use this behavior to identify the server. Rucket also rejects partial writes,
-and writes or deletes that use If-Modified-Since or If-Unmodified-Since.
+and writes or deletes that use If-Modified-Since or If-Unmodified-Since (except RenameObject).
 
 Source: S3 API Reference, "PutObject" and "CreateBucket", and S3 User Guide, "Access control list
 (ACL) overview" and "How to prevent object overwrites with conditional writes".

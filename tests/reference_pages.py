@@ -71,7 +71,7 @@ _ADMIN_HEAD: Final = """\
 # Admin API
 
 The commands `rucket admin`, `rucket cluster` and `rucket geo` use a JSON API at the S3 endpoint.
-The root user may send every request. Other users and roles of the root user's account need the
+The root user can call every route. Other users and roles of the root user's account need the
 [admin action](permissions.md#delegating-administration) that is listed with each route.
 Sign each request with AWS Signature Version 4 and the service name `s3`:
 

@@ -148,9 +148,13 @@ class BucketDeclaration(Section):
         if (self.retention_mode is None) != (self.retention_days is None):
             raise ValueError("set both retention_mode and retention_days, or neither")
         if self.retention_mode is not None and not self.object_lock:
-            raise ValueError("a default retention period requires object_lock = true")
+            raise ValueError(
+                "a default retention period requires Object Lock. Set `object_lock = true`"
+            )
         if self.object_lock and "versioning" in self.model_fields_set and not self.versioning:
-            raise ValueError("object_lock requires versioning. Remove versioning = false")
+            raise ValueError(
+                "object_lock requires versioning. Remove the setting `versioning = false`"
+            )
         if self.kms_key_id is not None and self.encryption != "aws:kms":
             raise ValueError('kms_key_id requires encryption = "aws:kms"')
         return self

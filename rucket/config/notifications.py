@@ -137,7 +137,7 @@ class TargetSettings(Section):
             if self.ca_file or self.client_cert:
                 raise ConfigurationError(
                     f"{self.error_prefix}: ca_file or client_cert is set, but the connection "
-                    "does not use TLS. Use an https:// or amqps:// URL, or set tls = true for "
+                    "does not use TLS. Use an https:// or amqps:// URL, or set `tls = true` for "
                     "Kafka"
                 )
             return None

@@ -555,8 +555,8 @@ class Settings(BaseSettings):
         for name, other in used_addresses.items():
             if address.overlaps(other):
                 raise ValueError(
-                    f"{name} conflicts with the geo.regions entry for region {region}, because "
-                    f"both use port {address.port}. Choose another port"
+                    f"{name} uses port {address.port}, but geo.regions assigns the same port to "
+                    f"region {region}. Change one of the two ports"
                 )
         return self
 

@@ -144,8 +144,8 @@ def _check_buckets(region: Region, path: str) -> None:
             if any(user.name == name and user.is_iam for user in region.users):
                 raise TopologyError(
                     field_path,
-                    f"a bucket's settings cannot refer to the user {name!r}. For an IAM user or a "
-                    "user with a `policy`, grant access in an IAM policy instead.",
+                    f"a bucket's settings cannot refer to the user {name!r}, because it is an "
+                    "IAM user. Grant access in the user's `policy` instead.",
                 )
 
 

@@ -223,7 +223,7 @@ class _Session:
         target = self._target
         self._fail(
             f"no queue is bound to the exchange {target.exchange!r} for the routing key "
-            f"{target.routing_key!r}. Bind a queue, or set mandatory = false to discard such "
+            f"{target.routing_key!r}. Bind a queue, or set `mandatory = false` to discard such "
             "messages"
         )
 

@@ -70,6 +70,6 @@ async def _require_lost(context: ServiceContext, number: int) -> None:
     if state != LOST:
         raise InvalidRequest(
             f"This operation applies only to lost devices, but the state of device {number} is "
-            f"{state}. To retire this device, drain it by setting draining = true in "
+            f"{state}. To retire this device, drain it by setting `draining = true` in "
             "storage.devices. Then remove the device and restart the server."
         )

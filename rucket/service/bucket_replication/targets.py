@@ -48,7 +48,7 @@ class SourceVersion:
 
     Attributes:
         rank: The number of newer versions of the key that have the same content.
-        changed: The fields changed in place (`IN_PLACE`) that must be applied to the replica. If
+        changed: The fields that were changed in place and must be updated on the replica. If
             empty, any field may have changed, and the replica's locks may only become stricter.
     """
 

@@ -202,7 +202,8 @@ class DeviceDrain:
                 path = self._mirrors.directory.segment_path(prefix)
                 self._skip(
                     f"mirror {path}",
-                    "the file is locked, or contains an unreadable record that is still in use",
+                    "either the file is locked, or a record in it is still needed but cannot be "
+                    "read",
                 )
 
     def _move_blob(self, source: FileBlobs | MirroredBlobs, blob_id: BlobId) -> Iterator[int]:

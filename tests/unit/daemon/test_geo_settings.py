@@ -37,11 +37,11 @@ def test_a_region_of_several_nodes_is_reached_at_each_of_them():
         ({"regions": [*PLACES, "ap=10.0.0.1:9004"], "secret": SECRET}, "have the same address"),
         (
             {"regions": ["us=127.0.0.1:9000"], "secret": SECRET},
-            "server.bind conflicts with the geo.regions entry",
+            "server.bind uses port",
         ),
         (
             {"regions": ["us=127.0.0.1:9001"], "secret": SECRET},
-            "metrics.port conflicts with the geo.regions entry",
+            "metrics.port uses port",
         ),
         ({"regions": PLACES, "secret": SECRET, "region": "asia"}, "a name from geo.regions"),
         ({"regions": PLACES, "secret": SECRET, "region": "eu"}, "geo.bind is missing"),

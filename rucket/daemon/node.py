@@ -150,9 +150,9 @@ def _warn_of_weak_durability(settings: Settings) -> None:
     strategy = sync.strategy(sync.data)
     if not strategy.is_always:
         _logger.warning(
-            "storage.sync.data is %s: a power failure may damage acknowledged objects. For each "
-            "gateway process and device, the data at risk is %s. Reading a damaged object "
-            "returns an error, never wrong data",
+            "storage.sync.data is %s: a power failure may damage acknowledged objects. On each "
+            "device, each gateway process may lose %s. Reading a damaged object returns an "
+            "error, never wrong data",
             strategy.mode,
             strategy.loss_window()
             if strategy.mode is not SyncMode.NEVER

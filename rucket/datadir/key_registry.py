@@ -105,9 +105,8 @@ class KeyRegistry:
             raise ConfigurationError(
                 "storage.encryption: objects are encrypted under master key "
                 f"{', '.join(missing)}, which is not configured (configured keys: "
-                f"{', '.join(configured) or 'none'}). Add the key to "
-                "storage.encryption.key_file, or set it as storage.encryption.master_key or "
-                f"storage.encryption.previous_keys ({self._path} lists the keys in use)"
+                f"{', '.join(configured) or 'none'}). Provide the missing key through key_file, "
+                f"master_key or previous_keys. The required keys are listed in {self._path}"
             )
 
     def add(self, key_id: bytes, now_ms: int) -> None:

@@ -64,8 +64,8 @@ S3_REGION = Change(
 SUBSTRATE = Change(
     ("substrate",),
     _REFUSED,
-    "`up` cannot migrate data between this machine, hosts and Kubernetes, or to another state "
-    "directory. Deploy a new region, and copy the objects to it.",
+    "`up` cannot move data to a different type of deployment (local, hosts or Kubernetes) or to "
+    "a different state directory. Deploy a new region, and copy the objects to it.",
 )
 KUBERNETES_LOCATION = Change(
     _field_paths(_PODS, "namespace", "context", "values"),

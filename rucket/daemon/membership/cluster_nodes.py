@@ -194,8 +194,7 @@ def _warn_of_placement_mismatch(choice: PlacementChoice, agreed: PlacementChoice
     if agreed not in {None, choice}:
         _logger.warning(
             "this node is configured with the placement %s, but the cluster uses %s. To change "
-            "the cluster's placement, set cluster.copies and cluster.placement to the same "
-            "values on all nodes",
+            "the cluster's placement, update cluster.copies and cluster.placement on every node",
             choice,
             agreed,
         )

@@ -72,8 +72,8 @@ class AuthFailureLog:
         self._line_count += 1
         if self._line_count == LINES_MAX:
             _logger.warning(
-                "temporarily pausing the logging of refused requests, because %d have been "
-                "logged within a minute",
+                "at least %d requests were refused within a minute. Further refusals will not "
+                "be logged for the rest of that minute",
                 LINES_MAX,
             )
         if self._line_count >= LINES_MAX:

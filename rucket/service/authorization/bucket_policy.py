@@ -358,7 +358,7 @@ def _statement(number: int, item: dict[str, Any], *, has_variables: bool) -> Sta
     effect = effect_of(item)
     principals, excludes_principals = element_or_negation(item, "Principal")
     if excludes_principals and effect is Effect.ALLOW:
-        raise MalformedPolicy("Allow with NotPrincipal is not allowed.")
+        raise MalformedPolicy("NotPrincipal can be used only in a Deny statement.")
     actions, excludes_actions = element_or_negation(item, "Action")
     resources, excludes_resources = element_or_negation(item, "Resource")
     return Statement(

@@ -435,9 +435,9 @@ def _checksum_matches(part: Part, requested_part: RequestedPart, upload: Multipa
     algorithm, stored = upload.checksum_algorithm, part.checksum
     if not requested_part.checksums and upload.checksum_type == ChecksumType.COMPOSITE.value:
         raise InvalidRequest(
-            f"The upload was created using a {algorithm.lower()} checksum. The complete request "
-            "must include the checksum for each part. It was missing for part "
-            f"{requested_part.part_number} in the request."
+            f"The upload was created using a {algorithm.lower()} checksum. The "
+            "CompleteMultipartUpload request must include the checksum for each part. It was "
+            f"missing for part {requested_part.part_number} in the request."
         )
     for name, value in requested_part.checksums:
         if algorithm and name != algorithm:

@@ -104,7 +104,8 @@ def response_overrides(parameters: QueryParameters, *, is_anonymous: bool) -> di
             continue
         if is_anonymous:
             raise InvalidRequest(
-                "Request specific response headers cannot be used for anonymous GET requests."
+                "Anonymous requests cannot override response headers. Sign the request, or "
+                "remove the response-* query parameters."
             )
         if not is_header_value(value):
             raise InvalidArgument(

@@ -55,8 +55,8 @@ def multiple_mechanisms_error(authorization: str) -> InvalidArgument:
     requester.
     """
     return InvalidArgument(
-        "Only one auth mechanism allowed; only the X-Amz-Algorithm query parameter, Signature "
-        "query string parameter or the Authorization header should be specified",
+        "Only one auth mechanism allowed. Use the X-Amz-Algorithm query parameter, the "
+        "Signature query parameter or the Authorization header.",
         ArgumentName="Authorization",
         ArgumentValue=authorization,
     )

@@ -158,7 +158,7 @@ def parse_credential(
         )
     if terminator != "aws4_request":
         raise MalformedAuthFieldError(
-            f'incorrect terminal "{terminator}". This endpoint uses "aws4_request".'
+            f'the credential scope must end with "aws4_request", not "{terminator}".'
         )
     return CredentialScope(access_key_id, day, scope_region, service)
 

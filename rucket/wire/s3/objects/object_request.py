@@ -196,8 +196,8 @@ def requested_tags(headers: Mapping[str, str]) -> dict[str, str]:
     if not text:
         return {}
     refusal = InvalidArgument(
-        "The header 'x-amz-tagging' shall be encoded as UTF-8 then URLEncoded URL query "
-        "parameters without tag name duplicates.",
+        "The x-amz-tagging header must be a URL-encoded query string in UTF-8, such as a=1&b=2. "
+        "Each tag key must be unique.",
         ArgumentName="x-amz-tagging",
         ArgumentValue=text,
     )
@@ -226,7 +226,7 @@ def _requested_retention(headers: Mapping[str, str], context: ServiceContext) ->
     until_ms = parse_iso8601(until)
     if until_ms is None or until_ms <= context.clock.wall_ms():
         raise InvalidArgument(
-            "The retain until date must be in the future!",
+            "The retain-until date must be in the future.",
             ArgumentName=LOCK_UNTIL,
             ArgumentValue=until,
         )
@@ -239,7 +239,7 @@ def _requested_legal_hold(headers: Mapping[str, str]) -> bool | None:
         return None
     if status not in ("ON", "OFF"):
         raise InvalidArgument(
-            "Legal Hold must be either of 'ON' or 'OFF'",
+            "The legal hold status must be 'ON' or 'OFF'.",
             ArgumentName=LEGAL_HOLD,
             ArgumentValue=status,
         )
@@ -433,7 +433,7 @@ def requested_count(request: S3Request, name: str, default: int) -> int:
     number = parse_number(text, _COUNT_DIGITS_MAX)
     if number is None:
         raise InvalidArgument(
-            f"Provided {name} not an integer or within integer range",
+            f"The value of {name} is not an integer, or is out of range.",
             ArgumentName=name,
             ArgumentValue=text,
         )

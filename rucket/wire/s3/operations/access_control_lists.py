@@ -77,5 +77,7 @@ async def _requested_acl(
     requested = acl_of_headers(request.headers, context)
     document = await read_small_body(request.body, ACL_SIZE_BYTES_MAX)
     if requested and document:
-        raise InvalidRequest("This request does not support content")
+        raise InvalidRequest(
+            "Specify the ACL either in the request headers or in the body, but not in both."
+        )
     return requested or acl_of_document(document, context, owner_id)

@@ -76,7 +76,7 @@ async def put_object_retention(request: S3Request, context: ServiceContext) -> S
         raise MalformedXML
     if requested.mode is not None and until_ms <= context.clock.wall_ms():
         raise InvalidArgument(
-            "The retain until date must be in the future!",
+            "The retain-until date must be in the future.",
             ArgumentName="RetainUntilDate",
             ArgumentValue=requested.retain_until_date or "",
         )

@@ -67,8 +67,7 @@ async def post_object(request: S3Request, context: ServiceContext) -> S3Response
     fields = form.fields
     if not fields.get("key"):
         raise InvalidArgument(
-            "Bucket POST must contain a field named 'key'.  If it is specified, please check "
-            "the order of the fields.",
+            "Bucket POST must contain a field named 'key'. This field must come before the file.",
             ArgumentName="key",
         )
     for name, value in fields.items():

@@ -43,7 +43,7 @@ def parse_limit(
         return default
     digits = text.removeprefix("-")
     if not (digits.isascii() and digits.isdigit()) or len(digits) > _DIGITS_MAX:
-        raise _invalid(name, text, "Provided {name} not an integer or within integer range")
+        raise _invalid(name, text, "The value of {name} is not an integer, or is out of range.")
     number = int(text)
     if not minimum <= number <= _NUMBER_MAX:
         message = f"Argument {{name}} must be an integer between {minimum} and {_NUMBER_MAX}"

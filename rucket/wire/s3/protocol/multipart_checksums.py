@@ -68,8 +68,8 @@ class CompletionHeaders:
         checksum_type = upload.checksum_type or ChecksumType.FULL_OBJECT.value
         if self._type is not None and self._type.upper() != checksum_type:
             raise InvalidRequest(
-                f"The upload was created using the {checksum_type} checksum mode. The complete "
-                "request must use the same checksum mode."
+                f"The upload was created using the {checksum_type} checksum mode. The "
+                "CompleteMultipartUpload request must use the same checksum mode."
             )
         checksum = _checksum(algorithm, checksum_type, parts)
         if checksum is not None:

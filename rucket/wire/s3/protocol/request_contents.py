@@ -63,8 +63,7 @@ async def check_contents(
         body = request.body
         if body.size_bytes or (body.size_bytes is None and await body.read()):
             raise InvalidRequest(
-                "The request included a body. Requests of this type must not include a non-empty "
-                "body."
+                "The request included a body, but this operation does not accept one."
             )
         return
     headers = request.headers

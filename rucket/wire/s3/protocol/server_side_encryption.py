@@ -365,8 +365,8 @@ def _context(headers: Mapping[str, str]) -> bytes:
         raise _invalid(
             _KMS_CONTEXT,
             text,
-            "The header 'x-amz-server-side-encryption-context' shall be Base64-encoded UTF-8 "
-            "string holding JSON which represents a map",
+            "The x-amz-server-side-encryption-context header must be a Base64-encoded JSON "
+            "object with string values.",
         )
     return json.dumps(context, sort_keys=True).encode()
 

@@ -11,7 +11,7 @@ if TYPE_CHECKING:
     from rucket_platform.clients.connection import Connection
 
 MESSAGE_KEY = "rucket_recording"
-"""The key of the recording in a worker's reports to the Locust master."""
+"""Workers send their results to the Locust master under this key."""
 
 WRONG_BYTES = "WrongBytes"
 """The error code for a read that returned different bytes than were written."""

@@ -22,7 +22,9 @@ reserved space, which takes at most one eighth of each device.
 
 
 def is_in_full_minority(devices: Callable[[], Sequence[DeviceView]], members: Members) -> bool:
-    """Returns whether this node is full while a majority of the nodes has free space. Blocks.
+    """Returns whether this node is full while a majority of the nodes has free space.
+
+    This call blocks.
 
     This can be true for only a minority of the nodes. If the whole cluster is full, it is false on
     every node, so the cluster keeps serving reads and deletions.

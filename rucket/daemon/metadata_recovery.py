@@ -89,7 +89,10 @@ async def await_metadata_source(
 
 
 def can_build_index(directory: DataDirectory, disk: Disk) -> bool:
-    """Whether the log is intact and reaches back to the first record or to a checkpoint. Blocks."""
+    """Whether the log is intact and reaches back to the first record or to a checkpoint.
+
+    This call blocks.
+    """
     log = check_log(disk, directory.log)
     checkpoints = list_checkpoints(disk, directory.checkpoints)
     return bool(log.segment_count) and can_be_rebuilt(log, checkpoints)

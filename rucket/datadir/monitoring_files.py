@@ -44,7 +44,7 @@ class MonitoringFiles:
         self.bucket_sizes = BucketSizeFiles(OsDisk(), posixpath.join(history, "buckets"))
 
     def respond(self, query: str) -> bytes:
-        """Returns the JSON response to a `ClusterMonitoring` query. Blocks.
+        """Returns the JSON response to a `ClusterMonitoring` query. This call blocks.
 
         Raises:
             FileNotFoundError: this release does not know the query.

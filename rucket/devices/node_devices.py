@@ -223,7 +223,7 @@ class NodeDevices:
         return any(each.may_have_stored(blob_id) for each in self.forgotten)
 
     def close(self) -> None:
-        """Syncs all blobs and closes open files. Blocks.
+        """Syncs all blobs and closes open files. This call blocks.
 
         A failed sync is reported in the usual way but is not raised, because no request is waiting.
         """

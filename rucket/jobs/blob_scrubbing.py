@@ -35,7 +35,10 @@ _CHUNK_SIZE_BYTES: Final = 1024 * 1024
 
 
 def key_at_fraction(index: IndexReader, fraction: float) -> bytes:
-    """Returns a scan position roughly `fraction` of the way through the sorted blob IDs. Blocks."""
+    """Returns a scan position roughly `fraction` of the way through the sorted blob IDs.
+
+    This call blocks.
+    """
     prefixes: list[bytes] = []
     position: bytes | None = b""
     try:

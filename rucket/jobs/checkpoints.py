@@ -77,8 +77,8 @@ class CheckpointJob:
     Attributes:
         log_bytes_min: Minimum WAL growth between checkpoints.
         index: A dedicated index reader.
-        log_bytes_after: Returns the size of the WAL after a given record. Blocks.
-        index_size_bytes: Returns the size of the index. Blocks.
+        log_bytes_after: Returns the size of the WAL after a given record. This call blocks.
+        index_size_bytes: Returns the size of the index. This call blocks.
         commits: Used to sync the WAL before each checkpoint, so that the previous checkpoint
             contains nothing that a power failure could remove from the WAL.
     """

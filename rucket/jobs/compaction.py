@@ -31,7 +31,7 @@ _ROWS_PER_SCAN: Final = 1000
 
 
 def referenced_blobs(index: IndexReader, prefix: bytes) -> Iterator[bytes]:
-    """Yields the referenced blob IDs that start with `prefix`, in order. Blocks.
+    """Yields the referenced blob IDs that start with `prefix`, in order. This call blocks.
 
     Raises:
         CorruptionError: Index rows cannot be read.
@@ -48,7 +48,10 @@ class OpenSegments(Protocol):
     """The segment files that are open for reading."""
 
     def close_removed(self) -> None:
-        """Closes removed segments, which occupy disk space while they are open. Blocks."""
+        """Closes removed segments, which occupy disk space while they are open.
+
+        This call blocks.
+        """
         ...
 
 
@@ -64,7 +67,7 @@ class Compaction(Protocol):
     """Compacts the segments of a device."""
 
     def step(self) -> int:
-        """Performs a bounded amount of work. Blocks.
+        """Performs a bounded amount of work. This call blocks.
 
         Returns:
             The number of bytes read and written, or 0 when a pass over all segments is complete.

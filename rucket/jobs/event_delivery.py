@@ -47,7 +47,7 @@ class EventSink(Protocol):
     """The receiver of events."""
 
     def deliver(self, events: Sequence[Event]) -> None:
-        """Delivers events in order and waits until the sink has accepted them. Blocks.
+        """Delivers events in order and waits until the sink has accepted them. This call blocks.
 
         Raises:
             DeliveryFailedError: The delivery failed or its outcome is unknown.

@@ -92,7 +92,7 @@ class GarbageCollector:
 
     Args:
         lowest_watermark_hlc: Returns the lowest watermark of the other processes, or None if there
-            is none (`rucket.service.open_readers`). Blocks.
+            is none (`rucket.service.open_readers`). This call blocks.
     """
 
     def __init__(

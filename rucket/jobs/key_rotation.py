@@ -85,7 +85,7 @@ class KeyRotation:
 
         Args:
             previous_key_ids: IDs of the master keys to retire.
-            unregister_keys: Removes the given keys from the list of keys in use. Blocks.
+            unregister_keys: Removes the given keys from the list of keys in use. This call blocks.
         """
         names = ", ".join(key_id.hex() for key_id in previous_key_ids)
         _logger.info(

@@ -87,7 +87,7 @@ class MissedDeletions:
         return StepResult(INTERVAL_S if self._position == applied else _STEP_PAUSE_S, len(entries))
 
     def _read(self, applied: int) -> Sequence[LogEntry]:
-        """Reads the next committed records, if any are available. Blocks."""
+        """Reads the next committed records, if any are available. This call blocks."""
         while self._position < applied:
             try:
                 return self._log.read(self._position, applied, _STEP_SIZE_BYTES)

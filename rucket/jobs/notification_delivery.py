@@ -137,7 +137,7 @@ class NotificationDelivery:
         self._metrics.set_backlog(0, 0)
 
     def _poll(self) -> bool:
-        """Returns whether the cluster supports notifications. Blocks.
+        """Returns whether the cluster supports notifications. This call blocks.
 
         Also updates the metric that shows when notifications were last lost.
         """
@@ -146,7 +146,7 @@ class NotificationDelivery:
             return cluster_version(snapshot) >= NOTIFICATIONS_VERSION
 
     def _select(self, records: RecordBatch) -> deque[tuple[Notification, bool]]:
-        """Returns the unsent notifications. Blocks.
+        """Returns the unsent notifications. This call blocks.
 
         Each is paired with a flag that shows whether the bucket's owner may use the target.
         """

@@ -93,7 +93,7 @@ class LayoutCheck(Protocol):
 
     def is_as_safe(self, blob_id: BlobId, other_id: BlobId) -> bool:
         """Returns whether the first blob currently tolerates as many node failures as the second
-        blob. Blocks.
+        blob. This call blocks.
 
         The result is also True if the first blob has reached its own maximum redundancy.
         """
@@ -116,7 +116,7 @@ class Widening(Protocol):
         ...
 
     def has_capacity(self) -> bool:
-        """Whether all nodes have enough free space. Blocks."""
+        """Whether all nodes have enough free space. This call blocks."""
         ...
 
 

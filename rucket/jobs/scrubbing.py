@@ -151,7 +151,8 @@ class ScrubPorts:
 
     Attributes:
         index: A dedicated reader, because the scrubber uses it in worker threads.
-        index_problems: Checks the index for structural damage, which may hide rows. Blocks.
+        index_problems: Checks the index for structural damage, which may hide rows. This call
+            blocks.
         blobs: All blobs on this node.
         whole_blobs: The blobs that this node stores at full size, as opposed to fragments. None
             means all blobs.
@@ -249,7 +250,7 @@ class Scrubber:
 
     def _verify_and_report(self, cursor: ScrubCursor) -> ScrubStepResult:
         """Verifies the next batch of rows or blobs, and reports the state of the index to the
-        `IndexRepairer`. Blocks.
+        `IndexRepairer`. This call blocks.
         """
         repair = self._ports.index_repair
         if repair is None:
@@ -365,7 +366,7 @@ class Scrubber:
 
     def _isolate(self, finding: Finding, used_by: list[BlobUser]) -> str:
         """Quarantines a damaged blob and returns a description of the result for the log.
-        Blocks.
+        This call blocks.
         """
         if finding.blob_id is None:
             if self._ports.index_repair is not None:

@@ -71,7 +71,7 @@ class TraceCollector:
         self.host = self._client.host
 
     def export(self, spans: Sequence[FinishedSpan]) -> CollectorResponse:
-        """Exports spans to the collector. Blocks.
+        """Exports spans to the collector. This call blocks.
 
         Raises:
             DeliveryFailedError: the collector is temporarily unavailable or did not respond. It may

@@ -66,7 +66,7 @@ class Webhook:
     def post(self, body: bytes, content_type: str, description: str) -> None:
         """Posts a signed message.
 
-        The `description` argument is used in error reports. Blocks.
+        The `description` argument is used in error reports. This call blocks.
 
         Raises:
             DeliveryFailedError: the delivery failed or its outcome is unknown.

@@ -37,7 +37,7 @@ class Readings:
 
     @classmethod
     def collect(cls, sources: Iterable[Collector]) -> Readings:
-        """Reads the current values from `sources`. Blocks."""
+        """Reads the current values from `sources`. This call blocks."""
         families = (family for source in sources for family in source.collect())
         return cls((each.name, each.labels, each.value) for f in families for each in f.samples)
 

@@ -12,7 +12,7 @@ class AuditSink(Protocol):
     """A file or a webhook that receives audit records."""
 
     def write(self, lines: Sequence[bytes], *, are_changes: bool) -> None:
-        """Delivers JSON lines, each of which ends in a newline. Blocks.
+        """Delivers JSON lines, each of which ends in a newline. This call blocks.
 
         Args:
             are_changes: whether the lines record changes. Such lines must be durable when the call

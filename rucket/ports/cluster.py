@@ -186,7 +186,7 @@ class RepairBacklog(Protocol):
     """The repair backlog and health of all nodes."""
 
     def backlogs(self) -> dict[str, Backlog]:
-        """The backlog of each node, by name. Blocks.
+        """The backlog of each node, by name. This call blocks.
 
         If a peer is unreachable, this node counts the missing blobs on the peer's behalf. The peer
         is omitted from the result until that count is complete.
@@ -198,7 +198,7 @@ class RepairBacklog(Protocol):
     ) -> list[BlobRedundancy]:
         """Asks `nodes` which fragments and replicas of the given blobs they hold.
 
-        Blocks.
+        This call blocks.
         """
         ...
 
@@ -206,7 +206,7 @@ class RepairBacklog(Protocol):
         self, blob_ids: Sequence[BlobId], nodes: Collection[str], excluded: Collection[str]
     ) -> list[BlobRedundancy]:
         """Like `redundancy`, but queries only the nodes that are assigned to each blob's placement
-        group. Blocks.
+        group. This call blocks.
 
         The other nodes are reported as unreachable, so all counts are lower bounds.
         """
@@ -220,11 +220,17 @@ class RepairBacklog(Protocol):
         ...
 
     def writable_nodes(self) -> set[str]:
-        """Returns the reachable nodes that have at least one device accepting blobs. Blocks."""
+        """Returns the reachable nodes that have at least one device accepting blobs.
+
+        This call blocks.
+        """
         ...
 
     def locate(self, blob_ids: Sequence[BlobId]) -> list[LocatedBlob]:
-        """Returns the nodes that store each blob and the nodes that should store it. Blocks."""
+        """Returns the nodes that store each blob and the nodes that should store it.
+
+        This call blocks.
+        """
         ...
 
     def moved_share(self, nodes: Sequence[ClusterNode]) -> float:

@@ -90,6 +90,6 @@ class Jobs(Protocol):
     def status(self) -> dict[str, tuple[JobStatus, ...] | None]:
         """Returns each node's job status, or None for an unreachable node.
 
-        The status may be a few seconds old. Blocks.
+        The status may be a few seconds old. This call blocks.
         """
         ...

@@ -32,7 +32,7 @@ class KeyService(Protocol):
         """Generates a random 32-byte key.
 
         Returns the plaintext key and an encrypted copy. The copy is encrypted under `key_id` and
-        bound to `context`. Blocks.
+        bound to `context`. This call blocks.
 
         Raises:
             KMSNotFoundException: the KMS key does not exist.
@@ -44,8 +44,8 @@ class KeyService(Protocol):
     def decrypt_key(self, key_id: str, sealed: bytes, context: bytes) -> bytes:
         """Decrypts a key created by `generate_key`.
 
-        Blocks. With the wrong context, a KMS may return a different key, which then fails to
-        decrypt anything.
+        This call blocks. With the wrong context, a KMS may return a different key, which then fails
+        to decrypt anything.
 
         Raises:
             KMSNotFoundException: the KMS key no longer exists.

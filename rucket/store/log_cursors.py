@@ -102,7 +102,7 @@ class CursorLogRetention:
     def first_needed(self) -> int | None:
         """Returns the first record that is still needed, or None if there are no consumers.
 
-        Blocks.
+        This call blocks.
         """
         needed = [self._first_needed_by(name) for name in self._cursors.names()]
         if not needed:

@@ -77,7 +77,7 @@ class DocumentFormat(Generic[T]):
             raise CorruptionError(name, "the content is invalid") from error
 
     def read(self, disk: Disk, path: str) -> T:
-        """Reads and decodes a document file. Blocks.
+        """Reads and decodes a document file. This call blocks.
 
         Raises:
             FileNotFoundError: The file does not exist.
@@ -96,7 +96,7 @@ def _checksum(content: object) -> int:
 
 
 def read_small_file(disk: Disk, path: str) -> bytes:
-    """Reads the entire contents of a small file. Blocks.
+    """Reads the entire contents of a small file. This call blocks.
 
     Raises:
         FileNotFoundError: The file does not exist.
@@ -107,7 +107,7 @@ def read_small_file(disk: Disk, path: str) -> bytes:
 
 
 def create_small_file(disk: Disk, path: str, data: Buffer) -> None:
-    """Atomically and durably creates a file that does not exist yet. Blocks.
+    """Atomically and durably creates a file that does not exist yet. This call blocks.
 
     Raises:
         StorageFullError, DeviceError: The file cannot be written.
@@ -121,7 +121,7 @@ def create_small_file(disk: Disk, path: str, data: Buffer) -> None:
 
 
 def replace_small_file(disk: Disk, path: str, data: Buffer) -> None:
-    """Atomically and durably writes a small file in an existing directory. Blocks.
+    """Atomically and durably writes a small file in an existing directory. This call blocks.
 
     Raises:
         StorageFullError, DeviceError: The file cannot be written. The old file is kept.
@@ -133,7 +133,7 @@ def replace_small_file(disk: Disk, path: str, data: Buffer) -> None:
 
 
 def rewrite_file(disk: Disk, path: str, data: Buffer) -> None:
-    """Writes and syncs a file, replacing any file left by a crash. Blocks.
+    """Writes and syncs a file, replacing any file left by a crash. This call blocks.
 
     The directory is not synced.
     """
@@ -145,7 +145,10 @@ def rewrite_file(disk: Disk, path: str, data: Buffer) -> None:
 
 
 def list_directory_or_empty(disk: Disk, directory: str) -> list[str]:
-    """Returns the sorted names in a directory, or an empty list if it is missing. Blocks."""
+    """Returns the sorted names in a directory, or an empty list if it is missing.
+
+    This call blocks.
+    """
     try:
         return disk.list_directory(directory)
     except FileNotFoundError:

@@ -61,7 +61,10 @@ class LogRetention(Protocol):
     """A log consumer that reports which records it still needs, so that they are retained."""
 
     def first_needed(self) -> int | None:
-        """Returns the first record that is still needed, or None if no record is needed. Blocks."""
+        """Returns the first record that is still needed, or None if no record is needed.
+
+        This call blocks.
+        """
         ...
 
 
@@ -111,7 +114,7 @@ class Store:
         self.applied_sequence_number = 0
 
     def recover(self, acknowledged: int = 0) -> int:
-        """Replays the log into the index. Blocks.
+        """Replays the log into the index. This call blocks.
 
         By default, records are durable before they are applied. So if the index or `acknowledged`
         is ahead of the log, the log must have lost records. Recovery then stops, because continuing

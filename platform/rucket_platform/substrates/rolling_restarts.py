@@ -81,7 +81,9 @@ def ensure_rolling(
 
 @contextmanager
 def wait_to_restart(plan: NodePlan, peers: Peers) -> Iterator[bool]:
-    """Wait until a running node may restart, and yield whether `ok-to-stop` was required.
+    """Wait until it is safe to restart a running node.
+
+    Yields True if the node had to pass the `ok-to-stop` check.
 
     Raises:
         SubstrateError: The node cannot be stopped safely.

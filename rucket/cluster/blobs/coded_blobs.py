@@ -247,7 +247,7 @@ class FragmentReader:
 def find_fragments(
     blob_id: BlobId, coder: Coder, local: Blobs, peers: Sequence[BlobPeer]
 ) -> tuple[FragmentReader, int]:
-    """Returns the fragments and the size of a blob. Blocks.
+    """Returns the fragments and the size of a blob. This call blocks.
 
     Raises:
         DeviceUnavailableError: No reachable node has a fragment, and a node is unreachable.

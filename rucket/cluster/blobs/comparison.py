@@ -71,7 +71,7 @@ class _Listing:
         return self._is_at_end or (self._last is not None and blob_id <= self._last)
 
     def advance(self) -> None:
-        """Lists the next page. Blocks."""
+        """Lists the next page. This call blocks."""
         listed = self._local.list_ids(self._last, _IDS_PER_LIST)
         self.page = {blob_id for blob_id, _ in listed}
         self._last, self._is_at_end = (listed[-1][0], False) if listed else (None, True)

@@ -57,7 +57,10 @@ def group_holders(cluster_map: ClusterMap, group: int, fragment_count: int) -> S
 
 
 def referenced_among(index: IndexReader, blob_ids: Iterable[BlobId]) -> list[BlobId]:
-    """Filters the given blobs, keeping only those that the index still references. Blocks."""
+    """Filters the given blobs, keeping only those that the index still references.
+
+    This call blocks.
+    """
     with index.snapshot() as snapshot:
         return [each for each in blob_ids if reference_count(snapshot, each)]
 
@@ -124,7 +127,7 @@ class GroupScan:
         self._empty_count = 0
 
     def next_page(self) -> list[BlobId]:
-        """Does a bounded amount of work, and returns the references found. Blocks.
+        """Does a bounded amount of work, and returns the references found. This call blocks.
 
         An empty page does not mean that the scan is complete.
 

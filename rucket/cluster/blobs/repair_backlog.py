@@ -44,8 +44,9 @@ class ClusterRepairBacklog(RepairBacklog):
     """Implements the `RepairBacklog` port.
 
     Args:
-        local_report: Returns the report of this node. Blocks.
-        missing_by_node: Returns the number of missing blobs for each node that is down. Blocks.
+        local_report: Returns the report of this node. This call blocks.
+        missing_by_node: Returns the number of missing blobs for each node that is down. This call
+            blocks.
         store: The local blob store.
     """
 

@@ -34,7 +34,7 @@ class WideningPolicy:
     Args:
         delay_s: how long to wait before re-encoding. Throughout this time, all nodes must be
             reachable and the placement must not change.
-        local_usage: returns the used and total space of this node. Blocks.
+        local_usage: returns the used and total space of this node. This call blocks.
     """
 
     def __init__(

@@ -253,7 +253,9 @@ class CatchUp:
 
 
 def _read_chunk(tail: LogTail, request: Fetch, last: int) -> list[LogEntry]:
-    """Reads the next batch of commands after the requester's position, up to `last`. Blocks.
+    """Reads the next batch of commands after the requester's position, up to `last`.
+
+    This call blocks.
 
     Raises:
         LogPositionLostError: The WAL does not reach back that far.

@@ -51,7 +51,7 @@ class CommittedCommands:
         return self.log.last_sequence_number()
 
     def open(self, applied: int, applied_hlc: int) -> None:
-        """Opens the WAL. Blocks.
+        """Opens the WAL. This call blocks.
 
         `applied` is the sequence number of the last command that the index has applied.
 

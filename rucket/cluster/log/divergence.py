@@ -269,7 +269,10 @@ class DivergenceDetector:
         self._is_looking_up = False
 
     def _read_tip(self, number: int) -> Tip | None:
-        """Reads a command from the write-ahead log. Returns None if it is unavailable. Blocks."""
+        """Reads a command from the write-ahead log.
+
+        Returns None if it is unavailable. This call blocks.
+        """
         try:
             with closing(LogTail(self._ports.disk, self._ports.log_directory)) as tail:
                 return tip_of(tail.read(number - 1, number, 1)[0])

@@ -75,7 +75,9 @@ class ClusterLogReader(LogReader):
 def read_for_peers(
     disk: Disk, directory: str, open_index: Callable[[], ClosableIndex], after: int
 ) -> Sequence[LogEntry]:
-    """Serves another node's request for the WAL records after the given sequence number. Blocks.
+    """Serves another node's request for the WAL records after the given sequence number.
+
+    This call blocks.
 
     Raises:
         LogPositionLostError: The records were discarded or have not been applied yet.

@@ -243,7 +243,7 @@ class ReplicatedLog(Log, LinkHandler, CatchUpHost):
 
     # --- Opening
     def open(self, applied: int, applied_hlc: int) -> None:
-        """Opens the Raft log and the WAL. Blocks.
+        """Opens the Raft log and the WAL. This call blocks.
 
         Committed commands that the WAL lost in a power failure are restored from the Raft log.
 

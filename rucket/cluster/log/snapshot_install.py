@@ -58,13 +58,13 @@ class SnapshotPaths:
 
 
 def newest_checkpoint(disk: Disk, directory: str) -> int:
-    """Returns the position of the newest checkpoint, or 0 if there is none. Blocks."""
+    """Returns the position of the newest checkpoint, or 0 if there is none. This call blocks."""
     checkpoints = list_checkpoints(disk, directory)
     return checkpoints[-1].position if checkpoints else 0
 
 
 def read_checkpoint_chunk(disk: Disk, directory: str, request: FetchCheckpoint) -> CheckpointPiece:
-    """Reads a chunk of a checkpoint for another node. Blocks."""
+    """Reads a chunk of a checkpoint for another node. This call blocks."""
     for checkpoint in list_checkpoints(disk, directory):
         if checkpoint.position == request.position:
             with suppress(FileNotFoundError), closing(disk.open(checkpoint.path)) as file:
@@ -90,7 +90,7 @@ class IncomingSnapshot:
             self._file = None
 
     def write_chunk(self, chunk: CheckpointPiece) -> bool:
-        """Stores a chunk, and returns whether the checkpoint is complete. Blocks.
+        """Stores a chunk, and returns whether the checkpoint is complete. This call blocks.
 
         Raises:
             CorruptionError: The received checkpoint is invalid and has been removed.

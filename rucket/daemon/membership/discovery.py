@@ -245,7 +245,9 @@ class MemberWatch:
         self._unknown_nodes: list[str] = []
 
     def check(self, added: Collection[str] = ()) -> MemberAddresses:
-        """Returns the nodes with their current addresses, and records any changes. Blocks.
+        """Returns the nodes with their current addresses, and records any changes.
+
+        This call blocks.
 
         Args:
             added: the cluster's current nodes. Nodes that joined after the first start are also

@@ -38,8 +38,8 @@ class LocalState(NamedTuple):
     """The local state that is needed to decide whether to mark a node as out.
 
     Attributes:
-        disk_usage: returns the used and total space of the node's devices. Blocks.
-        has_storage: returns whether any of the node's devices accepts blobs. Blocks.
+        disk_usage: returns the used and total space of the node's devices. This call blocks.
+        has_storage: returns whether any of the node's devices accepts blobs. This call blocks.
         observer: publishes this node's view, so that the leader can request it.
     """
 
@@ -122,7 +122,10 @@ async def _check_nodes(
 
 
 def _fetch_reports(members: Members) -> dict[str, NodeReport | None]:
-    """Requests a status report from each peer, and omits the peers that do not respond. Blocks."""
+    """Requests a status report from each peer, and omits the peers that do not respond.
+
+    This call blocks.
+    """
     reports: dict[str, NodeReport | None] = {}
     for member in members.peers:
         with suppress(DeviceError):
@@ -131,7 +134,7 @@ def _fetch_reports(members: Members) -> dict[str, NodeReport | None]:
 
 
 def _fill_ratio(members: Members, local_usage: Callable[[], DiskUsage]) -> float | None:
-    """Returns the fraction of disk space in use across all reachable nodes. Blocks.
+    """Returns the fraction of disk space in use across all reachable nodes. This call blocks.
 
     The result is None if the usage is unknown.
     """

@@ -53,7 +53,7 @@ class BucketAccessLogs:
         self._buffered_bytes += sum(map(len, lines))
 
     def flush(self) -> None:
-        """Writes the buffered lines. Blocks."""
+        """Writes the buffered lines. This call blocks."""
         lines, self._buffer, self._buffered_bytes = self._buffer, [], 0
         try:
             if not lines:
@@ -66,7 +66,7 @@ class BucketAccessLogs:
             self._record_dropped(lines, str(error))
 
     def close(self) -> None:
-        """Writes the remaining lines and closes the spool file. Blocks."""
+        """Writes the remaining lines and closes the spool file. This call blocks."""
         self.flush()
         self._writer.finish()
 

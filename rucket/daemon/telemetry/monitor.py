@@ -106,7 +106,7 @@ class Monitor:
     def sample(self, devices: Sequence[DeviceView], *, is_due: bool = True) -> None:
         """Updates the status, and also the history if a sampling interval has just ended.
 
-        Blocks.
+        This call blocks.
         """
         readings = Readings.collect([*self._sources, DeviceMetrics(lambda: devices)])
         now_ms, state = self._context.clock.wall_ms(), self._state

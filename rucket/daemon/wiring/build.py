@@ -169,7 +169,7 @@ class NodeParts:
     def install_snapshot(self) -> None:
         """Replaces the log and the index with a pending snapshot from another node, if any.
 
-        Call this before any other method. Blocks.
+        Call this before any other method. This call blocks.
 
         Raises:
             CorruptionError: the snapshot is corrupt.
@@ -178,7 +178,9 @@ class NodeParts:
             install_snapshot(self.disk, self.member.paths, self.index, SystemRandom())
 
     def open(self) -> int:
-        """Opens the log, runs recovery and returns the number of replayed records. Blocks.
+        """Opens the log, runs recovery and returns the number of replayed records.
+
+        This call blocks.
 
         Raises:
             CorruptionError: the log or the index is corrupt or incomplete. Nothing was changed.

@@ -218,7 +218,7 @@ async def serve_replicas(
 
 
 def total_disk_usage(devices: Callable[[], Sequence[DeviceView]]) -> DiskUsage:
-    """Returns the combined used and total capacity of all devices. Blocks."""
+    """Returns the combined used and total capacity of all devices. This call blocks."""
     views = devices()
     used_bytes = sum(each.used_bytes for each in views)
     return DiskUsage(used_bytes, used_bytes + sum(each.free_bytes for each in views))

@@ -422,12 +422,13 @@ def unknown_targets_job(context: ServiceContext) -> Job:
 
 
 async def end_unknown_streams(context: ServiceContext) -> list[tuple[str, str]]:
-    """Ends the streams of targets that are not configured.
+    """Ends the streams of targets that have been removed from the settings.
 
     If such a target is configured again, all versions are compared.
 
     Returns:
-        A (bucket name, target name) pair for each unconfigured target in each bucket's rules.
+        A (bucket name, target name) pair for each target that a bucket's rules use but the settings
+        do not define.
     """
     known = {"", *context.settings.replication_targets}
     with context.index.snapshot() as snapshot:

@@ -8,7 +8,7 @@ from rucket.net.metadata_addresses import is_metadata_address
 
 
 def resolve_broker(host: str, port: int) -> list[str]:
-    """Returns the IP addresses of a broker. Blocks.
+    """Returns the IP addresses of a broker. This call blocks.
 
     Raises:
         OSError: the name cannot be resolved, or any of its addresses is a metadata service.

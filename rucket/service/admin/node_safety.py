@@ -62,7 +62,7 @@ async def check_nodes(context: ServiceContext, names: Collection[str], check: Ch
     """Checks whether the cluster can tolerate the absence of all these nodes at once.
 
     Raises:
-        NoSuchNode: a name has never belonged to the cluster.
+        NoSuchNode: one of the nodes has never been a member of the cluster.
     """
     assert context.cluster is not None, "only the nodes of clusters are checked"
     names = tuple(sorted(set(names)))

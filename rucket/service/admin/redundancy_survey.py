@@ -89,8 +89,8 @@ async def survey(
 ) -> Survey:
     """Examines blobs until `finding_count_max` of them match or no blobs remain.
 
-    The caller must pass a read barrier first. Nodes that have been removed do not count, even if
-    they still respond.
+    The caller must wait for a read barrier first. Data on removed nodes is ignored, even if those
+    nodes still respond.
 
     Args:
         is_finding: Selects the blobs to report. If it selects a blob, it must also select that blob

@@ -151,7 +151,10 @@ def comparisons_of(
 
 
 def deferred_prefix(bucket_id: int | None = None, key: str | None = None) -> bytes:
-    """The key prefix for deferred-key notes, covering all buckets, one bucket or a single key."""
+    """Returns the prefix of the notes that `defer_key` builds.
+
+    The arguments narrow the prefix to one bucket or one object.
+    """
     bucket = b"" if bucket_id is None else _NUMBER.pack(bucket_id)
     return _DEFERRED + bucket + (b"" if key is None else ordered(key))
 

@@ -92,7 +92,7 @@ class _Writes:
             raise LimitExceeded(f"Cannot exceed quota for {quota}: {count_max}")
 
     def require_deleted_values_exist(self, kind: EntityKind[Any], message: str) -> None:
-        """Checks that the command deletes only existing values of the given entity kind."""
+        """Raises NoSuchEntity if the command deletes a nonexistent entity of this kind."""
         for name, value in self.values_for(kind).items():
             if value is None and kind.get(self.snapshot, self.owner_id, name) is None:
                 raise NoSuchEntity(message)

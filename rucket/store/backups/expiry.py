@@ -52,7 +52,7 @@ class Expiry:
 
 
 def expire_backups(target: BackupTarget, keep: int, known: Collection[str]) -> Expiry:
-    """Removes all but the newest `keep` backups. Blocks.
+    """Removes all but the newest `keep` backups. This call blocks.
 
     Interrupted backups are removed if they are older than all retained backups.
 

@@ -39,7 +39,7 @@ class References:
 def remove_from_target(
     target: BackupTarget, name: str, *, retained: References, retired: References
 ) -> None:
-    """Deletes a backup file that is no longer needed. Blocks.
+    """Deletes a backup file that is no longer needed. This call blocks.
 
     The removal is safe because all of the following hold:
 

@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 def find_backup_damage(
     target: BackupTarget, backup: ClusterBackup, progress: Callable[[str, int, int | None], None]
 ) -> Iterator[tuple[str, str]]:
-    """Yields each missing or corrupt file of a backup, with the reason. Blocks."""
+    """Yields each missing or corrupt file of a backup, with the reason. This call blocks."""
     is_intact = True
     for done, chunk in enumerate(backup.chunks, start=1):
         try:

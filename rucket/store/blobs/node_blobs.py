@@ -392,11 +392,14 @@ class NodeBlobs(Blobs):
         return True
 
     def holder_of(self, blob_id: BlobId) -> int:
-        """Returns the device that holds a blob, or the most likely device if none does. Blocks."""
+        """Returns the device that holds a blob, or the most likely device if none does.
+
+        This call blocks.
+        """
         return next(self._holders(blob_id), self.device_of(blob_id))
 
     def is_on_other_device(self, blob_id: BlobId, holder: int) -> bool:
-        """Returns whether any device other than the given one has the blob. Blocks."""
+        """Returns whether any device other than the given one has the blob. This call blocks."""
         return any(number != holder for number in self._holders(blob_id))
 
     def open_on_other_device(self, blob_id: BlobId, holder: int) -> BlobReader | None:

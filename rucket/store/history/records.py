@@ -38,7 +38,7 @@ class RecordFormat:
         return records
 
     def read(self, disk: Disk, path: str, count_max: int) -> list[tuple[int, ...]]:
-        """Returns the intact records at the start of a file. Blocks.
+        """Returns the intact records at the start of a file. This call blocks.
 
         The result is empty if the file is missing.
         """
@@ -51,7 +51,7 @@ class RecordFormat:
 
 
 def open_for_writing(disk: Disk, directory: str, name: str) -> File:
-    """Opens a file, and creates the file and its directory if necessary. Blocks."""
+    """Opens a file, and creates the file and its directory if necessary. This call blocks."""
     path = f"{directory}/{name}"
     try:
         return disk.open(path, writable=True)

@@ -555,7 +555,10 @@ class Wal(Log):
 
     @override
     def discard_before(self, sequence_number: int) -> None:
-        """Removes the segments before `sequence_number`, but never the newest segment. Blocks."""
+        """Removes the segments before `sequence_number`, but never the newest segment.
+
+        This call blocks.
+        """
         while len(self._segments) > 1 and (
             self._segments[1].header.first_sequence_number <= sequence_number
         ):

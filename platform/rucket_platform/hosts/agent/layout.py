@@ -47,4 +47,4 @@ LOWEST_UNPRIVILEGED_PORT = 1024
 
 PYTHON_IMAGE = "localhost/rucket-python"
 ENGINE = os.environ.get("RUCKET_ENGINE")
-"""`podman` or `docker` if the host has no suitable Python and a container provides it."""
+"""The container engine (`podman` or `docker`), if Rucket runs in a container on this host."""

@@ -136,10 +136,16 @@ def _parser() -> argparse.ArgumentParser:
         help="server to compare with",
     )
     parser.add_argument(
-        "--minio", type=Path, metavar="FILE", help="MinIO executable to start and compare with"
+        "--minio",
+        type=Path,
+        metavar="FILE",
+        help="path to a MinIO executable to benchmark for comparison",
     )
     parser.add_argument(
-        "--garage", type=Path, metavar="FILE", help="Garage executable to start and compare with"
+        "--garage",
+        type=Path,
+        metavar="FILE",
+        help="path to a Garage executable to benchmark for comparison",
     )
     parser.add_argument(
         "--pid",

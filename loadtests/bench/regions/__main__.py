@@ -198,7 +198,10 @@ def _parser() -> argparse.ArgumentParser:
         ),
     )
     parser.add_argument(
-        "--minio", type=Path, metavar="FILE", help="MinIO executable to start and compare with"
+        "--minio",
+        type=Path,
+        metavar="FILE",
+        help="path to a MinIO executable to benchmark for comparison",
     )
     parser.add_argument(
         "--mc",

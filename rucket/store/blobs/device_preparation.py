@@ -354,9 +354,10 @@ class _Preparation:
             )
         if may_predate_restore and (known is None or known.device_id != identity.device_id):
             raise DataDirectoryError(
-                f"cannot use the device {path}, because it may hold objects that are newer than "
-                f"the restored backup in {self._paths.root}. Specify an empty device in "
-                "storage.devices, or clear that setting (RUCKET__STORAGE__DEVICES='[]')"
+                f"cannot use the device {path}. The data directory {self._paths.root} was "
+                "restored from a backup, and the device may hold newer objects. Specify an "
+                "empty device in storage.devices, or clear that setting "
+                "(RUCKET__STORAGE__DEVICES='[]')"
             )
         if known is not None and known.device_id not in ("", identity.device_id):
             raise DataDirectoryError(

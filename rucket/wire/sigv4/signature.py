@@ -137,7 +137,7 @@ def parse_credential(
     parts = credential.rsplit("/", _SCOPE_SEPARATORS)
     if len(parts) <= _SCOPE_SEPARATORS or not parts[0]:
         raise MalformedAuthFieldError(
-            'the Credential is mal-formed; expecting "<YOUR-AKID>/YYYYMMDD/REGION/SERVICE/'
+            'the Credential is malformed; expecting "<YOUR-AKID>/YYYYMMDD/REGION/SERVICE/'
             'aws4_request".'
         )
     access_key_id, day, scope_region, service, terminator = parts

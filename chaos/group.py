@@ -251,7 +251,7 @@ class Group(Generic[_MemberT]):
                 problem = str(error)
         raise TargetError(
             f"cannot change the state of node {member_name(number)}, because the request failed "
-            f"on every other node: {problem}"
+            f"on all of the other nodes: {problem}"
         )
 
     def _request_all(self, request: Callable[[AdminClient], _T]) -> list[_T]:

@@ -84,8 +84,8 @@ def _check_redundancy_preserved(observations: Observations) -> Verdict:
     )
     if unsampled:
         problems.append(
-            f"the redundancy check is unreliable, because {unsampled} objects were checked too "
-            f"rarely (each needs at least {SAMPLE_COUNT_MIN} samples)"
+            f"the redundancy check is unreliable, because {unsampled} objects have too few "
+            f"samples (each needs at least {SAMPLE_COUNT_MIN})"
         )
     summary = (
         f"{sum(observations.sample_counts.values())} samples of {len(observations.objects)} "

@@ -193,8 +193,10 @@ def _parser() -> argparse.ArgumentParser:
         "--duration-s",
         type=positive_int,
         default=30,
-        help="duration of the run in seconds. With `--shape knee`, this is the duration of each "
-        "load step",
+        help=(
+            "duration of the run in seconds. If the load rises in steps (`--shape knee`), "
+            "this is the duration of each step"
+        ),
     )
     run.add_argument(
         "--workers", type=positive_int, default=1, help="number of load generator processes"

@@ -83,7 +83,9 @@ def _error_chain(error: BaseException | None) -> list[BaseException]:
 def _bench(options: Options, command: str, messages: Console) -> Report:
     chosen = workloads(options)
     if not chosen:
-        raise EndpointError("--only matches no workload name. Check the regular expression.")
+        raise EndpointError(
+            "no workload matches the regular expression given with `--only`. Check the expression."
+        )
     baseline = read_baseline(options.cpu_gate) if options.cpu_gate is not None else None
     machine = describe_machine(options.data_dir or Path(tempfile.gettempdir()))
     with ExitStack() as stack:

@@ -27,7 +27,7 @@ PREFIX = "/_geo"
 
 app = command_group(
     "geo",
-    "Show multi-region replication status, join a region, and resolve conflicts.",
+    "Show replication status, add this region to a deployment, and resolve conflicts.",
     has_completion=True,
 )
 

@@ -309,7 +309,7 @@ def _check_directories(settings: Settings) -> None:
             raise DataDirectoryError(
                 f"user {owner} cannot write to {path}. Unlike MinIO's image, Rucket's image does "
                 f"not run as root. Mount a named volume at /data, run `chown -R {owner}` on the "
-                'mounted directory, or add `user: "0:0"` to the service'
+                'mounted directory, or add `user: "0:0"` to the service in your Compose file'
             )
 
 

@@ -375,9 +375,9 @@ class AuthSettings(Section):
             repeated = sorted({value for value in values if values.count(value) > 1})
             if repeated:
                 raise ValueError(
-                    f"two users have the same {field_name} setting, {repeated[0]!r}. The value "
-                    "must be unique among all users, including the root user "
-                    f"({ROOT_USER_NAME!r})"
+                    f"two users have the same {field_name}: {repeated[0]!r}. The value must be "
+                    "unique among all users, including the root user, who is named "
+                    f"{ROOT_USER_NAME!r}"
                 )
         return self
 

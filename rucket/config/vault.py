@@ -59,7 +59,9 @@ class VaultSettings(Section):
     @classmethod
     def _check_keys(cls, keys: tuple[str, ...]) -> tuple[str, ...]:
         if not all(map(_KEY_NAME.fullmatch, keys)):
-            raise ValueError("a key name may contain only letters, digits and _.-")
+            raise ValueError(
+                "a key name may contain only letters, digits, underscores, periods and hyphens"
+            )
         return keys
 
     @field_validator("mount")

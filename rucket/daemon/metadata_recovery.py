@@ -149,8 +149,8 @@ async def _await_majority(
                 "%s. Nothing was changed. This node is waiting to restore its metadata from the "
                 "cluster, which requires a majority of the voters to be running with intact data "
                 "(running now: %s). Start the remaining nodes. If too many nodes are damaged or "
-                "permanently lost, run `rucket verify` on each node and repair the node with the "
-                "most data",
+                "permanently lost, run `rucket verify` on each node to find out which has the "
+                "most data. Then repair that node",
                 damage,
                 running_nodes,
             )

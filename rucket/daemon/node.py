@@ -150,8 +150,8 @@ def _warn_of_weak_durability(settings: Settings) -> None:
     strategy = sync.strategy(sync.data)
     if not strategy.is_always:
         _logger.warning(
-            "storage.sync.data is %s: a power failure may damage acknowledged objects. On each "
-            "device, each gateway process may lose %s. Reading a damaged object returns an "
+            "storage.sync.data is %s: a power failure may damage acknowledged objects. This can "
+            "affect %s (per gateway process and device). Reading a damaged object returns an "
             "error, never wrong data",
             strategy.mode,
             strategy.loss_window()

@@ -284,8 +284,8 @@ class DataDirectory:
             raise ConfigurationError(
                 f"this node's sealing key ({self._sealing_key}) does not match the cluster's key. "
                 "Check that cluster.secret is the same on all nodes. If this node used to be a "
-                "standalone server, it still has its old key. To keep the node's data, set "
-                "auth.sealing_key on all nodes to the output of `xxd -p -c 32 "
+                "standalone server, it still has its old key. In that case, you can keep its "
+                "data by setting auth.sealing_key on all nodes to the output of `xxd -p -c 32 "
                 f"{self._sealing_key}`. If the node has no data, use a new data_dir instead"
             )
 

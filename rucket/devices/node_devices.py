@@ -101,9 +101,9 @@ def prepare_node_devices(storage: StorageSettings) -> None:
     for device in storage.devices:
         if str(device.path) not in paths:
             _logger.warning(
-                "storage.devices lists %s, but that path is ignored because its device was "
-                "declared lost (`rucket admin device forget`). Remove the path from "
-                "storage.devices, or mount another disk at that path",
+                "the device at %s is ignored, because it was declared lost with `rucket admin "
+                "device forget`. Remove the path from storage.devices, or mount another disk at "
+                "that path",
                 device.path,
             )
     node = DeviceOwner(

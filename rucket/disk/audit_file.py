@@ -50,8 +50,8 @@ class AuditFile:
                 self._append(descriptor, b"".join(lines), are_changes=are_changes)
         except OSError as error:
             raise DeliveryFailedError(
-                f"cannot write to the audit file {self._path}: {error}. Free some space, or "
-                "correct audit.file and its permissions"
+                f"cannot write to the audit file {self._path}: {error}. Check the free disk "
+                "space, the file's permissions and the audit.file setting"
             ) from error
 
     def _append(self, descriptor: int, data: bytes, *, are_changes: bool) -> None:

@@ -143,7 +143,7 @@ class PackedMetrics:
         )
         self.dead_bytes = gauge(
             "rucket_storage_packed_dead_bytes",
-            "Bytes of deleted blobs in closed segments, which compaction can free.",
+            "Bytes of deleted blobs in closed segments. Compaction can free this space.",
             "device",
             mode="max",
         )

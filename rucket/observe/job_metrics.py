@@ -224,7 +224,7 @@ class EventMetrics:
         )
         self._lost = counter(
             "rucket_events_lost_records_total",
-            "Log records that were discarded before their events could be delivered.",
+            "Write-ahead log records that were discarded with undelivered events.",
         )
         self._backlog = gauge(
             "rucket_events_backlog_records",

@@ -77,7 +77,8 @@ class RepairMetrics:
         )
         self._lost = counter(
             "rucket_repair_lost_blobs_total",
-            "Blobs that are still in use but have no replica or too few fragments to be read.",
+            "Blobs that are still in use but cannot be read, because all replicas or too many "
+            "fragments are lost.",
         )
         self._unrecoverable = gauge(
             "rucket_repair_unrecoverable_blobs",

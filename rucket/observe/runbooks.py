@@ -120,8 +120,8 @@ RUNBOOKS: Final = {
         "failing, the list shows the error.",
         "Also check whether a backup is still running.",
         "In a cluster, run `rucket cluster status` and look for a node that is far behind.",
-        "Search the leader's log for `cannot free the space used by deleted blobs`, which names "
-        "an unresponsive device.",
+        "Search the leader's log for `cannot free the space used by deleted blobs`. That log "
+        "line identifies any unresponsive device.",
     ),
     "RucketDeviceUndrainable": _runbook(
         "devices.md#taking-a-device-out",

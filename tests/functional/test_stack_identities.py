@@ -175,7 +175,7 @@ def test_a_policy_that_is_in_use_is_not_deleted(connection, iam, shared):
     arn = f"arn:aws:iam::{iam.account_id}:policy/rucket-stack/{shared}"
     iam.call("put_user_permissions_boundary", UserName=shared, PermissionsBoundary=arn)
 
-    with pytest.raises(ResourceRefused, match="still attached"):
+    with pytest.raises(ResourceRefused, match="still in use"):
         IamPolicyKind(connection).delete(shared, {})
 
 

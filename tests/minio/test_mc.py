@@ -103,4 +103,4 @@ def test_users_manage_their_own_keys_and_see_the_usage_of_their_buckets(
     mc("mb", "other/own")
     mc("cp", "cat.jpg", "other/own")
     assert "Objects count: 1" in mc("stat", "other/own")
-    assert "only the root user's account" in mc.fails("admin", "user", "ls", "other")
+    assert "same account as the root user" in mc.fails("admin", "user", "ls", "other")

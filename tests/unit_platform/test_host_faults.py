@@ -125,7 +125,7 @@ def test_a_host_of_somebody_else_is_left_alone(
     (tmp_path / "node.json").write_text(json.dumps({**OWNER, "stack": "other"}))
 
     for fault in HostFault:
-        with pytest.raises(Refused, match="is not running node eu/eu-1 of stack test"):
+        with pytest.raises(Refused, match="node eu/eu-1 of stack test is not installed"):
             host_agent.inject_fault({"fault": fault.name, "owner": OWNER})
 
 

@@ -43,7 +43,10 @@ def roles(principal="root", **fields):
             roles(trust_policy={"Statement": ALLOW}),
             "Resource: this field is not allowed in a trust policy",
         ),
-        (roles(policies=["arn:aws:iam::500000000001:policy/rucket-stack/a"]), "Use its name"),
+        (
+            roles(policies=["arn:aws:iam::500000000001:policy/rucket-stack/a"]),
+            "Use the policy's name",
+        ),
     ],
 )
 def test_an_invalid_entry_is_refused_with_its_path(fields, message):

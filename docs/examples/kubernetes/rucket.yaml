@@ -787,7 +787,7 @@ data:
                 log(str(error))
             else:
                 return
-        log("This pod is waiting for the guard controller to mark it as ready.")
+        log("This pod is waiting for the chart's controller (the `guard` pod) to mark it as ready.")
     
     
     def open_gate_outside_rollouts(api: KubernetesApi, set_name: str, name: str) -> None:
@@ -803,9 +803,8 @@ data:
         next_pod = workload.restarts_after(pod)
         if next_pod and next_pod.ordinal == pod.ordinal - 1 and not next_pod.is_held:
             log(
-                "This pod is waiting to be marked as ready, which lets the rolling update continue. "
-                f"The guard controller must first confirm that the next pod, {next_pod.name}, can be "
-                "stopped safely."
+                "The rolling update is paused. This pod will be marked as ready once the `guard` pod "
+                f"confirms that {next_pod.name} can be stopped safely."
             )
             # The pod with the next higher ordinal may still be waiting for the old instance of this
             # pod. Open its gate, because this pod now pauses the update.
@@ -1339,7 +1338,7 @@ spec:
         app.kubernetes.io/instance: rucket
         app.kubernetes.io/name: rucket-guard
       annotations:
-        checksum/scripts: 2682b04bb415793def2f1a875845224b05fc3d75f9d38d3b10bf0cab2a25a281
+        checksum/scripts: db1a841083676177cc876bb475337966b2450d281438311ceb3cafc810de3ca5
         checksum/credentials: f1cb6875583384f518539b2eef47afb6d8775c0458e1e00e70d79a4a9415438d
     spec:
       serviceAccountName: "rucket-guard"

@@ -186,8 +186,8 @@ class Buckets:
                 return
             if code == "BucketNotEmpty" and not force:
                 raise ResourceRefused(
-                    f"bucket {bucket} is not empty. Empty the bucket, or set `force_destroy: "
-                    "true` and run `up` before you remove the bucket."
+                    f"bucket {bucket} is not empty. Empty the bucket first. Alternatively, set "
+                    "`force_destroy: true`, run `up`, and then remove the bucket."
                 ) from error
             raise self._refused(bucket, error) from error
         except BotoCoreError as error:

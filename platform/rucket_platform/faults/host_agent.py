@@ -53,8 +53,8 @@ def inject_fault(request: InjectRequest) -> Boot:
     """Inject a fault. A transient systemd unit clears it later, even if the caller has exited."""
     if current_owner() != request["owner"]:
         raise Refused(
-            "no fault was injected, because the host is not running "
-            f"{describe_owner(request['owner'])}"
+            f"no fault was injected, because {describe_owner(request['owner'])} is not installed "
+            "on this host"
         )
     boot: Boot = {"boot_id": system.boot_id()}
     engine, service = layout.ENGINE, layout.SERVICE

@@ -70,8 +70,8 @@ SUBSTRATE = Change(
 KUBERNETES_LOCATION = Change(
     _field_paths(_PODS, "namespace", "context", "values"),
     _REFUSED,
-    "Changing the namespace, the Kubernetes cluster, `fullnameOverride` or "
-    "`persistence.existingClaim` would start the pods on different volumes. Deploy a new region, "
+    "The pods would start on different volumes if you changed the namespace, the Kubernetes "
+    "cluster, `fullnameOverride` or `persistence.existingClaim`. Instead, deploy a new region "
     "and replicate the data to it.",
 )
 MEMBERSHIP = Change(
@@ -98,9 +98,9 @@ SINGLE_DATA_DIRECTORY = Change(
 BUCKET_MOVE = Change(
     (f"{_REGION}.buckets[].name",),
     _REFUSED,
-    "If a bucket has `force_destroy` set, moving it to another region in the stack file would "
-    "delete its objects in all replicating regions. Declare the bucket in both regions, run "
-    "`up`, and then remove the old declaration.",
+    "With `force_destroy` set, moving a bucket's declaration to another region would delete the "
+    "bucket's objects everywhere. Declare the bucket in both regions, run `up`, and then remove "
+    "the old declaration.",
 )
 IDENTITY_MOVE = Change(
     (

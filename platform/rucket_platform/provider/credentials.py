@@ -156,7 +156,7 @@ def _require_enough_members(known: Properties, inputs: Properties) -> None:
     if with_data and not keeps_enough_nodes and not grows and not is_replaced:
         raise ResourceRefused(
             "this change replaces too many nodes at once. Each `up` must keep at least three of "
-            "a cluster's nodes, or the existing node of a single-server region. The current "
+            "a cluster's nodes. A single-server region must keep its only node. The current "
             f"nodes are {', '.join(before or sorted(with_data))}, with data in {directory}. Add "
             "the new nodes first, and remove the old nodes afterwards. Alternatively, declare a "
             "new region and copy the objects. To discard the data instead, restore the previous "

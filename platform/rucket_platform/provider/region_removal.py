@@ -160,7 +160,7 @@ def _refusal(name: str, reason: str) -> ResourceRefused:
     return ResourceRefused(
         f"region {name} cannot be removed until its data has been replicated. Replication did not "
         f"finish: {reason}. If the region is down, add it back to the stack file, run `up` to "
-        "start it, and then remove it again. Otherwise, fix the problem and run `up` again. To "
-        f"discard the region's unreplicated data instead, run: {LOST_REGIONS}={name} "
-        f"{command('up')}"
+        "start it, and then remove it again. If the region is running, fix the problem and run "
+        "`up` again. To discard the region's unreplicated data instead, run: "
+        f"{LOST_REGIONS}={name} {command('up')}"
     )

@@ -126,10 +126,9 @@ class ReplicationKind:
             return RemovedKubernetesRegion(recorded_release(name, pods), self._releases)
         if inputs.get("pods") and not state.get("pods"):
             raise ResourceRefused(
-                f"region {name} may hold unreplicated data. The region cannot be checked, "
-                "because an earlier Rucket release deployed it without recording its address. "
-                "Add the region back to the stack file, run `up`, and then remove the region "
-                "again."
+                f"region {name} may hold unreplicated data. The region cannot be checked, because "
+                "an earlier Rucket release did not record the region's address. Add the region "
+                "back to the stack file, run `up`, and then remove the region again."
             )
         return RemovedLocalRegion(directory / name, self._nodes)
 

@@ -246,8 +246,8 @@ def _read_principals(value: object, path: str) -> Any:
             if kind == "AWS" and name != "*" and not is_account and not _is_iam_arn(name):
                 raise TopologyError(
                     field_path,
-                    f"{name!r} is neither an account nor an ARN. To name a user of this region, "
-                    "write `CanonicalUser: user/NAME`.",
+                    f"{name!r} is neither an account nor an ARN. To refer to a user in this "
+                    "region, write `CanonicalUser: user/NAME`.",
                 )
         found = [read_canonical_id(name) if kind == "CanonicalUser" else name for _, name in texts]
         principals[kind] = found[0] if isinstance(names, str) else found

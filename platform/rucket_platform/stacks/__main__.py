@@ -306,9 +306,9 @@ def _parser() -> argparse.ArgumentParser:
             "--stack",
             metavar="NAME|FILE",
             help=(
-                f"stack name or path to a stack file. The default is ${STACK_VARIABLE} if "
-                "that variable is set. Otherwise, the default is the project's only stack, or "
-                f"`{DEFAULT_STACK}` if the project has several"
+                f"stack name or path to a stack file. The default is ${STACK_VARIABLE}. If "
+                "that variable is not set and the project has one stack, that stack is used. If "
+                f"the project has several stacks, `{DEFAULT_STACK}` is used"
             ),
         )
         if name == "outputs":

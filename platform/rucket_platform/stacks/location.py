@@ -73,8 +73,9 @@ def check_stack_name(name: str) -> None:
     """
     if not _NAME.fullmatch(name) or name.lower() == _RESERVED:
         raise StackError(
-            f"{name!r} is not a valid stack name. Use letters, digits, '-', '_' and '.' "
-            f"('{_RESERVED}' is reserved), or give the path of a stack file that ends in .yaml."
+            f"{name!r} is not a valid stack name. Use letters, digits, hyphens, underscores and "
+            f"periods. The name '{_RESERVED}' is reserved. You can also give the path to a .yaml "
+            "stack file."
         )
 
 

@@ -30,7 +30,7 @@ def stack_topology() -> Topology:
     text = pulumi.runtime.config.get_config("rucket:topology")
     if text is None:
         raise TopologyError(
-            "rucket:topology", f"this setting is missing in Pulumi.{pulumi.get_stack()}.yaml"
+            "rucket:topology", f"this setting is missing from Pulumi.{pulumi.get_stack()}.yaml"
         )
     return _with_rollback(read_topology(json.loads(text)))
 

@@ -54,9 +54,9 @@ def require_remaining_region(deployment: DeploymentOutputs, declared: frozenset[
     names = [region.name for region in deployment.regions]
     if deployment.replicates and not declared & {*names} and {*names} - lost_regions():
         raise StackError(
-            f"this change would lose the data in {', '.join(names)}, because no region would "
-            "remain to receive it. Keep `replicate: true` and at least one of the existing "
-            "regions in the stack file, and run `up`. Then make the rest of the change. To "
-            f"discard the data instead, run: {LOST_REGIONS}={shlex.quote(' '.join(names))} "
-            f"{command('up')}"
+            f"this change would lose the data in {', '.join(names)}, because all existing regions "
+            "would be removed at once. Keep `replicate: true` and at least one of the existing "
+            "regions in the stack file, and run `up`. Make any remaining changes after the data "
+            "has been replicated. To discard the data instead, run: "
+            f"{LOST_REGIONS}={shlex.quote(' '.join(names))} {command('up')}"
         )

@@ -64,9 +64,8 @@ def _require_same_release(regions: Iterable[RegionOutputs]) -> None:
     outdated = [name for name, versions in known.items() if min(versions) < newest]
     if outdated:
         raise StackError(
-            f"some nodes in {', '.join(outdated)} still run an earlier release. Run "
-            f"`{command('up')}` first. The upgrade was not finalized, because all nodes must run "
-            "the same release."
+            f"the upgrade was not finalized, because some nodes in {', '.join(outdated)} still "
+            f"run an earlier release. Run `{command('up')}` first."
         )
 
 

@@ -52,8 +52,9 @@ def add_options(parser: argparse.ArgumentParser) -> None:
         "--region",
         metavar="NAME",
         help=(
-            "region of the stack to test. For a replicated stack, the default is the shared "
-            "endpoint, falling back to the first region"
+            "region of the stack to test. This is optional for a replicated stack. The test "
+            "then uses the shared endpoint, or the first region if the stack has no shared "
+            "endpoint"
         ),
     )
 

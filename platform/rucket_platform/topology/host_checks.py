@@ -44,7 +44,7 @@ def check_hosts(topology: Topology) -> None:
             if node.host is None:
                 raise TopologyError(
                     path,
-                    f"this field is missing. Choose one of the hosts {', '.join(sorted(known))}",
+                    f"this field is missing. Choose one of these hosts: {', '.join(sorted(known))}",
                 )
             if node.host not in known:
                 raise TopologyError(path, f"the host {node.host!r} is not declared in `hosts`")

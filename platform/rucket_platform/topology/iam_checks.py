@@ -158,8 +158,8 @@ def _check_reference(region: Region, reference: str, path: str) -> None:
     elif f":policy{IAM_PATH}" in reference:
         raise TopologyError(
             path,
-            "this ARN refers to a policy that is declared in this stack. Use its name instead of "
-            "its ARN.",
+            "this ARN refers to a policy that is declared in this stack. Use the policy's name "
+            "instead.",
         )
 
 

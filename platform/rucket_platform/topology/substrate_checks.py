@@ -31,7 +31,7 @@ def check_containers(topology: Topology) -> None:
             raise TopologyError(
                 f"{path}.credentials",
                 "the default credentials cannot be used with containers, because the server "
-                "cannot restrict them to local clients. Omit `credentials` to generate random "
+                "cannot restrict access to local clients. Omit `credentials` to generate random "
                 "credentials.",
             )
         for field_path, section, key, value in settings_in(region, path):

@@ -77,8 +77,8 @@ def _check_replication(topology: Topology) -> None:
         if region.credentials is not None and region.credentials != given:
             raise TopologyError(
                 f"{path}.credentials",
-                "all regions must have the same root credentials when replication is enabled. "
-                "Omit `credentials` to generate random credentials.",
+                "all regions must have the same root credentials when replication is enabled. If "
+                "you omit `credentials`, Rucket generates one set for all regions.",
             )
         for field_path, section, key, _ in settings_in(region, path):
             if section == "geo" and key in _GEO_SETTINGS:

@@ -381,6 +381,6 @@ class DivergenceDetector:
                     "snapshot while this node was down, or this data_dir belongs to another "
                     "cluster. Do not delete the data_dir, which may hold acknowledged writes "
                     "that the cluster has lost. To read those writes, run `rucket cluster "
-                    "recover` on a copy of it. To rejoin the cluster, point data_dir at a new, "
-                    f"empty directory. {_SEE_MANUAL}"
+                    "recover` on a copy of the data_dir. To rejoin the cluster, point data_dir "
+                    f"at a new, empty directory. {_SEE_MANUAL}"
                 )

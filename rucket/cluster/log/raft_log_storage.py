@@ -105,8 +105,8 @@ class RaftLogStorage:
         incarnation = self._random.token_bytes(4).hex()
         quarantine_path = f"{self._directory}-damaged-{incarnation}"
         _logger.error(
-            "%s. This node rejoins with a new Raft identity and catches up from the other nodes. "
-            "Its old Raft log is kept in %s",
+            "%s. This node will rejoin with a new Raft identity and catch up from the other "
+            "nodes. Its old Raft log is kept in %s",
             error,
             quarantine_path,
         )

@@ -307,8 +307,8 @@ async def remove_node(
     if is_lost and name in reachable and len(remaining) - len(unreachable) < NODE_COUNT_MIN:
         raise RegionNeedsNode(
             f"Node {name} is still running, and forcing its removal would leave fewer than three "
-            f"working nodes. These nodes cannot be reached: {' and '.join(unreachable)}. Start or "
-            f"replace them first, or remove node {name} without the force option."
+            f"working nodes. The following nodes cannot be reached: {' and '.join(unreachable)}. "
+            f"Start or replace them first, or remove node {name} without the force option."
         )
     if is_lost and name in reachable:
         departed = _departed(context)

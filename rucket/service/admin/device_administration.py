@@ -71,5 +71,6 @@ async def _require_lost(context: ServiceContext, number: int) -> None:
         raise InvalidRequest(
             f"This operation applies only to lost devices, but the state of device {number} is "
             f"{state}. To retire this device, drain it by setting `draining = true` in "
-            "storage.devices. Then remove the device and restart the server."
+            "storage.devices. When the drain has finished, remove the device from that setting "
+            "and restart the server."
         )

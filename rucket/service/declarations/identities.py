@@ -129,7 +129,9 @@ def _review_key(context: ServiceContext, user: User, key: NewAccessKey, review: 
         stored = find_access_key(snapshot, key.access_key_id)
         is_service_key = find_service_key(snapshot, key.access_key_id) is not None
     if is_service_key or (stored is not None and stored.user_name != user.name):
-        review.differences.append("The access key belongs to another user or to a service key.")
+        review.differences.append(
+            "The access key ID is already used by another user or by a service key."
+        )
     elif stored is None:
         add = partial(commit_access_key, context, user.name, key, user.created_hlc)
         review.steps.append(Step("the access key", add))

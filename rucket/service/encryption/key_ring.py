@@ -173,7 +173,7 @@ class KeyRing:
             # This is the only unauthenticated bit that could have been flipped.
             raise CorruptionError(
                 "an encryption record",
-                "the bucket key flag cannot be combined with a master key",
+                "the bucket key flag is set, but the object is not encrypted with SSE-KMS",
             )
         return master_key.unwrap(record)
 

@@ -135,8 +135,8 @@ def _read_manifests(
     for name in sorted({*known, *markers} - set(names)):
         if name in known or _exists(target, f"{COMPLETE}/{name}"):
             raise BackupTargetError(
-                f"backup {name} was not listed, so the backup target's file listing may be "
-                "incomplete. The cleanup will be retried after the next backup."
+                f"the backup target's file listing may be incomplete: backup {name} is missing "
+                "from it. The cleanup will be retried after the next backup."
             )
     try:
         complete = [read_backup(target, name) for name in names]

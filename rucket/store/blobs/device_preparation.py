@@ -342,8 +342,8 @@ class _Preparation:
             )
         if number in self._present:
             raise DataDirectoryError(
-                f"device {number} is listed twice in storage.devices, as {path} and under another "
-                "path. Remove one of the two paths"
+                f"device {number} is listed in storage.devices under two paths, one of which is "
+                f"{path}. Remove one of the two paths"
             )
         may_predate_restore = known is not None and known.use is DeviceUse.REMOVED
         if (

@@ -111,8 +111,8 @@ def check_frames(
     ):
         raise CorruptionError(
             name,
-            "according to the next segment's header, this log segment has the wrong length or "
-            f"checksum (expected length: {successor.previous_end} bytes); {_ADVICE}",
+            "this log segment has the wrong length or checksum. The next segment's header says "
+            f"that the length should be {successor.previous_end} bytes; {_ADVICE}",
         )
     yield None, end
 

@@ -184,8 +184,8 @@ def expires_ms_of(expiration: datetime) -> int:
     """Validates the expiration of a service key and converts it to Unix milliseconds."""
     if expiration.tzinfo is None or expiration >= _EXPIRATION_MAX:
         raise InvalidArgument(
-            "The expiration must have a time zone and be before the year 9999, as in "
-            "2030-01-31T12:00:00Z. Use null for a key that never expires."
+            "The expiration must include a time zone, as in 2030-01-31T12:00:00Z. The year must "
+            "be earlier than 9999. Use null for a key that never expires."
         )
     # 0 would mean that the key never expires.
     return max(1, round(expiration.timestamp() * _MS_PER_S))

@@ -58,7 +58,7 @@ async def _simulate_principal_policy(call: Call) -> Value:
         requester = _unnamed_user(call, resolve_grants(call.context, (), (subject.id,)))
     if requester is None:
         raise InvalidInput(
-            f"The principal {subject.arn} is disabled, so it has no permissions to simulate."
+            f"The simulation cannot run, because the principal {subject.arn} is disabled."
         )
     return await _simulate(call, requester)
 

@@ -141,8 +141,8 @@ class MinioApi:
             denial = Decision(is_allowed=False, reason=Reason.NOT_IN_ROOT_ACCOUNT)
             exchange.trail.record("admin:*", "*", denial)
         raise AccessDenied(
-            "`mc admin` manages only the root user's account. Use the IAM API, for example with "
-            "`aws iam`, to manage the users of another account."
+            "`mc admin` can manage only users who are in the same account as the root user. Use "
+            "the IAM API, for example with `aws iam`, to manage the users of another account."
         )
 
 

@@ -105,8 +105,8 @@ def test_every_row_of_every_table_can_be_taken_apart(index: FakeIndex) -> None:
         (
             _drop_first(Table.META),
             (
-                "OUTCOMES: the position of the last applied log record is missing, "
-                "although records have been applied"
+                "OUTCOMES: log records have been applied, but the row that tracks the log position "
+                "is missing"
             ),
         ),
         (

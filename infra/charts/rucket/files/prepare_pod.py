@@ -116,7 +116,7 @@ def report_start(api: KubernetesApi, set_name: str, name: str) -> None:
             log(str(error))
         else:
             return
-    log("This pod is waiting for the guard controller to mark it as ready.")
+    log("This pod is waiting for the chart's controller (the `guard` pod) to mark it as ready.")
 
 
 def open_gate_outside_rollouts(api: KubernetesApi, set_name: str, name: str) -> None:
@@ -132,9 +132,8 @@ def open_gate_outside_rollouts(api: KubernetesApi, set_name: str, name: str) -> 
     next_pod = workload.restarts_after(pod)
     if next_pod and next_pod.ordinal == pod.ordinal - 1 and not next_pod.is_held:
         log(
-            "This pod is waiting to be marked as ready, which lets the rolling update continue. "
-            f"The guard controller must first confirm that the next pod, {next_pod.name}, can be "
-            "stopped safely."
+            "The rolling update is paused. This pod will be marked as ready once the `guard` pod "
+            f"confirms that {next_pod.name} can be stopped safely."
         )
         # The pod with the next higher ordinal may still be waiting for the old instance of this
         # pod. Open its gate, because this pod now pauses the update.

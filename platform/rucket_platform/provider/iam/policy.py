@@ -57,10 +57,9 @@ class IamPolicyKind(IamRecordKind):
         arn = record["Arn"]
         if record["AttachmentCount"] or record["PermissionsBoundaryUsageCount"]:
             raise ResourceRefused(
-                f"managed policy {record['PolicyName']} is still attached or used as a "
-                "permissions boundary outside the stack. Run `aws iam list-entities-for-policy "
-                f"--policy-arn {arn}`, remove the listed attachments and permissions boundaries, "
-                "and run `up` again."
+                f"managed policy {record['PolicyName']} is still in use outside the stack. Run "
+                f"`aws iam list-entities-for-policy --policy-arn {arn}`, remove the listed "
+                "attachments and permissions boundaries, and run `up` again."
             )
         _prune_versions(iam, arn, keep=0)
         iam.call_if_exists("delete_policy", PolicyArn=arn)

@@ -87,7 +87,7 @@ JOB_TEXTS: Final = {
         "full sync.",
     ),
     "history": JobText(
-        "Removes obsolete tombstones and old conflict versions.",
+        "Removes obsolete tombstones and the records of old write conflicts.",
         "While the job is paused, obsolete records keep using space.",
     ),
     "repair": JobText(
@@ -95,7 +95,8 @@ JOB_TEXTS: Final = {
         "While the job is paused, objects stay under-replicated.",
     ),
     "surplus": JobText(
-        "Removes surplus replicas and fragments after they have moved to other nodes.",
+        "Removes replicas and fragments that a node no longer needs because other nodes now "
+        "store them.",
         "While the job is paused, surplus data keeps using space and nodes cannot finish leaving "
         "the cluster.",
     ),

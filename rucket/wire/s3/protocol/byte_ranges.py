@@ -76,8 +76,8 @@ def parse_copy_source_range(header: str | None) -> ByteRange | None:
     bounds = _bounds(header)
     if bounds is None or bounds[0] is None or bounds[1] is None:
         raise InvalidArgument(
-            "The x-amz-copy-source-range value must be of the form bytes=first-last where first "
-            "and last are the zero-based offsets of the first and last bytes to copy",
+            "The x-amz-copy-source-range value must be of the form bytes=first-last. Both "
+            "offsets are zero-based and inclusive.",
             ArgumentName="x-amz-copy-source-range",
             ArgumentValue=header,
         )

@@ -76,7 +76,7 @@ async def check_contents(
     declared = request.body.declared_checksum
     if is_locked and declared is None and request.body.md5 is None:
         raise InvalidRequest(
-            "Content-MD5 OR x-amz-checksum- HTTP header is required for "
+            "A Content-MD5 or x-amz-checksum-* HTTP header is required for "
             f"{_UPLOAD_OPERATIONS[operation]} requests with Object Lock parameters"
         )
     if upload is not None and upload.checksum_algorithm:

@@ -165,7 +165,7 @@ def test_a_copy_of_a_device_is_refused(start: Start) -> None:
     start("a", "b")
     shutil.copytree(start.path("a"), start.path("copy"))
 
-    with pytest.raises(DataDirectoryError, match="listed twice"):
+    with pytest.raises(DataDirectoryError, match="under two paths"):
         start("a", "b", "copy")
 
 

@@ -117,7 +117,7 @@ def test_a_segment_exchanged_for_an_older_copy_is_refused() -> None:
     data, offsets, _ = _segment(3)
     end = offsets[2] + BLOCK_SIZE_BYTES
 
-    with pytest.raises(CorruptionError, match="according to the next segment's header"):
+    with pytest.raises(CorruptionError, match="The next segment's header"):
         _read(data, SegmentHeader(2, 4, 6, previous_end=end, previous_chain=123))
 
 

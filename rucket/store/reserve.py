@@ -132,7 +132,8 @@ class Reserve:
         if had_free_space and not self.has_free_space:
             _logger.error(
                 "the disk that holds %s is full. Writes fail with 503 until space is freed. "
-                "Reads, deletions, upload aborts and lifecycle rules continue",
+                "Clients can still read objects, delete objects and abort uploads. Lifecycle "
+                "rules also keep working",
                 self._directory,
             )
         elif not had_free_space and self.has_free_space:

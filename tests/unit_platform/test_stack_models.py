@@ -173,7 +173,7 @@ def test_a_users_policy_may_allow_listing_buckets_and_iam_actions():
         ),
         (region(users=[APP | {"access_keys": 3}]), "access_keys: the value must be at most 2"),
         (region(users=[APP | {"email": "a@b"}]), "email: this field cannot be set for a user with"),
-        (region(users=[APP], buckets=[{"name": "photos", "policy": GRANT}]), "with a `policy`"),
+        (region(users=[APP], buckets=[{"name": "photos", "policy": GRANT}]), "is an IAM user"),
         (replicating({"users": [APP, APP | {"name": "App"}]}), "'app' is declared twice"),
     ],
 )

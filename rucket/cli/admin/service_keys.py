@@ -208,7 +208,7 @@ def _expiration(text: str) -> datetime:
     except (ValueError, OverflowError, OSError) as error:
         raise typer.BadParameter(
             f"{text!r} is not a valid value for --expires. Use a duration such as 30d, a time "
-            "such as 2030-01-31T12:00:00Z, or never"
+            "such as 2030-01-31T12:00:00Z, or the word `never`"
         ) from error
 
 

@@ -74,8 +74,8 @@ async def narrow(context: ServiceContext, caller: Caller, request: SessionReques
     source = source_session(context, caller)
     if request.tags or request.source_identity:
         raise ValidationError(
-            "Tags and SourceIdentity can be used only when assuming a role that allows them. Set "
-            "RoleArn."
+            "Tags and SourceIdentity require a role. Specify the role in RoleArn, or omit these "
+            "parameters."
         )
     _refuse_if_denied(caller, request)
     duration_s = duration_within(request, ROLE_DURATION_S_MAX, "limit for AssumeRole")

@@ -107,10 +107,10 @@ def test_wrong_values_are_refused(section: str, values: dict[str, Any], reason: 
 @pytest.mark.parametrize(
     ("other", "what"),
     [
-        ({"name": "alice", "access_key": "BOBKEY"}, "name setting, 'alice'"),
-        ({"name": "bob", "access_key": "ALICEKEY"}, "access_key setting, 'ALICEKEY'"),
-        ({"name": "bob", "access_key": "rucket"}, "access_key setting, 'rucket'"),
-        ({"name": "root", "access_key": "BOBKEY"}, "name setting, 'root'"),
+        ({"name": "alice", "access_key": "BOBKEY"}, "name: 'alice'"),
+        ({"name": "bob", "access_key": "ALICEKEY"}, "access_key: 'ALICEKEY'"),
+        ({"name": "bob", "access_key": "rucket"}, "access_key: 'rucket'"),
+        ({"name": "root", "access_key": "BOBKEY"}, "name: 'root'"),
         (
             {"name": "bob", "access_key": "BOBKEY", "canonical_id": canonical_id_of("alice")},
             "canonical_id",

@@ -65,7 +65,11 @@ def test_what_differs_is_told(regions: tuple[S3Client, S3Client]) -> None:
 
     found = await_convergence([one, two], _BUCKET, timeout_s=0)
 
-    (line,) = (line for line in found.differences if "values for alone:" in line)
+    (line,) = (
+        line
+        for line in found.differences
+        if line.startswith("the regions have different values for alone:")
+    )
     assert f"nothing at {one.meta.endpoint_url}" in line
     assert two.meta.endpoint_url in line
 

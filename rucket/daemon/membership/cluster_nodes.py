@@ -194,7 +194,8 @@ def _warn_of_placement_mismatch(choice: PlacementChoice, agreed: PlacementChoice
     if agreed not in {None, choice}:
         _logger.warning(
             "this node is configured with the placement %s, but the cluster uses %s. To change "
-            "the cluster's placement, update cluster.copies and cluster.placement on every node",
+            "the cluster's placement, give all nodes identical cluster.copies and "
+            "cluster.placement settings",
             choice,
             agreed,
         )

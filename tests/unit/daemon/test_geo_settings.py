@@ -37,11 +37,11 @@ def test_a_region_of_several_nodes_is_reached_at_each_of_them():
         ({"regions": [*PLACES, "ap=10.0.0.1:9004"], "secret": SECRET}, "have the same address"),
         (
             {"regions": ["us=127.0.0.1:9000"], "secret": SECRET},
-            "server.bind uses port",
+            "server.bind uses port 9000, but geo.regions",
         ),
         (
             {"regions": ["us=127.0.0.1:9001"], "secret": SECRET},
-            "metrics.port uses port",
+            "metrics.port uses port 9001, but geo.regions",
         ),
         ({"regions": PLACES, "secret": SECRET, "region": "asia"}, "a name from geo.regions"),
         ({"regions": PLACES, "secret": SECRET, "region": "eu"}, "geo.bind is missing"),

@@ -87,7 +87,7 @@ JOB_TEXTS: Final = {
         "full sync.",
     ),
     "history": JobText(
-        "Removes obsolete tombstones and the records of old write conflicts.",
+        "Removes obsolete tombstones and old object versions that lost a write conflict.",
         "While the job is paused, obsolete records keep using space.",
     ),
     "repair": JobText(

@@ -55,7 +55,7 @@ class FormUpload:
         boundary = options.get(b"boundary", b"")
         if kind.lower() != b"multipart/form-data":
             raise PreconditionFailed(
-                Condition="A POST upload must have the content type multipart/form-data."
+                Condition="Bucket POST must be of the enclosure-type multipart/form-data"
             )
         if not 0 < len(boundary) <= _BOUNDARY_LENGTH_MAX:
             raise MalformedPOSTRequest

@@ -8,10 +8,10 @@ from typing import TYPE_CHECKING
 from chaos.errors import ChaosError
 from chaos.group import member_name
 from rucket_platform.clients.admin import AdminClient
-from rucket_platform.errors import AdminApiError, ServerUnreachable, WaitTimeout
+from rucket_platform.errors import AdminApiError, ServerUnreachable
 from rucket_platform.settings_file.cluster_section import CLUSTER, member_addresses
 from rucket_platform.targets.local_server import LocalServers
-from rucket_platform.wait import wait_until
+from rucket_platform.wait import poll
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
@@ -52,7 +52,7 @@ class ChangingCluster:
         Raises:
             ChaosError: The wait timed out.
         """
-        if not self._await("all nodes to reach each other", self._is_healthy):
+        if not self._await("some nodes cannot reach each other", self._is_healthy):
             raise ChaosError(f"The cluster did not form: {self.problems[-1]}")
 
     def switch_placement(self, placement: str) -> None:
@@ -66,7 +66,7 @@ class ChangingCluster:
             server.change_settings(CLUSTER, {"placement": placement})
             self.targets[number] = server.start()
         self._await(
-            f"all nodes to agree on the placement {placement}",
+            f"the nodes have not agreed on the placement rule {placement}",
             lambda: all(placement in admin.agreed_placement() for admin in self.admins()),
         )
 
@@ -81,10 +81,10 @@ class ChangingCluster:
                     admin.add_node(name, self._address(name))
                 return True
 
-            if not self._await(f"{name} to be added", is_added):
+            if not self._await(f"{name} could not be added to the cluster", is_added):
                 return
         self.targets += LocalServers(joining).start()
-        self._await("all nodes to reach each other", self._is_healthy)
+        self._await("some nodes cannot reach each other", self._is_healthy)
 
     def _await_ok_to_stop(self, number: int) -> bool:
         name = member_name(number)
@@ -108,7 +108,7 @@ class ChangingCluster:
                 raise ChaosError(" ".join(reasons))
             return True
 
-        return self._await(f"the `ok-to-stop` check to allow stopping {name}", is_ok)
+        return self._await(f"it is still not safe to stop {name}", is_ok)
 
     def _is_healthy(self) -> bool:
         return all(
@@ -118,10 +118,10 @@ class ChangingCluster:
             for admin in self.admins()
         )
 
-    def _await(self, description: str, condition: Callable[[], bool]) -> bool:
+    def _await(self, problem: str, condition: Callable[[], bool]) -> bool:
         """Wait for a condition, and return whether it became true before the timeout.
 
-        After a timeout, the last error is added to `problems`.
+        After a timeout, `problem` and the last error are added to `problems`.
         """
         last_error = ""
 
@@ -133,12 +133,10 @@ class ChangingCluster:
                 last_error = f": {error}"
                 return False
 
-        try:
-            wait_until(is_met, timeout_s=_STEP_TIMEOUT_S, description=description)
-        except WaitTimeout as timeout:
-            self.problems.append(f"{timeout}{last_error}")
-            return False
-        return True
+        if poll(is_met, timeout_s=_STEP_TIMEOUT_S):
+            return True
+        self.problems.append(f"{problem} after {_STEP_TIMEOUT_S:g} s{last_error}")
+        return False
 
     def _address(self, name: str) -> str:
         host, port = self._addresses[name]

@@ -13,8 +13,7 @@ from botocore.exceptions import BotoCoreError, ClientError
 from chaos.bodies import write_id_of
 from chaos.errors import ChaosError
 from rucket_platform.clients.listings import pages_of
-from rucket_platform.errors import WaitTimeout
-from rucket_platform.wait import wait_until
+from rucket_platform.wait import poll
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
@@ -71,13 +70,14 @@ def await_bucket(clients: Sequence[S3Client], bucket: str, *, is_versioned: bool
         return all((response.get("Status") == "Enabled") is is_versioned for response in responses)
 
     try:
-        wait_until(
-            is_replicated,
-            timeout_s=_BUCKET_TIMEOUT_S,
-            description="the bucket to appear in all regions",
-        )
-    except (WaitTimeout, BotoCoreError) as error:
+        is_ready = poll(is_replicated, timeout_s=_BUCKET_TIMEOUT_S)
+    except BotoCoreError as error:
         raise ChaosError(f"the regions are not ready for the test: {error}") from error
+    if not is_ready:
+        raise ChaosError(
+            f"bucket {bucket} was not replicated to all regions within {_BUCKET_TIMEOUT_S:g} s. "
+            "Run `rucket geo status` to check replication"
+        )
 
 
 def await_convergence(clients: Sequence[S3Client], bucket: str, timeout_s: float) -> Convergence:

@@ -13,12 +13,12 @@ from chaos.server_stage import server_environment
 from chaos.stage import Stage
 from rucket_platform.child_process import child_process
 from rucket_platform.clients.health import Health, probe
-from rucket_platform.errors import FaultError, WaitTimeout
+from rucket_platform.errors import FaultError
 from rucket_platform.faults.toxiproxy import run_toxiproxy
 from rucket_platform.substrates.ports import find_free
 from rucket_platform.targets.local_cluster import combined_target
 from rucket_platform.targets.local_deployment import local_deployment
-from rucket_platform.wait import wait_until
+from rucket_platform.wait import poll
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
@@ -93,11 +93,5 @@ def _run_load_balancer(endpoints: Sequence[str]) -> Iterator[str]:
 
 
 def _wait_ready(endpoint: str) -> None:
-    try:
-        wait_until(
-            lambda: probe(endpoint, timeout_s=1) is Health.READY,
-            timeout_s=_TIMEOUT_S,
-            description="the shared endpoint of all regions to respond",
-        )
-    except WaitTimeout as error:
-        raise FaultError(str(error)) from error
+    if not poll(lambda: probe(endpoint, timeout_s=1) is Health.READY, timeout_s=_TIMEOUT_S):
+        raise FaultError(f"the load balancer at {endpoint} was not ready within {_TIMEOUT_S:g} s")

@@ -22,9 +22,9 @@ from chaos.verdicts import Verdict, evaluate
 from chaos.watched_objects import WatchedObjects
 from chaos.workload import Clients, connect, keys_of
 from rucket_platform.command_line import interrupts_deferred
-from rucket_platform.errors import PlatformError, WaitTimeout
+from rucket_platform.errors import PlatformError
 from rucket_platform.targets.cleanup import remove_bucket
-from rucket_platform.wait import wait_until
+from rucket_platform.wait import poll
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping, Sequence
@@ -167,10 +167,7 @@ def _run_and_evaluate(
             return True
         return False
 
-    with suppress(WaitTimeout):  # The final reads will report the problem.
-        wait_until(
-            is_responding, timeout_s=_READY_TIMEOUT_S, description="the server to respond again"
-        )
+    poll(is_responding, timeout_s=_READY_TIMEOUT_S)  # The final reads report any problem.
     load = scenario.load
     if Requirement.DEPLOYMENT in scenario.needs:
         clients.records.convergence = await_convergence(

@@ -17,7 +17,7 @@ from rucket_platform.clients.admin import AdminClient
 from rucket_platform.errors import AdminApiError, ServerUnreachable, TargetError, WaitTimeout
 from rucket_platform.faults.toxiproxy import Toxic
 from rucket_platform.targets.local_cluster import fetch_members
-from rucket_platform.wait import wait_until
+from rucket_platform.wait import poll
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
@@ -234,7 +234,8 @@ class Group(Generic[_MemberT]):
             except TargetError:
                 return False
 
-        wait_until(is_gone, timeout_s=_REMOVAL_TIMEOUT_S, description=f"{name} to leave")
+        if not poll(is_gone, timeout_s=_REMOVAL_TIMEOUT_S):
+            raise WaitTimeout(f"{name} did not leave the cluster within {_REMOVAL_TIMEOUT_S:g} s")
 
     def add(self, number: int) -> None:
         """Add a previously removed node back to the cluster."""
@@ -284,10 +285,8 @@ class Group(Generic[_MemberT]):
             ]
             return len(leaders) == 1
 
-        try:
-            wait_until(
-                is_known, timeout_s=_ELECTION_TIMEOUT_S, description="the cluster to have a leader"
+        if not poll(is_known, timeout_s=_ELECTION_TIMEOUT_S):
+            raise TargetError(
+                f"the cluster did not report a leader within {_ELECTION_TIMEOUT_S:g} s"
             )
-        except WaitTimeout as error:
-            raise TargetError(str(error)) from error
         return leaders[0]

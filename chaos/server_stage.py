@@ -16,7 +16,7 @@ from chaos.errors import ChaosError
 from chaos.scenario import Requirement
 from chaos.stage import Environment, Stage
 from rucket_platform.command_line import interrupts_deferred
-from rucket_platform.errors import TargetError
+from rucket_platform.errors import TargetError, WaitTimeout
 from rucket_platform.faults.disks import can_mount, small_disk
 from rucket_platform.faults.loop_disks import can_throttle, can_use_loop_disk, loop_disk
 from rucket_platform.faults.processes import kill_group
@@ -24,7 +24,7 @@ from rucket_platform.faults.toxiproxy import proxy_to
 from rucket_platform.targets.local_cluster import NodeLocation
 from rucket_platform.targets.local_server import local_server
 from rucket_platform.targets.reachability import check_reachable
-from rucket_platform.wait import wait_until
+from rucket_platform.wait import poll
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Sequence
@@ -79,7 +79,11 @@ class _CommandServer:
                 return False
             return True
 
-        wait_until(is_responding, timeout_s=_START_TIMEOUT_S, description="the server to respond")
+        if not poll(is_responding, timeout_s=_START_TIMEOUT_S):
+            raise WaitTimeout(
+                f"the server {self._command[0]} was started, but was not ready within "
+                f"{_START_TIMEOUT_S:g} s. Last error: {last_errors[0]}"
+            )
         return self._with_pid(process.pid)
 
     def stop(self) -> None:

@@ -9,7 +9,7 @@ import itertools
 import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager
 from dataclasses import dataclass, field
 from http import HTTPStatus
 from typing import TYPE_CHECKING
@@ -20,8 +20,8 @@ from chaos.bodies import body_of
 from chaos.errors import ChaosError
 from chaos.redundancy import TrackedObject, describe, has_surplus, is_complete, is_erasure_coded
 from chaos.workload import connect
-from rucket_platform.errors import AdminApiError, ServerUnreachable, WaitTimeout
-from rucket_platform.wait import wait_until
+from rucket_platform.errors import AdminApiError, ServerUnreachable
+from rucket_platform.wait import poll
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator
@@ -170,28 +170,26 @@ class WatchedObjects:
         Call this method inside the `sampling` context.
         """
         objects = self.observations.objects
-        with suppress(WaitTimeout):  # The verdicts report any incomplete objects.
-            wait_until(
-                lambda: any(tracked.has_moved for tracked in objects.values()),
-                timeout_s=_REPAIR_TIMEOUT_S,
-                description="data to move",
+        # A timeout is not an error here, because the verdicts report any incomplete objects.
+        if not poll(
+            lambda: any(tracked.has_moved for tracked in objects.values()),
+            timeout_s=_REPAIR_TIMEOUT_S,
+        ):
+            return
+        since_s = time.monotonic()
+        are_redundant = poll(
+            lambda: all(
+                self._complete_at_s.get(key, 0) > since_s
+                and self.observations.sample_counts[key] >= SAMPLE_COUNT_MIN
+                for key in objects
+            ),
+            timeout_s=_MOVE_TIMEOUT_S,
+        )
+        if are_redundant and self._awaits_cleanup and not self.observations.drops:
+            poll(
+                lambda: not any(has_surplus(tracked.last) for tracked in objects.values()),
+                timeout_s=_CLEANUP_TIMEOUT_S,
             )
-            since_s = time.monotonic()
-            wait_until(
-                lambda: all(
-                    self._complete_at_s.get(key, 0) > since_s
-                    and self.observations.sample_counts[key] >= SAMPLE_COUNT_MIN
-                    for key in objects
-                ),
-                timeout_s=_MOVE_TIMEOUT_S,
-                description="all objects to be fully redundant",
-            )
-            if self._awaits_cleanup and not self.observations.drops:
-                wait_until(
-                    lambda: not any(has_surplus(tracked.last) for tracked in objects.values()),
-                    timeout_s=_CLEANUP_TIMEOUT_S,
-                    description="surplus replicas and fragments to be deleted",
-                )
 
     def check_at_end(self, load_keys: Iterable[str]) -> None:
         """Check the redundancy of all objects, and read the watched objects back."""
@@ -234,8 +232,7 @@ class WatchedObjects:
                     located.update((key, blob) for blob in blobs)
             return not incomplete
 
-        with suppress(WaitTimeout):
-            wait_until(are_complete, timeout_s=_REPAIR_TIMEOUT_S, description="full redundancy")
+        poll(are_complete, timeout_s=_REPAIR_TIMEOUT_S)
         return located, incomplete
 
     def _next_admin(self) -> AdminClient:

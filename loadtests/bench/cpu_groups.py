@@ -9,7 +9,8 @@ from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
 from loadtests.bench.endpoints import EndpointError
-from rucket_platform.wait import wait_until
+from rucket_platform.errors import WaitTimeout
+from rucket_platform.wait import poll
 
 ROOT = Path("/sys/fs/cgroup")
 PERIOD_US = 10_000
@@ -55,11 +56,12 @@ class CpuGroup:
 
     def remove(self) -> None:
         """Wait for the cgroup's processes to exit, then delete the cgroup."""
-        wait_until(
-            lambda: not (self._directory / "cgroup.procs").read_text(),
-            timeout_s=EMPTY_TIMEOUT_S,
-            description=f"the processes in {self._directory} to exit",
-        )
+        processes = self._directory / "cgroup.procs"
+        if not poll(lambda: not processes.read_text(), timeout_s=EMPTY_TIMEOUT_S):
+            raise WaitTimeout(
+                f"cannot delete the cgroup {self._directory}, because its processes did not exit "
+                f"within {EMPTY_TIMEOUT_S:g} s"
+            )
         self._directory.rmdir()
 
 

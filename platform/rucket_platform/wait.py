@@ -14,6 +14,21 @@ _FIRST_PAUSE_S = 0.02
 _LONGEST_PAUSE_S = 0.25
 
 
+def poll(condition: Callable[[], bool], *, timeout_s: float) -> bool:
+    """Return True as soon as `condition` holds, or False after `timeout_s`.
+
+    The condition is checked at least once, and then at increasing intervals.
+    """
+    deadline = time.monotonic() + timeout_s
+    pause_s = _FIRST_PAUSE_S
+    while not condition():
+        if time.monotonic() >= deadline:
+            return False
+        time.sleep(pause_s)
+        pause_s = min(pause_s * 1.5, _LONGEST_PAUSE_S)
+    return True
+
+
 def wait_until(condition: Callable[[], bool], *, timeout_s: float, description: str) -> None:
     """Return as soon as `condition` holds.
 
@@ -25,10 +40,5 @@ def wait_until(condition: Callable[[], bool], *, timeout_s: float, description: 
     Raises:
         WaitTimeout: The condition was not met in time.
     """
-    deadline = time.monotonic() + timeout_s
-    pause_s = _FIRST_PAUSE_S
-    while not condition():
-        if time.monotonic() >= deadline:
-            raise WaitTimeout(f"timed out after {timeout_s:g} s waiting for {description}")
-        time.sleep(pause_s)
-        pause_s = min(pause_s * 1.5, _LONGEST_PAUSE_S)
+    if not poll(condition, timeout_s=timeout_s):
+        raise WaitTimeout(f"timed out after {timeout_s:g} s waiting for {description}")

@@ -14,7 +14,7 @@ from psutil import NoSuchProcess
 from loadtests.bench.endpoints import Endpoint
 from loadtests.bench.http_load import LoadError
 from rucket_platform.clients.admin import AdminClient
-from rucket_platform.errors import AdminApiError, ServerUnreachable, TargetError
+from rucket_platform.errors import AdminApiError, ServerUnreachable, TargetError, WaitTimeout
 from rucket_platform.faults.processes import Role, kill_group
 from rucket_platform.faults.processes import processes_with_role as processes_of
 from rucket_platform.targets.local_cluster import (
@@ -25,7 +25,7 @@ from rucket_platform.targets.local_cluster import (
 )
 from rucket_platform.targets.local_server import LocalServers
 from rucket_platform.topology import SettingValue
-from rucket_platform.wait import wait_until
+from rucket_platform.wait import poll
 
 LEADER = "leader"
 FOLLOWER = "follower"
@@ -137,11 +137,10 @@ class BenchCluster:
             except (AdminApiError, ServerUnreachable):
                 return False
 
-        wait_until(
-            has_failed,
-            timeout_s=FAILED_TIMEOUT_S,
-            description=f"the remaining nodes to detect the failure of {name}",
-        )
+        if not poll(has_failed, timeout_s=FAILED_TIMEOUT_S):
+            raise WaitTimeout(
+                f"the cluster did not detect the failure of {name} within {FAILED_TIMEOUT_S:g} s"
+            )
 
     def await_caught_up(self) -> None:
         """Wait until all nodes are reachable and up to date."""
@@ -155,9 +154,10 @@ class BenchCluster:
                 record.role != UNREACHABLE and not record.behind_entries for record in records
             )
 
-        wait_until(
-            are_caught_up, timeout_s=CAUGHT_UP_TIMEOUT_S, description="all nodes to be available"
-        )
+        if not poll(are_caught_up, timeout_s=CAUGHT_UP_TIMEOUT_S):
+            raise WaitTimeout(
+                f"some nodes are still unreachable or lagging after {CAUGHT_UP_TIMEOUT_S:g} s"
+            )
 
     def wal_totals(self, number: int) -> WalTotals:
         """Return how many commands and batches a node has written to its write-ahead log.

@@ -10,7 +10,8 @@ from loadtests.bench.cluster.figures import NodeLossResult, RecoveryAction, p99_
 from loadtests.bench.cluster.nodes import FOLLOWER, BenchCluster, RepairTotals
 from loadtests.bench.http_load import LoadError
 from loadtests.bench.store import Store
-from rucket_platform.wait import wait_until
+from rucket_platform.errors import WaitTimeout
+from rucket_platform.wait import poll
 
 KIB = 1024
 MIB = 1024 * KIB
@@ -139,11 +140,10 @@ def _fetched_bytes(members: BenchCluster, numbers: Sequence[int]) -> int:
             found.append(totals)
         return totals is not None
 
-    wait_until(
-        is_reported,
-        timeout_s=REPORT_TIMEOUT_S,
-        description="the nodes to report their missing data",
-    )
+    if not poll(is_reported, timeout_s=REPORT_TIMEOUT_S):
+        raise WaitTimeout(
+            f"the nodes did not report their repair progress within {REPORT_TIMEOUT_S:g} s"
+        )
     return found[0].fetched_bytes
 
 

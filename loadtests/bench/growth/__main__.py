@@ -33,12 +33,12 @@ from loadtests.bench.machine import commit, describe_machine
 from loadtests.bench.store import Store
 from loadtests.bench.workloads import GetObjects, PutObjects
 from rucket_platform.command_line import ExitCode, positive_int, run_command
-from rucket_platform.errors import TargetError
+from rucket_platform.errors import TargetError, WaitTimeout
 from rucket_platform.faults.processes import Role
 from rucket_platform.faults.processes import processes_with_role as processes_of
 from rucket_platform.targets.local_server import LocalServers, local_server
 from rucket_platform.topology import SettingValue
-from rucket_platform.wait import wait_until
+from rucket_platform.wait import poll
 
 T = TypeVar("T")
 
@@ -230,7 +230,8 @@ def _find_leader(members: BenchCluster) -> int:
             found.append(members.find(LEADER))
         return bool(found)
 
-    wait_until(is_known, timeout_s=LEADER_TIMEOUT_S, description="a leader")
+    if not poll(is_known, timeout_s=LEADER_TIMEOUT_S):
+        raise WaitTimeout(f"the cluster did not report a leader within {LEADER_TIMEOUT_S:g} s")
     return found[0]
 
 

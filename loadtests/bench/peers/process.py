@@ -9,8 +9,7 @@ from pathlib import Path
 
 from loadtests.bench.endpoints import Endpoint, EndpointError
 from rucket_platform.command_line import interrupts_deferred
-from rucket_platform.errors import WaitTimeout
-from rucket_platform.wait import wait_until
+from rucket_platform.wait import poll
 
 READY_TIMEOUT_S = 120.0
 LOG_TAIL_CHARACTERS = 1000
@@ -94,7 +93,8 @@ def await_peer(name: str, servers: Sequence[PeerProcess], condition: Callable[[]
                 )
         return condition()
 
-    try:
-        wait_until(is_ready, timeout_s=READY_TIMEOUT_S, description=f"{name} to become ready")
-    except WaitTimeout as error:
-        raise EndpointError(f"{error}. Its log ends with:\n{servers[0].log_tail()}") from error
+    if not poll(is_ready, timeout_s=READY_TIMEOUT_S):
+        raise EndpointError(
+            f"{name} was not ready within {READY_TIMEOUT_S:g} s. Its log ends "
+            f"with:\n{servers[0].log_tail()}"
+        )

@@ -14,8 +14,9 @@ import httpx
 from loadtests.bench.endpoints import Endpoint, EndpointError
 from loadtests.bench.regions.pair import HOST, Backlog, RegionPair, share_bucket
 from rucket_platform.command_line import interrupts_deferred
+from rucket_platform.errors import WaitTimeout
 from rucket_platform.substrates.ports import find_free
-from rucket_platform.wait import wait_until
+from rucket_platform.wait import poll
 
 SITES = ("one", "two")
 READY_TIMEOUT_S = 60.0
@@ -96,11 +97,11 @@ class MinioServer:
                 )
         except OSError as error:
             raise EndpointError(f"cannot run --minio {self._program}: {error}") from error
-        wait_until(
-            self._is_ready,
-            timeout_s=READY_TIMEOUT_S,
-            description=f"{self.endpoint.name} to become ready (see {log})",
-        )
+        if not poll(self._is_ready, timeout_s=READY_TIMEOUT_S):
+            raise WaitTimeout(
+                f"{self.endpoint.name} was not ready within {READY_TIMEOUT_S:g} s. Check its log at"
+                f" {log}"
+            )
 
     def _is_ready(self) -> bool:
         assert self._process is not None, "the server must be started first"

@@ -14,10 +14,11 @@ from botocore.exceptions import ClientError
 from loadtests.bench.endpoints import Endpoint
 from loadtests.bench.store import Store
 from rucket_platform.command_line import interrupts_deferred
+from rucket_platform.errors import WaitTimeout
 from rucket_platform.faults.processes import kill_group
 from rucket_platform.substrates.ports import find_free
 from rucket_platform.targets.local_server import LocalServer, generate_root_credentials, plan_server
-from rucket_platform.wait import wait_until
+from rucket_platform.wait import poll
 
 HOST = "127.0.0.1"
 NAMES = ("eu-central-1", "us-east-1")
@@ -98,11 +99,11 @@ def share_bucket(
             return True
         return False
 
-    wait_until(
-        bucket_exists,
-        timeout_s=BUCKET_TIMEOUT_S,
-        description=f"the bucket to appear in the second region of {name}",
-    )
+    if not poll(bucket_exists, timeout_s=BUCKET_TIMEOUT_S):
+        raise WaitTimeout(
+            f"{name} did not replicate bucket {first.bucket} to the second region within "
+            f"{BUCKET_TIMEOUT_S:g} s"
+        )
     return RegionPair(name, regions, (first, second), read_headers or {})
 
 

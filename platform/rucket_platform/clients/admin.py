@@ -17,8 +17,8 @@ from botocore.awsrequest import AWSRequest
 from botocore.credentials import Credentials
 
 from rucket_platform.clients.ca_certificates import ssl_context_for
-from rucket_platform.errors import AdminApiError, ServerUnreachable, WaitTimeout
-from rucket_platform.wait import wait_until
+from rucket_platform.errors import AdminApiError, ServerUnreachable
+from rucket_platform.wait import poll
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
@@ -245,12 +245,8 @@ class AdminClient:
                     raise
             return True
 
-        try:
-            wait_until(
-                is_removed, timeout_s=_FAILURE_DETECTION_S, description=f"the removal of {name}"
-            )
-        except WaitTimeout:
-            raise refusals[0] from None
+        if not poll(is_removed, timeout_s=_FAILURE_DETECTION_S):
+            raise refusals[0]
 
     def add_node(self, name: str, address: str) -> None:
         """Add a new or previously removed node to the cluster."""

@@ -24,8 +24,8 @@ from rucket_platform.clients.admin import AccessKeyPair, AdminClient
 from rucket_platform.clients.connection import Connection
 from rucket_platform.clients.health import Health, probe
 from rucket_platform.clients.s3 import Buckets, s3_client
-from rucket_platform.errors import NodeStartFailed, WaitTimeout
-from rucket_platform.wait import wait_until
+from rucket_platform.errors import NodeStartFailed
+from rucket_platform.wait import poll
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping
@@ -213,15 +213,8 @@ class RucketContainer(DockerContainer):
 
     def _wait_ready(self) -> None:
         reason = f"not ready within {self._start_timeout_s:g} s"
-        try:
-            wait_until(
-                lambda: self._has_exited() or self._is_ready(),
-                timeout_s=self._start_timeout_s,
-                description="the container to be ready",
-            )
-        except WaitTimeout:
-            exit_code = None
-        else:
+        exit_code = None
+        if poll(lambda: self._has_exited() or self._is_ready(), timeout_s=self._start_timeout_s):
             if not self._has_exited():
                 return
             exit_code = int(self.get_wrapped_container().attrs["State"]["ExitCode"])

@@ -10,12 +10,12 @@ from dataclasses import dataclass
 from enum import StrEnum
 from typing import TYPE_CHECKING
 
-from rucket_platform.errors import FaultError, HostUnreachable, SubstrateError, WaitTimeout
+from rucket_platform.errors import FaultError, HostUnreachable, SubstrateError
 from rucket_platform.faults.host_agent import CLEAR_FAULT, INJECT_FAULT, ClearRequest, InjectRequest
 from rucket_platform.hosts.connection import call
 from rucket_platform.hosts.nodes import HostNodes
 from rucket_platform.substrates.substrate import NodeStatus
-from rucket_platform.wait import wait_until
+from rucket_platform.wait import poll
 
 if TYPE_CHECKING:
     from rucket_platform.hosts.nodes import HostPlan
@@ -96,12 +96,14 @@ class BreakableHost:
             return HostNodes().observe(self.plan).observation.status is NodeStatus.RUNNING
 
         title = f"host {self.plan.host.name}"
+        failure = f"recovery from the fault '{fault}' failed"
+        timeout_s = _RECOVERY_TIMEOUT_S
         try:
-            wait_until(is_cleared, timeout_s=_RECOVERY_TIMEOUT_S, description=f"{title} to be back")
-            wait_until(
-                is_ready,
-                timeout_s=_RECOVERY_TIMEOUT_S,
-                description=f"the node on {title} to be ready",
-            )
-        except (SubstrateError, WaitTimeout) as error:
-            raise FaultError(f"recovery from the fault '{fault}' failed: {error}") from error
+            if not poll(is_cleared, timeout_s=timeout_s):
+                raise FaultError(f"{failure}: {title} was not back online within {timeout_s:g} s")
+            if not poll(is_ready, timeout_s=timeout_s):
+                raise FaultError(
+                    f"{failure}: the node on {title} was not ready within {timeout_s:g} s"
+                )
+        except SubstrateError as error:
+            raise FaultError(f"{failure}: {error}") from error

@@ -14,10 +14,10 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from rucket_platform.errors import FaultError
+from rucket_platform.errors import FaultError, WaitTimeout
 from rucket_platform.faults.disks import fill, free, run_tool
 from rucket_platform.faults.write_limits import WriteLimit
-from rucket_platform.wait import wait_until
+from rucket_platform.wait import poll
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Sequence
@@ -69,9 +69,11 @@ class LoopDisk:
             FaultError: The file system cannot be repaired.
         """
         # The kernel may close a process's files shortly after reporting its exit.
-        wait_until(
-            self._unmount, timeout_s=_UNMOUNT_TIMEOUT_S, description=f"{self.directory} to be free"
-        )
+        if not poll(self._unmount, timeout_s=_UNMOUNT_TIMEOUT_S):
+            raise WaitTimeout(
+                f"could not unmount {self.directory} within {_UNMOUNT_TIMEOUT_S:g} s. Stop any "
+                "process that still has files open there"
+            )
         run_tool("e2fsck", "-p", str(self.image), accepted=_REPAIRED)
         self.mount()
 

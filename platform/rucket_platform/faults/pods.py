@@ -17,7 +17,7 @@ from rucket_platform.errors import FaultError, SubstrateError, WaitTimeout
 from rucket_platform.faults import pod_agent
 from rucket_platform.faults.hosts import FAULT_DURATION_S_MAX
 from rucket_platform.substrates.pods import CONTAINER, is_ready
-from rucket_platform.wait import wait_until
+from rucket_platform.wait import poll
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -161,9 +161,8 @@ class BreakablePod:
             )
             return any(one["name"] == name and "running" in one["state"] for one in found)
 
-        wait_until(
-            is_running, timeout_s=_RESPONSE_TIMEOUT_S, description=f"container {name} to start"
-        )
+        if not poll(is_running, timeout_s=_RESPONSE_TIMEOUT_S):
+            raise WaitTimeout(f"container {name} did not start within {_RESPONSE_TIMEOUT_S:g} s")
         return name
 
     def _await_ready(self, replaced_uid: str = "") -> None:
@@ -173,11 +172,13 @@ class BreakablePod:
                 metadata["name"] == self.name and metadata["uid"] != replaced_uid and is_ready(pod)
             )
 
-        wait_until(
-            lambda: any(map(has_recovered, self.pods.all())),
-            timeout_s=_RECOVERY_TIMEOUT_S,
-            description="the pod to be ready",
-        )
+        if not poll(
+            lambda: any(map(has_recovered, self.pods.all())), timeout_s=_RECOVERY_TIMEOUT_S
+        ):
+            raise WaitTimeout(
+                f"the pod was not ready within {_RECOVERY_TIMEOUT_S:g} s. Check its events with "
+                "`kubectl describe pod`"
+            )
 
 
 def parse_quantity(quantity: str) -> int:

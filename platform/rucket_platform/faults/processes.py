@@ -12,8 +12,8 @@ from enum import StrEnum
 
 import psutil
 
-from rucket_platform.errors import FaultError, WaitTimeout
-from rucket_platform.wait import wait_until
+from rucket_platform.errors import FaultError
+from rucket_platform.wait import poll
 
 _EXIT_TIMEOUT_S = 10.0
 _NAME_LENGTH_MAX = 15  # The kernel truncates longer process names.
@@ -39,14 +39,11 @@ def kill_group(pid: int) -> None:
     tree = _process_tree(pid)
     for process in tree:
         _send(process, signal.SIGKILL)
-    try:
-        wait_until(
-            lambda: not any(map(_is_alive, tree)),
-            timeout_s=_EXIT_TIMEOUT_S,
-            description="the killed processes to exit",
+    if not poll(lambda: not any(map(_is_alive, tree)), timeout_s=_EXIT_TIMEOUT_S):
+        raise FaultError(
+            f"process {pid} or one of its children did not exit within {_EXIT_TIMEOUT_S:g} s of "
+            "being killed"
         )
-    except WaitTimeout as error:
-        raise FaultError(str(error)) from error
 
 
 def processes_with_role(pid: int, role: Role) -> list[psutil.Process]:

@@ -13,9 +13,9 @@ from typing import TYPE_CHECKING, Literal
 import httpx
 
 from rucket_platform.child_process import child_process
-from rucket_platform.errors import FaultError, WaitTimeout
+from rucket_platform.errors import FaultError
 from rucket_platform.substrates.ports import find_free
-from rucket_platform.wait import wait_until
+from rucket_platform.wait import poll
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping
@@ -174,10 +174,10 @@ def _wait_ready(api: httpx.Client, process: subprocess.Popen[bytes]) -> None:
         except httpx.HTTPError:
             return False
 
-    try:
-        wait_until(is_responding, timeout_s=_START_TIMEOUT_S, description="toxiproxy to respond")
-    except WaitTimeout as error:
-        raise FaultError(str(error)) from error
+    if not poll(is_responding, timeout_s=_START_TIMEOUT_S):
+        raise FaultError(
+            f"toxiproxy did not respond at {api.base_url} within {_START_TIMEOUT_S:g} s"
+        )
 
 
 def _send_request(

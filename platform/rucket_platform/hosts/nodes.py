@@ -6,7 +6,7 @@ import hashlib
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING
 
-from rucket_platform.errors import HostUnreachable, SubstrateError, WaitTimeout
+from rucket_platform.errors import HostUnreachable, SubstrateError
 from rucket_platform.hosts.agent import messages
 from rucket_platform.hosts.agent.server import health_url
 from rucket_platform.hosts.connection import call
@@ -25,7 +25,7 @@ from rucket_platform.substrates.rolling_restarts import (
     wait_to_stop,
 )
 from rucket_platform.substrates.substrate import ConfigStatus, NodeStatus, Observation
-from rucket_platform.wait import wait_until
+from rucket_platform.wait import poll
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping, Sequence
@@ -257,9 +257,7 @@ def require_peers_ready_on_legacy_cluster(plan: HostPlan, peers: HostPeers, refu
         or supports_safety_checks(name, members, peers)
     ):
         return
-    try:
-        wait_until(are_ready, timeout_s=_HEALTH_WAIT_S, description="the other nodes")
-    except WaitTimeout:
+    if not poll(are_ready, timeout_s=_HEALTH_WAIT_S):
         ready = peers.ready([*other_nodes, name])
         missing = sorted({*other_nodes} - {*ready})
         if ready and missing:
@@ -267,7 +265,7 @@ def require_peers_ready_on_legacy_cluster(plan: HostPlan, peers: HostPeers, refu
             raise SubstrateError(
                 f"{refusal}: node {', '.join(missing)} isn't ready. "
                 f"{remedy or 'Restore the unavailable nodes first.'}"
-            ) from None
+            )
 
 
 def _observe(plan: HostPlan, *, with_size: bool = False) -> messages.NodeState:

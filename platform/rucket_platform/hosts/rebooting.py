@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from rucket_platform.errors import HostOff, SubstrateError, WaitTimeout
+from rucket_platform.errors import HostOff, SubstrateError
 from rucket_platform.hosts.agent import messages
 from rucket_platform.hosts.connection import call
 from rucket_platform.hosts.nodes import HostNodes, require_peers_ready_on_legacy_cluster
 from rucket_platform.substrates.rolling_restarts import wait_to_stop
 from rucket_platform.substrates.substrate import NodeStatus
-from rucket_platform.wait import wait_until
+from rucket_platform.wait import poll
 
 if TYPE_CHECKING:
     from rucket_platform.hosts.nodes import HostPlan
@@ -57,13 +57,14 @@ def _wait_for_reboot(plan: HostPlan, boot_id: str) -> None:
     def is_ready() -> bool:
         return HostNodes().observe(plan).observation.status is NodeStatus.RUNNING
 
-    try:
-        wait_until(has_rebooted, timeout_s=_REBOOT_TIMEOUT_S, description=f"{title} to be back")
-        wait_until(
-            is_ready, timeout_s=plan.node.start_timeout_s, description=f"its node {plan.node.name}"
-        )
-    except WaitTimeout as error:
+    if not poll(has_rebooted, timeout_s=_REBOOT_TIMEOUT_S):
         raise SubstrateError(
-            f"a check failed after {title} was rebooted: {error}{last_error}. The remaining hosts "
-            "were not rebooted."
-        ) from error
+            f"{title} did not finish rebooting within {_REBOOT_TIMEOUT_S:g} s{last_error}. Check "
+            "the host's console. The remaining hosts were not rebooted."
+        )
+    if not poll(is_ready, timeout_s=plan.node.start_timeout_s):
+        raise SubstrateError(
+            f"{title} has rebooted, but node {plan.node.name} was not ready within "
+            f"{plan.node.start_timeout_s:g} s. Check the node's log. The remaining hosts were not "
+            "rebooted."
+        )

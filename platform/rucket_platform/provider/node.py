@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any
 
 from rucket_platform.clients.admin import AdminClient
 from rucket_platform.clients.connection import Connection
-from rucket_platform.errors import AdminApiError, ResourceRefused, ServerUnreachable
+from rucket_platform.errors import AdminApiError, ResourceRefused, ServerUnreachable, WaitTimeout
 from rucket_platform.provider.change_classes import ChangeClass, node_properties
 from rucket_platform.provider.credentials import stored_sealing_key
 from rucket_platform.provider.node_removal import decommission_local_node
@@ -46,7 +46,7 @@ from rucket_platform.topology import (
     DataRemoval,
     is_loopback,
 )
-from rucket_platform.wait import wait_until
+from rucket_platform.wait import poll
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
@@ -237,12 +237,13 @@ def wait_until_joined(inputs: Properties, endpoint: str) -> None:
     automatically.
     """
     admin = _admin(inputs, endpoint)
+    timeout_s = float(inputs["start_timeout_s"])
     try:
-        wait_until(
-            lambda: not admin.is_about_to_join(),
-            timeout_s=float(inputs["start_timeout_s"]),
-            description=f"region {inputs['region']} to join the deployment",
-        )
+        if not poll(lambda: not admin.is_about_to_join(), timeout_s=timeout_s):
+            raise WaitTimeout(
+                f"region {inputs['region']} did not join the deployment within {timeout_s:g} s. "
+                "Check that it can reach the other regions, and run `up` again."
+            )
     except (AdminApiError, ServerUnreachable):
         # Creating buckets and users will fail too, and the next `up` checks again.
         return

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any
 from rucket_platform.clients.admin import AdminClient, SafetyCheck
 from rucket_platform.clients.connection import Connection
 from rucket_platform.clients.health import first_ready_endpoint
-from rucket_platform.errors import AdminApiError, ResourceRefused, ServerUnreachable, WaitTimeout
+from rucket_platform.errors import AdminApiError, ResourceRefused, ServerUnreachable
 from rucket_platform.provider.engine.messages import report_progress
 from rucket_platform.provider.engine.operation import is_destroying
 from rucket_platform.provider.region_removal import is_declared_lost
@@ -16,7 +16,7 @@ from rucket_platform.settings_file.server_config import client_url
 from rucket_platform.substrates.blockers import Blocker, wait_until_unblocked
 from rucket_platform.substrates.certificate_files import read_certificate
 from rucket_platform.substrates.node_files import NodeFiles
-from rucket_platform.wait import wait_until
+from rucket_platform.wait import poll
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
@@ -97,17 +97,11 @@ def decommission_node(
         _wait_until_safe_to_destroy(client, name)
     client.remove_node(name, is_lost=cannot_drain)
     report_progress(f"draining node {name} before removing it from its region")
-    try:
-        wait_until(
-            lambda: name not in client.node_names(),
-            timeout_s=LEAVE_TIMEOUT_S,
-            description=f"{name} to be drained",
-        )
-    except WaitTimeout as error:
+    if not poll(lambda: name not in client.node_names(), timeout_s=LEAVE_TIMEOUT_S):
         raise ResourceRefused(
             f"node {name} is still leaving its region and must keep running until it is drained. "
             "Run `up` again. `rucket cluster rebalance` shows the progress."
-        ) from error
+        )
     if not is_lost:
         _wait_until_safe_to_destroy(client, name)
 

@@ -25,7 +25,7 @@ from requests import RequestException
 
 from rucket_platform.clients.container_engine import connect_engine
 from rucket_platform.clients.health import Health, probe
-from rucket_platform.errors import NodeStartFailed, SubstrateError, WaitTimeout
+from rucket_platform.errors import NodeStartFailed, SubstrateError
 from rucket_platform.invocation import command as user_command
 from rucket_platform.settings_file.cluster_section import member_addresses
 from rucket_platform.settings_file.geo_section import GEO
@@ -51,7 +51,7 @@ from rucket_platform.substrates.substrate import (
     NodeStatus,
     Observation,
 )
-from rucket_platform.wait import wait_until
+from rucket_platform.wait import poll
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -180,13 +180,10 @@ def _status(
         is_absent = NodeFiles(directory).read_config() is None and container is None
         return (NodeStatus.ABSENT if is_absent else NodeStatus.DEAD), None
     pid = int(container.attrs["State"]["Pid"])
-    try:
-        wait_until(
-            lambda: probe(endpoint, timeout_s=_PROBE_TIMEOUT_S) is Health.READY,
-            timeout_s=_OBSERVE_TIMEOUT_S,
-            description="the node to respond",
-        )
-    except WaitTimeout:
+    if not poll(
+        lambda: probe(endpoint, timeout_s=_PROBE_TIMEOUT_S) is Health.READY,
+        timeout_s=_OBSERVE_TIMEOUT_S,
+    ):
         return NodeStatus.NOT_READY, pid
     return NodeStatus.RUNNING, pid
 
@@ -254,15 +251,10 @@ def _wait_ready(plan: NodePlan, container: Container) -> None:
 
     reason = f"not ready within {plan.start_timeout_s:g} s"
     exit_code = None
-    try:
-        wait_until(
-            lambda: has_exited() or probe(endpoint, timeout_s=_PROBE_TIMEOUT_S) is Health.READY,
-            timeout_s=plan.start_timeout_s,
-            description="the node to be ready",
-        )
-    except WaitTimeout:
-        pass
-    else:
+    if poll(
+        lambda: has_exited() or probe(endpoint, timeout_s=_PROBE_TIMEOUT_S) is Health.READY,
+        timeout_s=plan.start_timeout_s,
+    ):
         if not has_exited():
             return
         exit_code = int(container.attrs["State"]["ExitCode"])

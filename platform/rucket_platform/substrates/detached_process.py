@@ -23,7 +23,7 @@ from rucket_platform.substrates.process_identity import (
     identify,
     live_process,
 )
-from rucket_platform.wait import wait_until
+from rucket_platform.wait import poll
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
@@ -100,13 +100,7 @@ class DetachedProcess:
             if identity is not None:
                 self.files.write_record(NodeRecord(identity, tuple(command), config_digest))
         reason, exit_code = f"not ready within {timeout_s:g} s", None
-        try:
-            wait_until(
-                lambda: process.poll() is not None or is_ready(),
-                timeout_s=timeout_s,
-                description=f"{self.title} to be ready",
-            )
-        except WaitTimeout:
+        if not poll(lambda: process.poll() is not None or is_ready(), timeout_s=timeout_s):
             self.stop(timeout_s=stop_timeout_s)
         else:
             if process.poll() is None:
@@ -169,11 +163,9 @@ def _send(process: psutil.Process, signal_number: signal.Signals) -> None:
 
 
 def _wait_for_exit(tree: list[psutil.Process], *, timeout_s: float) -> None:
-    wait_until(
-        lambda: all(_has_exited(member) for member in tree),
-        timeout_s=timeout_s,
-        description=f"processes {[member.pid for member in tree]} to exit",
-    )
+    if not poll(lambda: all(map(_has_exited, tree)), timeout_s=timeout_s):
+        pids = ", ".join(str(process.pid) for process in tree)
+        raise WaitTimeout(f"some of these processes did not exit within {timeout_s:g} s: {pids}")
 
 
 def _has_exited(process: psutil.Process) -> bool:

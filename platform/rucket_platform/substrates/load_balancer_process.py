@@ -12,13 +12,12 @@ import sys
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
-from rucket_platform.errors import WaitTimeout
 from rucket_platform.settings_file.server_config import join_address
 from rucket_platform.substrates.detached_process import DetachedProcess
 from rucket_platform.substrates.node_files import NodeFiles, digest
 from rucket_platform.substrates.ports import require_free
 from rucket_platform.substrates.substrate import NodeStatus
-from rucket_platform.wait import wait_until
+from rucket_platform.wait import poll
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -110,13 +109,7 @@ class LoadBalancerProcesses:
             or record.config_digest != digest("\n".join(plan.arguments))
         ):
             return NodeStatus.DEAD, None
-        try:
-            wait_until(
-                lambda: _is_listening(plan),
-                timeout_s=_OBSERVE_TIMEOUT_S,
-                description="the load balancer to listen",
-            )
-        except WaitTimeout:
+        if not poll(lambda: _is_listening(plan), timeout_s=_OBSERVE_TIMEOUT_S):
             return NodeStatus.NOT_READY, process.pid
         return NodeStatus.RUNNING, process.pid
 

@@ -5,7 +5,6 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from rucket_platform.clients.health import Health, probe
-from rucket_platform.errors import WaitTimeout
 from rucket_platform.settings_file.server_config import render
 from rucket_platform.substrates.certificate_files import (
     read_certificate,
@@ -28,7 +27,7 @@ from rucket_platform.substrates.substrate import (
     NodeStatus,
     Observation,
 )
-from rucket_platform.wait import wait_until
+from rucket_platform.wait import poll
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -83,13 +82,10 @@ class LocalProcesses:
         if process is None:
             status = NodeStatus.ABSENT if files.read_config() is None else NodeStatus.DEAD
             return status, None
-        try:
-            wait_until(
-                lambda: probe(endpoint, timeout_s=_PROBE_TIMEOUT_S) is Health.READY,
-                timeout_s=_OBSERVE_TIMEOUT_S,
-                description="the node to respond",
-            )
-        except WaitTimeout:
+        if not poll(
+            lambda: probe(endpoint, timeout_s=_PROBE_TIMEOUT_S) is Health.READY,
+            timeout_s=_OBSERVE_TIMEOUT_S,
+        ):
             return NodeStatus.NOT_READY, process.pid
         return NodeStatus.RUNNING, process.pid
 

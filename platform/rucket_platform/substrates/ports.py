@@ -4,14 +4,15 @@ from __future__ import annotations
 
 import random
 import socket
+from functools import partial
 from typing import TYPE_CHECKING
 
 import psutil
 
-from rucket_platform.errors import PortInUse, SubstrateError, WaitTimeout
+from rucket_platform.errors import PortInUse, SubstrateError
 from rucket_platform.settings_file.cluster_section import member_addresses
 from rucket_platform.settings_file.geo_section import local_geo_address
-from rucket_platform.wait import wait_until
+from rucket_platform.wait import poll
 
 if TYPE_CHECKING:
     from rucket_platform.settings_file.server_config import ServerSettings
@@ -81,15 +82,9 @@ def require_free(address: str, *ports: int) -> None:
         PortInUse: Another process is still using a port when the wait ends.
     """
     for port in ports:
-        try:
-            # The children of a killed node may hold its ports for a moment.
-            wait_until(
-                lambda port=port: is_free(address, port),  # type: ignore[misc]
-                timeout_s=_TIMEOUT_S,
-                description=f"port {port}",
-            )
-        except WaitTimeout:
-            raise PortInUse(address, port, describe_holder(port)) from None
+        # The children of a killed node may hold its ports for a moment.
+        if not poll(partial(is_free, address, port), timeout_s=_TIMEOUT_S):
+            raise PortInUse(address, port, describe_holder(port))
 
 
 def require_free_peer_ports(settings: ServerSettings, name: str) -> None:

@@ -20,14 +20,14 @@ from contextlib import contextmanager
 from functools import partial
 from typing import TYPE_CHECKING
 
-from rucket_platform.errors import SubstrateError, WaitTimeout
+from rucket_platform.errors import SubstrateError
 from rucket_platform.settings_file.cluster_section import CLUSTER, member_addresses
 from rucket_platform.settings_file.geo_section import GEO
 from rucket_platform.substrates.blockers import when_unblocked
 from rucket_platform.substrates.cluster_checks import stop_blocker
 from rucket_platform.substrates.peers import LocalPeers
 from rucket_platform.substrates.substrate import ConfigStatus, NodeStatus, Observation
-from rucket_platform.wait import wait_until
+from rucket_platform.wait import poll
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
@@ -173,12 +173,4 @@ def _must_wait_to_stop(plan: NodePlan, peers: Peers) -> bool:
 
 def is_down(peers: Peers, members: list[str]) -> bool:
     """Return True if no node becomes ready within the time allowed for a leader election."""
-    try:
-        wait_until(
-            lambda: bool(peers.ready(members)),
-            timeout_s=_ELECTION_TIMEOUT_S,
-            description="any node to be ready",
-        )
-    except WaitTimeout:
-        return True
-    return False
+    return not poll(lambda: bool(peers.ready(members)), timeout_s=_ELECTION_TIMEOUT_S)

@@ -17,14 +17,14 @@ import httpx
 from rucket_platform.clients.admin import AccessKeyPair, AdminClient
 from rucket_platform.clients.connection import Connection
 from rucket_platform.command_line import interrupts_deferred
-from rucket_platform.errors import AdminApiError, TargetError
+from rucket_platform.errors import AdminApiError, TargetError, WaitTimeout
 from rucket_platform.settings_file.server_config import ServerSettings
 from rucket_platform.substrates.local_process import LocalProcesses
 from rucket_platform.substrates.node_files import NodeFiles
 from rucket_platform.substrates.ports import find_free
 from rucket_platform.substrates.substrate import NodePlan
 from rucket_platform.targets.target import Account, Target
-from rucket_platform.wait import wait_until
+from rucket_platform.wait import poll
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Mapping
@@ -212,9 +212,11 @@ class LocalServer:
             found.append(root.canonical_id if root is not None else "")
             return True
 
-        wait_until(
-            is_responding, timeout_s=_START_TIMEOUT_S, description=f"{self.plan.name} to respond"
-        )
+        if not poll(is_responding, timeout_s=_START_TIMEOUT_S):
+            raise WaitTimeout(
+                f"{self.plan.name} still returns status 503 after {_START_TIMEOUT_S:g} s. The "
+                "cluster may have no leader"
+            )
         return found[0]
 
 

@@ -7,14 +7,13 @@ import signal
 import subprocess
 import tempfile
 import threading
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager
 from typing import TYPE_CHECKING, NoReturn
 
 import psutil
 
 from rucket_platform.command_line import interrupts_deferred
-from rucket_platform.errors import WaitTimeout
-from rucket_platform.wait import wait_until
+from rucket_platform.wait import poll
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping, Sequence
@@ -83,12 +82,7 @@ def _kill_group(process: subprocess.Popen[str]) -> None:
         os.killpg(process.pid, signal.SIGKILL)
         process.wait()
         # Wait for the children, which could otherwise write to the directory while it is deleted.
-        with suppress(WaitTimeout):
-            wait_until(
-                lambda: not _is_group_running(process.pid),
-                timeout_s=_EXIT_TIMEOUT_S,
-                description="the killed processes to exit",
-            )
+        poll(lambda: not _is_group_running(process.pid), timeout_s=_EXIT_TIMEOUT_S)
     process.stdout.close()
 
 

@@ -34,7 +34,7 @@ from __future__ import annotations
 import enum
 import struct
 
-from rucket.model.errors import UnknownFormatError
+from rucket.model.errors import OperatingError, UnknownFormatError
 from rucket.ports.transport import ConnectionLostError
 
 PROTOCOL_FORMAT_VERSION = 2
@@ -72,6 +72,20 @@ class ResponseKind(enum.IntEnum):
     REGION = 8
 
 
+class ReleaseMismatchError(UnknownFormatError):
+    """A gateway and its node process run incompatible releases. Either may be the newer one."""
+
+    def __init__(self, format_version: int, feature_level: int) -> None:
+        OperatingError.__init__(
+            self,
+            "the server's processes are running different releases of Rucket. Another process "
+            f"uses protocol {format_version}.{feature_level}, but this process uses "
+            f"{PROTOCOL_FORMAT_VERSION}.{FEATURE_LEVEL}. Restart the server",
+        )
+        self.found = format_version
+        self.known = PROTOCOL_FORMAT_VERSION
+
+
 def encode_hello(position: int = 0) -> bytes:
     """Encodes the hello message, which each side sends first."""
     return _HELLO.pack(_MAGIC, PROTOCOL_FORMAT_VERSION, FEATURE_LEVEL, position)
@@ -85,13 +99,13 @@ def check_hello(message: bytes) -> int:
 
     Raises:
         ConnectionLostError: the message is not a hello.
-        UnknownFormatError: the peer uses a different protocol version.
+        ReleaseMismatchError: the peer uses a different protocol version.
     """
     if len(message) < _HELLO_START.size or not message.startswith(_MAGIC):
         raise ConnectionLostError("the peer does not use Rucket's commit protocol")
     _, format_version, feature_level = _HELLO_START.unpack_from(message)
     if format_version != PROTOCOL_FORMAT_VERSION or feature_level != FEATURE_LEVEL:
-        raise UnknownFormatError("the commit protocol", format_version, PROTOCOL_FORMAT_VERSION)
+        raise ReleaseMismatchError(format_version, feature_level)
     if len(message) != _HELLO.size:
         raise ConnectionLostError("the peer's hello message has the wrong size")
     position: int = _HELLO.unpack(message)[3]

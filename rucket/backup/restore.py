@@ -152,9 +152,7 @@ def _restore_blob(disk: Disk, stored: FileBlobs, blobs: FileBlobs, blob_id: Blob
     try:
         reader = stored.open(blob_id)
     except FileNotFoundError as error:
-        raise CorruptionError(
-            f"blob {blob_id.hex()} of the backup", "the blob file is missing"
-        ) from error
+        raise CorruptionError("the backup", f"blob {blob_id.hex()} is missing") from error
     try:
         copy_blob(reader, disk, blobs, blob_id)
     finally:

@@ -81,7 +81,7 @@ def _print(repair: LogRepair, salvage: SalvagePlan) -> None:
             "          after the repair, run `rucket verify` to learn how to rebuild the index"
         )
     else:
-        typer.echo(f"index     has applied records up to {repair.applied}")
+        typer.echo(f"index     the last applied record is {repair.applied}")
     first, last = salvage.first_sequence_number, salvage.last_sequence_number
     if first <= last:
         typer.echo(f"kept      records {first} to {last}")

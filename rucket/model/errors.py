@@ -410,6 +410,21 @@ class CorruptionError(OperatingError):
         self.detail = detail
 
 
+class MissingBlobError(CorruptionError):
+    """An object references a blob that does not exist.
+
+    Args:
+        cause: The blob store's error, which identifies the blob.
+    """
+
+    def __init__(self, subject: str, cause: Exception) -> None:
+        super().__init__(
+            subject,
+            f"some of the object's data is missing ({cause}). If the error persists, upload "
+            "the object again or restore it from a backup",
+        )
+
+
 class CorruptRowError(CorruptionError):
     """An index row is corrupt. Subsequent rows can still be read.
 

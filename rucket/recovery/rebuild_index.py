@@ -195,7 +195,7 @@ def _refuse_loss(
             else (f"a checkpoint is at record {known}")
         )
         raise CorruptionError(
-            "the log",
+            "the write-ahead log",
             f"the log is readable only up to record {position}, but {evidence}. A rebuild would "
             "lose acknowledged records. Run `rucket repair accept-index` to keep the current "
             "index, or pass --accept-loss to rebuild without the unreadable records",

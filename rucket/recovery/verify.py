@@ -138,7 +138,7 @@ def _open_devices(directory: DataDirectory, disk: Disk, report: VerifyReport) ->
             continue
         if (identity.number, identity.device_id) != (known.number, known.device_id):
             report.add(
-                Area.DIRECTORY, f"device {known.number}", f"a different device is mounted at {path}"
+                Area.DIRECTORY, f"device {known.number}", f"the wrong disk is mounted at {path}"
             )
     return open_node_devices(directory)
 
@@ -186,7 +186,7 @@ def _check_index(
                 "starts"
             )
         else:
-            report.add(Area.INDEX, "the index", "the index file is missing")
+            report.add(Area.INDEX, "the index", f"{directory.index} is missing")
         return False
     except (CorruptionError, UnknownFormatError) as error:
         report.add(Area.INDEX, "the index", str(error))

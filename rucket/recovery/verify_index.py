@@ -239,7 +239,7 @@ def check_position(index: SqliteIndexReader, log: LogCheck, report: VerifyReport
             f"the log is readable only up to record {last}, but the index has applied the "
             f"acknowledged record {position}. Starting a server would lose the records in between"
         )
-        report.add(Area.LOG, "the log", detail)
+        report.add(Area.LOG, "the write-ahead log", detail)
     elif position + 1 < log.first_sequence_number:
         detail = (
             f"the index has applied record {position}, but the log begins with record "

@@ -19,7 +19,7 @@ from typing import TYPE_CHECKING, Any, Protocol
 
 import msgspec
 
-from rucket.model.errors import CorruptionError
+from rucket.model.errors import CorruptionError, MissingBlobError
 from rucket.model.names import BlobId
 from rucket.ports.disk import Buffer
 from rucket.service.blocking_work import BlockingWork, clean_up
@@ -246,7 +246,7 @@ class ContentStream:
         try:
             piece = await self._take()
         except FileNotFoundError as error:
-            raise CorruptionError("an object", f"a referenced blob is missing: {error}") from error
+            raise MissingBlobError("the requested object", error) from error
         self._read_ahead()
         return piece
 

@@ -144,14 +144,18 @@ def decode_outcome_row(key: bytes, value: bytes) -> OutcomeRow:
         CorruptionError: The row is not a valid OUTCOMES row.
     """
     if len(key) != _KEY.size or len(value) < _OUTCOME_OFFSET:
-        raise CorruptionError("a stored command result", "the row has an unexpected size")
+        raise CorruptionError(_row_name(key), "the key or the value has the wrong size")
     if value[:1] != _PREFIX:
         raise unknown_format("a stored command result", value[0], [OUTCOME_ROW_FORMAT_VERSION])
     try:
         outcome = decode_outcome(memoryview(value)[_OUTCOME_OFFSET:])
     except MalformedOutcomeError as error:
-        raise CorruptionError("a stored command result", str(error)) from error
+        raise CorruptionError(_row_name(key), str(error)) from error
     return OutcomeRow(_KEY.unpack(key)[0], value[len(_PREFIX) : _OUTCOME_OFFSET], outcome)
+
+
+def _row_name(key: bytes) -> str:
+    return f"the stored command result with key {key.hex()}"
 
 
 def oldest_retained(sequence_number: int, count_min: int = OUTCOME_COUNT_MIN) -> int:
@@ -176,9 +180,7 @@ def decode_noop_row(key: bytes, value: bytes) -> int:
         CorruptionError: The row is invalid.
     """
     if len(key) != len(_NOOP_PREFIX) + _KEY.size or not key.startswith(_NOOP_PREFIX) or not value:
-        raise CorruptionError(
-            "a stored command result", "the row has an invalid key or an empty value"
-        )
+        raise CorruptionError(_row_name(key), "the key is invalid, or the value is empty")
     if value[:1] != _PREFIX:
         raise unknown_format("a stored command result", value[0], [OUTCOME_ROW_FORMAT_VERSION])
     sequence_number: int = _KEY.unpack_from(key, len(_NOOP_PREFIX))[0]

@@ -145,7 +145,7 @@ class CheckpointSource:
                 return
         if log.first_sequence_number > 1:
             raise CorruptionError(
-                "the log",
+                "the write-ahead log",
                 f"the records before number {log.first_sequence_number} are missing, and no "
                 "checkpoint covers them. Restore a backup",
             )

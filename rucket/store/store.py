@@ -156,7 +156,8 @@ class Store:
             self._apply_with_reserve(batch)
         if self.applied_sequence_number != self._log.last_sequence_number():
             raise CorruptionError(
-                "the log", f"records after number {self.applied_sequence_number} cannot be read"
+                "the write-ahead log",
+                f"records after number {self.applied_sequence_number} cannot be read",
             )
         return self.applied_sequence_number - applied
 
@@ -191,7 +192,7 @@ class Store:
                 index_state = f"record {acknowledged} was acknowledged, and {index_state}"
                 repair = "restore a backup, or see `rucket rebuild-index --help`"
             raise CorruptionError(
-                "the log",
+                "the write-ahead log",
                 f"acknowledged records are lost. The log {log_state}, but {index_state}. Nothing "
                 "was changed. If segments were moved, put them back into wal/ and restart. "
                 f"Otherwise, {repair}",

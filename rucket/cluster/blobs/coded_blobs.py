@@ -299,15 +299,18 @@ def open_coded(
     blob_id: BlobId, coder: Coder, local: Blobs, peers: Sequence[BlobPeer]
 ) -> BlobReader:
     """Opens an erasure-coded blob. Blocks, and raises the same errors as `find_fragments`."""
-    return _CodedReader(coder, *find_fragments(blob_id, coder, local, peers))
+    return _CodedReader(blob_id, coder, *find_fragments(blob_id, coder, local, peers))
 
 
 class _CodedReader:
     """A `BlobReader` that decodes stripes on demand and caches the most recent stripe."""
 
-    __slots__ = ("_coder", "_fragments", "_stripe", "_stripe_number", "size_bytes")
+    __slots__ = ("_blob_id", "_coder", "_fragments", "_stripe", "_stripe_number", "size_bytes")
 
-    def __init__(self, coder: Coder, fragments: FragmentReader, size_bytes: int) -> None:
+    def __init__(
+        self, blob_id: BlobId, coder: Coder, fragments: FragmentReader, size_bytes: int
+    ) -> None:
+        self._blob_id = blob_id
         self._coder = coder
         self._fragments = fragments
         self.size_bytes = size_bytes
@@ -319,7 +322,7 @@ class _CodedReader:
         end = offset + size_bytes
         if end > self.size_bytes:
             detail = f"{end} bytes are needed, but only {self.size_bytes} are present"
-            raise CorruptionError("an erasure-coded blob", detail)
+            raise CorruptionError(f"blob {self._blob_id.hex()}", detail)
         parts = []
         while offset < end:
             number, start = divmod(offset, STRIPE_SIZE_BYTES)

@@ -178,8 +178,9 @@ class CatchUp:
             return None
         if fetched.anchor.sequence_number != self._commands.last:
             raise CorruptionError(
-                "the response from another node",
-                "the received commands do not end at the expected log position",
+                f"the response from node {name}",
+                f"the received commands end at position {self._commands.last}, but should end at "
+                f"position {fetched.anchor.sequence_number}",
             )
         self._requested_s = 0.0
         return CatchUpPosition(fetched.anchor, name)
@@ -263,7 +264,7 @@ def _read_chunk(tail: LogTail, request: Fetch, last: int) -> list[LogEntry]:
     """
     if request.after > last:
         raise CorruptionError(
-            "this node's log",
+            "the write-ahead log",
             f"it ends at command {request.after}, but the cluster's log ends at command {last}. "
             "Either the data belongs to another cluster, or this cluster has lost commands. "
             f"Determine the cause before you change anything. Then {BACKFILL_ADVICE}",
@@ -272,7 +273,7 @@ def _read_chunk(tail: LogTail, request: Fetch, last: int) -> list[LogEntry]:
         (last_common,) = tail.read(request.after - 1, request.after, 1)
         if last_common.hlc != request.hlc:
             raise CorruptionError(
-                "this node's log",
+                "the write-ahead log",
                 f"command {request.after} differs between this node and the rest of the cluster. "
                 f"To recover, {BACKFILL_ADVICE}",
             )

@@ -74,7 +74,7 @@ class CommittedCommands:
         stored_count = self.last - raft_log.sequence_number_at(entry.index - 1)
         if stored_count < 0:
             detail = f"{-stored_count} commands before Raft log entry {entry.index} are missing"
-            raise CorruptionError("the log", detail)
+            raise CorruptionError("the write-ahead log", detail)
         first, first_hlc = self.last + 1, max(batch_hlc, self.last_hlc + 1)
         return [
             LogEntry(first + position, first_hlc + position, payload)

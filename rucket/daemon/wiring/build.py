@@ -228,7 +228,7 @@ class NodeParts:
                 else "restore a backup or see `rucket rebuild-index --help`"
             )
             raise CorruptionError(
-                "the log",
+                "the write-ahead log",
                 f"{self.directory.log} has no segment files, but the node has data (the index is "
                 f"at record {applied}). Nothing was changed. If the segments were moved, put "
                 f"them back. Otherwise, {repair}",

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Final, NoReturn
 import msgspec
 
 from rucket import removal
-from rucket.model.errors import ConditionalRequestConflict, CorruptionError
+from rucket.model.errors import ConditionalRequestConflict, MissingBlobError
 from rucket.model.names import BlobId
 from rucket.model.records import Content, Extent
 from rucket.service.blocking_work import BlockingWork
@@ -107,9 +107,7 @@ def _raise_for_missing_blob(
         found = find_version(snapshot, *version_ref)
     if found is None or found[1] != content:
         raise ConditionalRequestConflict from error
-    raise CorruptionError(
-        f"object {version_ref[1]}", f"a referenced blob is missing: {error}"
-    ) from error
+    raise MissingBlobError(f"object {version_ref[1]}", error) from error
 
 
 async def copy_extent(

@@ -27,7 +27,7 @@ from typing import TYPE_CHECKING, Protocol
 import msgspec
 
 from rucket.model.encryption import hides_content, streams_of
-from rucket.model.errors import ConditionalRequestConflict, CorruptionError
+from rucket.model.errors import ConditionalRequestConflict, MissingBlobError
 from rucket.model.hlc import HlcTimestamp
 from rucket.model.names import BlobId
 from rucket.model.records import Checksum, Content, Extent, ObjectMetadata, Part
@@ -401,5 +401,5 @@ class _SourceReader:
     def _record_missing(self, content: Content, error: FileNotFoundError) -> None:
         blob_ids = {extent.blob_id for extent in content.extents}
         if blob_ids & self._missing_blob_ids:
-            raise CorruptionError("an object", f"a referenced blob is missing: {error}") from error
+            raise MissingBlobError("the copy source", error) from error
         self._missing_blob_ids |= blob_ids

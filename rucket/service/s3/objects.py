@@ -13,8 +13,8 @@ import msgspec
 from rucket.model.configurations import LIFECYCLE
 from rucket.model.errors import (
     ConditionalRequestConflict,
-    CorruptionError,
     InvalidObjectState,
+    MissingBlobError,
     NoSuchKey,
     OperatingError,
     PreconditionFailed,
@@ -314,9 +314,7 @@ async def _open_object(
         except FileNotFoundError as error:
             blob_ids = {extent.blob_id for extent in content.extents}
             if blob_ids & missing_blob_ids or len(missing_blob_ids) >= OPEN_ATTEMPTS_MAX:
-                raise CorruptionError(
-                    "an object", f"a referenced blob is missing: {error}"
-                ) from error
+                raise MissingBlobError("the requested object", error) from error
             missing_blob_ids |= blob_ids
             continue
         return OpenObject(metadata, span, body)

@@ -137,7 +137,7 @@ class CheckedFrame(NamedTuple):
         entries = _decode_records(self.payload, first)
         if entries is None or first + len(entries) - 1 != self.last_sequence_number or not entries:
             detail = f"the frame of record {first} is complete, but its records cannot be parsed"
-            raise CorruptionError("the log", detail)
+            raise CorruptionError("the write-ahead log", detail)
         return Frame(
             first, self.synced_sequence_number, self.chain, self.crc, self.size_bytes, entries
         )

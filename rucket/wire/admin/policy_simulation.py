@@ -74,14 +74,11 @@ def simulate(
             "such as s3:GetObject."
         )
     if (action in OBJECT_ACTIONS) != bool(simulation.key):
-        requirement = (
-            "an object, so a key is required"
-            if action in OBJECT_ACTIONS
-            else "a bucket, so a key is not allowed"
-        )
-        raise InvalidArgument(
-            f"The simulated request is invalid. The action {action} applies to {requirement}."
-        )
+        if action in OBJECT_ACTIONS:
+            raise InvalidArgument(
+                f"The action {action} applies to an object, so a key is required."
+            )
+        raise InvalidArgument(f"The action {action} applies to a bucket, so a key is not allowed.")
     request = _request(context, simulation)
     access = access_of(request, action)
     with context.index.snapshot() as snapshot:

@@ -50,7 +50,7 @@ class NodeRole(StrEnum):
 
 
 @dataclass(frozen=True, slots=True)
-class Members:
+class MemberSelector:
     """Selects the targets of a fault by member number, regardless of role."""
 
     numbers: tuple[int, ...]
@@ -160,14 +160,14 @@ class Group(Generic[_MemberT]):
         self._chosen: dict[str, tuple[int, ...]] = {}
         self._addresses: dict[int, str] = {}
 
-    def choose(self, fault: str, selector: NodeRole | Members) -> tuple[int, ...]:
+    def choose(self, fault: str, selector: NodeRole | MemberSelector) -> tuple[int, ...]:
         """Select a fault's target members, and record them so that the fault can be cleared.
 
         Raises:
             FaultError, TargetError: The cluster has no leader.
         """
         all_numbers = tuple(range(len(self.members)))
-        if isinstance(selector, Members):
+        if isinstance(selector, MemberSelector):
             chosen = selector.numbers
         elif selector is NodeRole.ALL:
             chosen = all_numbers

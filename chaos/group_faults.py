@@ -12,7 +12,7 @@ from rucket_platform.faults.processes import kill_group
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
 
-    from chaos.group import Group, Members, NodeRole
+    from chaos.group import Group, MemberSelector, NodeRole
     from chaos.scenario import Fault
     from chaos.stage import Stage
 
@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 class NodeFault:
     """Applies a single-server fault to the selected members concurrently."""
 
-    selector: NodeRole | Members
+    selector: NodeRole | MemberSelector
     fault: Fault
 
     @property
@@ -52,7 +52,7 @@ class Direction(StrEnum):
 class Isolate:
     """Partitions a member from its peers in one or both directions. Clients are unaffected."""
 
-    selector: NodeRole | Members
+    selector: NodeRole | MemberSelector
     direction: Direction = Direction.BOTH
 
     @property
@@ -85,7 +85,7 @@ class Isolate:
 class PeerLatency:
     """Delays a member's traffic to and from its peers."""
 
-    selector: NodeRole | Members
+    selector: NodeRole | MemberSelector
     delay_ms: int
 
     @property
@@ -114,7 +114,7 @@ class PeerLatency:
 class RemoveNode:
     """Removes a healthy node from the cluster, then adds it back with an empty disk."""
 
-    selector: NodeRole | Members
+    selector: NodeRole | MemberSelector
 
     @property
     def name(self) -> str:

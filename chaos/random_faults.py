@@ -11,7 +11,7 @@ from enum import StrEnum
 from typing import TYPE_CHECKING
 
 from chaos.errors import NoTargetNodeError
-from chaos.group import Members, NodeRole
+from chaos.group import MemberSelector, NodeRole
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Iterator
@@ -94,8 +94,8 @@ class RandomFault:
         loses_disk: Whether the target node needs a backfill afterwards.
     """
 
-    factory: Callable[[NodeRole | Members], Fault]
-    selector: NodeRole | Members
+    factory: Callable[[NodeRole | MemberSelector], Fault]
+    selector: NodeRole | MemberSelector
     order: tuple[int, ...]
     component: Component
     active_faults: ActiveFaults
@@ -106,7 +106,7 @@ class RandomFault:
     def name(self) -> str:
         """The fault's planned name, plus the affected nodes if that name does not list them."""
         planned = self.factory(self.selector).name
-        affected = Members(self._affected)
+        affected = MemberSelector(self._affected)
         return (
             planned
             if not self._affected or affected == self.selector
@@ -122,7 +122,7 @@ class RandomFault:
         candidates = tuple(self._candidates(stage.group))
         count_max = (
             len(candidates)
-            if isinstance(self.selector, Members) or self.selector is NodeRole.ALL
+            if isinstance(self.selector, MemberSelector) or self.selector is NodeRole.ALL
             else 1
         )
         affected = self.active_faults.reserve(candidates, self.component, count_max)
@@ -134,17 +134,17 @@ class RandomFault:
             self.active_faults.release(affected, self.component)
             raise NoTargetNodeError(self.name)
         self._affected = affected
-        self.factory(Members(affected)).begin(stage)
+        self.factory(MemberSelector(affected)).begin(stage)
 
     def end(self, stage: Stage) -> None:
         """Clear the fault and release the affected nodes."""
         try:
-            self.factory(Members(self._affected)).end(stage)
+            self.factory(MemberSelector(self._affected)).end(stage)
         finally:
             self.active_faults.release(self._affected, self.component)
 
     def _candidates(self, group: Group[Stage]) -> Iterator[int]:
-        if isinstance(self.selector, Members):
+        if isinstance(self.selector, MemberSelector):
             yield from self.selector.numbers
             return
         leader = None if self.selector is NodeRole.ALL else group.current_leader()

@@ -8,7 +8,7 @@ from functools import partial
 from typing import TYPE_CHECKING
 
 from chaos.faults import ClockJump, DiskFull, DiskReadOnly, KillAll, LoseDisk, Pause
-from chaos.group import Members, NodeRole
+from chaos.group import MemberSelector, NodeRole
 from chaos.group_faults import Direction, Isolate, NodeFault, PeerLatency
 from chaos.random_faults import ActiveFaults, Component, RandomFault
 from chaos.scenario import Load, PlannedFault, Requirement
@@ -47,7 +47,7 @@ class _FaultKind:
     """
 
     weight: int
-    create_factory: Callable[[random.Random], Callable[[NodeRole | Members], Fault]]
+    create_factory: Callable[[random.Random], Callable[[NodeRole | MemberSelector], Fault]]
     component: Component = Component.SERVER
     is_multi_node: bool = False
     duration_max_s: float = 6.0
@@ -55,21 +55,23 @@ class _FaultKind:
     loses_disk: bool = False
 
 
-def _node_fault(fault: Fault) -> Callable[[random.Random], Callable[[NodeRole | Members], Fault]]:
+def _node_fault(
+    fault: Fault,
+) -> Callable[[random.Random], Callable[[NodeRole | MemberSelector], Fault]]:
     return lambda _: partial(NodeFault, fault=fault)
 
 
-def _random_isolation(rng: random.Random) -> Callable[[NodeRole | Members], Fault]:
+def _random_isolation(rng: random.Random) -> Callable[[NodeRole | MemberSelector], Fault]:
     return partial(
         Isolate, direction=rng.choice((Direction.BOTH, Direction.BOTH, Direction.OUT, Direction.IN))
     )
 
 
-def _random_latency(rng: random.Random) -> Callable[[NodeRole | Members], Fault]:
+def _random_latency(rng: random.Random) -> Callable[[NodeRole | MemberSelector], Fault]:
     return partial(PeerLatency, delay_ms=rng.choice(_DELAYS_MS))
 
 
-def _random_clock_jump(rng: random.Random) -> Callable[[NodeRole | Members], Fault]:
+def _random_clock_jump(rng: random.Random) -> Callable[[NodeRole | MemberSelector], Fault]:
     return partial(NodeFault, fault=ClockJump(rng.choice(_CLOCK_OFFSETS_S)))
 
 
@@ -132,10 +134,12 @@ def _random_fault(
 ) -> tuple[_FaultKind, PlannedFault]:
     (kind,) = rng.choices(_KINDS, [kind.weight for kind in _KINDS])
     order = tuple(rng.sample(range(member_count), member_count))
-    selector: NodeRole | Members = rng.choice((NodeRole.LEADER, NodeRole.FOLLOWER))
+    selector: NodeRole | MemberSelector = rng.choice((NodeRole.LEADER, NodeRole.FOLLOWER))
     if kind.is_multi_node and rng.random() < 0.3:
         count = rng.randint(2, member_count)
-        selector = NodeRole.ALL if count == member_count else Members(tuple(sorted(order[:count])))
+        selector = (
+            NodeRole.ALL if count == member_count else MemberSelector(tuple(sorted(order[:count])))
+        )
     duration_s = round(rng.uniform(0.5, kind.duration_max_s), 1)
     start_s = round(rng.uniform(WINDOW_START_S, WINDOW_END_S - duration_s), 1)
     fault = RandomFault(

@@ -19,7 +19,7 @@ from chaos.faults import (
     RestoreSnapshot,
     Unreachable,
 )
-from chaos.group import Members, NodeRole
+from chaos.group import MemberSelector, NodeRole
 from chaos.group_faults import Direction, Isolate, NodeFault, PeerLatency, RemoveNode, Split
 from chaos.host_faults import BreakHost
 from chaos.pod_faults import BreakPod
@@ -440,8 +440,8 @@ _CLUSTER = (
         "A healthy node is removed while another node is down. Then the leader is killed. No "
         "data is lost, and the removed node can rejoin as a new node.",
         (
-            PlannedFault(NodeFault(Members((4,)), KillAll()), 4, 12),
-            PlannedFault(RemoveNode(Members((3,))), 7, 20),
+            PlannedFault(NodeFault(MemberSelector((4,)), KillAll()), 4, 12),
+            PlannedFault(RemoveNode(MemberSelector((3,))), 7, 20),
             PlannedFault(NodeFault(NodeRole.LEADER, KillAll()), 20, 4),
         ),
         duration_s=60,
@@ -454,8 +454,8 @@ _CLUSTER = (
         "One of five nodes stays down, and another node loses its disk. The remaining nodes "
         "rebuild the missing replicas, and no data is lost.",
         (
-            PlannedFault(NodeFault(Members((4,)), KillAll()), 4, 20),
-            PlannedFault(NodeFault(Members((1,)), LoseDisk()), 16, 3),
+            PlannedFault(NodeFault(MemberSelector((4,)), KillAll()), 4, 20),
+            PlannedFault(NodeFault(MemberSelector((1,)), LoseDisk()), 16, 3),
         ),
         duration_s=40,
         needs=_NEEDS_CLUSTER,

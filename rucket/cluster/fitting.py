@@ -1,68 +1,7 @@
-"""Decides which erasure-coded blobs no longer fit the cluster topology and must be re-encoded.
+"""Keeps the released name of `StripeLayoutCheck` available to scripts that import it."""
 
-A blob does not fit if it has more fragments than there are nodes, or too many fragments in one
-failure domain. It then tolerates fewer failures than it should.
+from rucket.cluster.stripe_layout import TOLERATED_LOSSES, StripeLayoutCheck
 
-Re-encoding moves all of a blob's data, and a node that is marked out may still return with its
-fragments. While a node is out, a blob is therefore re-encoded only if it can no longer tolerate the
-loss of `TOLERATED_LOSSES` nodes, or the loss of a failure domain.
-"""
+__all__ = ["TOLERATED_LOSSES", "FitOfBlobs"]
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING, Final
-
-from rucket.cluster.blobs.census import full_spare_count, take_census
-from rucket.cluster.erasure import Profile
-from rucket.cluster.members import holders_of
-from rucket.store.blobs.blob_ids import BlobKind, coding_of
-
-if TYPE_CHECKING:
-    from rucket.cluster.members import Members
-    from rucket.model.names import BlobId
-    from rucket.ports.replicas import ReplicaStore
-
-TOLERATED_LOSSES: Final = 2
-"""The minimum number of node failures that an erasure-coded blob should tolerate."""
-
-
-class FitOfBlobs:
-    """Checks whether blobs still fit the cluster. Implements `rucket.jobs.reencoding.LayoutCheck`.
-
-    Args:
-        local: The local blob store.
-    """
-
-    def __init__(self, local: ReplicaStore, members: Members) -> None:
-        self._local = local
-        self._members = members
-
-    @property
-    def prefix(self) -> bytes:
-        """See `LayoutCheck.prefix`."""
-        return bytes([BlobKind.CODED])
-
-    @property
-    def nodes(self) -> object:
-        """See `LayoutCheck.nodes`."""
-        return self._members.map, self._members.full_map
-
-    def is_too_wide(self, blob_id: bytes) -> bool:
-        """See `LayoutCheck.is_too_wide`."""
-        coding, members = coding_of(blob_id), self._members
-        if coding is None or members.map.can_place(Profile(*coding)):
-            return False
-        fits_full_cluster = members.full_map.can_place(Profile(*coding))
-        spare_count_min = min(TOLERATED_LOSSES, members.map.policy.replica_count - 1)
-        if not fits_full_cluster or len(members.map.nodes) - coding[0] < spare_count_min:
-            return True
-        return (members.map.domain_spare_count(Profile(*coding)) or 0) < 0
-
-    def is_as_safe(self, blob_id: BlobId, other_id: BlobId) -> bool:
-        """See `LayoutCheck.is_as_safe`."""
-        members = self._members
-        new, old = take_census(self._local, members, [blob_id, other_id])
-        # A holder that did not respond probably still has its part of the old blob.
-        unconfirmed = old.unreachable.intersection(holders_of(members.map, other_id))
-        target = full_spare_count(blob_id, members.map.policy.replica_count)
-        return new.spare_count >= min(old.spare_count + len(unconfirmed), target)
+FitOfBlobs = StripeLayoutCheck

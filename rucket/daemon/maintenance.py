@@ -17,8 +17,8 @@ from rucket.backup.cluster_backup import clear_scratch
 from rucket.backup.scheduled_backups import backup_job
 from rucket.cluster.blobs.widening import WideningPolicy
 from rucket.cluster.down_nodes import DownNodeTracker
-from rucket.cluster.fitting import FitOfBlobs
 from rucket.cluster.gc_watermark import cluster_watermark
+from rucket.cluster.stripe_layout import StripeLayoutCheck
 from rucket.daemon.declarations import DECLARATIONS
 from rucket.daemon.index_repair import IndexRepair
 from rucket.daemon.membership.cluster_nodes import follow_nodes, publish_node_settings, read_cluster
@@ -259,7 +259,7 @@ def _build_reencode_job(
 ) -> Job:
     """Builds the job that re-encodes blobs whose fragment count does not suit the cluster."""
     cluster, gateway = settings.cluster, parts.context
-    layout_check = FitOfBlobs(parts.devices.blobs, members)
+    layout_check = StripeLayoutCheck(parts.devices.blobs, members)
     widening = WideningPolicy(
         members, cluster.redundancy, gateway.clock, cluster.out_after_s, _local_usage(settings)
     )

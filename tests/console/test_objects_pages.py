@@ -16,7 +16,7 @@ import httpx
 import pytest
 
 from rucket.console.pages.objects import archives
-from rucket.console.pages.objects.member_names import MemberNames
+from rucket.console.pages.objects.archive_paths import ArchivePaths
 from tests.console.client import ConsoleClient, text_of
 from tests.unit.wire.extensions.requests import AWKWARD_KEYS
 
@@ -211,7 +211,7 @@ def test_a_zip_has_every_object_under_a_safe_name(pages: Pages) -> None:
     ],
 )
 def test_member_names_are_relative_and_distinct(paths: list[str], names: list[str]) -> None:
-    assert list(map(MemberNames().name_of, paths)) == names
+    assert list(map(ArchivePaths().name_of, paths)) == names
 
 
 def test_a_zip_download_breaks_off_if_an_object_cannot_be_read(

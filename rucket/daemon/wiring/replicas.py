@@ -19,10 +19,10 @@ from rucket.cluster.blobs.group_census import GroupDigestVerifier
 from rucket.cluster.blobs.missing_replicas import MissingReplicaCounter
 from rucket.cluster.blobs.replica_repair import RepairPorts, ReplicaRepairer
 from rucket.cluster.blobs.surplus_replicas import SurplusReplicaPorts, SurplusReplicaRemover
-from rucket.cluster.fitting import FitOfBlobs
 from rucket.cluster.gc_watermark import node_watermark
 from rucket.cluster.log.history_reader import read_for_peers
 from rucket.cluster.members import Members
+from rucket.cluster.stripe_layout import StripeLayoutCheck
 from rucket.config.cluster import blob_address
 from rucket.daemon.membership.cluster_nodes import read_cluster
 from rucket.daemon.wiring.listeners import serve_nodes
@@ -299,7 +299,7 @@ def build_missing_replica_counter(
 
     The job runs concurrently with repair.
     """
-    needs_reencoding = FitOfBlobs(local, members).is_too_wide
+    needs_reencoding = StripeLayoutCheck(local, members).is_too_wide
     counter = MissingReplicaCounter(
         members, resources.open_index(), needs_reencoding, metrics, SystemClock()
     )

@@ -14,12 +14,12 @@ from rucket.cluster.blobs.replicated_blobs import ReplicatedBlobs
 from rucket.cluster.blobs.surplus_replicas import SurplusReplicaPorts, SurplusReplicaRemover
 from rucket.cluster.blobs.widening import WideningPolicy
 from rucket.cluster.down_nodes import DownNodeTracker
-from rucket.cluster.fitting import FitOfBlobs
 from rucket.cluster.gc_watermark import cluster_watermark, node_watermark
 from rucket.cluster.log.history_reader import ClusterLogReader, read_for_peers
 from rucket.cluster.log.replicated_log import ReplicatedLog, ReplicatedLogPorts
 from rucket.cluster.log.snapshot_install import SnapshotPaths, install_snapshot
 from rucket.cluster.members import Members
+from rucket.cluster.stripe_layout import StripeLayoutCheck
 from rucket.daemon.membership.cluster_nodes import follow_nodes, publish_node_settings, read_cluster
 from rucket.daemon.membership.failure_detection import LocalState, mark_nodes_out
 from rucket.daemon.membership.index_freshness import IndexFreshness
@@ -388,7 +388,7 @@ class NodeWorld(World):
 
         current_index = IndexFreshness(gateway, refresh)
         keeping, surplus = self._copy_keeping(gateway, process, current_index)
-        fit = FitOfBlobs(self._serving[process], members)
+        fit = StripeLayoutCheck(self._serving[process], members)
         widening = WideningPolicy(
             members,
             self.cluster.redundancy,

@@ -14,9 +14,9 @@ from rucket.cluster.blobs.replicated_blobs import ReplicatedBlobs
 from rucket.cluster.blobs.surplus_removal import SurplusRemoval
 from rucket.cluster.blobs.widening import WideningPolicy
 from rucket.cluster.down_nodes import DownNodeTracker
-from rucket.cluster.fitting import FitOfBlobs
 from rucket.cluster.members import Members
 from rucket.cluster.placement import ClusterMap
+from rucket.cluster.stripe_layout import StripeLayoutCheck
 from rucket.daemon.membership import failure_detection
 from rucket.jobs import garbage
 from rucket.model.errors import DeviceError
@@ -144,7 +144,9 @@ PLANTED_BUGS: dict[str, PlantedBug] = {
         [(ReplicaRepairer, "_needs_census", lambda *_: False)],
     ),
     "re-encoding does not wait for the new fragments": PlantedBug(
-        "returning-node", RedundancyLoweredError, [(FitOfBlobs, "is_as_safe", lambda *_: True)]
+        "returning-node",
+        RedundancyLoweredError,
+        [(StripeLayoutCheck, "is_as_safe", lambda *_: True)],
     ),
     "a refused repeat of a commit counts as failed": PlantedBug(
         "refused-repeat",

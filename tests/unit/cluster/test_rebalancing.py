@@ -17,7 +17,7 @@ from rucket.state.rows import find_object_with_content
 from rucket.store.blobs.blob_ids import coding_of, new_file_blob_id
 from tests.unit.cluster.keeping import Keeping
 from tests.unit.cluster.loopback_cluster import Cluster, read, running_cluster, write
-from tests.unit.cluster.refitting import refit
+from tests.unit.cluster.reencoding import refit
 from tests.unit.state.applied_log import AppliedLog
 
 if TYPE_CHECKING:

@@ -14,9 +14,9 @@ import pytest
 from rucket.cluster.blobs.replicated_blobs import DurabilityLevel, Redundancy
 from rucket.cluster.blobs.widening import WideningPolicy
 from rucket.cluster.erasure import Profile
-from rucket.cluster.fitting import FitOfBlobs
 from rucket.cluster.members import Members
 from rucket.cluster.placement import Policy, Rule
+from rucket.cluster.stripe_layout import StripeLayoutCheck
 from rucket.model.names import BlobId
 from rucket.model.records import ClusterNode, Content, Extent
 from rucket.ports.replicas import DiskUsage
@@ -25,7 +25,7 @@ from rucket.state.commands import PutObject
 from rucket.state.rows import find_object_with_content
 from rucket.store.blobs.blob_ids import coding_of, new_coded_blob_id
 from tests.unit.cluster.loopback_cluster import WAIT_S_MAX, read, running_cluster, write
-from tests.unit.cluster.refitting import refit
+from tests.unit.cluster.reencoding import refit
 from tests.unit.fakes import FakeClock
 from tests.unit.state.applied_log import AppliedLog, metadata
 
@@ -102,7 +102,7 @@ def test_the_loss_of_a_zone_is_tolerated_again_after_a_node_is_out(node_count: i
         holders = members.map.fragment_holders(blob_id, profile.fragment_count)
         by_zone = Counter(int(name[5:]) % 3 for name in holders if name)
         is_at_risk = by_zone.total() - max(by_zone.values()) < profile.data_count
-        assert FitOfBlobs(None, members).is_too_wide(blob_id) == is_at_risk
+        assert StripeLayoutCheck(None, members).is_too_wide(blob_id) == is_at_risk
 
 
 @pytest.mark.parametrize("narrow_count", [3, 4])
@@ -152,7 +152,7 @@ def _eventually(is_so: Callable[[], bool]) -> None:
 def test_a_blob_is_as_safe_as_another_when_as_many_nodes_may_be_lost(tmp_path: Path) -> None:
     """In fragments or copies; more than all its own are not asked for."""
     with running_cluster(tmp_path, 5) as made:
-        fit, own = FitOfBlobs(made.nodes[0].own, made.members[0]), made.nodes[0].own
+        fit, own = StripeLayoutCheck(made.nodes[0].own, made.members[0]), made.nodes[0].own
         coded, other = write(made.blobs[0], bytes(MIB)), write(made.blobs[0], bytes(MIB))
         copied = write(made.blobs[0], b"small")
         for pair in ((coded, other), (other, coded), (copied, coded), (coded, copied)):

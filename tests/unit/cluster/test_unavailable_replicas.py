@@ -8,8 +8,8 @@ import msgspec
 
 from rucket.cluster.blobs.missing_replicas import RECOUNT_S, MissingReplicaCounter
 from rucket.cluster.blobs.repair_backlog import ClusterRepairBacklog
-from rucket.cluster.fitting import FitOfBlobs
 from rucket.cluster.members import Members
+from rucket.cluster.stripe_layout import StripeLayoutCheck
 from rucket.model.records import ClusterNode
 from rucket.ports.cluster import Backlog, NodeReport, NodeWork
 from rucket.runtime.system import SystemRandom
@@ -39,7 +39,7 @@ class Cluster:
         for name in names:
             members = Members(name, self._connect)
             members.update(self.nodes)
-            fit = FitOfBlobs(None, members)  # type: ignore[arg-type]
+            fit = StripeLayoutCheck(None, members)  # type: ignore[arg-type]
             self.counts[name] = (
                 members,
                 MissingReplicaCounter(

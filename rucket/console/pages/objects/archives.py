@@ -16,9 +16,9 @@ from stream_zip import ZIP_AUTO, async_stream_zip
 from rucket.console.api import optional
 from rucket.console.downloads import untrusted_response
 from rucket.console.page import FormError
+from rucket.console.pages.objects.archive_paths import ArchivePaths
 from rucket.console.pages.objects.listings import list_objects
 from rucket.console.pages.objects.locations import ObjectLocation, folder_of, name_of
-from rucket.console.pages.objects.member_names import MemberNames
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator
@@ -90,7 +90,7 @@ async def _body(
 async def _members(
     page: Page, location: ObjectLocation, ended: asyncio.Event
 ) -> AsyncIterator[AsyncMemberFile]:
-    names, token, count = MemberNames(), None, 0
+    names, token, count = ArchivePaths(), None, 0
     start = len(folder_of(location.prefix))
     while True:
         listing = await list_objects(page, location.prefix, 1000, after=token)

@@ -11,7 +11,7 @@ _DEVICE: Final = re.compile(r"(con|prn|aux|nul|com\d|lpt\d) *(\.|\Z)", re.IGNORE
 _SEGMENT_BYTES_MAX: Final = 240
 
 
-class MemberNames:
+class ArchivePaths:
     """Gives each key its own relative path, even on a file system that ignores case.
 
     Attributes:

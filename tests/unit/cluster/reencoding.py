@@ -6,7 +6,7 @@ import asyncio
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
-from rucket.cluster.fitting import FitOfBlobs
+from rucket.cluster.stripe_layout import StripeLayoutCheck
 from rucket.jobs.reencoding import ReencodeJob
 from tests.unit.collecting import collect_garbage
 from tests.unit.fakes import Node
@@ -61,7 +61,7 @@ def refit(
         node = Node()
         commits = _CommitsToLog(log)
         gateway = replace(node.gateway, index=log.index, commits=commits, blobs=made.blobs[number])
-        fit = FitOfBlobs(made.nodes[number].own, made.members[number])
+        fit = StripeLayoutCheck(made.nodes[number].own, made.members[number])
         job = ReencodeJob(gateway, fit, left, bytes_per_s_max=1 << 40, widening=widening)
         while await job.step() < 1:
             pass

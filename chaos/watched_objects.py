@@ -72,7 +72,10 @@ class Observations:
 
 
 class WatchedObjects:
-    """Large objects and a few small replicated ones that the workload's clients never access."""
+    """Large and small test objects whose redundancy is monitored.
+
+    The workload never accesses them.
+    """
 
     def __init__(self, cluster: ChangingCluster, bucket: str, rebalance: Rebalance) -> None:
         self._cluster = cluster

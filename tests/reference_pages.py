@@ -47,8 +47,9 @@ the feature, so that tools such as Terraform work. |
 | Not supported | Rucket rejects the request, usually with 501 `NotImplemented`. |
 
 Rucket also supports browser uploads (POST Object), presigned URLs, CORS preflight requests, and the
-S3 Control operations `ListTagsForResource`, `TagResource` and `UntagResource`. Its
-[own operations](object-extensions.md) share, count, empty and restore objects.
+S3 Control operations `ListTagsForResource`, `TagResource` and `UntagResource`.
+[Extensions to the S3 API](object-extensions.md) let you share, count and restore objects, and
+empty buckets.
 """
 
 _SUPPORTED_WHEN_CONFIGURED: Final = {

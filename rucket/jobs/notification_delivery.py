@@ -41,7 +41,7 @@ if TYPE_CHECKING:
 _RETRY_S_MIN: Final = 0.1
 _RETRY_S_MAX: Final = 10.0
 _STEP_S_MAX: Final = 0.5
-"""A step stops sending after this time, so that the runner can check who the leader is."""
+"""A step stops sending after this time, so that the job runner can detect a change of leader."""
 
 _REFUSAL_LOG_INTERVAL_S: Final = 60.0
 _MS_PER_S: Final = 1000

@@ -74,7 +74,7 @@ class Report:
 
     @contextmanager
     def item(self, kind: str, name: str) -> Iterator[Item]:
-        """Records the result of the enclosed block. An error about this item does not propagate."""
+        """Records the result of importing an item. Import errors are reported, not raised."""
         item = Item(kind, name)
         try:
             yield item

@@ -91,7 +91,7 @@ def put_tombstone(
 def keep_foreign_tombstone(
     transaction: Transaction, bucket_name: str, key: str, version: VersionName, tombstone: Tombstone
 ) -> None:
-    """Stores a tombstone for a bucket that has the local bucket's name but a different owner.
+    """Stores a tombstone that belongs to another owner's bucket of the same name.
 
     The other owner's bucket may still win the name conflict in this region. The local bucket's
     tombstones are never overwritten.

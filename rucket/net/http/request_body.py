@@ -141,7 +141,7 @@ class SizedBody(IncomingBody):
     def space(self) -> memoryview:
         """Returns the unused part of the buffer.
 
-        The result is empty only if the body is ready to be read.
+        If no space is left, the buffered data is ready to be read.
         """
         if not self._buffer:
             self._buffer = bytearray(_buffer_size(self._remaining_bytes, SMALL_BUFFER_BYTES))

@@ -181,7 +181,7 @@ class _Translator:
         return None if keys.unknown and allows else keys.statement
 
     def _add_admin(self, statement: Statement, texts: list[str], *, allows: bool) -> None:
-        """Adds a statement for admin actions, whose resources MinIO ignores."""
+        """Adds a statement that applies admin actions to all resources, as MinIO does."""
         actions: list[str] = []
         for text in texts:
             translate = admin.allowed_by if allows else admin.denied_by

@@ -224,7 +224,9 @@ async def delete_bucket(context: ServiceContext, access: Access, name: str) -> N
 async def put_configuration(
     context: ServiceContext, bucket: BucketInfo, configuration: str, document: bytes | None
 ) -> None:
-    """Sets a configuration document, or deletes it if `document` is None. Durable on return.
+    """Sets a configuration document, or deletes it if `document` is None.
+
+    The change is durable when the function returns.
 
     Args:
         bucket: The bucket, for which the caller has authorized the request.

@@ -26,7 +26,7 @@ if TYPE_CHECKING:
 def move_extent(
     command: MoveExtent, hlc: int, transaction: Transaction, removal: Removal
 ) -> Outcome:
-    """Replaces every occurrence of an extent in a row with its copy, and releases the old blob."""
+    """Updates an index row to use an extent's new location, and releases the old blob."""
     table, row_key = command.table, command.row_key
     if table not in TABLES_WITH_ATTACHMENT and table is not Table.CONFLICTS:
         return Conflicted()

@@ -141,7 +141,7 @@ def _without_hosts(
 
 
 def _with_known_hosts(inputs: Properties) -> Properties:
-    """Return the inputs without the nodes whose hosts do not exist yet."""
+    """Filter the inputs to keep only the nodes whose hosts already exist."""
     known = [node for node in inputs["nodes"] if not is_unknown(node["host"])]
     return {**inputs, "nodes": [{**node, "reaches": []} for node in known]}
 

@@ -302,7 +302,7 @@ class RequestBody(Body):
             check_digest(digests.checksum.algorithm, expected, self._checksum.digest())
 
     async def _decode(self, decoder: ChunkedPayloadDecoder, data: bytes | bytearray) -> bytearray:
-        """Decodes `data` into a buffer that `ingest` need not copy."""
+        """Decodes `data`. `ingest` can use the returned buffer without copying it."""
         framed_bytes_max = self._size_bytes_max * _FRAMING_BYTES_PER_PAYLOAD_BYTE
         if self._incoming.received_bytes > framed_bytes_max + _FRAMING_BYTES_MAX:
             raise self._too_large(self._incoming.received_bytes)

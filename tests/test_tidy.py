@@ -8,6 +8,8 @@ from pathlib import Path
 
 _ROOT = Path(__file__).parent.parent
 _FORBIDDEN_NAMES = {"utils", "helpers", "common", "manager", "misc", "core"}
+# These modules are imported from outside: the command line, and an alias for a released name.
+_ENTRY_POINTS = {"rucket.cli.main", "rucket.cluster.fitting"}
 
 
 def _tracked(pattern: str) -> list[Path]:
@@ -61,7 +63,7 @@ def test_every_module_of_the_server_is_used() -> None:
         name
         for name in modules
         if not any(_mentions(text, name) for other, text in texts.items() if other != name)
-        and name != "rucket.cli.main"
+        and name not in _ENTRY_POINTS
     ]
 
     assert dead == []

@@ -259,7 +259,7 @@ def _print_status(result: RunResult) -> None:
     for verdict in result.verdicts:
         if verdict.guarantee == "recovery" and result.scenario.targets_stack and verdict.passed:
             print(
-                f"    requests stopped failing {verdict.observed} after the fault",
+                f"    recovery time after the fault: {verdict.observed}",
                 flush=True,
             )
         if not verdict.passed:

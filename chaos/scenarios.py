@@ -158,8 +158,8 @@ _NETWORK = (
     ),
     Scenario(
         "black-hole",
-        "Traffic is dropped in both directions. Requests time out, so clients do not know "
-        "whether they succeeded.",
+        "Traffic is dropped in both directions. Requests time out, and their outcome is unknown "
+        "to the clients.",
         (
             PlannedFault(
                 NetworkFault(

@@ -308,8 +308,8 @@ def _check_region_loss(
     problems = []
     if loss_s > hypothesis.loss_s_max:
         problems.append(
-            f"up to {loss_s:.1f} s of acknowledged writes were lost when the region failed, but "
-            f"the limit is {hypothesis.loss_s_max:.0f} s"
+            f"when the region failed, it lost up to {loss_s:.1f} s of recently acknowledged "
+            f"writes. This exceeds the limit of {hypothesis.loss_s_max:.0f} s"
         )
     if failover_s > hypothesis.failover_max_s:
         problems.append(

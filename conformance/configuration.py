@@ -68,9 +68,9 @@ def account_sets(accounts: Iterable[Account]) -> tuple[Mapping[str, Account], ..
     if not sets:
         missing = [role for role in ROLES if role not in by_name]
         raise TargetError(
-            f"the suite needs six separate accounts: {', '.join(ROLES)}. Add {', '.join(missing)} "
-            "to the --users file. For a deployed stack, add them to the region's `users` and run "
-            f"`{command('up')}`."
+            f"the suite needs six separate accounts ({', '.join(ROLES)}), but these accounts are "
+            f"missing: {', '.join(missing)}. Add them to the --users file. For a deployed stack, "
+            f"add them to the region's `users` and run `{command('up')}`."
         )
     return tuple(sets)
 

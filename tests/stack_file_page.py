@@ -33,8 +33,8 @@ The first line enables completion and validation in editors that use the YAML la
 refers to a copy of [the JSON Schema](stack.schema.json) next to the stack file. The schema checks
 keys and types. Rules between fields, such as unique ports, are checked when you preview or deploy.
 
-- An unknown key is an error. A key without a value has its default, except for `devices`.
-- Names of regions, nodes and hosts have 1 to 40 lowercase letters, digits and hyphens.
+- An unknown key is an error. A key without a value uses its default, except for `devices`.
+- Names of regions, nodes and hosts consist of 1 to 40 lowercase letters, digits and hyphens.
 - `settings` maps a section to its keys. Write a nested section as one key:
   `{"storage.scrub": {...}}`.
 - A node cannot override settings that must match across its region: encryption keys, {region_wide}.

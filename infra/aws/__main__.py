@@ -92,8 +92,7 @@ def deploy(topology: Topology, settings: AwsSettings) -> None:
     if topology.monitoring is not None and topology.monitoring.host not in node_hosts:
         raise TopologyError(
             "monitoring.host",
-            "this host does not run a node. Choose a host that runs a node, because the AWS "
-            "template creates no other machines.",
+            "on AWS, monitoring must share a host with a node. Choose a host that runs a node.",
         )
     public_url = region.settings.get("server", {}).get("public_url")
     if settings.certificate is not None and public_url is None:

@@ -37,7 +37,9 @@ class CpuGroup:
         try:
             self._directory.mkdir()
         except OSError as error:
-            raise EndpointError(f"cannot create a cgroup, which requires root: {error}") from error
+            raise EndpointError(
+                f"cannot create a cgroup: {error}. Make sure that you run the benchmark as root"
+            ) from error
 
     @property
     def command_prefix(self) -> tuple[str, ...]:

@@ -201,9 +201,9 @@ def _dump_index(index_path: str, scratch: str, has_backups: bool) -> CheckpointF
             )
         if has_backups and not snapshot.scan(Table.BUCKETS, b"", None, 1):
             raise BackupTargetError(
-                "no backup was created, because this store has no buckets. Earlier backups "
-                "exist, which suggests that the store has lost its data. Restore a backup or "
-                "choose another target"
+                "no backup was created, because this store has no buckets and may have lost its "
+                "data since the last backup. Restore a backup to recover the data. If the store "
+                "is meant to be empty, choose another backup target"
             )
         return write_checkpoint(OsDisk(), scratch, snapshot)
 
@@ -311,8 +311,8 @@ async def restore_cluster(
     sealing_key = bytes.fromhex(backup.sealing_key) or context.settings.sealing_key
     if store_id_of(sealing_key) != backup.store:
         raise ConfigurationError(
-            "the secret access keys in the backup are encrypted under another key: set "
-            "auth.sealing_key to the sealing key of the original cluster"
+            "cannot decrypt the credentials in the backup: set auth.sealing_key to the sealing "
+            "key of the original cluster"
         )
     with (
         _scratch_directory(settings) as scratch,
@@ -367,8 +367,7 @@ def verify_cluster_backup(location: str, target: BackupTarget, progress: Progres
                 report.add(Area.BLOBS, f"backup {name}: {subject}", reason)
     if report.problems:
         report.repairs.append(
-            "To repair the backup, delete the damaged files listed above and run `rucket backup` "
-            "to copy them again. If an older backup is still damaged after that, it cannot be "
-            "repaired."
+            "Delete the damaged files listed above, and run `rucket backup` to copy them again. "
+            "Any backup that is still damaged afterwards cannot be repaired."
         )
     return report

@@ -408,8 +408,8 @@ def _confirm_manifest(disk: Disk, directory: str, manifest: BackupManifest) -> N
 def _lost_file_error(directory: str, detail: str) -> BackupTargetError:
     return BackupTargetError(
         f"the backup failed: a file that was stored in {directory} is now missing or damaged "
-        f"({detail}). Check the disk and any program that deletes files there, then run the backup "
-        "again."
+        f"({detail}). Check the disk, and make sure that no other program deletes files there. "
+        "Then run the backup again."
     )
 
 

@@ -155,8 +155,8 @@ def list_nodes(
     for name, choice in sorted(placement.get("differing", {}).items()):
         typer.echo(
             f"node {name} is configured with the placement {choice}, but the cluster uses "
-            f"{placement['agreed'] or 'its previous placement'}. A new placement takes effect "
-            "when all nodes have the same values for cluster.copies and cluster.placement",
+            f"{placement['agreed'] or 'its previous placement'}. Changes to cluster.copies and "
+            "cluster.placement take effect only after you apply them to all nodes",
             err=True,
         )
 
@@ -428,7 +428,10 @@ def keep_blobs(
     data_dir: Annotated[
         Path,
         typer.Option(
-            "-d", "--data-dir", metavar="DIR", help="Data directory of another surviving node."
+            "-d",
+            "--data-dir",
+            metavar="DIR",
+            help="Data directory of the surviving node whose blobs you want to keep.",
         ),
     ],
     *,

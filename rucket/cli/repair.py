@@ -71,7 +71,8 @@ def _print(acceptance: AcceptResult) -> None:
         typer.echo(
             f"LOST records {first} to {acceptance.last_discarded}: these writes were "
             "acknowledged, but are not in the index and cannot be replayed from the damaged log. "
-            "Run `rucket inspect log` to see which records are still readable"
+            "To find out what was lost, run `rucket inspect log`, which shows the undamaged "
+            "parts of the log"
         )
     typer.echo(f"{acceptance.segment_count} segments will be moved to wal-replaced/")
     typer.echo(f"the new log begins with record {acceptance.next_sequence_number}")

@@ -155,8 +155,8 @@ class Coder:
         stripe_size_bytes = self.parse_header(last_header).stripe_size_bytes
         if self.piece_size_bytes(stripe_size_bytes) != size_bytes:
             raise CorruptionError(
-                "a fragment",
-                f"its size does not match its header (the last stripe occupies {size_bytes} bytes)",
+                "the last stripe of a fragment",
+                f"the size in the header does not match the stored size of {size_bytes} bytes",
             )
         return offset // self.piece_size_bytes(STRIPE_SIZE_BYTES) * STRIPE_SIZE_BYTES + (
             stripe_size_bytes
@@ -176,7 +176,9 @@ class Coder:
         try:
             fields = self._driver.get_metadata(bytes(header[:HEADER_SIZE_BYTES]), 1)
         except ECDriverError as error:
-            raise CorruptionError("a fragment", "the fragment header is invalid") from error
+            raise CorruptionError(
+                "the last stripe of a fragment", "the fragment header is invalid"
+            ) from error
         return PieceHeader(fields["index"], fields["orig_data_size"])
 
     def decode(self, pieces: Sequence[bytes]) -> bytes:

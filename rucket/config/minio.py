@@ -428,8 +428,9 @@ def _tls(command: MinioCommand, variables: _Variables) -> Values:
     if command.certs_dir is None and os.geteuid() != 0 and _has_mount_in(_ROOT_CERTS_DIRECTORY):
         raise ConfigurationError(
             "the server does not have permission to read the TLS certificates mounted at "
-            f"{_ROOT_CERTS_DIRECTORY}. Mount the certificates at /certs and add --certs-dir "
-            "/certs. If you do not use TLS, remove the mount"
+            f"{_ROOT_CERTS_DIRECTORY}. Only root can access that path, so mount the certificates "
+            "at /certs instead and add --certs-dir /certs. If you do not use TLS, remove the "
+            "mount"
         )
     return {}
 
@@ -508,8 +509,9 @@ def _with_buckets(settings: Settings, variables: _Variables, warnings: list[str]
         is_new = buckets.setdefault(bucket.name, bucket) is bucket
         if is_new and bucket.anonymous in ("upload", "public"):
             warnings.append(
-                f"MINIO_DEFAULT_BUCKETS lets anyone write and delete objects in {bucket.name}. For "
-                f"read-only access, use {bucket.name}:download."
+                "MINIO_DEFAULT_BUCKETS is set so that anyone can write and delete objects in "
+                f"bucket {bucket.name}. For read-only access, change the bucket's entry to "
+                f"{bucket.name}:download."
             )
     for bucket in _directory_buckets(settings, warnings):
         buckets.setdefault(bucket.name, bucket)

@@ -149,8 +149,9 @@ async def _await_majority(
                 "%s. Nothing was changed. This node is waiting to restore its metadata from the "
                 "cluster, which requires a majority of the voters to be running with intact data "
                 "(running now: %s). Start the remaining nodes. If too many nodes are damaged or "
-                "permanently lost, run `rucket verify` on each node to find out which has the "
-                "most data. Then repair that node",
+                "permanently lost, you must recover the cluster from the node that has the most "
+                "data. Run `rucket verify` on each node to find that node and to get repair "
+                "instructions",
                 damage,
                 running_nodes,
             )

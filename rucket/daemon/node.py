@@ -143,16 +143,17 @@ def _warn_of_weak_durability(settings: Settings) -> None:
     strategy = sync.strategy(sync.metadata)
     if not strategy.is_always:
         _logger.warning(
-            "storage.sync.metadata is %s: a power failure may lose acknowledged writes (%s)",
+            "storage.sync.metadata is %s: a power failure may lose acknowledged writes. Amount "
+            "at risk: %s",
             strategy.mode,
             strategy.loss_window(),
         )
     strategy = sync.strategy(sync.data)
     if not strategy.is_always:
         _logger.warning(
-            "storage.sync.data is %s: a power failure may damage acknowledged objects. This can "
-            "affect %s (per gateway process and device). Reading a damaged object returns an "
-            "error, never wrong data",
+            "storage.sync.data is %s: a power failure may damage acknowledged objects. Reading a "
+            "damaged object returns an error, never wrong data. Amount at risk for each gateway "
+            "process on each device: %s",
             strategy.mode,
             strategy.loss_window()
             if strategy.mode is not SyncMode.NEVER

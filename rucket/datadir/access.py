@@ -153,8 +153,8 @@ def check_ownership(data_dir: Path) -> None:
         mode = os.R_OK | os.W_OK | (os.X_OK if path.is_dir() else 0)
         if path.exists() and not os.access(path, mode, effective_ids=True):
             raise DataDirectoryError(
-                f"this user cannot write to {path}. Use `chown -R` to give the server's user "
-                "ownership of the whole data directory"
+                f"the current user cannot write to {path}. Use `chown -R` to give the server's "
+                "user ownership of the whole data directory"
             )
 
 

@@ -283,10 +283,11 @@ class DataDirectory:
         if shared is not None and key != shared:
             raise ConfigurationError(
                 f"this node's sealing key ({self._sealing_key}) does not match the cluster's key. "
-                "Check that cluster.secret is the same on all nodes. If this node used to be a "
-                "standalone server, it still has its old key. In that case, you can keep its "
-                "data by setting auth.sealing_key on all nodes to the output of `xxd -p -c 32 "
-                f"{self._sealing_key}`. If the node has no data, use a new data_dir instead"
+                "By default, the key is derived from cluster.secret, so check that all nodes "
+                "have the same secret. If this node used to be a standalone server, the cluster "
+                f"must adopt its key: run `xxd -p -c 32 {self._sealing_key}`, and set "
+                "auth.sealing_key to the result on all nodes. If the node has no data, use a new "
+                "data_dir instead"
             )
 
     def read_sealing_key(self) -> bytes:

@@ -157,9 +157,10 @@ def refuse_missing_mount(
     missing = missing_mount(disk, path, resolve)
     if missing is not None:
         raise DataDirectoryError(
-            f"{missing.path} is declared in {missing.file} but is not mounted. Writing to {path} "
-            f"({setting}) would fill the underlying disk. Mount the file system with "
-            f"`{missing.remedy}`, or remove its entry from {missing.file}"
+            f"the file system {missing.path} is declared in {missing.file} but is not mounted. "
+            f"The setting {setting} points to {path}, so the server would fill the underlying "
+            f"disk. Mount the file system with `{missing.remedy}`, or remove its entry from "
+            f"{missing.file}"
         )
 
 

@@ -106,7 +106,8 @@ class KeyRegistry:
                 "storage.encryption: objects are encrypted under master key "
                 f"{', '.join(missing)}, which is not configured (configured keys: "
                 f"{', '.join(configured) or 'none'}). Provide the missing key through key_file, "
-                f"master_key or previous_keys. The required keys are listed in {self._path}"
+                "master_key or previous_keys. The required keys are listed in the file "
+                f"{self._path}"
             )
 
     def add(self, key_id: bytes, now_ms: int) -> None:

@@ -147,9 +147,9 @@ def _paths_to_use(disk: OsDisk, directory: DataDirectory, storage: StorageSettin
     paths = [path for path in configured if not is_gone(path)]
     if configured and not paths:
         raise DataDirectoryError(
-            f"no device is usable: storage.devices lists only {', '.join(configured)}, which was "
-            "declared lost with `rucket admin device forget`. Mount another disk at that path, "
-            "or configure another directory"
+            f"no device is usable: storage.devices lists only the path {', '.join(configured)}, "
+            "which was declared lost with `rucket admin device forget`. Mount another disk at "
+            "that path, or configure another directory"
         )
     return paths
 

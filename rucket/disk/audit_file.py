@@ -59,8 +59,8 @@ class AuditFile:
             space = os.fstatvfs(descriptor)
             if space.f_blocks and space.f_bavail * space.f_frsize < RESERVED_BYTES + len(data):
                 raise OSError(
-                    "the disk is almost full, and the remaining space is reserved for audit "
-                    "records of configuration changes"
+                    "cannot write request records, because the disk is almost full. The "
+                    "remaining space is reserved for audit records of configuration changes"
                 )
         size_bytes = os.fstat(descriptor).st_size
         if size_bytes and os.pread(descriptor, 1, size_bytes - 1) != b"\n":

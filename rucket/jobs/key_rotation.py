@@ -101,17 +101,17 @@ class KeyRotation:
                 return StepResult(pause_s, self.rewrapped_count - before)
             if self.unreadable_count:
                 _logger.error(
-                    "key rotation: %d rows could not be read, so master key %s must stay "
-                    "configured. Run `rucket verify`",
+                    "key rotation: %d rows could not be read from the index and may still depend "
+                    "on master key %s. Keep that key configured, and run `rucket verify`",
                     self.unreadable_count,
                     names,
                 )
                 return StepResult(math.inf)
             await self._context.tasks.run_blocking(unregister_keys, previous_key_ids)
             _logger.info(
-                "key rotation: done, %d of %d rows were updated, and nothing is encrypted under "
-                "master key %s any more. You can remove that key from storage.encryption, but "
-                "keep a copy for older backups",
+                "key rotation: done, %d of %d rows needed an update, and nothing is encrypted "
+                "under master key %s any more. You can remove that key from storage.encryption, "
+                "but keep a copy for older backups",
                 self.rewrapped_count,
                 self.row_count,
                 names,

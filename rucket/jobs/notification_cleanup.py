@@ -57,7 +57,7 @@ class UndefinedSink:
         raise DeliveryFailedError(
             f"bucket {bucket} has events for the notification target {self._target}, which this "
             "node's settings do not define. Add the target under [notifications], or remove the "
-            "rules that use it"
+            "bucket's notification rules for that target"
         )
 
     def keep_alive(self) -> None:

@@ -213,8 +213,8 @@ class NotificationDelivery:
         self._metrics.lost(last - last_delivered)
         _logger.error(
             "Notifications for target %s are LOST, because the log no longer contains records %d "
-            "to %d. Restore the target, and raise notifications.backlog_bytes_max to tolerate "
-            "longer outages.",
+            "to %d. Make sure that the target is reachable, and raise "
+            "notifications.backlog_bytes_max to tolerate longer outages.",
             self._id,
             last_delivered + 1,
             last,

@@ -230,9 +230,9 @@ class IdentityImport:
             owner = "root"
         else:
             raise _failed(
-                f"The service account's owner, {parent}, is not in the export. If that is MinIO's "
-                f"root user, pass --root-user {parent} to assign the service account to Rucket's "
-                "root user."
+                f"The service account's owner, {parent}, is not in the export. If the owner is "
+                f"MinIO's root user, pass --root-user {parent} to assign the service account to "
+                "Rucket's root user."
             )
         import_service_account(destination, item, account, owner)
         user = self._export.users.get(parent)

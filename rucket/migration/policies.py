@@ -96,8 +96,9 @@ def translate_bucket_policy(
             public.append(statement)
         else:
             notes.append(
-                f"Statement {number} was left out, because it names specific principals. MinIO "
-                "applies bucket policies only to anonymous requests."
+                f"Statement {number} was left out, because it names specific principals. Such a "
+                "statement has no effect in MinIO, which applies bucket policies only to "
+                "anonymous requests."
             )
     if not public:
         return None

@@ -131,6 +131,6 @@ def _policy_of(account: ServiceAccount) -> dict[str, Any] | None:
         return None
     raise NotImportedError(
         Status.FAILED,
-        "The service account's policy is missing, empty or unreadable. Without a policy, the key "
-        "would have all the permissions of its user.",
+        "The service account's policy is missing, empty or unreadable. Importing the service "
+        "account without a policy would give it all the permissions of its user.",
     )

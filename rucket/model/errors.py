@@ -443,9 +443,11 @@ class UnknownFormatError(OperatingError):
     def __init__(
         self, subject: str, found: int, known: int, field_name: str = "format_version"
     ) -> None:
+        # The deployment tool recognizes this error by the words "a newer Rucket wrote it".
         super().__init__(
-            f"cannot read {subject}, because a newer Rucket wrote it ({field_name} {found}, but "
-            f"this release supports up to {known}). Use the newer release"
+            f"cannot read {subject}, because a newer Rucket wrote it. It has "
+            f"{field_name} {found}, but this release supports only values up to {known}. Use the "
+            "newer release"
         )
         self.found = found
         self.known = known
@@ -479,7 +481,7 @@ class LogPositionLostError(OperatingError):
     def __init__(self, after: int, first_sequence_number: int) -> None:
         super().__init__(
             f"cannot continue reading the log after record {after}, because records are missing. "
-            f"Reading can resume at record {first_sequence_number}"
+            f"The oldest available record is {first_sequence_number}"
         )
         self.after = after
         self.first_sequence_number = first_sequence_number

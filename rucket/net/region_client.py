@@ -225,9 +225,9 @@ class RegionClient(PeerRegion):
             raise RegionRejectedError(
                 f"the server at {node.host_header} does not belong to region {self._name} of this "
                 f"deployment, or its certificate has expired ({_cause(error)}). Check that "
-                "geo.secret is the same in all regions. If you use geo.peer_keys, every region "
-                "must list the first key of all other regions. Check that the regions' clocks "
-                "are less than a year apart"
+                "geo.secret is the same in all regions. If you use geo.peer_keys, the first key "
+                "in each region's list must also appear in the lists of the other regions. Check "
+                "that the regions' clocks are less than a year apart"
             ) from error
 
 

@@ -182,8 +182,8 @@ class BackupMetrics:
     def __init__(self, interval_s: float) -> None:
         self._completed = gauge(
             "rucket_backup_last_completed_timestamp_seconds",
-            "Start time of the newest complete backup, as a Unix timestamp. The value is 0 if "
-            "there is no backup yet or this node has never been the leader.",
+            "Unix time at which the last completed backup was started. The value is 0 if there "
+            "is no backup yet or this node has never been the leader.",
             mode="max",
         )
         gauge(

@@ -219,7 +219,7 @@ RULES: Final = (
         _MINUTE,
         is_zero("rucket_cluster_has_leader"),
         "The cluster has no leader",
-        "No reachable node reports a Raft leader, so none of them can serve requests.",
+        "The reachable nodes cannot serve requests, because none of them reports a Raft leader.",
     ),
     Rule(
         "RucketQuorumOutOfReach",
@@ -251,7 +251,7 @@ RULES: Final = (
         _MINUTE,
         is_zero("rucket_cluster_node_in_reach"),
         "Node {node} is unreachable from a peer",
-        "Node {here} has no Raft connection to node {node}.",
+        "Node {node} cannot be reached from node {here} over the Raft connection.",
     ),
     Rule(
         "RucketNodeNotReady",
@@ -330,8 +330,8 @@ RULES: Final = (
             increased("rucket_hlc_waits_total", 10 * _MINUTE),
         ),
         "This region's clock is ahead of the clock in region {region}",
-        "The clock is ahead by {duration}. Writes from this region replicate late and can "
-        "override newer writes.",
+        "The difference is {duration}. Writes from this region replicate late and can override "
+        "newer writes.",
     ),
     Rule(
         "RucketBucketReplicationBehind",

@@ -142,8 +142,8 @@ RUNBOOKS: Final = {
         "integrity.md#the-scrubber",
         "Run `rucket admin job list`. If the `scrub` job is paused, resume it. If it is "
         "failing, the list shows the error.",
-        "If the scrubber is running but too slow, raise `storage.scrub.max_bytes_per_s` or "
-        "`storage.scrub.cycle_days`.",
+        "If the scrubber is running but too slow, raise `storage.scrub.max_bytes_per_s` to speed "
+        "it up. Alternatively, raise `storage.scrub.cycle_days` to give it more time.",
     ),
     "RucketCheckpointsFail": _runbook(
         "troubleshooting.md#alerts",
@@ -177,14 +177,14 @@ RUNBOOKS: Final = {
         "troubleshooting.md#it-runs-and-says",
         "Search the node's log for `refused a cluster connection`. The message shows the remote "
         "address.",
-        "If the address belongs to a node, give both nodes the same `cluster.secret`, "
+        "If the address belongs to another node, give both nodes the same `cluster.secret`, "
         "`cluster.peer_keys` and `cluster.peers`.",
         "Otherwise, restrict the cluster ports with a firewall.",
     ),
     "RucketReplicasMissing": _runbook(
         "cluster.md#a-node-that-stays-away",
-        "Run `rucket cluster list-nodes`, and start any node that is down. A three-node cluster "
-        "cannot rebuild a node's replicas elsewhere.",
+        "Run `rucket cluster list-nodes`, and start any node that is down. In a three-node "
+        "cluster, repair cannot finish while a node is down.",
         "Run `rucket admin job list`. If the `repair` job is paused, resume it.",
         "Check that the remaining nodes have free space. A node does not take over replicas if "
         "its disk usage exceeds `cluster.repair_fill_max`.",
@@ -230,8 +230,8 @@ RUNBOOKS: Final = {
         "events.md#what-is-promised",
         "Repair the event receiver. The leader's log shows the delivery error and the range of "
         "write-ahead log records whose events were lost.",
-        "Reconcile the receiver with a listing of the affected buckets, because the lost events "
-        "are not sent again.",
+        "The lost events are not sent again. List the affected buckets to find the changes that "
+        "the receiver missed.",
         "To survive longer outages, raise `events.backlog_bytes_max`.",
     ),
     "RucketEventsBehind": _runbook(
@@ -245,8 +245,8 @@ RUNBOOKS: Final = {
         "notifications.md#when-events-are-lost",
         "Repair the target. The leader's log shows the delivery error and the range of "
         "write-ahead log records whose events were lost.",
-        "Reconcile the consumer with a listing of the affected buckets, because the lost events "
-        "are not sent again.",
+        "The lost events are not sent again. List the affected buckets to find the changes that "
+        "the consumer missed.",
         "To survive longer outages, raise `notifications.backlog_bytes_max`.",
     ),
     "RucketNotificationsDelayed": _runbook(
@@ -258,7 +258,7 @@ RUNBOOKS: Final = {
     ),
     "RucketNotificationsRefused": _runbook(
         "notifications.md#when-events-are-lost",
-        "Find the name of the bucket in the leader's log.",
+        "Find the names of the bucket and the notification target in the leader's log.",
         "Add the bucket's owner to the target's `users` setting, or remove the bucket's rule.",
     ),
     "RucketAuditRecordsDropped": _runbook(

@@ -496,8 +496,8 @@ def applied_position(snapshot: Snapshot) -> tuple[int, int]:
         if snapshot.scan(Table.OUTCOMES, b"", None, 1):
             raise CorruptionError(
                 "the index",
-                "log records have been applied, but the row that tracks the log position is "
-                "missing",
+                "the row that tracks the log position is missing, although log records have been "
+                "applied",
             )
         return 0, 0
     sequence_number, hlc = _APPLIED_VALUE.unpack(value)

@@ -172,8 +172,8 @@ class Reserve:
             return False
         self.has_free_space = False
         _logger.error(
-            "the disk that holds %s has no space left. Rucket is now using its reserved space, "
-            "which is available only for deletions. Free up or add disk space",
+            "the disk that holds %s has no space left for new data. Rucket is now using an "
+            "emergency reserve that allows only deletions. Free up or add disk space",
             self._directory,
         )
         return True

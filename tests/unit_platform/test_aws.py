@@ -261,7 +261,7 @@ def test_a_wrong_setting_is_told_by_its_place(
                 "regions": [{"name": "eu", "nodes": [NODE]}],
                 "monitoring": {"host": "b"},
             },
-            "monitoring.host: this host does not run a node",
+            "monitoring.host: on AWS, monitoring must share a host",
         ),
         (
             {},

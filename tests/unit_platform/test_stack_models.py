@@ -172,7 +172,7 @@ def test_a_users_policy_may_allow_listing_buckets_and_iam_actions():
             "users[0].policy.Statement: the value must be a non-empty list",
         ),
         (region(users=[APP | {"access_keys": 3}]), "access_keys: the value must be at most 2"),
-        (region(users=[APP | {"email": "a@b"}]), "email: this field cannot be set for a user with"),
+        (region(users=[APP | {"email": "a@b"}]), "email: this field cannot be set if the user has"),
         (region(users=[APP], buckets=[{"name": "photos", "policy": GRANT}]), "is an IAM user"),
         (replicating({"users": [APP, APP | {"name": "App"}]}), "'app' is declared twice"),
     ],

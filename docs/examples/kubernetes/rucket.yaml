@@ -803,8 +803,8 @@ data:
         next_pod = workload.restarts_after(pod)
         if next_pod and next_pod.ordinal == pod.ordinal - 1 and not next_pod.is_held:
             log(
-                "The rolling update is paused. This pod will be marked as ready once the `guard` pod "
-                f"confirms that {next_pod.name} can be stopped safely."
+                f"The rolling update is paused until pod {next_pod.name} can be stopped safely. The "
+                "`guard` pod will then resume the update by marking this pod as ready."
             )
             # The pod with the next higher ordinal may still be waiting for the old instance of this
             # pod. Open its gate, because this pod now pauses the update.
@@ -1338,7 +1338,7 @@ spec:
         app.kubernetes.io/instance: rucket
         app.kubernetes.io/name: rucket-guard
       annotations:
-        checksum/scripts: db1a841083676177cc876bb475337966b2450d281438311ceb3cafc810de3ca5
+        checksum/scripts: 23ccd24b726e1bda3c4ed74dbf6bc44e4f98cba47786c3a90d66be72a9ef3bd7
         checksum/credentials: f1cb6875583384f518539b2eef47afb6d8775c0458e1e00e70d79a4a9415438d
     spec:
       serviceAccountName: "rucket-guard"

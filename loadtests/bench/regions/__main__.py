@@ -183,9 +183,8 @@ def _parser() -> argparse.ArgumentParser:
         type=_object_count,
         metavar="N",
         help=(
-            "number of objects to write while a region is down. By default, the benchmark "
-            "writes for one minute or until it has written 1 GiB. It tests both 1 KiB and 1 MiB "
-            "objects"
+            "number of objects to write while a region is down. Without this option, writing "
+            "stops after one minute or 1 GiB. The benchmark tests both 1 KiB and 1 MiB objects"
         ),
     )
     parser.add_argument(

@@ -66,7 +66,10 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         metavar="COUNT",
         type=positive_int,
         default=4000,
-        help="maximum number of open connections. Additional connections are reset (%(default)s)",
+        help=(
+            "maximum number of open connections (default: %(default)s). Additional "
+            "connections are reset"
+        ),
     )
 
 

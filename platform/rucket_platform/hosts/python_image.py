@@ -47,10 +47,11 @@ def image_archive(machine: str) -> Path:
             return _save_image(name, architecture)
     except (EngineUnavailable, DockerException) as error:
         raise SubstrateError(
-            f"the image {name} cannot be pulled on this machine, but is required for hosts that "
-            f"lack Python 3.11: {error}\n  Export the image on another machine (docker pull "
-            f"--platform linux/{architecture} {name}; docker save -o python.tar {name}), copy the "
-            f"file to this machine, and run: {IMAGE}=$PWD/python.tar {command('up')}"
+            f"hosts without Python 3.11 need the image {name}, which cannot be pulled on this "
+            f"machine: {error}\n  1. On another machine, run: docker pull --platform "
+            f"linux/{architecture} {name}\n  2. Export the image: docker save -o python.tar "
+            f"{name}\n  3. Copy python.tar to this machine, and run: {IMAGE}=$PWD/python.tar "
+            f"{command('up')}"
         ) from error
 
 

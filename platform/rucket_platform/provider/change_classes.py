@@ -64,29 +64,30 @@ S3_REGION = Change(
 SUBSTRATE = Change(
     ("substrate",),
     _REFUSED,
-    "`up` cannot move data to a different type of deployment (local, hosts or Kubernetes) or to "
-    "a different state directory. Deploy a new region, and copy the objects to it.",
+    "`up` cannot move a region to a different type of deployment (local, hosts or Kubernetes) or "
+    "to a different state directory. Deploy a new region, and copy the objects to it.",
 )
 KUBERNETES_LOCATION = Change(
     _field_paths(_PODS, "namespace", "context", "values"),
     _REFUSED,
-    "The pods would start on different volumes if you changed the namespace, the Kubernetes "
-    "cluster, `fullnameOverride` or `persistence.existingClaim`. Instead, deploy a new region "
-    "and replicate the data to it.",
+    "You cannot change the namespace, the Kubernetes cluster, `fullnameOverride` or "
+    "`persistence.existingClaim`, because the pods would start on different volumes. Instead, "
+    "deploy a new region and replicate the data to it.",
 )
 MEMBERSHIP = Change(
     (f"{_NODE}.name", f"{_PODS}.replicas"),
     _REFUSED,
-    "Each `up` must keep at least three of a cluster's existing nodes, and cannot replace a "
-    "standalone server. Add the new nodes first, and remove the old nodes with a second `up`.",
+    "Replace nodes in two steps: add the new nodes and run `up`, then remove the old nodes and "
+    "run `up` again. Each step must keep at least three existing nodes, or the only node of a "
+    "single-server region.",
 )
 HOST_MOVE = Change(
     (f"{_NODE}.host", *_field_paths("hosts[]", "name", "address", "port")),
     _REFUSED,
     "`up` cannot move a node's data to another host. Add a node on the new host, and then remove "
-    "the old node. If the old host is permanently lost, list it in `RUCKET_LOST_HOSTS` and "
-    "change the node's `host` instead. In each `up`, more than half of the nodes must stay on "
-    "their hosts.",
+    "the old node. If the old host is permanently lost, you can rebuild the node instead: list "
+    "the old host in `RUCKET_LOST_HOSTS` and change the node's `host`. You must rebuild fewer "
+    "than half of the nodes at a time.",
 )
 SINGLE_DATA_DIRECTORY = Change(
     (f"{_DEVICE}.path",),
@@ -108,9 +109,9 @@ IDENTITY_MOVE = Change(
         f"{_REGION}.oidc_providers[].url",
     ),
     _REFUSED,
-    "Moving an IAM resource to another region in the stack file would delete it in all "
-    "replicating regions. To move it, remove the resource and run `up`. Then declare it in the "
-    "other region and run `up` again.",
+    "You cannot move an IAM resource to another region in a single step, because the resource "
+    "would end up deleted in all replicating regions. First remove the resource and run `up`. "
+    "Then re-create it by declaring it in the other region and running `up` again.",
 )
 
 CHANGES = (
@@ -139,8 +140,8 @@ CHANGES = (
             ),
         ),
         _IN_PLACE,
-        "This change restarts the load balancer or Prometheus. If Prometheus moves to another "
-        "host, its existing metrics are not copied.",
+        "This change restarts the affected service (the load balancer or Prometheus). If "
+        "Prometheus moves to another host, its existing metrics are not copied.",
     ),
     Change(
         _field_paths(f"{_REGION}.buckets[]", "name", "force_destroy", *BUCKET_SETTINGS),

@@ -155,11 +155,11 @@ def _require_enough_members(known: Properties, inputs: Properties) -> None:
     is_replaced = is_declared_lost(directory.name) and not set(before) & set(after)
     if with_data and not keeps_enough_nodes and not grows and not is_replaced:
         raise ResourceRefused(
-            "this change replaces too many nodes at once. Each `up` must keep at least three of "
-            "a cluster's nodes. A single-server region must keep its only node. The current "
-            f"nodes are {', '.join(before or sorted(with_data))}, with data in {directory}. Add "
-            "the new nodes first, and remove the old nodes afterwards. Alternatively, declare a "
-            "new region and copy the objects. To discard the data instead, restore the previous "
+            "this change replaces too many nodes at once. Add the new nodes and run `up` before "
+            "you remove the old nodes. Each step must keep at least three existing nodes, or the "
+            "only node of a single-server region. The current nodes are "
+            f"{', '.join(before or sorted(with_data))}, with data in {directory}. Alternatively, "
+            "copy the objects to a new region. If you do not need the data, restore the previous "
             "node list, set `data: delete`, and run `up` and then `down`."
         )
 

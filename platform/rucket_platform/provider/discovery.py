@@ -51,8 +51,8 @@ def make_provider_discoverable() -> None:
         install_launcher(home, enclosing_project(Path.cwd()) or Path.cwd(), sys.executable)
     except OSError as error:
         pulumi.log.warn(
-            f"Cannot install Rucket's provider in {home}: {error}. If Pulumi does not find "
-            f"{_EXECUTABLE}, activate the virtual environment."
+            f"Cannot install Rucket's provider in {home}: {error}. Pulumi can still find the "
+            f"program {_EXECUTABLE} if you activate the virtual environment."
         )
 
 

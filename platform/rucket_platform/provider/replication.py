@@ -126,9 +126,10 @@ class ReplicationKind:
             return RemovedKubernetesRegion(recorded_release(name, pods), self._releases)
         if inputs.get("pods") and not state.get("pods"):
             raise ResourceRefused(
-                f"region {name} may hold unreplicated data. The region cannot be checked, because "
-                "an earlier Rucket release did not record the region's address. Add the region "
-                "back to the stack file, run `up`, and then remove the region again."
+                f"region {name} cannot be removed, because it may hold unreplicated data. "
+                "Checking for such data requires the region's address, which an earlier Rucket "
+                "release did not record. Add the region back to the stack file, run `up`, and "
+                "then remove the region again."
             )
         return RemovedLocalRegion(directory / name, self._nodes)
 
@@ -154,8 +155,8 @@ def _require_same_s3_regions(state: Properties, inputs: Properties) -> None:
         if before.get(name, s3_region) != s3_region:
             raise ResourceRefused(
                 f"the s3_region of region {name} cannot be changed, because the other regions "
-                f"know it as {before[name]}. Add a new region instead, and then remove this "
-                "region."
+                f"depend on the current value ({before[name]}). Add a region with the new value, "
+                "and then remove the old region."
             )
 
 

@@ -88,9 +88,15 @@ class Node(Section):
     host: Text | None = None
     """The name of the host that runs the node. Required with `substrate: hosts`."""
     port: Integer | None = None
-    """The port of the S3 and admin APIs. The default on a host is 9000. Required elsewhere."""
+    """The port of the S3 and admin APIs.
+
+    The default is 9000 if `host` is set. Otherwise, this field is required.
+    """
     metrics_port: Integer | None = None
-    """The port that serves `/metrics`. The default on a host is 9001. Required elsewhere."""
+    """The port that serves `/metrics`.
+
+    The default is 9001 if `host` is set. Otherwise, this field is required.
+    """
     console_port: Integer | None = None
     """The port that serves the web console. By default, the console is disabled."""
     cluster_port: Integer | None = None

@@ -122,8 +122,8 @@ def find_region(regions: tuple[RegionOutputs, ...], name: str | None) -> RegionO
         if len(regions) == 1:
             return regions[0]
         raise StackError(
-            "the stack has several regions. Select one with `--region` (or `REGION=` if you use "
-            f"`make`). Choose from: {known}"
+            f"the stack has several regions: {known}. Select one with `--region`, or with "
+            "`REGION=` if you use `make`"
         )
     for region in regions:
         if region.name == name:

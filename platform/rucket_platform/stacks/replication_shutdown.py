@@ -55,8 +55,8 @@ def require_remaining_region(deployment: DeploymentOutputs, declared: frozenset[
     if deployment.replicates and not declared & {*names} and {*names} - lost_regions():
         raise StackError(
             f"this change would lose the data in {', '.join(names)}, because all existing regions "
-            "would be removed at once. Keep `replicate: true` and at least one of the existing "
-            "regions in the stack file, and run `up`. Make any remaining changes after the data "
-            "has been replicated. To discard the data instead, run: "
+            "would be removed at once. Keep at least one existing region in the stack file, and "
+            "run `up` with `replicate: true`. Remove that region after its data has been "
+            "replicated to the new regions. To discard the data instead, run: "
             f"{LOST_REGIONS}={shlex.quote(' '.join(names))} {command('up')}"
         )

@@ -164,7 +164,8 @@ class NodeFiles:
             if self.directory.is_relative_to(data_dir) or Path.home().is_relative_to(data_dir):
                 raise SubstrateError(
                     f"refusing to delete {data_dir}: the directory also contains files that are "
-                    "not node data. Set `data: keep`, and delete the unneeded files yourself."
+                    "not node data. Set `data: keep` to skip the automatic deletion, and then "
+                    "delete the node's files manually."
                 )
             data_directories.delete(data_dir)
             data_directories.delete(self.directory)

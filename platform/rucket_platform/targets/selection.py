@@ -52,8 +52,8 @@ def add_options(parser: argparse.ArgumentParser) -> None:
         "--region",
         metavar="NAME",
         help=(
-            "region of the stack to test. This is optional for a replicated stack. The test "
-            "then uses the shared endpoint, or the first region if the stack has no shared "
+            "region of the stack to test. If you omit this option for a replicated stack, "
+            "the test uses the shared endpoint, or the first region if the stack has no shared "
             "endpoint"
         ),
     )

@@ -38,7 +38,7 @@ def _check_machine_ports(topology: Topology, nodes: list[tuple[str, Node, bool]]
             ports["console_port"] = node.console_port
         for key, port in ports.items():
             if port in used:
-                raise TopologyError(f"{path}.{key}", f"port {port} is already used as {used[port]}")
+                raise TopologyError(f"{path}.{key}", f"port {port} is already used by {used[port]}")
             used[port] = f"{path}.{key}"
     has_endpoint = not topology.hosts or any(
         node.host in topology.endpoint_hosts for _, node, _ in nodes
@@ -46,7 +46,7 @@ def _check_machine_ports(topology: Topology, nodes: list[tuple[str, Node, bool]]
     if topology.endpoint_port is not None and has_endpoint:
         if topology.endpoint_port in used:
             port = topology.endpoint_port
-            raise TopologyError("endpoint.port", f"port {port} is already used as {used[port]}")
+            raise TopologyError("endpoint.port", f"port {port} is already used by {used[port]}")
         used[topology.endpoint_port] = "endpoint.port"
     node_hosts = {node.host for _, node, _ in nodes}
     if topology.monitoring is not None and topology.monitoring.host in node_hosts:
@@ -57,9 +57,9 @@ def _check_machine_ports(topology: Topology, nodes: list[tuple[str, Node, bool]]
             if port in used:
                 raise TopologyError(
                     f"{path}.cluster_port",
-                    f"the cluster uses ports {node.cluster_ports[0]} and "
-                    f"{node.cluster_ports[1]}, but port {port} is already used as {used[port]}. "
-                    "Choose another cluster_port.",
+                    f"the cluster uses ports {node.cluster_ports[0]} and {node.cluster_ports[1]}, "
+                    f"but port {port} is already used by {used[port]}. Choose another "
+                    "cluster_port.",
                 )
             used[port] = f"{path}.cluster_port"
     for path, node, _ in nodes:
@@ -69,7 +69,7 @@ def _check_machine_ports(topology: Topology, nodes: list[tuple[str, Node, bool]]
 def _reserve_monitoring_ports(monitoring: Monitoring, used: dict[int, str]) -> None:
     for key, port in (("port", monitoring.port), ("grafana_port", monitoring.grafana_port)):
         if port in used:
-            raise TopologyError(f"monitoring.{key}", f"port {port} is already used as {used[port]}")
+            raise TopologyError(f"monitoring.{key}", f"port {port} is already used by {used[port]}")
         used[port] = f"monitoring.{key}"
 
 

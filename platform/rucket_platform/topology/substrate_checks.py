@@ -30,9 +30,9 @@ def check_containers(topology: Topology) -> None:
         if region.credentials is not None and region.credentials.are_default:
             raise TopologyError(
                 f"{path}.credentials",
-                "the default credentials cannot be used with containers, because the server "
-                "cannot restrict access to local clients. Omit `credentials` to generate random "
-                "credentials.",
+                "the default credentials cannot be used with containers, because remote clients "
+                "could use them too. Remove the `credentials` field, and Rucket will generate "
+                "random credentials.",
             )
         for field_path, section, key, value in settings_in(region, path):
             tables = value if isinstance(value, list) else []
@@ -55,8 +55,8 @@ def check_kubernetes(topology: Topology) -> None:
     if topology.endpoint_port is not None:
         raise TopologyError(
             "endpoint",
-            "a shared endpoint is not supported with Kubernetes, because Rucket's load balancer "
-            "would run on this machine, outside Kubernetes. Use a Service or Ingress instead.",
+            "a shared endpoint is not supported with Kubernetes, because the endpoint would run "
+            "on this machine instead of in the cluster. Use a Service or Ingress instead.",
         )
     for position, region in enumerate(topology.regions):
         path, pods = f"regions[{position}]", region.kubernetes

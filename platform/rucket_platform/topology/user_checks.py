@@ -49,7 +49,7 @@ def _check_iam_user(user: User, path: str, users: list[User]) -> None:
         if getattr(user, key) is not None:
             raise TopologyError(
                 f"{path}.{key}",
-                "this field cannot be set for a user with `policy` or `iam: true`. Remove this "
+                "this field cannot be set if the user has `policy` or `iam: true`. Remove this "
                 "field.",
             )
     if user.access_keys > _IAM_KEYS_MAX:

@@ -94,7 +94,7 @@ def _check_endpoint(topology: Topology) -> None:
     if len(topology.regions) > 1 and not topology.replicate:
         raise TopologyError(
             "endpoint",
-            "a shared endpoint requires replication, so that all regions serve the same objects. "
+            "a shared endpoint requires replication, because it can send a client to any region. "
             "Set `replicate: true`, or declare only one region.",
         )
 

@@ -30,7 +30,8 @@ def check_unique(names: list[str], path: str, key: str) -> None:
         if first < position:
             raise TopologyError(
                 f"{path}[{position}].{key}",
-                f"{name!r} is already used as the {key} of {path}[{first}]",
+                f"the value {name!r} is already used in {path}[{first}].{key}. Choose a unique "
+                "value",
             )
 
 

@@ -104,8 +104,8 @@ def empty(
             typer.echo(f"{failure['key']!r}: {failure['message']} ({failure['code']})", err=True)
     if totals["failed_count"]:
         raise OperatingError(
-            f"{totals['failed_count']} {noun} could not be deleted. Check their locks and your "
-            "permissions, and run the command again"
+            f"{totals['failed_count']} {noun} could not be deleted. Check your permissions and "
+            "any Object Lock settings, and run the command again"
         )
 
 

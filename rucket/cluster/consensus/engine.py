@@ -258,7 +258,7 @@ class _JournalView(EngineJournal):  # type: ignore[misc]  # it has no types
         may_vote = term > raft_log.term or raft_log.voted_for in ("", voted_for)
         self._require(
             term >= raft_log.term and may_vote,
-            "a node must not vote twice in the same term or return to an older term",
+            "a node tried to vote twice in the same term or to return to an older term",
         )
         raft_log.vote(term, voted_for)
 

@@ -66,7 +66,7 @@ async def mark_nodes_out(
             )
         except OperatingError as error:
             _logger.debug(
-                "cannot mark unreachable nodes as out of service at the moment: %s", error
+                "temporarily unable to mark unreachable nodes as out of service: %s", error
             )
         await context.tasks.sleep(POLL_INTERVAL_S)
 

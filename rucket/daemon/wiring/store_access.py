@@ -34,7 +34,8 @@ async def access_store(settings: Settings) -> AsyncIterator[tuple[Settings, Serv
     data_dir = settings.storage.data_dir
     if not is_in_use(data_dir):
         raise ConfigurationError(
-            f"no server is running on {data_dir}: start it, or pass its configuration file with -c"
+            f"no server is running on the data directory {data_dir}. Start the server, or pass "
+            "the correct configuration file with -c"
         )
     owner_id = (data_dir / LOCK_NAME).stat().st_uid
     if os.geteuid() != owner_id:

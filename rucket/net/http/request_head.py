@@ -156,9 +156,8 @@ def _unknown_method(data: bytes) -> MalformedRequestError:
     if looks_like_proxy_header(data):
         return MalformedRequestError(
             HTTPStatus.BAD_REQUEST,
-            "A PROXY header is accepted only from the addresses in server.proxy_networks, and "
-            "only once per connection: omit the header, or add the proxy's address to that "
-            "setting.",
+            "Unexpected PROXY header. Omit the header, or add the proxy's address to "
+            "server.proxy_networks. The proxy must send the header only once per connection.",
         )
     return MalformedRequestError(
         HTTPStatus.NOT_IMPLEMENTED, "The request method is not recognized."

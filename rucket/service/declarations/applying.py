@@ -97,8 +97,8 @@ async def _apply(context: ServiceContext, title: str, review_item: Callable[[], 
                 for difference in review.differences:
                     _logger.warning(
                         "The existing %s differs from its declaration in the settings and was "
-                        "left unchanged. %s Update the declaration, or make the change through "
-                        "the API.",
+                        "left unchanged. %s Update the declaration, or apply the declared values "
+                        "through the API.",
                         title,
                         difference,
                     )

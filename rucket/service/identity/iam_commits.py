@@ -60,8 +60,9 @@ def require_support(context: ServiceContext, writes: Sequence[EntityWrite]) -> N
         each.key.kind in _RESTRICTING_KINDS and each.value is not None for each in writes
     ):
         raise InvalidRequest(
-            f"This change was refused, because region {outdated_regions[0]} cannot enforce it "
-            "yet. Upgrade that region to this release, finalize the upgrade, and try again."
+            f"This change was refused, because region {outdated_regions[0]} cannot enforce this "
+            "kind of access restriction yet. Upgrade that region to this release, finalize the "
+            "upgrade, and try again."
         )
 
 

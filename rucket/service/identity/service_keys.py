@@ -204,7 +204,8 @@ def _check_capacity(snapshot: Snapshot, user_id: str) -> None:
     owned = OWNED_KEY.entities_of(snapshot, user_id)
     if sum(entity.value is not None for entity in owned) >= KEYS_PER_USER_MAX:
         raise LimitExceeded(
-            f"A user can have at most {KEYS_PER_USER_MAX} service keys. Delete expired keys."
+            f"A user can have at most {KEYS_PER_USER_MAX} service keys. Delete the keys that have "
+            "expired or are no longer needed."
         )
 
 

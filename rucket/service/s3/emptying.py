@@ -124,7 +124,8 @@ def _check_keeps_older_versions(
         if has_other_null_version(snapshot, bucket.bucket_id, entry.key, entry.metadata):
             raise InvalidBucketState(
                 "Deleting this object would permanently delete its older 'null' version, because "
-                "versioning is suspended. Enable versioning, or delete all versions."
+                "versioning is suspended. To keep that version, enable versioning. If you do not "
+                "need any versions, choose to delete all versions."
             )
 
 

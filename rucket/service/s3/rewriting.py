@@ -93,7 +93,8 @@ def _command(
     if is_suspended and has_other_null_version(snapshot, bucket.bucket_id, key, source):
         raise InvalidBucketState(
             "This change would permanently overwrite the object's 'null' version, because "
-            "versioning is suspended. Enable versioning, or delete that version first."
+            "versioning is suspended. To keep that version, enable versioning. If you do not "
+            "need that version, delete it first."
         )
     retention = active_retention(source, context.clock.wall_ms())
     defaults = new_metadata(context, bucket, requester, ObjectDescription(retention=retention))

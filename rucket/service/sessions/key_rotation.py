@@ -158,7 +158,8 @@ class SessionKeys:
                 except OperatingError as error:
                     _logger.warning("Region %s did not accept a session key: %s", name, error)
                     raise ServiceUnavailable(
-                        f"region {name} is unreachable, has not joined, or has not been upgraded"
+                        f"region {name} is unreachable, has not joined the deployment, or has not "
+                        "been upgraded"
                     ) from error
                 if Result.AHEAD not in response.results:
                     break

@@ -115,7 +115,8 @@ async def revoke_user(context: ServiceContext, name: str) -> None:
     requester = find_requester(context, name)
     if requester is None:
         raise NoSuchUser(
-            f"There is no enabled user named {name}. Specify an IAM user as ACCOUNT_ID/NAME."
+            f"There is no enabled user named {name}. If you meant an IAM user, use the format "
+            "ACCOUNT_ID/NAME."
         )
     await _revoke(context, Scope.USER, user_id_of(requester))
 

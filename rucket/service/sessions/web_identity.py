@@ -172,8 +172,8 @@ def _with_named_permissions(
 ) -> SessionClaims:
     if not (issuer.groups_claim or issuer.policies_claim):
         raise ValidationError(
-            "The request must contain the parameter RoleArn. It is optional only if groups_claim "
-            "or policies_claim is configured for the issuer."
+            "The request must contain the parameter RoleArn, because neither groups_claim nor "
+            "policies_claim is configured for the issuer."
         )
     root = find_requester(context, issuer.account)
     if root is None or resolve_user(context, root.canonical_id) is None:

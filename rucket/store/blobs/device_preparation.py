@@ -355,14 +355,15 @@ class _Preparation:
         if may_predate_restore and (known is None or known.device_id != identity.device_id):
             raise DataDirectoryError(
                 f"cannot use the device {path}. The data directory {self._paths.root} was "
-                "restored from a backup, and the device may hold newer objects. Specify an "
-                "empty device in storage.devices, or clear that setting "
+                "restored from a backup, and the device may hold objects that were written after "
+                "that backup. Specify an empty device in storage.devices, or clear that setting "
                 "(RUCKET__STORAGE__DEVICES='[]')"
             )
         if known is not None and known.device_id not in ("", identity.device_id):
             raise DataDirectoryError(
-                f"the device {path} has the same device number ({number}) as device "
-                f"{known.device_id} at {known.path}. Remove {path} from storage.devices"
+                f"two devices are both labelled as number {number}: {path} and the registered "
+                f"device at {known.path} (ID {known.device_id}). Remove {path} from "
+                "storage.devices"
             )
         if known is not None and known.path != path:
             message = f"device {number} has moved from {known.path} to {path}"
@@ -455,7 +456,9 @@ class _Preparation:
             identity = read_identity(self._disk, posixpath.join(device.path, IDENTITY_NAME))
         except (FileNotFoundError, DeviceError, CorruptionError) as error:
             self._mark_lost(
-                device, f"the device is unreadable and is not listed in storage.devices ({error})"
+                device,
+                "the device is no longer listed in storage.devices and cannot be read at its "
+                f"previous path: {error}",
             )
         else:
             self._accept(device.path, identity)

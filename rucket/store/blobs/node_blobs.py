@@ -525,8 +525,8 @@ class NodeBlobs(Blobs):
         if full_error is not None:
             raise full_error
         raise DeviceUnavailableError(
-            f"no device can store a replica of blob {blob_id.hex()}: every device of this node "
-            "has failed, is missing or is being drained"
+            f"no device can store a replica of blob {blob_id.hex()}: every device of this node is "
+            "either failed, missing or draining"
         )
 
     def _write_order(self, blob_id: BlobId) -> Iterator[int]:
@@ -742,7 +742,8 @@ class NodeBlobs(Blobs):
         path = self._devices[number].path
         self._flags.set_flag(number, DeviceFlag.LOST, path, str(error))
         unavailable = DeviceUnavailableError(
-            f"device {number} ({path}) is lost. Mount the device and restart the server"
+            f"device {number} ({path}) is lost, possibly because its disk was unmounted. Mount "
+            "the disk and restart the server"
         )
         unavailable.__cause__ = error
         return unavailable

@@ -125,7 +125,8 @@ def _raise_unless_torn_tail(
     if successor is not None:
         raise CorruptionError(
             name,
-            f"{problem}, but later records exist, so acknowledged data has been lost; {_ADVICE}",
+            f"{problem}. The log continues after that record, so acknowledged data has been lost; "
+            f"{_ADVICE}",
         )
     view, offset = memoryview(data), end.offset
     while (offset := find_frame(data, offset)) >= 0:
@@ -133,9 +134,9 @@ def _raise_unless_torn_tail(
         if later is not None and later.synced_sequence_number >= missing:
             raise CorruptionError(
                 name,
-                f"{problem}. The frame at byte {offset} shows that records up to "
-                f"{later.synced_sequence_number} had been synced to disk, so acknowledged data "
-                f"has been lost; {_ADVICE}",
+                f"{problem}, so acknowledged data has been lost. This is not an interrupted "
+                f"write, because the frame at byte {offset} shows that records up to "
+                f"{later.synced_sequence_number} had been synced to disk; {_ADVICE}",
             )
         offset += BLOCK_SIZE_BYTES
 

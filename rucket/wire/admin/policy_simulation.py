@@ -76,9 +76,11 @@ def simulate(
     if (action in OBJECT_ACTIONS) != bool(simulation.key):
         if action in OBJECT_ACTIONS:
             raise InvalidArgument(
-                f"The action {action} applies to an object, so a key is required."
+                f"The action {action} applies to an object, so an object key is required."
             )
-        raise InvalidArgument(f"The action {action} applies to a bucket, so a key is not allowed.")
+        raise InvalidArgument(
+            f"The action {action} applies to a bucket, so an object key is not allowed."
+        )
     request = _request(context, simulation)
     access = access_of(request, action)
     with context.index.snapshot() as snapshot:

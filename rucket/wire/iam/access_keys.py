@@ -85,7 +85,7 @@ async def _create_access_key(call: Call) -> Value:
     if new_key.access_key_id not in keys:
         raise ConcurrentModification(
             "The user was changed by a concurrent request. List the user's access keys to check "
-            "whether the new key exists."
+            "whether the requested key was created."
         )
     return {
         "AccessKey": {**keys[new_key.access_key_id], "SecretAccessKey": new_key.secret_access_key}

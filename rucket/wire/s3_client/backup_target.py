@@ -101,8 +101,9 @@ class S3BackupTarget:
             if not isinstance(error.__cause__, ReplicaRefusedError):
                 raise
             raise self._bucket.error(
-                f"the store refused to delete {name} ({error.__cause__}). The next backup tries "
-                "again. To allow deletions, grant s3:DeleteObject to the backup credentials."
+                f"the backup target refused to delete {name} ({error.__cause__}). The next backup "
+                "tries again. To allow deletions, grant s3:DeleteObject to the backup "
+                "credentials."
             ) from error
 
     def _list(self, folder: str) -> Iterator[ListedFile]:

@@ -248,7 +248,7 @@ def test_a_restored_node_leaves_the_devices_of_the_old_one_alone(
     restored = tmp_path / "restored"
     restore(target, restored, no_progress)
 
-    with pytest.raises(DataDirectoryError, match=r"one\. The data directory .* newer objects"):
+    with pytest.raises(DataDirectoryError, match=r"one\. The data directory .* after that backup"):
         prepare_node_devices(storage.model_copy(update={"data_dir": restored}))
 
     prepare_node_devices(StorageSettings(data_dir=restored))

@@ -105,8 +105,8 @@ def test_every_row_of_every_table_can_be_taken_apart(index: FakeIndex) -> None:
         (
             _drop_first(Table.META),
             (
-                "OUTCOMES: log records have been applied, but the row that tracks the log position "
-                "is missing"
+                "OUTCOMES: the row that tracks the log position is missing, although log records "
+                "have been applied"
             ),
         ),
         (

@@ -132,8 +132,8 @@ def open_gate_outside_rollouts(api: KubernetesApi, set_name: str, name: str) -> 
     next_pod = workload.restarts_after(pod)
     if next_pod and next_pod.ordinal == pod.ordinal - 1 and not next_pod.is_held:
         log(
-            "The rolling update is paused. This pod will be marked as ready once the `guard` pod "
-            f"confirms that {next_pod.name} can be stopped safely."
+            f"The rolling update is paused until pod {next_pod.name} can be stopped safely. The "
+            "`guard` pod will then resume the update by marking this pod as ready."
         )
         # The pod with the next higher ordinal may still be waiting for the old instance of this
         # pod. Open its gate, because this pod now pauses the update.

@@ -102,8 +102,9 @@ class _Drain:
                 return
             raise RefusedError(
                 "Cannot safely remove these nodes, because they are unreachable: "
-                f"{', '.join(names)}. {verdict.reason} Start their pods. If their data is lost, "
-                "run `rucket cluster remove-node NODE --force` for each node."
+                f"{', '.join(names)}. {verdict.reason} Start the pods of the unreachable nodes. "
+                "If their data is lost, run `rucket cluster remove-node NODE --force` for each "
+                "node."
             )
         for name in names:
             self._change.admin.request_any(pods, "DELETE", f"/_cluster/nodes/{name}?force=true")

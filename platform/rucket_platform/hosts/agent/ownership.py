@@ -21,9 +21,9 @@ def require_owner(owner: Owner) -> None:
     found = current_owner()
     if found is not None and found != owner:
         raise Refused(
-            f"the host already runs {describe_owner(found)}. Deploying here would destroy the "
-            "existing data. Choose another host, or uninstall the existing server first by "
-            f"deleting rucket.service, {layout.SETTINGS} and the data directory"
+            f"the host already runs {describe_owner(found)}. Choose another host, because "
+            "deploying here would destroy that server's data. If you no longer need that server, "
+            f"uninstall it by deleting rucket.service, {layout.SETTINGS} and the data directory"
         )
 
 

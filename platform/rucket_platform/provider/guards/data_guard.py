@@ -224,7 +224,8 @@ def _check_identities(old: RegionLayout, regions: Sequence[RegionLayout]) -> Non
             raise _refusal(
                 old,
                 rows.IDENTITY_MOVE,
-                f"The change would move these IAM resources: {', '.join(moved)}.",
+                f"The change would move these IAM resources to region {region.name}: "
+                f"{', '.join(moved)}.",
             )
 
 

@@ -87,7 +87,8 @@ class HostCheckKind:
         """Check whether all hosts are reachable and have the release."""
         if not state:
             raise ResourceRefused(
-                f"{resource_id} can't be imported. Declare the hosts in the stack file instead."
+                f"the Pulumi resource {resource_id} can't be imported. Declare the hosts in the "
+                "stack file instead."
             )
         requirements = _requirements(inputs)
         found, unresponsive = gather_facts(requirements)

@@ -142,11 +142,11 @@ def _require_enough_members(before: set[str], inputs: Properties) -> None:
         return
     if before and before != after and len(before & after) < MEMBER_COUNT_MIN:
         raise ResourceRefused(
-            "this change replaces too many nodes at once. Each `up` must keep at least three of "
-            "a cluster's nodes. A single-server region must keep its only node. The current "
-            f"nodes are {', '.join(sorted(before))}. Add the new nodes first, and remove the old "
-            "nodes afterwards. To discard the data instead, restore the previous node list, set "
-            "`data: delete`, and run `up` and then `down`."
+            "this change replaces too many nodes at once. Add the new nodes and run `up` before "
+            "you remove the old nodes. Each step must keep at least three existing nodes, or the "
+            "only node of a single-server region. The current nodes are "
+            f"{', '.join(sorted(before))}. If you do not need the data, restore the previous node "
+            "list, set `data: delete`, and run `up` and then `down`."
         )
 
 

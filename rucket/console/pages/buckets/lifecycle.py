@@ -63,8 +63,8 @@ def _from_fields(submitted: Fields) -> Element:
     }
     if fields["expire_days"] and fields["remove_markers"]:
         raise FormError(
-            "A rule that expires objects also removes their delete markers automatically. Choose "
-            "either expiration or delete marker removal."
+            "You cannot select both expiration and delete marker removal in the same rule. "
+            "Select only expiration, which already includes delete marker removal."
         )
     actions = (
         optional_node(

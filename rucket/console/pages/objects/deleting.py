@@ -79,8 +79,7 @@ async def empty_step(page: Page) -> Response:
     """
     if not page.query.get("token"):
         raise FormError(
-            "The deletion cannot start until the page has counted the objects to delete. Reload "
-            "the page."
+            "The objects must be counted before they can be deleted. Reload the page to count them."
         )
     query = {"x-rucket-empty": "", **step_parameters(page)}
     return page.json_response((await page.api.s3("POST", page.params["bucket"], query=query)).json)

@@ -30,7 +30,10 @@ async def put_data(page: Page) -> Response:
     location, query = ObjectLocation(page), page.query
     length = page.request.headers.get("content-length", "")
     if not length.isdecimal():
-        raise FormError("The upload has no Content-Length header. Check the proxy's settings.")
+        raise FormError(
+            "The upload has no Content-Length header. If you use a proxy, make sure that it "
+            "forwards this header."
+        )
     headers = {"x-amz-checksum-crc32": _header_value(page, "crc32")}
     part = {}
     if "upload" in query:

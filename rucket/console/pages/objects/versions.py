@@ -64,8 +64,9 @@ async def undelete(page: Page) -> Response:
     markers = list(takewhile(lambda entry: entry.is_delete_marker, found))
     if len(markers) == len(found):
         raise FormError(
-            f"The deleted object cannot be restored, because none of its {_MARKERS_MAX} newest "
-            "versions contains data. Look for an older version in the version list."
+            "The deleted object cannot be restored automatically, because none of its "
+            f"{_MARKERS_MAX} newest versions contains data. Look for an older version in the "
+            "version list."
         )
     for marker in reversed(markers):
         await delete_version(page, location, marker.version, '""')

@@ -26,8 +26,8 @@ JOB_TEXTS: Final = {
     ),
     "missed-deletions": JobText(
         "Removes blobs that could not be deleted while their node was unreachable or full.",
-        "While the job is paused, these blobs keep using space until the orphan cleanup finds "
-        "them.",
+        "While the job is paused, these blobs keep using space until the separate orphan cleanup "
+        "job finds them.",
     ),
     "compaction": JobText(
         "Reclaims the space of deleted small objects.",
@@ -87,7 +87,8 @@ JOB_TEXTS: Final = {
         "full sync.",
     ),
     "history": JobText(
-        "Removes obsolete tombstones and old object versions that lost a write conflict.",
+        "Removes obsolete deletion records. Also removes old object versions that lost a write "
+        "conflict.",
         "While the job is paused, obsolete records keep using space.",
     ),
     "repair": JobText(

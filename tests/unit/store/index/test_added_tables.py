@@ -69,7 +69,9 @@ def test_an_index_with_rows_of_a_newer_rucket_is_refused(path: Path) -> None:
     """It isn't taken for a damaged one."""
     _newer_rucket(path, "write")
 
-    with pytest.raises(UnknownFormatError, match=f"a newer Rucket wrote it .table {NEW_TABLE}"):
+    with pytest.raises(
+        UnknownFormatError, match=f"a newer Rucket wrote it. It has table {NEW_TABLE}"
+    ):
         SqliteIndex(str(path), OsDisk())
     with pytest.raises(UnknownFormatError, match="a newer Rucket wrote it"):
         SqliteIndexReader(str(path))

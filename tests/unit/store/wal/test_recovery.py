@@ -108,7 +108,7 @@ def test_damage_before_the_end_a_successor_tells_is_refused() -> None:
     end = offsets[2] + BLOCK_SIZE_BYTES
     data[offsets[2] + 50] ^= 1
 
-    with pytest.raises(CorruptionError, match="but later records exist"):
+    with pytest.raises(CorruptionError, match="The log continues after that record"):
         _read(data, SegmentHeader(2, 4, 6, previous_end=end, previous_chain=crcs[2]))
 
 

@@ -373,7 +373,7 @@ def _refuse_partial_node(snapshot: Snapshot) -> None:
     nodes = [node for node in cluster_nodes(snapshot) if node.state is not NodeState.GONE]
     if nodes_hold_subset(len(nodes), agreed_placement(snapshot).choice):
         raise ConfigurationError(
-            f"this node stores only part of the data of its {len(nodes)}-node cluster, so you "
+            f"this node is one of {len(nodes)} nodes and stores only part of the data, so you "
             "must back up the whole cluster. Run `rucket backup` with the configuration file "
             "(-c) and an empty target directory"
         )

@@ -109,9 +109,9 @@ class KeyRotation:
                 return StepResult(math.inf)
             await self._context.tasks.run_blocking(unregister_keys, previous_key_ids)
             _logger.info(
-                "key rotation: done, %d of %d rows needed an update, and nothing is encrypted "
-                "under master key %s any more. You can remove that key from storage.encryption, "
-                "but keep a copy for older backups",
+                "key rotation: done (%d of %d rows needed an update). Master key %s is no longer "
+                "in use. You can remove that key from storage.encryption, but keep a copy for "
+                "older backups",
                 self.rewrapped_count,
                 self.row_count,
                 names,

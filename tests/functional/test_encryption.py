@@ -240,7 +240,7 @@ def test_keys_are_rotated_under_load_and_through_kills(tmp_path: Path) -> None:
         stop.set()
         writer.join()
         (second_id,) = _listed_keys(server)
-        said = f"nothing is encrypted under master key {first_id} any more"
+        said = f"Master key {first_id} is no longer in use"
         _wait_for(lambda: said in server.log_tail(100_000))
     key_file.write_text(SECOND)
     with server:

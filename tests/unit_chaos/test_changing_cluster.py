@@ -80,7 +80,7 @@ def test_a_refusal_ends_the_rolling_restart(world: _World) -> None:
     world.reasons = lambda name: ("No quorum would remain.",) if name == "node-2" else ()
     world.cluster.switch_placement("zone-aware")
     assert world.steps[-2:] == ["start node-1", "check node-2"]
-    assert "stopping node-2: No quorum would remain." in world.cluster.problems[0]
+    assert "stop node-2 after 0 s: No quorum would remain." in world.cluster.problems[0]
 
 
 def test_a_server_without_the_check_is_restarted_and_reported(world: _World) -> None:

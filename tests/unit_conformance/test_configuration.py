@@ -25,7 +25,7 @@ def test_sets_of_accounts_are_found_by_their_names() -> None:
 
 def test_missing_accounts_are_named() -> None:
     """Six different users are what makes cross-user tests mean something."""
-    with pytest.raises(TargetError, match="Add tenant, iam-root to"):
+    with pytest.raises(TargetError, match=r"missing: tenant, iam-root\. Add them"):
         account_sets(accounts("main", "alt", "iam", "iam-alt-root"))
 
 

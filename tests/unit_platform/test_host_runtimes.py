@@ -103,7 +103,9 @@ def test_an_image_that_cannot_be_got_can_be_given(
     install(host, "podman")
     monkeypatch.setenv("DOCKER_HOST", "none://")
 
-    with pytest.raises(SubstrateError, match=r"docker save -o python\.tar.*RUCKET_PYTHON_IMAGE="):
+    with pytest.raises(
+        SubstrateError, match=r"docker save -o python\.tar.*\n.*RUCKET_PYTHON_IMAGE="
+    ):
         call(EU, messages.FACTS, {"ports": [], "data_dir": "/"})
 
 

@@ -60,7 +60,7 @@ def test_nodes_on_hosts_need_no_ports() -> None:
         (
             declared([*HOSTS, {"name": "c", "address": "10.0.0.1"}], "a"),
             "hosts[2].address",
-            "already used as the address of hosts[0]",
+            "already used in hosts[0].address",
         ),
         (
             declared([{"name": "a", "address": "-oProxyCommand=reboot"}], "a"),
@@ -81,7 +81,7 @@ def test_nodes_on_hosts_need_no_ports() -> None:
         (
             declared(HOSTS, "a", endpoint={"port": 9001, "hosts": ["a"]}),
             "endpoint.port",
-            "port 9001 is already used as regions[0].nodes[0].metrics_port",
+            "port 9001 is already used by regions[0].nodes[0].metrics_port",
         ),
         (declared([], "a", substrate="processes"), "regions[0].nodes[0].host", "substrate: hosts"),
     ],

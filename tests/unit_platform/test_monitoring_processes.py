@@ -184,7 +184,7 @@ def test_every_node_of_a_stack_is_watched() -> None:
 @pytest.mark.parametrize(
     ("monitoring", "path", "reason"),
     [
-        ({"port": 9001}, "monitoring.port", "is already used as regions[0].nodes[0].metrics_port"),
+        ({"port": 9001}, "monitoring.port", "is already used by regions[0].nodes[0].metrics_port"),
         ({"port": 0}, "monitoring.port", "is not a valid port"),
         (
             {"retention": "long"},

@@ -94,5 +94,5 @@ def test_kits_ask_which_of_several_independent_regions_is_meant() -> None:
     """Any of them would be a guess."""
     apart = read_outputs({"regions": {"eu": OUTPUTS, "us": OUTPUTS}})
 
-    with pytest.raises(StackError, match="Choose from: eu, us"):
+    with pytest.raises(StackError, match="several regions: eu, us"):
         target_of("local", apart)

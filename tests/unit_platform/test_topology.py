@@ -175,13 +175,13 @@ def test_members_may_talk_elsewhere() -> None:
         pytest.param(
             topology(regions=[REGION, {"name": "us", "nodes": [NODE]}]),
             "regions[1].nodes[0].port",
-            "is already used as regions[0].nodes[0].port",
+            "is already used by regions[0].nodes[0].port",
             id="port-of-another-region",
         ),
         pytest.param(
             topology(regions=[REGION, REGION]),
             "regions[1].name",
-            "'eu' is already used as the name of regions[0]",
+            "'eu' is already used in regions[0].name",
             id="same-region-twice",
         ),
         pytest.param(
@@ -194,7 +194,7 @@ def test_members_may_talk_elsewhere() -> None:
         pytest.param(
             region(nodes=members(1, 2, 3, name="eu-3")),
             "regions[0].nodes[2].name",
-            "is already used as the name of regions[0].nodes[0]",
+            "is already used in regions[0].nodes[0].name",
             id="same-node-twice",
         ),
         pytest.param(
@@ -212,13 +212,13 @@ def test_members_may_talk_elsewhere() -> None:
         pytest.param(
             region(nodes=members(1, 2, 3, cluster_port=9020)),
             "regions[0].nodes[0].cluster_port",
-            "port 9020 is already used as regions[0].nodes[1].port",
+            "port 9020 is already used by regions[0].nodes[1].port",
             id="taken-cluster-port",
         ),
         pytest.param(
             region(nodes=members(1, 2, 3, cluster_port=9023)),
             "regions[0].nodes[1].cluster_port",
-            "port 9023 is already used as regions[0].nodes[0].cluster_port",
+            "port 9023 is already used by regions[0].nodes[0].cluster_port",
             id="taken-port-above-the-cluster-port",
         ),
         pytest.param(
@@ -251,7 +251,7 @@ def test_members_may_talk_elsewhere() -> None:
         pytest.param(
             replicating({"nodes": members(1, geo_port=9004)}),
             "regions[1].nodes[0].geo_port",
-            "port 9004, which is already used as regions[0].nodes[0].geo_port",
+            "port 9004, which is already used by regions[0].nodes[0].geo_port",
             id="taken-geo-port",
         ),
         pytest.param(
@@ -269,7 +269,7 @@ def test_members_may_talk_elsewhere() -> None:
         pytest.param(
             replicating(endpoint={"port": 9004}),
             "regions[0].nodes[0].geo_port",
-            "which is already used as endpoint.port",
+            "which is already used by endpoint.port",
             id="geo-port-of-the-endpoint",
         ),
         pytest.param(
@@ -380,7 +380,7 @@ def test_members_may_talk_elsewhere() -> None:
         pytest.param(
             region(users=[{"name": "alice"}, {"name": "alice"}]),
             "regions[0].users[1].name",
-            "is already used as the name of",
+            "is already used in regions[0].users[0].name",
             id="same-user-twice",
         ),
         pytest.param(

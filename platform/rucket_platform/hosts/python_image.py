@@ -48,10 +48,10 @@ def image_archive(machine: str) -> Path:
     except (EngineUnavailable, DockerException) as error:
         raise SubstrateError(
             f"hosts without Python 3.11 need the image {name}, which cannot be pulled on this "
-            f"machine: {error}\n  1. On another machine, run: docker pull --platform "
-            f"linux/{architecture} {name}\n  2. Export the image: docker save -o python.tar "
-            f"{name}\n  3. Copy python.tar to this machine, and run: {IMAGE}=$PWD/python.tar "
-            f"{command('up')}"
+            f"machine: {error}\n  To supply the image as a file:\n  1. On another machine, run: "
+            f"docker pull --platform linux/{architecture} {name}\n  2. Export the image: docker "
+            f"save -o python.tar {name}\n  3. Copy python.tar to this machine, and run: "
+            f"{IMAGE}=$PWD/python.tar {command('up')}"
         ) from error
 
 

@@ -86,7 +86,7 @@ def _check_geo_port(node: Node, path: str, used: dict[int, str], *, replicate: b
     if port in used:
         raise TopologyError(
             f"{path}.geo_port",
-            f"replication uses port {port}, which is already used as {used[port]}. Choose "
+            f"replication uses port {port}, which is already used by {used[port]}. Choose "
             "another geo_port.",
         )
     used[port] = f"{path}.geo_port"

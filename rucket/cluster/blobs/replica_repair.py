@@ -588,7 +588,8 @@ class ReplicaRepairer:
     def _build_fragment(self, census: Census) -> Generator[int, None, bool]:
         """Builds a fragment that no other holder has.
 
-        A duplicate on this node is deleted only after the new fragment is complete.
+        If this node's old fragment also exists elsewhere, the local copy is deleted only after the
+        new fragment is complete.
         """
         members, blob_id = self._ports.members, census.blob_id
         cluster_map, number = members.map, self._number_to_build(census)

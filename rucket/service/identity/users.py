@@ -126,7 +126,7 @@ def find_requester(context: ServiceContext, name: str) -> Requester | None:
 
 
 def requester_by_id(context: ServiceContext, snapshot: Snapshot, user_id: str) -> Requester | None:
-    """Looks up a user by canonical ID and returns a requester, or None if deleted or disabled."""
+    """Returns the requester for a canonical ID, or None if the user is deleted or disabled."""
     user = _find_by_id(context.settings, snapshot, user_id)
     if isinstance(user, User):
         return None if user.is_disabled else _stored_requester(context, snapshot, user)

@@ -41,7 +41,7 @@ ABANDON_BLOBS_VERSION: Final = 4
 RETENTION_MS: Final = 7 * 24 * 60 * 60 * 1000
 
 COMMANDS_WITH_NEW_BLOBS: Final = (PutObject, PutPart, MoveContent, MoveExtent, MergeVersion)
-"""The commands that can introduce blobs."""
+"""The commands that can add the first reference to a blob."""
 
 UPLOAD_EXPIRED: Final = Rejected(
     ServiceUnavailable.code, "The upload expired before it could be committed. Please try again."

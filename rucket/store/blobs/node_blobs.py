@@ -525,8 +525,8 @@ class NodeBlobs(Blobs):
         if full_error is not None:
             raise full_error
         raise DeviceUnavailableError(
-            f"no device can store a replica of blob {blob_id.hex()}: every device of this node is "
-            "either failed, missing or draining"
+            f"no device can store a replica of blob {blob_id.hex()}: this node has only failed, "
+            "missing or draining devices"
         )
 
     def _write_order(self, blob_id: BlobId) -> Iterator[int]:

@@ -32,7 +32,7 @@ class SampleFiles:
         self._directory = directory
 
     def add(self, time_s: int, covered_ms: int, traffic: Traffic, usage: Usage) -> None:
-        """For each time range, adds a measurement to the interval that contains `time_s`.
+        """Records a measurement taken at `time_s` in the history of every time range.
 
         Raises:
             StorageFullError, DeviceError: a file cannot be written.

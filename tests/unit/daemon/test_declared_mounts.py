@@ -143,7 +143,7 @@ def test_a_machine_that_says_nothing_has_nothing_missing(tmp_path: Path) -> None
 
 def test_a_refusal_names_path_file_and_remedy(machine: Machine) -> None:
     """Of each kind."""
-    with pytest.raises(DataDirectoryError, match=r"/etc/fstab .*/mnt/away/x .*`mount /mnt/away`"):
+    with pytest.raises(DataDirectoryError, match=r"/etc/fstab .*/mnt/away/x,.*`mount /mnt/away`"):
         refuse_missing_mount(machine, "storage.data_dir", "/mnt/away/x", str)
     with pytest.raises(DataDirectoryError, match=r"--now 'srv-unit\.mount'"):
         refuse_missing_mount(machine, "storage.devices", "/srv/unit", str)

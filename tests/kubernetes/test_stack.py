@@ -102,7 +102,7 @@ def test_no_pod_is_broken_unasked_where_data_is_kept(
 
     refused = shell.type(f"make chaos SCENARIOS=pod-kill ARGS='--stack {STACK}'", expect=2).err
 
-    assert "eu-0, eu-1, eu-2 would be broken: confirm that with --yes" in refused
+    assert "faults would be injected on eu-0, eu-1, eu-2. Pass --yes to confirm" in refused
 
 
 def test_an_upgrade_that_fails_stops_at_one_pod_of_one_region(

@@ -176,9 +176,7 @@ class Coder:
         try:
             fields = self._driver.get_metadata(bytes(header[:HEADER_SIZE_BYTES]), 1)
         except ECDriverError as error:
-            raise CorruptionError(
-                "the last stripe of a fragment", "the fragment header is invalid"
-            ) from error
+            raise CorruptionError("a fragment", "the fragment header is invalid") from error
         return PieceHeader(fields["index"], fields["orig_data_size"])
 
     def decode(self, pieces: Sequence[bytes]) -> bytes:

@@ -264,7 +264,7 @@ def _read_chunk(tail: LogTail, request: Fetch, last: int) -> list[LogEntry]:
     """
     if request.after > last:
         raise CorruptionError(
-            "the write-ahead log",
+            "this node's write-ahead log",
             f"it ends at command {request.after}, but the cluster's log ends at command {last}. "
             "Either the data belongs to another cluster, or this cluster has lost commands. "
             f"Determine the cause before you change anything. Then {BACKFILL_ADVICE}",
@@ -273,7 +273,7 @@ def _read_chunk(tail: LogTail, request: Fetch, last: int) -> list[LogEntry]:
         (last_common,) = tail.read(request.after - 1, request.after, 1)
         if last_common.hlc != request.hlc:
             raise CorruptionError(
-                "the write-ahead log",
+                "this node's write-ahead log",
                 f"command {request.after} differs between this node and the rest of the cluster. "
                 f"To recover, {BACKFILL_ADVICE}",
             )

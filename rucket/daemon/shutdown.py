@@ -19,8 +19,10 @@ if TYPE_CHECKING:
     from rucket.ports.clock import Clock
 
 STOP_ORDER: Final = (("gateway", 0.7), ("maintenance", 0.15), ("node", 0.15))
-"""The roles in stop order, each with its share of the timeout. The gateways' share is slightly
-longer than the time allowed for requests in flight (`ServerSettings.gateway_drain_timeout_s`).
+"""The order in which processes are stopped, and the fraction of the timeout for each role.
+
+Gateways get slightly more than the time allowed for requests in flight
+(`ServerSettings.gateway_drain_timeout_s`).
 """
 
 KILL_WAIT_S: Final = 5.0

@@ -57,7 +57,7 @@ class MissedDeletions:
         self._position = 0
 
     def job(self) -> Job:
-        """Returns the job that repeats missed deletions."""
+        """Returns the background job that retries the blob deletions that this node missed."""
         return Job(
             name=JobName.MISSED_DELETIONS, step=self.step, unit="records", retry_s=INTERVAL_S
         )

@@ -144,7 +144,10 @@ class Credentials:
 
 @dataclass(frozen=True, slots=True)
 class CanonicalIdOf:
-    """Stands for a user's canonical ID in a policy or ACL. The user belongs to the same region."""
+    """A placeholder for a user's canonical ID in a policy or ACL.
+
+    The user belongs to the same region.
+    """
 
     user: str
 

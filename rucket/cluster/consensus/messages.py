@@ -277,7 +277,7 @@ class Handshake(_Message, frozen=True, tag=17):
 
 
 class LearnerHeartbeat(_Message, frozen=True, tag=20):
-    """Tells a learner the leader's commit index.
+    """A heartbeat that carries the leader's commit index to a learner.
 
     Attributes:
         previous_hlc: The timestamp of the command before `commands`. If `commands` is empty, the

@@ -120,7 +120,7 @@ class IncomingSnapshot:
 
 
 def install_snapshot(disk: Disk, paths: SnapshotPaths, index: Index, random: Random) -> int:
-    """Replaces all index rows with a fetched checkpoint, if there is one.
+    """Replaces the index contents with the checkpoint downloaded from another node, if any.
 
     This function blocks and must be called before anything else is opened.
 

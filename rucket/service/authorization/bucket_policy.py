@@ -97,7 +97,7 @@ class PrincipalMatch(enum.IntEnum):
 
 
 class Principals(NamedTuple):
-    """The principals of a statement, which are either everyone or a set of names."""
+    """The principals that a policy statement applies to: a wildcard or a set of names."""
 
     is_wildcard: bool
     names: frozenset[str]

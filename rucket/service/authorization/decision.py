@@ -510,7 +510,7 @@ def _decide_for_account(
 def _grant_to_everyone(
     access: Access, bucket: BucketInfo, metadata: ObjectMetadata | None
 ) -> Decision | None:
-    """Returns the decision if an ACL grants this access to every authenticated requester."""
+    """Allows the access if an ACL grants it to all authenticated users. Otherwise returns None."""
     block = find_configuration(bucket, PUBLIC_ACCESS_BLOCK, PublicAccessBlock)
     any_authenticated = msgspec.structs.replace(access, requester=_ANY_AUTHENTICATED)
     return _decide_by_acl(any_authenticated, bucket, metadata, block)

@@ -76,8 +76,9 @@ def awaits_replication(
 
 
 def replication_watermarks(snapshot: Snapshot) -> dict[str, int]:
-    """Returns, per target, the timestamp up to which all of this region's versions are
-    replicated.
+    """Returns the replication watermark of each target.
+
+    All versions that this region wrote up to that timestamp have been replicated to the target.
     """
     found = {}
     for stream, position in stream_positions(snapshot).items():

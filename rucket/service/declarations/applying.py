@@ -51,7 +51,7 @@ def is_anything_missing(context: ServiceContext, declarations: Declarations) -> 
 
 
 async def catch_up(context: ServiceContext) -> None:
-    """Waits until the local index has all acknowledged writes of the cluster."""
+    """Waits until the local index contains every write that the cluster has acknowledged."""
     if context.cluster is not None:
         await context.cluster.read_barrier()
 

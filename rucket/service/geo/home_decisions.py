@@ -87,7 +87,7 @@ def refs_of(command: KeyCommand) -> list[ObjectRef]:
 
 
 class HomeRegionWrites:
-    """Commits conditional writes to the ``Global`` buckets whose home is this region.
+    """Commits conditional writes to ``Global`` buckets. This code runs in the bucket's home region.
 
     Args:
         context: The gateway's context. Its `commits` port must replicate changes to a majority of

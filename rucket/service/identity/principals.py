@@ -34,7 +34,10 @@ def resolve_user(context: ServiceContext, user_id: str) -> Requester | None:
 
 
 def resolve_role(context: ServiceContext, role_id: str) -> Requester | None:
-    """Returns a role as a requester with no session, or None if the role or account is unusable."""
+    """Builds a `Requester` for a role, without any session details.
+
+    Returns None if the role is missing or unusable, or if its account is disabled.
+    """
 
     def find(snapshot: Snapshot) -> Requester | None:
         role = find_record(snapshot, role_id)

@@ -67,9 +67,9 @@ class Link(NamedTuple):
 
     @property
     def count_key(self) -> bytes:
-        """The key of the row in which this link is counted.
+        """The key of the counter row for this link.
 
-        All name links of the same record type share one counter.
+        Links that map names to records share one counter per record type.
         """
         target = "" if self.is_name else self.target
         return _COUNT + _scope(self.account_id, self.relation, target)

@@ -118,7 +118,10 @@ def pause_rebalancing(command: PauseMoving, hlc: int, transaction: Transaction) 
 
 
 def declare_placement(command: DeclarePlacement, hlc: int, transaction: Transaction) -> Outcome:
-    """Records a node's configured placement, which takes effect once all nodes agree on it."""
+    """Records a node's placement settings.
+
+    The settings take effect when all nodes have reported the same values.
+    """
     stored = agreed_placement(transaction)
     by_node = {**stored.by_node, command.node: command.choice}
     _update_agreed_placement(msgspec.structs.replace(stored, by_node=by_node), transaction)

@@ -100,10 +100,10 @@ async def _stored_metadata(page: Page, location: ObjectLocation) -> Any:
 
 
 def _origin(page: Page, location: ObjectLocation) -> str:
-    """Returns the URL of the page from which a lock was changed.
+    """Returns the URL to redirect to after a change to an object's retention or legal hold.
 
-    A lock request always specifies a version, even if that page showed the current object. In that
-    case, the ``current`` query parameter is set and the URL omits the version.
+    The submitted form always specifies a version. If the user was viewing the current version, the
+    ``current`` query parameter is set, and the returned URL omits the version ID.
     """
     return location.object_url(version=None if page.query.get("current") else location.version)
 

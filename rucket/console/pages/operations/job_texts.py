@@ -13,7 +13,7 @@ class JobText(NamedTuple):
 
 
 UNKNOWN_JOB: Final = JobText("", "The job does no work while it is paused.")
-"""The fallback description for an unknown job, reported by a node that runs a newer release."""
+"""The description to show if a node on a newer release reports an unknown job."""
 
 JOB_TEXTS: Final = {
     "garbage": JobText(

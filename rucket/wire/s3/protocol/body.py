@@ -157,7 +157,7 @@ class IncomingBytes:
 
     @property
     def has_unread_bytes(self) -> bool:
-        """Whether the client is sending bytes that no operation has read.
+        """Whether part of the request body is still waiting to be read.
 
         This is false while the client is waiting for ``100 Continue``. If such a client gets a
         final response instead, it never sends the body.

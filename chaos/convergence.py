@@ -177,9 +177,9 @@ def _differences(clients: Sequence[S3Client], views: Sequence[BucketView]) -> li
             first_value, other_value = first.get(name, "nothing"), other.get(name, "nothing")
             if first_value != other_value:
                 lines.append(
-                    f"the regions have different values for {name}: {_truncate(first_value)} at "
-                    f"{clients[0].meta.endpoint_url}, but {_truncate(other_value)} at "
-                    f"{client.meta.endpoint_url}"
+                    f"the regions have different values for {name}: endpoint "
+                    f"{clients[0].meta.endpoint_url} returned {_truncate(first_value)}, but "
+                    f"endpoint {client.meta.endpoint_url} returned {_truncate(other_value)}"
                 )
     return lines
 

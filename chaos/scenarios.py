@@ -413,7 +413,8 @@ _CLUSTER = (
     ),
     Scenario(
         "region-disk-lost",
-        "A node restarts with an empty disk. Its data is rebuilt while its peers keep serving.",
+        "A node restarts with an empty disk. Its data is rebuilt while its peers keep serving "
+        "requests.",
         (PlannedFault(NodeFault(NodeRole.FOLLOWER, LoseDisk()), 5, 3),),
         duration_s=26,
         needs=_NEEDS_CLUSTER,

@@ -270,8 +270,9 @@ def _check_convergence(
     minimum = scenario.hypothesis.divergence_count_min
     if divergence_count < minimum:
         problems.append(
-            f"the fault had too little effect to test convergence: only {divergence_count} "
-            f"listing entries differed between the regions, but at least {minimum} must differ"
+            "the fault had too little effect to test convergence. The regions must diverge by "
+            f"at least {minimum} listing entries during the fault, but they diverged by only "
+            f"{divergence_count}"
         )
     observed = (
         f"{convergence.entry_count} listing entries converged within {convergence.after_s:.1f} s, "

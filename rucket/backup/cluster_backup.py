@@ -201,9 +201,9 @@ def _dump_index(index_path: str, scratch: str, has_backups: bool) -> CheckpointF
             )
         if has_backups and not snapshot.scan(Table.BUCKETS, b"", None, 1):
             raise BackupTargetError(
-                "no backup was created, because this store has no buckets and may have lost its "
-                "data since the last backup. Restore a backup to recover the data. If the store "
-                "is meant to be empty, choose another backup target"
+                "no backup was created, because this store has no buckets. If the store has "
+                "lost its data, restore an earlier backup. If the store is meant to be empty, "
+                "choose another backup target"
             )
         return write_checkpoint(OsDisk(), scratch, snapshot)
 

@@ -61,7 +61,8 @@ def safe_to_destroy(
         typer.Option(
             "--strict",
             help=(
-                "Also check that every object would keep full redundancy without these nodes' data."
+                "Also check that every object would keep full redundancy if these nodes lost "
+                "their data."
             ),
         ),
     ] = False,

@@ -55,8 +55,10 @@ def import_settings(
         typer.Option(
             "--root-user",
             metavar="NAME",
-            help="Name of MinIO's root user. That user's service accounts are assigned to "
-            "Rucket's root user.",
+            help=(
+                "Name of MinIO's root user. The import transfers this user's service accounts "
+                "to Rucket's root user."
+            ),
         ),
     ] = None,
     change_used_buckets: Annotated[

@@ -68,8 +68,10 @@ def login(
         str | None,
         typer.Option(
             metavar="SCOPES",
-            help="Space-separated OAuth scopes to request.  [default: openid, plus any of "
-            "profile, groups and offline_access that the issuer supports]",
+            help=(
+                "Space-separated OAuth scopes to request.  [default: openid, and also profile, "
+                "groups and offline_access if the issuer supports them]"
+            ),
         ),
     ] = None,
     ca_file: Annotated[

@@ -204,7 +204,7 @@ class Coder:
         return piece
 
     def _invalid_fragment(self, pieces: Sequence[bytes]) -> CorruptionError:
-        detail = f"it cannot be decoded from the {len(pieces)} available pieces"
+        detail = f"the stripe cannot be decoded from the {len(pieces)} available pieces"
         return CorruptionError(f"a stripe with erasure coding profile {self.profile}", detail)
 
 

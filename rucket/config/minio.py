@@ -509,8 +509,8 @@ def _with_buckets(settings: Settings, variables: _Variables, warnings: list[str]
         is_new = buckets.setdefault(bucket.name, bucket) is bucket
         if is_new and bucket.anonymous in ("upload", "public"):
             warnings.append(
-                "MINIO_DEFAULT_BUCKETS is set so that anyone can write and delete objects in "
-                f"bucket {bucket.name}. For read-only access, change the bucket's entry to "
+                "MINIO_DEFAULT_BUCKETS allows anyone to write and delete objects in bucket "
+                f"{bucket.name}. For read-only access, change the bucket's entry to "
                 f"{bucket.name}:download."
             )
     for bucket in _directory_buckets(settings, warnings):

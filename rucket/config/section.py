@@ -54,9 +54,9 @@ def _check_peer_keys(keys: tuple[SecretStr, ...]) -> tuple[SecretStr, ...]:
     for number, key in enumerate(keys, 1):
         if len(key) < _SECRET_LENGTH_MIN and key.get_secret_value() != NO_PEER_KEY:
             raise ValueError(
-                f"key {number} has {len(key)} characters, but must have at least "
-                f'{_SECRET_LENGTH_MIN} or be the special value "{NO_PEER_KEY}". Generate a key '
-                "with `openssl rand -hex 32`"
+                f"key {number} has {len(key)} characters, which is too short. Use at least "
+                f'{_SECRET_LENGTH_MIN} characters, or the special value "{NO_PEER_KEY}". '
+                "Generate a key with `openssl rand -hex 32`"
             )
     return keys
 

@@ -247,8 +247,8 @@ class IdentityImport:
         first = self._names.setdefault((item.kind, item.name.lower()), item.name)
         if first != item.name:
             raise _failed(
-                f"The name differs from {first} only in capitalization, so Rucket treats them as "
-                "the same name. Use another name on MinIO and export again."
+                f"The name differs from {first} only in capitalization, but names in Rucket are "
+                "case-insensitive. Use another name on MinIO and export again."
             )
 
     def _arns_of(self, mapping: PolicyMapping | None) -> set[str]:

@@ -50,7 +50,7 @@ class IssuerClient:
     """A blocking client for the endpoints of one issuer.
 
     Args:
-        tls: Verifies the issuer. None uses the system's CAs.
+        tls: The TLS context that verifies the issuer. If None, the system's CAs are used.
         timeout_s: The limit for a whole request, however slowly the response arrives.
     """
 

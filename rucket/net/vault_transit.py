@@ -191,7 +191,7 @@ class VaultTransit(KeyService):
         if status == _BAD_REQUEST and fields:
             raise CorruptionError(
                 "an encrypted data key",
-                f"Vault failed to decrypt it with KMS key {key_id!r}: {text}",
+                f"Vault failed to decrypt the data key with KMS key {key_id!r}: {text}",
             )
         if status == _SEALED:
             text = f"Vault is sealed, or has no leader: unseal it ({text})"

@@ -182,8 +182,8 @@ class BackupMetrics:
     def __init__(self, interval_s: float) -> None:
         self._completed = gauge(
             "rucket_backup_last_completed_timestamp_seconds",
-            "Unix time at which the last completed backup was started. The value is 0 if there "
-            "is no backup yet or this node has never been the leader.",
+            "Start time of the last successful backup, as a Unix timestamp. The value is 0 if "
+            "there is no backup yet or this node has never been the leader.",
             mode="max",
         )
         gauge(
@@ -224,7 +224,7 @@ class EventMetrics:
         )
         self._lost = counter(
             "rucket_events_lost_records_total",
-            "Write-ahead log records that were discarded with undelivered events.",
+            "Write-ahead log records that were discarded before their events were delivered.",
         )
         self._backlog = gauge(
             "rucket_events_backlog_records",

@@ -38,7 +38,7 @@ class RegionMetrics:
         )
         self._ahead = gauge(
             "rucket_hlc_ahead_seconds",
-            "Seconds by which this region's clock is ahead of the peer region's clock.",
+            "How far this region's clock is ahead of the peer region's clock, in seconds.",
             "region",
         )
         self._waits = counter(

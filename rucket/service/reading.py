@@ -143,7 +143,7 @@ def _inline_bytes(inline: bytes, span: ByteSpan, opener: ContentOpener | None) -
     if len(inline) < span.end:
         raise CorruptionError(
             "an object's inline data",
-            f"expected at least {span.end} bytes, but found only {len(inline)}",
+            f"the data should be at least {span.end} bytes long, but has only {len(inline)} bytes",
         )
     return inline[span.offset : span.end]
 

@@ -86,7 +86,7 @@ def decode_value(key: EntityKey, value: bytes | None) -> object:
     if key.name and len(kind.key_parts) == 1:
         raise CorruptionError(
             f"an entity of kind {kind.name}",
-            "the key must not include a name",
+            "the row key includes a name, which is not allowed for this kind of entity",
         )
     return None if value is None else kind.codec.decode(value)
 

@@ -91,10 +91,10 @@ def put_tombstone(
 def keep_foreign_tombstone(
     transaction: Transaction, bucket_name: str, key: str, version: VersionName, tombstone: Tombstone
 ) -> None:
-    """Stores a tombstone that belongs to another owner's bucket of the same name.
+    """Stores a tombstone from a remote bucket whose name conflicts with a local bucket.
 
-    The other owner's bucket may still win the name conflict in this region. The local bucket's
-    tombstones are never overwritten.
+    The two buckets have different owners, and the remote bucket may still win the name conflict in
+    this region. The local bucket's tombstones are never overwritten.
     """
     if cluster_version(transaction) < _KEEPS_FOREIGN_FROM_VERSION:
         return

@@ -157,7 +157,7 @@ class Store:
         if self.applied_sequence_number != self._log.last_sequence_number():
             raise CorruptionError(
                 "the write-ahead log",
-                f"records after number {self.applied_sequence_number} cannot be read",
+                f"the records after sequence number {self.applied_sequence_number} cannot be read",
             )
         return self.applied_sequence_number - applied
 

@@ -70,7 +70,7 @@ def test_what_differs_is_told(regions: tuple[S3Client, S3Client]) -> None:
         for line in found.differences
         if line.startswith("the regions have different values for alone:")
     )
-    assert f"nothing at {one.meta.endpoint_url}" in line
+    assert f"endpoint {one.meta.endpoint_url} returned nothing" in line
     assert two.meta.endpoint_url in line
 
 

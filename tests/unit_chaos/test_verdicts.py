@@ -296,7 +296,7 @@ def test_regions_that_never_differed_prove_nothing() -> None:
 
     (verdict,) = (v for v in evaluate(wanted, notes, EVENTS) if not v.passed)
 
-    assert "only 3 listing entries differed" in verdict.problems[0]
+    assert "they diverged by only 3" in verdict.problems[0]
 
 
 def test_a_version_that_all_regions_lack_is_lost() -> None:

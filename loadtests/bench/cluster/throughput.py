@@ -1,4 +1,4 @@
-"""Compares the throughput of a cluster with distributed MinIO, Garage and other Rucket servers."""
+"""Benchmarks a cluster's throughput against MinIO, Garage and baseline Rucket deployments."""
 
 import re
 from collections.abc import Callable, Sequence

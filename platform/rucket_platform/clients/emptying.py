@@ -61,7 +61,7 @@ def empty_bucket(client: S3Client, bucket: str) -> None:
         first = failures[0]
         protection = _describe_lock(client, bucket, first.version) or first.reason
         raise ResourceRefused(
-            f"bucket {bucket}: cannot delete {count}. The first failure was "
+            f"bucket {bucket}: cannot delete {count}. The first error was for key "
             f"{first.version['Key']!r}: {protection}"
         )
 

@@ -256,7 +256,7 @@ def _skewed_clocks(found: Sequence[HostFacts]) -> Iterator[str]:
 
 
 def _clock_offset_s(entry: HostFacts, other: HostFacts) -> float:
-    """Return the smallest possible offset between two hosts' clocks, or 0 if it is tolerable.
+    """Return a lower bound on the offset between two hosts' clocks, or 0 if it is tolerable.
 
     The exact offset is unknown, because each clock could have been read at any time between the
     request and the response.

@@ -78,8 +78,8 @@ MEMBERSHIP = Change(
     (f"{_NODE}.name", f"{_PODS}.replicas"),
     _REFUSED,
     "Replace nodes in two steps: add the new nodes and run `up`, then remove the old nodes and "
-    "run `up` again. Each step must keep at least three existing nodes, or the only node of a "
-    "single-server region.",
+    "run `up` again. Each step must keep at least three existing nodes. A single-server region "
+    "must keep its original node while it grows.",
 )
 HOST_MOVE = Change(
     (f"{_NODE}.host", *_field_paths("hosts[]", "name", "address", "port")),

@@ -156,11 +156,12 @@ def _require_enough_members(known: Properties, inputs: Properties) -> None:
     if with_data and not keeps_enough_nodes and not grows and not is_replaced:
         raise ResourceRefused(
             "this change replaces too many nodes at once. Add the new nodes and run `up` before "
-            "you remove the old nodes. Each step must keep at least three existing nodes, or the "
-            "only node of a single-server region. The current nodes are "
-            f"{', '.join(before or sorted(with_data))}, with data in {directory}. Alternatively, "
-            "copy the objects to a new region. If you do not need the data, restore the previous "
-            "node list, set `data: delete`, and run `up` and then `down`."
+            "you remove the old nodes. Each step must keep at least three existing nodes. A "
+            "single-server region must keep its original node while it grows. The current nodes "
+            f"are {', '.join(before or sorted(with_data))}, with data in {directory}. "
+            "Alternatively, copy the objects to a new region. To delete all data and start "
+            "again, restore the previous node list, set `data: delete`, and run `up` and then "
+            "`down`."
         )
 
 

@@ -126,10 +126,10 @@ class ReplicationKind:
             return RemovedKubernetesRegion(recorded_release(name, pods), self._releases)
         if inputs.get("pods") and not state.get("pods"):
             raise ResourceRefused(
-                f"region {name} cannot be removed, because it may hold unreplicated data. "
-                "Checking for such data requires the region's address, which an earlier Rucket "
-                "release did not record. Add the region back to the stack file, run `up`, and "
-                "then remove the region again."
+                f"region {name} cannot be removed, because it may hold unreplicated data. Rucket "
+                "cannot contact the region to check, because an earlier release did not record "
+                "its address. Add the region back to the stack file, run `up`, and then remove "
+                "the region again."
             )
         return RemovedLocalRegion(directory / name, self._nodes)
 

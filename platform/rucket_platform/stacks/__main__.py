@@ -306,9 +306,9 @@ def _parser() -> argparse.ArgumentParser:
             "--stack",
             metavar="NAME|FILE",
             help=(
-                f"stack name or path to a stack file. The default is ${STACK_VARIABLE}. If "
-                "that variable is not set and the project has one stack, that stack is used. If "
-                f"the project has several stacks, `{DEFAULT_STACK}` is used"
+                f"stack name or path to a stack file. Can also be set with ${STACK_VARIABLE}. "
+                f"Defaults to the project's only stack, or to `{DEFAULT_STACK}` if there are "
+                "several"
             ),
         )
         if name == "outputs":

@@ -52,9 +52,8 @@ def add_options(parser: argparse.ArgumentParser) -> None:
         "--region",
         metavar="NAME",
         help=(
-            "region of the stack to test. If you omit this option for a replicated stack, "
-            "the test uses the shared endpoint, or the first region if the stack has no shared "
-            "endpoint"
+            "region of the stack to test. By default, a replicated stack is tested through its "
+            "shared endpoint. If there is no shared endpoint, the first region is tested"
         ),
     )
 

@@ -99,7 +99,7 @@ def _check_endpoint_hosts(topology: Topology, with_nodes: Collection[str]) -> No
         path = f"endpoint.hosts[{position}]"
         if name not in with_nodes:
             raise TopologyError(
-                path, f"the host {name!r} does not run a node. Choose a host that runs one."
+                path, f"the host {name!r} does not run a node. Choose a host that runs a node."
             )
         if name in names[:position]:
             raise TopologyError(path, f"{name!r} is listed twice")

@@ -265,9 +265,10 @@ def _read_chunk(tail: LogTail, request: Fetch, last: int) -> list[LogEntry]:
     if request.after > last:
         raise CorruptionError(
             "this node's write-ahead log",
-            f"it ends at command {request.after}, but the cluster's log ends at command {last}. "
-            "Either the data belongs to another cluster, or this cluster has lost commands. "
-            f"Determine the cause before you change anything. Then {BACKFILL_ADVICE}",
+            f"the local log ends at command {request.after}, but the cluster's log ends at "
+            f"command {last}. Either the data belongs to another cluster, or this cluster has "
+            "lost commands. Determine the cause before you change anything. Then "
+            f"{BACKFILL_ADVICE}",
         )
     if request.after:
         (last_common,) = tail.read(request.after - 1, request.after, 1)

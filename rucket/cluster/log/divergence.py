@@ -300,9 +300,9 @@ class DivergenceDetector:
         if conflicts and peer.name not in self._conflicting:
             self._conflicting.add(peer.name)
             _logger.error(
-                "Node %s has a different history from this node (its log has %d commands, and "
-                "the local log has %d), so the two nodes no longer replicate to each other. "
-                "Whichever node disagrees with the majority will stop. %s",
+                "Node %s has a different history from this node, so replication between them "
+                "has stopped. The remote log has %d commands, and the local log has %d. The "
+                "node that disagrees with the majority will stop. %s",
                 node_of(peer.name),
                 peer.history.tip.sequence_number,
                 self._ports.commands.tip.sequence_number,

@@ -398,9 +398,11 @@ def build_scrubber(
     members: Members | None = None,
     report_missing: Callable[[BlobId], None] | None = None,
 ) -> Scrubber:
-    """Builds the scrubber for the maintenance process. `replace` is passed to `ScrubPorts`. Both
-    `replace` and `members` are None on a standalone server. `report_missing` receives the replicas
-    that belong on this node and are not found.
+    """Builds the scrubber for the maintenance process.
+
+    `replace` repairs a damaged blob from other nodes. `report_missing` is called for each replica
+    that belongs on this node but is missing. On a standalone server, `replace` and `members` are
+    None.
     """
 
     def is_holder(blob_id: BlobId) -> bool:

@@ -119,7 +119,8 @@ class Ec2MemberFinder(MemberFinder):
                 return sorted(instances.values(), key=lambda instance: instance.id)
             if token in tokens:
                 raise _ApiError(
-                    "the EC2 API repeated a NextToken, so its list of instances is incomplete"
+                    "the EC2 API returned the same pagination token (NextToken) twice, so the "
+                    "list of instances is incomplete"
                 )
             tokens.add(token)
         raise _ApiError(f"the EC2 API returned more than {PAGES_MAX} pages of instances")

@@ -163,10 +163,10 @@ class HomeRegionWrites:
         return outcome
 
     async def _complete(self, command: CompleteMultipartUpload) -> Record:
-        """Complete a multipart upload from another region, using an empty local upload as a
-        stand-in.
+        """Complete a multipart upload that was started in another region.
 
-        The empty upload has the ID of the original, so a repeated request gets the same response.
+        An empty local upload serves as a placeholder. The placeholder has the original upload's ID,
+        so a repeated request gets the same response.
         """
         context, object_ref = self._context, (command.bucket_id, command.key)
         with context.index.snapshot() as snapshot:

@@ -81,7 +81,8 @@ class KeyUseRecorder:
                 await self.flush()
             except OperatingError as error:
                 _logger.debug(
-                    "Saving the last-used times of access keys failed and will be retried: %s",
+                    "Cannot save the last-used times of access keys. The update will be "
+                    "retried: %s",
                     error,
                 )
                 await tasks.sleep(_RETRY_S)

@@ -43,7 +43,7 @@ def unwrap_key(wrapped: bytes, sealing_key: bytes) -> bytes:
         return aes_key_unwrap(_wrapping_key(sealing_key), wrapped)
     except (InvalidUnwrap, ValueError) as error:
         raise CorruptionError(
-            "a session key", "decryption with this node's sealing key failed"
+            "a session key", "the value cannot be decrypted with this node's sealing key"
         ) from error
 
 

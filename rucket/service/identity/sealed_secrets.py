@@ -83,7 +83,7 @@ class SecretSealer:
         except (InvalidTag, ValueError) as error:
             raise CorruptionError(
                 f"the secret of access key {access_key_id}",
-                "decryption with this node's sealing key failed",
+                "the value cannot be decrypted with this node's sealing key",
             ) from error
 
 

@@ -36,7 +36,9 @@ def open_secret(sealed: bytes, access_key_id: str, sealing_key: bytes) -> str:
     try:
         plaintext = unwrap_key(sealed, sealing_key)
     except CorruptionError as error:
-        raise CorruptionError(subject, "decryption with this node's sealing key failed") from error
+        raise CorruptionError(
+            subject, "the value cannot be decrypted with this node's sealing key"
+        ) from error
     if not plaintext.startswith(_digest(access_key_id)):
         raise CorruptionError(subject, "the stored secret belongs to another access key")
     return plaintext[_DIGEST_BYTES:].rstrip(b"\0").decode()

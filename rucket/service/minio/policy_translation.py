@@ -175,8 +175,8 @@ class _Translator:
             result = "grants nothing" if allows else "denies more than it does on MinIO"
             self.losses.append(
                 f"Statement {self._number} uses conditions or variables that Rucket cannot "
-                f"evaluate as MinIO does: {', '.join(sorted(keys.unknown))}. As a result, the "
-                f"statement {result}."
+                f"evaluate in the same way as MinIO: {', '.join(sorted(keys.unknown))}. As a "
+                f"result, the statement {result}."
             )
         return None if keys.unknown and allows else keys.statement
 
@@ -327,9 +327,7 @@ def _elements(value: object, names: str) -> dict[str, Any]:
     As in MinIO, element names are case-insensitive.
     """
     if not isinstance(value, dict):
-        raise MalformedPolicy(
-            "The policy must be a JSON object, and so must each of its statements."
-        )
+        raise MalformedPolicy("The policy and each of its statements must be JSON objects.")
     known = {name.lower(): name for name in names.split()}
     if unknown := [name for name in value if name.lower() not in known]:
         raise MalformedPolicy(f"The policy has the unknown element {unknown[0]}.")

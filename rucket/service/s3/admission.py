@@ -97,9 +97,9 @@ async def _rewrite_body(
         body = await open_content(context.blobs, context.tasks, command.content, full_span, opener)
     except FileNotFoundError as error:
         raise DeviceUnavailableError(
-            "the uploaded data had to be rewritten after a change to the cluster or to the "
-            f"bucket's encryption settings, but the data could not be read back: {error}. Nothing "
-            "was stored, so retry the write"
+            "the cluster or the bucket's encryption settings changed during the upload, and the "
+            f"uploaded data could not be converted to the new settings: {error}. Nothing was "
+            "stored, so retry the write"
         ) from error
     payload = StoredPayload(body, metadata.size_bytes, ())
     record, sealer = new.new_object(context.random)

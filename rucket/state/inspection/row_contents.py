@@ -307,8 +307,8 @@ def _bucket_problems(snapshot: Snapshot, row: DecodedRow) -> list[str]:
     try:
         if rows.next_bucket_id(snapshot) <= bucket.bucket_id:
             problems.append(
-                "this bucket's ID could be assigned to another bucket, because the bucket ID "
-                "counter is too low"
+                "the bucket ID counter is too low, so this bucket's ID could be reused for a "
+                "new bucket"
             )
     except CorruptionError as error:
         problems.append(error.detail)

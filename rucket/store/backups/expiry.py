@@ -143,8 +143,8 @@ def _read_manifests(
         unfinished = [read_backup(target, name, UNFINISHED) for name in markers]
     except CorruptionError as error:
         raise BackupTargetError(
-            f"{error}. Without this backup manifest, Rucket cannot tell which files are still "
-            "needed. Restore or delete the manifest."
+            f"{error}. Without this backup manifest, Rucket cannot determine which files are "
+            "still needed. Restore or delete the manifest."
         ) from error
     if len({each.store for each in complete}) > 1:
         raise BackupTargetError(

@@ -361,7 +361,7 @@ class _Preparation:
             )
         if known is not None and known.device_id not in ("", identity.device_id):
             raise DataDirectoryError(
-                f"two devices are both labelled as number {number}: {path} and the registered "
+                f"the device at {path} has the number {number}, but that number belongs to the "
                 f"device at {known.path} (ID {known.device_id}). Remove {path} from "
                 "storage.devices"
             )

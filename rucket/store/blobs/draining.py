@@ -202,8 +202,7 @@ class DeviceDrain:
                 path = self._mirrors.directory.segment_path(prefix)
                 self._skip(
                     f"mirror {path}",
-                    "either the file is locked, or a record in it is still needed but cannot be "
-                    "read",
+                    "the file is locked or contains unreadable data that is still in use",
                 )
 
     def _move_blob(self, source: FileBlobs | MirroredBlobs, blob_id: BlobId) -> Iterator[int]:

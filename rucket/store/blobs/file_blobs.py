@@ -394,9 +394,7 @@ class FileBlobReader:
         tail = file.read_at(tail_offset, file_size_bytes - tail_offset)
         footer = decode_footer(tail, path)
         if footer.blob_id != blob_id or footer.file_size_bytes > file_size_bytes:
-            raise CorruptionError(
-                path, "the file is truncated, or contains a different blob than its name indicates"
-            )
+            raise CorruptionError(path, "the file is truncated or contains the wrong blob")
         self.size_bytes = footer.data_size_bytes
         checksums = decode_checksums(self._read_checksums(footer, tail), footer, path)
         self._blocks = VerifiedBlocks(

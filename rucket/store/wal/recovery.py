@@ -134,9 +134,9 @@ def _raise_unless_torn_tail(
         if later is not None and later.synced_sequence_number >= missing:
             raise CorruptionError(
                 name,
-                f"{problem}, so acknowledged data has been lost. This is not an interrupted "
-                f"write, because the frame at byte {offset} shows that records up to "
-                f"{later.synced_sequence_number} had been synced to disk; {_ADVICE}",
+                f"{problem}, so acknowledged data has been lost. The log had already been synced "
+                f"to disk up to record {later.synced_sequence_number} (see the frame at byte "
+                f"{offset}), which rules out an interrupted write; {_ADVICE}",
             )
         offset += BLOCK_SIZE_BYTES
 

@@ -193,8 +193,8 @@ class LogTail:
         if ends != (segment.offset, segment.chain) and not self._has_moved(segment):
             raise CorruptionError(
                 segment.name,
-                "according to the next segment's header, this log segment has the wrong length "
-                f"or checksum (expected length: {ends[0]} bytes)",
+                "this log segment's length or checksum does not match the value recorded in the "
+                f"next segment's header (expected length: {ends[0]} bytes)",
             )
         try:
             successor = self._open(segment_name(segment.next_header.segment_number))

@@ -133,8 +133,8 @@ def authorize_route(
             refusal = Decision(is_allowed=False, reason=Reason.NOT_IN_ROOT_ACCOUNT)
             request.trail.record(action, "*", refusal)
         raise AccessDenied(
-            "You do not have permission to use the admin API. Use the root user, or a user or "
-            "role in the root user's account whose policy allows this admin action."
+            "You do not have permission to use the admin API. Use the root user's credentials, "
+            "or grant this admin action to a user or role in the root user's account."
         )
 
 

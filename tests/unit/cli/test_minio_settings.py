@@ -74,7 +74,7 @@ def test_variables_become_settings_and_the_rest_is_listed_without_values() -> No
     buckets = [(each.name, each.anonymous) for each in settings.declare.buckets]
     assert buckets == [("one", "none"), ("two", "public"), ("three", "download")]
     assert [each.target.id for each in settings.notifications.targets] == ["PRIMARY:webhook"]
-    assert "anyone can write and delete objects in bucket two" in translation.warnings[0]
+    assert "anyone to write and delete objects in bucket two" in translation.warnings[0]
     assert translation.warnings[1].endswith(
         "ignored: MINIO_KMS_AUTO_ENCRYPTION, MINIO_PROMETHEUS_AUTH_TYPE"
     )

@@ -80,7 +80,7 @@ def test_verify_names_what_is_damaged_and_what_repairs_it(
     [
         ("wal/0000000002.wal", "starts at record"),
         ("rucket.json", "the file is missing"),
-        ("keys/sealing.key", "decryption with this node's sealing key failed"),
+        ("keys/sealing.key", "cannot be decrypted with this node's sealing key"),
     ],
 )
 def test_verify_notices_files_that_are_missing(

@@ -58,7 +58,10 @@ def test_a_member_behind_another_address_listens_at_its_own() -> None:
         ({"secret": SECRET}, "`peers` is missing"),
         ({"peer_keys": [SECRET]}, "`peers` is missing"),
         ({"peer_keys": []}, "0 peer keys are configured. Specify 1 to 4"),
-        ({"peer_keys": [SECRET, "None"]}, "key 2 has 4 characters, but must have at least 32"),
+        (
+            {"peer_keys": [SECRET, "None"]},
+            "key 2 has 4 characters, which is too short. Use at least 32",
+        ),
         ({"discover": DNS}, "`secret` is missing"),
         ({"discover": DNS, "peers": PEERS, "secret": SECRET}, "Remove one of the two"),
         ({"discover": DNS, "secret": SECRET, "expect_nodes": 2}, "greater than or equal to 3"),

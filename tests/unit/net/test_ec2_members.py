@@ -79,7 +79,7 @@ def test_keys_that_are_refused_are_told_without_them(api) -> None:
         (b"<DescribeInstancesResponse/>", "no running instance has the tag rucket="),
         (
             b"<DescribeInstancesResponse><nextToken>1</nextToken></DescribeInstancesResponse>",
-            "repeated a NextToken",
+            "same pagination token (NextToken) twice",
         ),
         (b" " * (4 * 1024 * 1024 + 1), "sent a response of more than"),
     ],

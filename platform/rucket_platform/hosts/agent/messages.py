@@ -175,7 +175,7 @@ class InstallCertificateRequest(TypedDict):
 class InstallCertificateResponse(TypedDict):
     """The response to an `InstallCertificateRequest`.
 
-    `needs_turn` is true if the certificate was not installed, because the caller must first acquire
+    If `needs_turn` is true, the certificate was not installed. The caller must first acquire
     the rolling update lock.
     """
 

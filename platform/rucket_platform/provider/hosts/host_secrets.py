@@ -143,10 +143,10 @@ def _require_enough_members(before: set[str], inputs: Properties) -> None:
     if before and before != after and len(before & after) < MEMBER_COUNT_MIN:
         raise ResourceRefused(
             "this change replaces too many nodes at once. Add the new nodes and run `up` before "
-            "you remove the old nodes. Each step must keep at least three existing nodes, or the "
-            "only node of a single-server region. The current nodes are "
-            f"{', '.join(sorted(before))}. If you do not need the data, restore the previous node "
-            "list, set `data: delete`, and run `up` and then `down`."
+            "you remove the old nodes. Each step must keep at least three existing nodes. A "
+            "single-server region must keep its original node while it grows. The current nodes "
+            f"are {', '.join(sorted(before))}. To delete all data and start again instead, "
+            "restore the previous node list, set `data: delete`, and run `up` and then `down`."
         )
 
 
@@ -155,8 +155,8 @@ def _wait_for_leaving_regions(
 ) -> None:
     """Wait until removed regions have handed over their data.
 
-    All nodes depend on this resource, so they have not been reconfigured yet and still accept
-    replication traffic from those regions.
+    This wait runs before any node is reconfigured, because all nodes depend on this resource. The
+    nodes therefore still accept replication traffic from those regions.
     """
     if inputs["section"] != GEO:
         return

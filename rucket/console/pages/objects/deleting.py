@@ -51,7 +51,7 @@ async def delete_selected(page: Page) -> Response:
     if refused:
         deleted_count = len(keys) - len(refused)
         raise FormError(
-            f"Deleted {deleted_count} of {len(keys)} objects. The first failure was {refused[0]}"
+            f"Deleted {deleted_count} of {len(keys)} objects. The first error was for {refused[0]}"
         )
     toast = f"{len(keys)} objects were deleted." if len(keys) > 1 else "The object was deleted."
     return page.redirect(location.url(prefix=location.prefix), toast=toast)

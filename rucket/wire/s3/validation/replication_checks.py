@@ -92,7 +92,7 @@ def _check_unique(configuration: ReplicationConfiguration) -> None:
             ArgumentValue=max(ids, key=ids.count),
         )
     if len({rule.filter is None for rule in configuration.rule}) > 1:
-        raise InvalidRequest("Rules with a Filter and rules without one can't be combined.")
+        raise InvalidRequest("If one rule has a Filter, all rules must have a Filter.")
     if configuration.rule[0].filter is not None:
         priorities = [rule.priority for rule in configuration.rule if rule.priority is not None]
         if len(set(priorities)) < len(priorities):

@@ -177,7 +177,7 @@ def test_another_device_with_a_known_number_is_refused(start: Start) -> None:
     start("a", "other")
     (start.root / "kept").rename(start.root / "data/devices.json")
 
-    with pytest.raises(DataDirectoryError, match="both labelled as number"):
+    with pytest.raises(DataDirectoryError, match="that number belongs to the device at"):
         start("a", "other")
 
 

@@ -110,7 +110,7 @@ def test_a_file_under_another_name_is_refused(blobs: FileBlobs) -> None:
     other, _ = _write(blobs, [b"other"])
     Path(blobs.path(other)).write_bytes(_file(blobs, blob_id).read_bytes())
 
-    with pytest.raises(CorruptionError, match="a different blob"):
+    with pytest.raises(CorruptionError, match="contains the wrong blob"):
         blobs.open(other)
 
 

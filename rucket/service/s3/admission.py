@@ -98,8 +98,8 @@ async def _rewrite_body(
     except FileNotFoundError as error:
         raise DeviceUnavailableError(
             "the cluster or the bucket's encryption settings changed during the upload, and the "
-            f"uploaded data could not be converted to the new settings: {error}. Nothing was "
-            "stored, so retry the write"
+            f"uploaded data could not be read back for conversion: {error}. Nothing was stored, "
+            "so retry the write"
         ) from error
     payload = StoredPayload(body, metadata.size_bytes, ())
     record, sealer = new.new_object(context.random)

@@ -19,8 +19,8 @@ metadata:
     app.kubernetes.io/instance: rucket
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: rucket
-    app.kubernetes.io/version: 0.2.0
-    helm.sh/chart: rucket-0.2.0
+    app.kubernetes.io/version: 0.3.0
+    helm.sh/chart: rucket-0.3.0
 spec:
   maxUnavailable: 1
   selector:
@@ -41,8 +41,8 @@ metadata:
     app.kubernetes.io/instance: rucket
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: rucket
-    app.kubernetes.io/version: 0.2.0
-    helm.sh/chart: rucket-0.2.0
+    app.kubernetes.io/version: 0.3.0
+    helm.sh/chart: rucket-0.3.0
 spec:
   maxUnavailable: 0
   selector:
@@ -63,8 +63,8 @@ metadata:
     app.kubernetes.io/instance: rucket
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: rucket
-    app.kubernetes.io/version: 0.2.0
-    helm.sh/chart: rucket-0.2.0
+    app.kubernetes.io/version: 0.3.0
+    helm.sh/chart: rucket-0.3.0
 automountServiceAccountToken: false
 ---
 # Source: rucket/templates/serviceaccount.yaml
@@ -76,8 +76,8 @@ metadata:
     app.kubernetes.io/instance: rucket
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: rucket
-    app.kubernetes.io/version: 0.2.0
-    helm.sh/chart: rucket-0.2.0
+    app.kubernetes.io/version: 0.3.0
+    helm.sh/chart: rucket-0.3.0
 automountServiceAccountToken: false
 ---
 # Source: rucket/templates/configmap.yaml
@@ -89,8 +89,8 @@ metadata:
     app.kubernetes.io/instance: rucket
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: rucket
-    app.kubernetes.io/version: 0.2.0
-    helm.sh/chart: rucket-0.2.0
+    app.kubernetes.io/version: 0.3.0
+    helm.sh/chart: rucket-0.3.0
 data:
   rucket.toml: |
     [cluster]
@@ -1180,8 +1180,8 @@ metadata:
     app.kubernetes.io/instance: rucket
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: rucket
-    app.kubernetes.io/version: 0.2.0
-    helm.sh/chart: rucket-0.2.0
+    app.kubernetes.io/version: 0.3.0
+    helm.sh/chart: rucket-0.3.0
 rules:
   - {apiGroups: [""], resources: [nodes], verbs: [get]}
 ---
@@ -1194,8 +1194,8 @@ metadata:
     app.kubernetes.io/instance: rucket
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: rucket
-    app.kubernetes.io/version: 0.2.0
-    helm.sh/chart: rucket-0.2.0
+    app.kubernetes.io/version: 0.3.0
+    helm.sh/chart: rucket-0.3.0
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: default-rucket-zones}
 subjects:
   - {kind: ServiceAccount, name: "rucket", namespace: "default"}
@@ -1209,8 +1209,8 @@ metadata:
     app.kubernetes.io/instance: rucket
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: rucket
-    app.kubernetes.io/version: 0.2.0
-    helm.sh/chart: rucket-0.2.0
+    app.kubernetes.io/version: 0.3.0
+    helm.sh/chart: rucket-0.3.0
 rules:
   - {apiGroups: [apps], resources: [statefulsets], resourceNames: ["rucket"], verbs: [get]}
   - {apiGroups: [""], resources: [pods], verbs: [list]}
@@ -1227,8 +1227,8 @@ metadata:
     app.kubernetes.io/instance: rucket
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: rucket
-    app.kubernetes.io/version: 0.2.0
-    helm.sh/chart: rucket-0.2.0
+    app.kubernetes.io/version: 0.3.0
+    helm.sh/chart: rucket-0.3.0
 rules:
   - {apiGroups: [apps], resources: [statefulsets], resourceNames: ["rucket"], verbs: [get]}
   - {apiGroups: [""], resources: [pods], verbs: [list]}
@@ -1243,8 +1243,8 @@ metadata:
     app.kubernetes.io/instance: rucket
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: rucket
-    app.kubernetes.io/version: 0.2.0
-    helm.sh/chart: rucket-0.2.0
+    app.kubernetes.io/version: 0.3.0
+    helm.sh/chart: rucket-0.3.0
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: rucket-guard}
 subjects: [{kind: ServiceAccount, name: rucket-guard, namespace: "default"}]
 
@@ -1258,8 +1258,8 @@ metadata:
     app.kubernetes.io/instance: rucket
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: rucket
-    app.kubernetes.io/version: 0.2.0
-    helm.sh/chart: rucket-0.2.0
+    app.kubernetes.io/version: 0.3.0
+    helm.sh/chart: rucket-0.3.0
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: rucket-prepare}
 subjects:
   - {kind: ServiceAccount, name: "rucket", namespace: "default"}
@@ -1275,8 +1275,8 @@ metadata:
     app.kubernetes.io/instance: rucket
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: rucket
-    app.kubernetes.io/version: 0.2.0
-    helm.sh/chart: rucket-0.2.0
+    app.kubernetes.io/version: 0.3.0
+    helm.sh/chart: rucket-0.3.0
 spec:
   type: ClusterIP
   selector:
@@ -1298,8 +1298,8 @@ metadata:
     app.kubernetes.io/instance: rucket
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: rucket
-    app.kubernetes.io/version: 0.2.0
-    helm.sh/chart: rucket-0.2.0
+    app.kubernetes.io/version: 0.3.0
+    helm.sh/chart: rucket-0.3.0
 spec:
   clusterIP: None
   publishNotReadyAddresses: true
@@ -1322,8 +1322,8 @@ metadata:
     app.kubernetes.io/instance: rucket
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: rucket
-    app.kubernetes.io/version: 0.2.0
-    helm.sh/chart: rucket-0.2.0
+    app.kubernetes.io/version: 0.3.0
+    helm.sh/chart: rucket-0.3.0
 spec:
   replicas: 1
   selector:
@@ -1363,7 +1363,7 @@ spec:
           tolerationSeconds: 20
       containers:
         - name: guard
-          image: rucket:0.2.0
+          image: rucket:0.3.0
           imagePullPolicy: IfNotPresent
           command: ["python3","/scripts/guard.py"]
           terminationMessagePolicy: FallbackToLogsOnError
@@ -1407,8 +1407,8 @@ metadata:
     app.kubernetes.io/instance: rucket
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: rucket
-    app.kubernetes.io/version: 0.2.0
-    helm.sh/chart: rucket-0.2.0
+    app.kubernetes.io/version: 0.3.0
+    helm.sh/chart: rucket-0.3.0
   annotations:
     checksum/pod: 9f9ac69f8e74cca97e12fa702ce168d99158f1a4fe6828340d6e56058750b931
     rucket/drains-on-rollback: "true"
@@ -1474,7 +1474,7 @@ spec:
       readinessGates: [{conditionType: rucket/rollout-may-continue}]
       initContainers:
         - name: prepare
-          image: rucket:0.2.0
+          image: rucket:0.3.0
           imagePullPolicy: IfNotPresent
           command: [python3, /config/prepare_pod.py]
           terminationMessagePolicy: FallbackToLogsOnError
@@ -1502,7 +1502,7 @@ spec:
             - {name: kubernetes, mountPath: /var/run/secrets/kubernetes.io/serviceaccount, readOnly: true}
       containers:
         - name: rucket
-          image: rucket:0.2.0
+          image: rucket:0.3.0
           imagePullPolicy: IfNotPresent
           terminationMessagePolicy: FallbackToLogsOnError
           securityContext:

@@ -13,6 +13,7 @@ import msgspec
 
 from rucket.model.records import NULL_VERSION, VersionName
 from rucket.ports.index import Table
+from rucket.state.command_properties import properties_of, unhandled
 from rucket.state.commands import (
     ChangeObject,
     CompleteMultipartUpload,
@@ -120,6 +121,8 @@ Change = VersionChange | RemovalChange | BucketChange | UserChange | AccessKeyCh
 
 def changes_of(command: Record, hlc: int) -> tuple[Change, ...]:
     """Returns the changes to replicate for a command that took effect at the given timestamp."""
+    if not properties_of(command).reaches_regions:
+        return ()
     match command:
         case PutObject() | CompleteMultipartUpload():
             return (_version_created(command, hlc),)
@@ -162,7 +165,7 @@ def changes_of(command: Record, hlc: int) -> tuple[Change, ...]:
             users = [UserChange("", key.owner) for key in keys if key.kind in USER_KINDS]
             return (*users, *map(EntityChange, keys))
         case _:
-            return ()
+            raise unhandled(command, "reaches_regions")
 
 
 def _version_created(

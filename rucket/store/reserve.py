@@ -11,6 +11,7 @@ the store are therefore refused early::
 
 The reserve file protects against another program filling the disk. While the file is absent, only
 deletes are accepted. The file is recreated as soon as the free space reaches twice its size.
+Commands that revoke access are treated like deletes (`rucket.state.space_use`).
 """
 
 from __future__ import annotations
@@ -21,29 +22,8 @@ from contextlib import closing, suppress
 from typing import TYPE_CHECKING, Final, NoReturn
 
 from rucket.model.errors import DeviceError, OperatingError, StorageFullError
-from rucket.state.commands import (
-    ChangeObject,
-    CompleteMultipartUpload,
-    ConvertUsers,
-    CreateBucket,
-    CreateIamUser,
-    CreateMultipartUpload,
-    MergeAccessKey,
-    MergeBucket,
-    MergeEntities,
-    MergeUser,
-    MergeVersion,
-    PutAccessKey,
-    PutBucketConfiguration,
-    PutEntities,
-    PutObject,
-    PutPart,
-    PutUser,
-    RenameObject,
-)
 
 if TYPE_CHECKING:
-    from rucket.model.records import Record
     from rucket.ports.disk import Disk
     from rucket.ports.tasks import Tasks
 
@@ -53,26 +33,6 @@ CHECK_INTERVAL_S: Final = 0.25
 
 _CAPACITY_DIVISOR: Final = 16
 """On a small disk, the reserve is 1/16 of the capacity."""
-
-_SPACE_CONSUMING_COMMANDS: Final = (
-    CompleteMultipartUpload,
-    ConvertUsers,
-    CreateBucket,
-    CreateIamUser,
-    CreateMultipartUpload,
-    MergeAccessKey,
-    MergeBucket,
-    MergeEntities,
-    MergeUser,
-    MergeVersion,
-    PutAccessKey,
-    PutEntities,
-    PutObject,
-    PutPart,
-    PutUser,
-    RenameObject,
-)
-_LIFECYCLE: Final = "lifecycle"
 
 _logger = logging.getLogger(__name__)
 
@@ -90,20 +50,6 @@ def free_beyond_reserve(disk: Disk, path: str) -> int:
         DeviceError: The free space cannot be determined.
     """
     return disk.free_bytes(path) - 2 * reserve_bytes(disk.capacity_bytes(path))
-
-
-def consumes_space(command: Record) -> bool:
-    """Returns whether a command must be refused when the remaining space is reserved for deletes.
-
-    A command is still accepted if it eventually frees space, is needed in order to free space, or
-    keeps the cluster running.
-    """
-    if isinstance(command, PutBucketConfiguration):
-        return command.configuration != _LIFECYCLE and command.document is not None
-    # Lock changes are allowed, because a lock may block a delete.
-    if isinstance(command, ChangeObject):
-        return command.changes.tags is not None or command.changes.acl is not None
-    return isinstance(command, _SPACE_CONSUMING_COMMANDS)
 
 
 class Reserve:

@@ -29,9 +29,9 @@ from rucket.state.apply import apply_entries
 from rucket.state.commands import MalformedCommandError, decode_command, encode_command
 from rucket.state.outcomes import Outcome, RecentOutcomes
 from rucket.state.rows import applied_position
+from rucket.state.space_use import consumes_space
 from rucket.store.index_flushing import REPLAY_S_MAX
 from rucket.store.read_lease import ReadLease
-from rucket.store.reserve import consumes_space
 from rucket.store.wal.reader import LogExtent
 
 if TYPE_CHECKING:

@@ -5,6 +5,7 @@ The device is a small file system, which needs root: CI runs these tests there.
 
 from __future__ import annotations
 
+import json
 import os
 import shutil
 import subprocess
@@ -12,7 +13,9 @@ import time
 from contextlib import ExitStack, contextmanager
 from typing import TYPE_CHECKING
 
+import boto3
 import pytest
+from botocore.config import Config
 from botocore.exceptions import ClientError
 
 from rucket_platform.clients.health import Health, probe
@@ -241,3 +244,46 @@ def test_a_full_node_sends_clients_to_the_others_while_these_have_room(tmp_path:
         fill_nearly("two")
         fill_nearly("three")
         await_that(lambda: all(map(is_ready, cluster.servers)), "all nodes are ready")
+
+
+def _client_of(server, service, access_key, secret_key):
+    return boto3.client(
+        service,
+        "us-east-1",
+        endpoint_url=server.endpoint,
+        aws_access_key_id=access_key,
+        aws_secret_access_key=secret_key,
+        config=Config(retries={"total_max_attempts": 1}),
+    )
+
+
+def test_access_can_be_revoked_while_the_disk_is_full(tmp_path):
+    statement = {"Effect": "Allow", "Action": "s3:*", "Resource": "*"}
+    allow = json.dumps({"Version": "2012-10-17", "Statement": [statement]})
+    deny = allow.replace("Allow", "Deny")
+    with _small_device(tmp_path / "device", 32) as device, _server(tmp_path, device) as server:
+        s3, iam = (
+            _client_of(server, service, ALICE.access_key, ALICE.secret_key)
+            for service in ("s3", "iam")
+        )
+        s3.create_bucket(Bucket="bucket")
+        s3.put_object(Bucket="bucket", Key="key", ACL="public-read")
+        iam.create_user(UserName="app")
+        iam.put_user_policy(UserName="app", PolicyName="own", PolicyDocument=allow)
+        key = iam.create_access_key(UserName="app")["AccessKey"]
+        app = _client_of(server, "s3", key["AccessKeyId"], key["SecretAccessKey"])
+        _fill(s3, 2_000_000)
+        _fill(s3, 8000)
+        app.head_object(Bucket="bucket", Key="key")
+
+        s3.put_object_acl(Bucket="bucket", Key="key", ACL="private")
+        s3.put_public_access_block(
+            Bucket="bucket", PublicAccessBlockConfiguration={"IgnorePublicAcls": True}
+        )
+        iam.put_user_policy(UserName="app", PolicyName="own", PolicyDocument=deny)
+        with pytest.raises(ClientError, match="AccessDenied"):
+            app.get_object(Bucket="bucket", Key="key")
+        iam.delete_user_policy(UserName="app", PolicyName="own")
+        iam.update_access_key(UserName="app", AccessKeyId=key["AccessKeyId"], Status="Inactive")
+        with pytest.raises(ClientError, match="InvalidAccessKeyId"):
+            app.get_object(Bucket="bucket", Key="key")

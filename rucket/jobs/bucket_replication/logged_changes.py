@@ -13,6 +13,7 @@ from rucket.model import replication
 from rucket.model.commit_ids import is_unreplicated_id
 from rucket.model.records import VersionName
 from rucket.state.causality import REPLICATED_MUTABLE_ATTRIBUTES
+from rucket.state.command_properties import properties_of, unhandled
 from rucket.state.commands import (
     ChangeObject,
     CompleteMultipartUpload,
@@ -73,7 +74,7 @@ def logged_change(entry: LogEntry) -> LoggedChange | ChangedRules | PositionNote
     command = decode_command(entry.payload)
     if is_stream_command(command):
         return PositionNote()
-    if is_unreplicated_id(command.commit_id):
+    if not properties_of(command).reaches_targets or is_unreplicated_id(command.commit_id):
         return None
     position, new_version = (
         (entry.sequence_number, entry.hlc),
@@ -110,5 +111,7 @@ def logged_change(entry: LogEntry) -> LoggedChange | ChangedRules | PositionNote
             return ChangedRules(command.name, command.bucket_id)
         case MergeBucket():
             return ChangedRules(command.state.name, None)
-        case _:
+        case DeleteObject() | PutBucketConfiguration():
             return None
+        case _:
+            raise unhandled(command, "reaches_targets")

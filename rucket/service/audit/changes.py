@@ -11,6 +11,7 @@ from typing_extensions import override
 from rucket.ports.commits import Commits
 from rucket.state import commands
 from rucket.state.cluster_version import cluster_version
+from rucket.state.command_properties import properties_of
 from rucket.state.delivery.audit_outbox import AUDIT_VERSION
 from rucket.state.entity_kinds import KINDS
 from rucket.state.job_controls import JOBS_STREAM
@@ -47,34 +48,6 @@ AUDITED_REQUEST: Final[ContextVar[AuditedRequest | None]] = ContextVar("audited"
 """The request that the current task is serving.
 
 The value is None in background tasks and when auditing is off.
-"""
-
-_OBJECT_COMMANDS: Final = (
-    commands.PutObject,
-    commands.DeleteObject,
-    commands.CreateMultipartUpload,
-    commands.PutPart,
-    commands.CompleteMultipartUpload,
-    commands.AbortMultipartUpload,
-    commands.ChangeObject,
-    commands.RenameObject,
-    commands.MoveContent,
-    commands.MoveExtent,
-    commands.AbandonBlobs,
-    commands.ClearLeftovers,
-    commands.ForgetHistory,
-)
-_MERGE_COMMANDS: Final = (
-    commands.MergeVersion,
-    commands.MergeRemoval,
-    commands.MergeBucket,
-    commands.MergeUser,
-    commands.MergeAccessKey,
-    commands.MergeEntities,
-)
-_UNRECORDED: Final = _OBJECT_COMMANDS + _MERGE_COMMANDS
-"""The commands that are not audited. All others are, so new command types are audited by
-default.
 """
 
 _SAFE_FIELDS: Final = frozenset(
@@ -129,9 +102,9 @@ class AuditedCommits(Commits):
 
 
 def _is_change(command: Record) -> bool:
-    if isinstance(command, commands.NoteStream):
-        return command.name == JOBS_STREAM
-    return not isinstance(command, _UNRECORDED)
+    if isinstance(command, commands.NoteStream) and command.name != JOBS_STREAM:
+        return False
+    return properties_of(command).is_audited
 
 
 def _describe(command: Record, fields: dict[str, Any]) -> dict[str, object]:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from contextvars import ContextVar
-from typing import TYPE_CHECKING, Final, TypeVar
+from typing import TYPE_CHECKING, Final, TypeVar, cast
 
 from typing_extensions import override
 
@@ -11,6 +11,7 @@ from rucket.model.notifications import NOTIFICATIONS_VERSION
 from rucket.ports.commits import Commits
 from rucket.state import commands
 from rucket.state.cluster_version import cluster_version
+from rucket.state.command_properties import properties_of
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Coroutine
@@ -24,14 +25,6 @@ T = TypeVar("T")
 
 EVENT_ORIGIN: Final[ContextVar[EventOrigin | None]] = ContextVar("event_origin", default=None)
 """The request or job to which the current task's commits are attributed."""
-
-_WITH_EVENTS: Final = (
-    commands.PutObject,
-    commands.DeleteObject,
-    commands.CompleteMultipartUpload,
-    commands.ChangeObject,
-    commands.RenameObject,
-)
 
 
 async def caused_by(origin: EventOrigin | None, work: Awaitable[T]) -> T:
@@ -60,11 +53,13 @@ class AttributedCommits(Commits):
         origin = EVENT_ORIGIN.get()
         if (
             origin is not None
-            and isinstance(command, _WITH_EVENTS)
+            and not isinstance(command, commands.Envelope)
+            and properties_of(command).has_origin
             and self._index.read(cluster_version) >= NOTIFICATIONS_VERSION
         ):
             encoded = commands.encode_command(command)
-            command = commands.Attributed(command.commit_id, encoded, origin)
+            commit_id = cast("commands.Command", command).commit_id
+            command = commands.Attributed(commit_id, encoded, origin)
         return self._commits.commit(command)
 
     @override

@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING
 from rucket.model.notifications import FORM_UPLOAD
 from rucket.model.records import NULL_VERSION
 from rucket.model.version_ids import format_version_id, version_id_of
+from rucket.state.command_properties import properties_of, unhandled
 from rucket.state.commands import (
     Attributed,
     ChangeObject,
@@ -112,7 +113,7 @@ def event_of(entry: LogEntry) -> Event | None:
     """
     decoded = decode_envelope(entry.payload)
     command = enclosed_command(decoded) if isinstance(decoded, Envelope) else decoded
-    event = _event_of(command, entry)
+    event = _event_of(command, entry) if properties_of(command).has_events else None
     if event is None or not isinstance(decoded, Attributed):
         return event
     is_form = event.kind is EventKind.OBJECT_PUT and decoded.origin.operation == FORM_UPLOAD
@@ -165,7 +166,7 @@ def _event_of(command: Command, entry: LogEntry) -> Event | None:
         case DeleteBucket():
             return Event(EventKind.BUCKET_DELETED, *common_fields, command.name)
         case _:
-            return None
+            raise unhandled(command, "has_events")
 
 
 def _version_merged(common_fields: tuple[int, int, bytes], command: MergeVersion) -> Event:

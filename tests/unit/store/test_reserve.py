@@ -16,7 +16,8 @@ from rucket.state.commands import (
     ObjectChanges,
     PutBucketConfiguration,
 )
-from rucket.store.reserve import RESERVE_NAME, Reserve, consumes_space, free_beyond_reserve
+from rucket.state.space_use import consumes_space
+from rucket.store.reserve import RESERVE_NAME, Reserve, free_beyond_reserve
 from tests.simulator.breakable_disk import BreakableDisk
 
 if TYPE_CHECKING:
@@ -81,7 +82,8 @@ def test_what_makes_a_store_larger_leaves_room(tmp_path: Path) -> None:
         (AbortMultipartUpload(b"", 1, "key", b""), True),
         (PutBucketConfiguration(b"", 1, "bucket", "lifecycle", b"<x/>"), True),
         (PutBucketConfiguration(b"", 1, "bucket", "policy", None), True),
-        (PutBucketConfiguration(b"", 1, "bucket", "policy", b"{}"), False),
+        (PutBucketConfiguration(b"", 1, "bucket", "policy", b"{}"), True),
+        (PutBucketConfiguration(b"", 1, "bucket", "website", b"{}"), False),
         (ChangeObject(b"", 1, "key", None, ObjectChanges(legal_hold=False)), True),
         (ChangeObject(b"", 1, "key", None, ObjectChanges(tags={"a": "b"})), False),
         (CreateBucket(b"", "bucket", "owner"), False),

@@ -15,7 +15,9 @@ import tarfile
 import tempfile
 from pathlib import Path
 
-RELEASED = "6bf55c4"
+RELEASES = ("6bf55c4", "483398b")
+"""The baselines, oldest first. When you add a kind of request, add a commit that measures it."""
+
 DEARER = 3
 """The exit code when a request has become dearer."""
 
@@ -58,10 +60,15 @@ def count_calls(tree: Path) -> dict[str, float]:
     return counts
 
 
+def earliest_counts(releases: list[dict[str, float]]) -> dict[str, float]:
+    """Takes each count from the oldest release that has it, so that small increases add up."""
+    return {name: count for counts in reversed(releases) for name, count in counts.items()}
+
+
 def compare(
     before: dict[str, float], now: dict[str, float], tolerance: float
 ) -> tuple[list[str], list[str]]:
-    """A line for each kind of request, and those that have become dearer than tolerated."""
+    """Returns the report, and the requests that cost too much or cannot be compared."""
     lines: list[str] = []
     dearer: list[str] = []
     for name, count in now.items():
@@ -72,23 +79,34 @@ def compare(
             if change > tolerance:
                 line += f": MORE THAN TOLERATED (+{tolerance:.0%})"
                 dearer.append(name)
+        else:
+            line += "  NO BASELINE: add a commit that measures this request to RELEASES"
+            dearer.append(name)
         lines.append(line)
+    for name in sorted(before.keys() - now.keys()):
+        lines.append(f"{name:<22}NO LONGER MEASURED")
+        dearer.append(name)
     return lines, dearer
 
 
 def main() -> int:
     """Prints the counts; the exit code says whether one has grown too much."""
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--beside", default=RELEASED, metavar="COMMIT", help=f"({RELEASED})")
+    parser.add_argument(
+        "--beside", nargs="+", default=RELEASES, metavar="COMMIT", help="the baselines"
+    )
     parser.add_argument("--tolerance", type=float, default=0.2, help="0.1 is a tenth (0.2)")
     options = parser.parse_args()
-    with tempfile.TemporaryDirectory(prefix="rucket-released-") as name:
-        try:
-            unpack(options.beside, Path(name))
-        except subprocess.CalledProcessError:
-            print(f"{options.beside} isn't in this clone: git fetch --unshallow", file=sys.stderr)
-            return 2
-        lines, dearer = compare(count_calls(Path(name)), count_calls(_ROOT), options.tolerance)
+    releases = []
+    for commit in options.beside:
+        with tempfile.TemporaryDirectory(prefix="rucket-released-") as name:
+            try:
+                unpack(commit, Path(name))
+            except subprocess.CalledProcessError:
+                print(f"{commit} isn't in this clone: git fetch --unshallow", file=sys.stderr)
+                return 2
+            releases.append(count_calls(Path(name)))
+    lines, dearer = compare(earliest_counts(releases), count_calls(_ROOT), options.tolerance)
     print("\n".join(lines))
     return DEARER if dearer else 0
 

@@ -41,6 +41,10 @@ test: .venv/installed ## Set up and run the quick suite: unit tests, a real serv
 test-all: .venv/installed ## Run the remaining tests, except deployments: simulations, power cuts, real clients
 	@$(PYTEST) tests $(addprefix --ignore ,$(QUICK_TESTS) $(DEPLOYMENT_TESTS) tests/brokers tests/browser tests/minio) -p tests.scheduling -n 3 --no-loadscope-reorder $(SELECTION)
 
+.PHONY: ci-full
+ci-full: ## Run the checks that .ci/run leaves out, with fresh seeds (PARTS="slow simulators" selects parts)
+	@.ci/full $(PARTS)
+
 ##@ Regions
 
 .PHONY: status
@@ -148,8 +152,8 @@ search: .venv/installed ## Run the property tests and fuzz the decoders with new
 	done
 
 .PHONY: simulate
-simulate: .venv/installed ## Run seeded simulations of nodes and clusters with crashes (SEEDS=1..1000 for a long run)
-	@$(if $(SEEDS),.venv/bin/python -m tests.simulation $(SEEDS),$(PYTEST) tests/simulation)
+simulate: .venv/installed ## Run seeded simulations of nodes and clusters with crashes (SEEDS=1..1000 SIMULATOR=product for a long run)
+	@$(if $(SEEDS),.venv/bin/python -m tests.simulation$(SIMULATOR:%=.%) $(SEEDS),$(PYTEST) tests/simulation/$(SIMULATOR))
 
 .PHONY: storage
 storage: .venv/installed ## Test storage against power cuts, mutations and bit rot (EXHAUSTIVE=1 runs every case)
@@ -194,7 +198,7 @@ minio-test: .venv/installed ## Test with the real mc and a real MinIO server (in
 
 .PHONY: console-test
 console-test: .venv/installed ## Test the web console in Chromium, on a server and a cluster (needs chromium and npm)
-	@$(PYTEST) tests/browser
+	@$(PYTEST) tests/browser $(ARGS)
 
 .PHONY: console-screenshots
 console-screenshots: .venv/installed ## Write a screenshot of every console page to dist/screenshots: make console-screenshots ARGS="--dark --phone"

@@ -42,6 +42,10 @@ _LIBC = ctypes.CDLL(None)
 gc.disable()
 
 
+def pytest_configure(config):
+    config.pluginmanager.import_plugin("tests.allowed_skips")
+
+
 def pytest_collection_finish() -> None:
     """Let the cyclic collector look at what tests make alone. All modules and thousands of tests
     stay to the end, and looking at them again and again took as long as many tests do.

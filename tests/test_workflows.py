@@ -9,7 +9,6 @@ from itertools import takewhile
 from pathlib import Path
 from typing import Any, Final
 
-import pytest
 import yaml
 
 _ROOT: Final = Path(__file__).parent.parent
@@ -49,27 +48,49 @@ def test_workflows_call_targets_that_exist() -> None:
     assert {name: targets - known for name, targets in called.items() if targets - known} == {}
 
 
+def _steps(script: str) -> list[str]:
+    return re.findall(r"^\s*(step \d.*)$", (_ROOT / ".ci" / script).read_text(), re.MULTILINE)
+
+
 def test_a_hosted_change_passes_the_gates_of_the_ci_script() -> None:
-    """Whatever `.ci/run` judges is judged there, too."""
-    script = (_ROOT / ".ci" / "run").read_text()
-    steps = re.findall(r"^\s*(step \d.* make .*)$", script, re.MULTILINE)
-
-    gates = _targets(steps) - {"setup"}  # all others do it first
-
-    assert gates
-    assert gates - _targets_of_workflow("tests.yml") == set()
+    assert ".ci/run" in _commands(_jobs("tests.yml"))
 
 
-def test_the_slow_tests_that_the_ci_script_postpones_run_later_and_in_the_workflows() -> None:
-    script = (_ROOT / ".ci" / "run").read_text()
-    postponed, later = (
-        _targets(re.findall(rf"^\s*(step \d.* SLOW={mode})$", script, re.MULTILINE))
-        for mode in ("skip", "only")
+def test_the_ci_script_has_no_conditional_steps() -> None:
+    body = (_ROOT / ".ci" / "run").read_text().partition("source .ci/steps.sh")[2]
+
+    assert body.strip().splitlines() == [*_steps("run"), "finish"]
+    assert "$" not in body
+
+
+def test_a_failed_step_fails_the_run_and_later_steps_still_run() -> None:
+    script = "source .ci/steps.sh; step 1 first false; step 1 second true; finish"
+
+    result = subprocess.run(
+        ["bash", "-c", script], cwd=_ROOT, capture_output=True, text=True, check=False
     )
 
-    assert postponed
-    assert postponed == later
-    assert "SLOW" not in (_WORKFLOWS / "tests.yml").read_text()
+    assert result.returncode == 1
+    assert "steps: 1 passed, 1 failed" in result.stdout
+
+
+def test_the_full_tier_runs_every_suite_that_the_ci_script_omits_or_shortens() -> None:
+    makefile = (_ROOT / "Makefile").read_text()
+    suites = set(re.findall(r"^([a-z]+-test):", makefile, re.MULTILINE))
+    # OpenTofu needs a manual installation, and the unit tests run the monitoring rules.
+    suites -= {"opentofu-test", "monitoring-test"}
+    suites |= _targets([step for step in _steps("run") if "SLOW=skip" in step])
+    full = _targets(_steps("full"))
+
+    assert {suite for suite in suites if not {suite, f"{suite}-all"} & full} == set()
+    assert full <= set(re.findall(r"^([a-z-]+):", makefile, re.MULTILINE))
+
+
+def test_the_weekly_workflow_runs_every_part_of_the_full_tier() -> None:
+    parts = re.findall(r"^part_(\w+)\(", (_ROOT / ".ci" / "full").read_text(), re.MULTILINE)
+
+    assert _jobs("full.yml")["part"]["strategy"]["matrix"]["part"] == sorted(parts)
+    assert _jobs("weekly.yml")["full"]["uses"] == "./.github/workflows/full.yml"
 
 
 def test_every_job_has_a_time_limit_and_says_what_it_may_do() -> None:
@@ -94,13 +115,13 @@ def _go_version(file: str) -> tuple[int, ...]:
     return tuple(map(int, found[1].split(".")))
 
 
-def test_both_halves_of_the_test_suite_gate_a_release() -> None:
-    assert {"test", "test-all"} <= _targets_of_workflow("tests.yml")
-    jobs, job = _jobs("release.yml"), "publish"
-    while "needs" in jobs[job]:
-        job = jobs[job]["needs"]
+def test_both_tiers_gate_a_release() -> None:
+    assert {"test", "test-all"} <= _targets(_steps("run"))
+    jobs, job, called = _jobs("release.yml"), "publish", set()
+    while job := jobs[job].get("needs"):
+        called.add(jobs[job].get("uses"))
 
-    assert jobs[job]["uses"] == "./.github/workflows/tests.yml"
+    assert {"./.github/workflows/tests.yml", "./.github/workflows/full.yml"} <= called
 
 
 def test_the_installed_go_builds_every_module() -> None:
@@ -112,20 +133,8 @@ def test_the_installed_go_builds_every_module() -> None:
     assert _go_version(setup["with"]["go-version-file"]) == max(map(_go_version, modules))
 
 
-def _packages_for(command: str) -> set[str]:
-    """The packages that `make.yml` installs before it runs `command`."""
-    packages = set()
-    for step in _jobs("make.yml")["make"]["steps"]:
-        for listed in re.findall(r"apt-get install (.*)", step.get("run", "")):
-            words = re.findall(r"contains\(inputs.command, '(.*?)'\)", step.get("if", ""))
-            if not words or any(word in command for word in words):
-                packages |= set(listed.split())
-    return packages
-
-
-@pytest.mark.parametrize("target", ["test-all", "deploy-test", "hosts-test", "hosts-test-all"])
-def test_jobs_that_test_monitoring_have_prometheus_and_alertmanager(target: str) -> None:
-    assert {"prometheus", "prometheus-alertmanager"} <= _packages_for(f"make {target}")
+def test_hosted_jobs_install_the_same_packages_as_the_ci_script() -> None:
+    assert any(command.endswith(".ci/packages") for command in _commands(_jobs("make.yml")))
 
 
 def test_the_sbom_of_the_wheel_keeps_its_serial_number() -> None:

@@ -1,4 +1,4 @@
-# Runs one `make` command on a hosted runner. The calling workflow chooses the command.
+# Runs one command on a hosted runner. The calling workflow chooses the command.
 name: make
 
 on:
@@ -37,19 +37,9 @@ jobs:
           # The newest version that any go.mod needs: this action forbids toolchain downloads.
           go-version-file: tests/clients/tools/rclone/go.mod
           cache: false
-      - name: Install the programs that tests run, without starting their services
-        run: |
-          printf '#!/bin/sh\nexit 101\n' | sudo tee /usr/sbin/policy-rc.d >/dev/null
-          sudo chmod +x /usr/sbin/policy-rc.d
-          sudo apt-get update --quiet=2
-          sudo apt-get install --yes --quiet=2 xfsprogs systemd-container openssh-server strace prometheus prometheus-alertmanager
-      - run: sudo apt-get install --yes --quiet=2 haproxy nginx libnginx-mod-stream libfaketime
-        if: contains(inputs.command, 'hosts')
-      # The runner's Docker installation already includes containerd and runc.
-      - run: sudo apt-get install --yes --quiet=2 containernetworking-plugins
-        if: contains(inputs.command, 'kubernetes')
+      - run: sudo --preserve-env env "PATH=$PATH" .ci/packages
       - uses: mamba-org/setup-micromamba@v2
-        if: contains(inputs.command, 'kubernetes') || contains(inputs.command, 'minio') || contains(inputs.command, 'brokers')
+        if: contains(inputs.command, 'ci-full')
       # As root, like .ci/run: some tests and faults mount file systems.
       - run: sudo --preserve-env env "PATH=$PATH" ${{ inputs.command }}
       - uses: actions/upload-artifact@v6

@@ -16,9 +16,13 @@ jobs:
   tests:
     uses: ./.github/workflows/tests.yml
 
+  full:
+    needs: tests
+    uses: ./.github/workflows/full.yml
+
   # Each image is built and started on a machine of its own architecture.
   image:
-    needs: tests
+    needs: full
     strategy:
       matrix:
         include:

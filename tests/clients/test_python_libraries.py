@@ -123,7 +123,6 @@ def scenarios(
 
 
 @pytest.mark.parametrize(("library", "module", "scenario"), SCENARIOS)
-@pytest.mark.slow
 def test_scenario(
     library: PythonClient, module: str, scenario: str, session: Session, scenarios: Scenarios
 ) -> None:

@@ -1,0 +1,27 @@
+# Runs the parts of `make ci-full` in parallel.
+name: Full checks
+
+on:
+  workflow_call:
+  workflow_dispatch:
+
+permissions:
+  contents: read
+
+jobs:
+  part:
+    name: ${{ matrix.part }}
+    strategy:
+      fail-fast: false
+      matrix:
+        part: [chaos, conformance, deploy, fuzz, hosts, integrations, kubernetes, simulators, slow]
+        include:
+          - part: chaos
+            report: chaos
+          - part: conformance
+            report: conformance
+    uses: ./.github/workflows/make.yml
+    with:
+      command: make ci-full PARTS=${{ matrix.part }}
+      minutes: 360
+      report: ${{ matrix.report }}

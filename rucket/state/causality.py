@@ -43,6 +43,15 @@ def newest_timestamp(metadata: ObjectMetadata) -> int:
     return max(metadata.hlc, *changed) if changed else metadata.hlc
 
 
+def deletion_hlc(tombstone: Tombstone) -> int:
+    """Returns the timestamp of the log entry that wrote a tombstone in its original region.
+
+    The tombstone of an expired null version has that version's timestamp, so that it cannot delete
+    a newer write. The deleting region's own entry in `seen` then holds the time of the deletion.
+    """
+    return max(tombstone.hlc, tombstone.seen.get(tombstone.region, 0))
+
+
 def version_vector_of(metadata: ObjectMetadata) -> dict[str, int]:
     """Returns, per region, the newest timestamp that the version's writer had seen."""
     return _EMPTY_VERSION_VECTOR if metadata.history is None else metadata.history.seen

@@ -18,6 +18,7 @@ from typing import TYPE_CHECKING, Final, NoReturn
 from rucket.config.backup import S3_SCHEME
 from rucket.datadir.declared_mounts import refuse_missing_mount
 from rucket.datadir.gc_lock import LOCK, locked_for_backup
+from rucket.datadir.host import SYSTEM_HOST, Host
 from rucket.disk.os_disk import OsDisk
 from rucket.jobs.throttle import Throttle
 from rucket.model.errors import (
@@ -45,7 +46,6 @@ from rucket.store.backups.manifest import ClusterBackup, backup_name_at, backup_
 from rucket.store.backups.row_chunks import read_chunk
 from rucket.store.backups.verification import find_backup_damage
 from rucket.store.checkpoints.files import read_checkpoint, write_checkpoint
-from rucket.store.index.sqlite_index import SqliteIndex, SqliteIndexReader
 from rucket.store.rebuilding import put_rows
 from rucket.store.watermark_files import WatermarkFile
 from rucket.wire.s3_client.backup_bucket import S3Location
@@ -59,6 +59,8 @@ if TYPE_CHECKING:
     from rucket.config.backup import BackupSettings
     from rucket.config.settings import Settings
     from rucket.ports.backup_target import BackupTarget
+    from rucket.ports.disk import Disk
+    from rucket.ports.index import Index
     from rucket.ports.tasks import Tasks
     from rucket.recovery.report import Progress
     from rucket.service.context import ServiceContext
@@ -142,6 +144,7 @@ async def back_up_cluster(
     *,
     skip_damaged: bool,
     trusts_target: bool = True,
+    host: Host = SYSTEM_HOST,
 ) -> BackupResult:
     """Backs up all current objects and deletes expired backups.
 
@@ -156,14 +159,14 @@ async def back_up_cluster(
     run = tasks.run_blocking
     if context.cluster is not None:
         await context.cluster.read_barrier()
-    index_path = settings.storage.directory.index
-    async with _locked(tasks, target), _hold_gc_watermark(settings, context):
-        with _scratch_directory(settings) as scratch:
+    index_path, disk = settings.storage.directory.index, host.open_disk()
+    async with _locked(tasks, target), _hold_gc_watermark(settings, context, disk):
+        with _scratch_directory(settings, disk) as scratch:
             existing_backups = await run(complete_backups, target)
             # Backup names must sort in creation order, even if a clock was wrong.
             newest_ms = max(map(backup_time_ms, existing_backups), default=0)
             created_ms = max(context.clock.wall_ms(), newest_ms + 1)
-            checkpoint = await run(_dump_index, index_path, scratch, bool(existing_backups))
+            checkpoint = await run(_dump_index, host, index_path, scratch, bool(existing_backups))
             sealing_key = context.settings.sealing_key
             initial_backup = ClusterBackup(
                 backup_name_at(created_ms),
@@ -173,11 +176,11 @@ async def back_up_cluster(
                 (),
                 "" if settings.auth.sealing_key is not None else sealing_key.hex(),
             )
-            throttle = Throttle(context.clock, SystemThreads(), settings.backup.max_bytes_per_s)
+            throttle = Throttle(context.clock, host.threads, settings.backup.max_bytes_per_s)
             backup, problems = await create_cluster_backup(
                 BackupPorts(target, tasks, context.blobs, throttle.wait_s),
                 initial_backup,
-                lambda: read_checkpoint(OsDisk(), checkpoint.path),
+                lambda: read_checkpoint(disk, checkpoint.path),
                 skip_damaged=skip_damaged,
                 trusts_target=trusts_target,
             )
@@ -185,14 +188,14 @@ async def back_up_cluster(
         return BackupResult(backup, problems, expiry.removed, expiry.problem, expiry.damaged)
 
 
-def _dump_index(index_path: str, scratch: str, has_backups: bool) -> CheckpointFile:  # noqa: FBT001
+def _dump_index(host: Host, index_path: str, scratch: str, has_backups: bool) -> CheckpointFile:  # noqa: FBT001
     """Writes all index rows to a checkpoint in `scratch`.
 
     Fails if the store is being restored or may need a restore, because a new backup could expire
     the older backups needed for that restore.
     """
     # This runs on a worker thread, so it needs its own connection.
-    with closing(SqliteIndexReader(index_path)) as index, index.snapshot() as snapshot:
+    with host.read_index(index_path) as index, index.snapshot() as snapshot:
         name = ordered(STREAM)
         if snapshot.scan(Table.STREAMS, name, prefix_end(name), 1):
             raise BackupTargetError(
@@ -205,7 +208,7 @@ def _dump_index(index_path: str, scratch: str, has_backups: bool) -> CheckpointF
                 "lost its data, restore an earlier backup. If the store is meant to be empty, "
                 "choose another backup target"
             )
-        return write_checkpoint(OsDisk(), scratch, snapshot)
+        return write_checkpoint(host.open_disk(), scratch, snapshot)
 
 
 @asynccontextmanager
@@ -219,13 +222,15 @@ async def _locked(tasks: Tasks, target: BackupTarget) -> AsyncIterator[None]:
 
 
 @asynccontextmanager
-async def _hold_gc_watermark(settings: Settings, context: ServiceContext) -> AsyncIterator[None]:
+async def _hold_gc_watermark(
+    settings: Settings, context: ServiceContext, disk: Disk
+) -> AsyncIterator[None]:
     """Protects the currently referenced blobs from deletion on any node until the context exits.
 
     To do so, this process publishes a garbage collection watermark.
     """
     name = f"backup-{context.random.token_bytes(8).hex()}"
-    watermark_file = WatermarkFile(OsDisk(), settings.storage.directory.watermarks, name)
+    watermark_file = WatermarkFile(disk, settings.storage.directory.watermarks, name)
     with context.index.snapshot() as snapshot:
         _, watermark_hlc = applied_position(snapshot)
 
@@ -245,14 +250,14 @@ async def _hold_gc_watermark(settings: Settings, context: ServiceContext) -> Asy
 
 
 @contextmanager
-def _scratch_directory(settings: Settings) -> Iterator[str]:
+def _scratch_directory(settings: Settings, disk: Disk) -> Iterator[str]:
     """Locks and yields an empty scratch directory for the rows of a backup or restore."""
-    directory, disk = posixpath.join(str(settings.storage.data_dir), _SCRATCH), OsDisk()
+    directory = posixpath.join(str(settings.storage.data_dir), _SCRATCH)
     disk.make_directory(directory)
     busy_error = BackupTargetError(
         "another backup or restore is running on this node: wait for it to finish"
     )
-    with locked_for_backup(directory, busy_error):
+    with locked_for_backup(directory, busy_error, disk):
         _clear_directory(disk, directory)
         try:
             yield directory
@@ -266,12 +271,12 @@ def clear_scratch(settings: Settings) -> None:
     if Path(directory).is_dir():
         with (
             suppress(BackupTargetError, DeviceError, StorageFullError),
-            _scratch_directory(settings),
+            _scratch_directory(settings, OsDisk()),
         ):
             pass
 
 
-def _clear_directory(disk: OsDisk, directory: str) -> None:
+def _clear_directory(disk: Disk, directory: str) -> None:
     for name in disk.list_directory(directory):
         if name != LOCK:
             with suppress(FileNotFoundError):
@@ -300,6 +305,7 @@ async def restore_cluster(
     target: BackupTarget,
     backup: ClusterBackup,
     progress: Callable[[str, int, int | None], None],
+    host: Host = SYSTEM_HOST,
 ) -> RestoreReport:
     """Restores a backup into an empty store.
 
@@ -315,8 +321,8 @@ async def restore_cluster(
             "key of the original cluster"
         )
     with (
-        _scratch_directory(settings) as scratch,
-        closing(SqliteIndex(posixpath.join(scratch, "rows.db"), OsDisk())) as index,
+        _scratch_directory(settings, host.open_disk()) as scratch,
+        closing(host.create_index(posixpath.join(scratch, "rows.db"))) as index,
     ):
         await context.tasks.run_blocking(_load_rows, index, target, backup, progress)
         source = RestoreSource(
@@ -327,7 +333,7 @@ async def restore_cluster(
 
 
 def _load_rows(
-    index: SqliteIndex,
+    index: Index,
     target: BackupTarget,
     backup: ClusterBackup,
     progress: Callable[[str, int, int | None], None],

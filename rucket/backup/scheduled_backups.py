@@ -1,30 +1,28 @@
-"""Builds the scheduled backup job for the maintenance process."""
+"""Creates the scheduled backups in the maintenance process."""
 
 from __future__ import annotations
 
 import logging
 from contextlib import contextmanager
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING
 
-from rucket.backup.cluster_backup import back_up_cluster, open_target
+from rucket.backup.cluster_backup import back_up_cluster
 from rucket.config.backup import S3_SCHEME
-from rucket.jobs.backups import Backups, BackupSchedule
+from rucket.jobs.backups import Backups
 from rucket.model.errors import BackupTargetError
-from rucket.observe.job_metrics import BackupMetrics
-from rucket.runtime.asyncio_tasks import AsyncioTasks
 from rucket.store.backups.creation import complete_backups
 from rucket.store.backups.manifest import backup_time_ms
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator
+    from collections.abc import Callable, Iterator
 
     from rucket.config.settings import Settings
-    from rucket.jobs.runner import Job
+    from rucket.datadir.host import Host
+    from rucket.observe.job_metrics import BackupMetrics
     from rucket.ports.backup_target import BackupTarget
     from rucket.ports.tasks import Tasks
     from rucket.service.context import ServiceContext
 
-_THREAD_COUNT: Final = 10
 
 _logger = logging.getLogger(__name__)
 
@@ -37,8 +35,16 @@ class ConfiguredBackups(Backups):
     """
 
     def __init__(
-        self, settings: Settings, context: ServiceContext, tasks: Tasks, metrics: BackupMetrics
+        self,
+        settings: Settings,
+        context: ServiceContext,
+        tasks: Tasks,
+        metrics: BackupMetrics,
+        host: Host,
+        open_target: Callable[[Tasks], BackupTarget],
     ) -> None:
+        self._host = host
+        self._open = open_target
         self._settings = settings
         self._context = context
         self._tasks = tasks
@@ -66,6 +72,7 @@ class ConfiguredBackups(Backups):
                 self._open_target(),
                 backup_settings.keep,
                 skip_damaged=backup_settings.skip_damaged,
+                host=self._host,
             )
         backup = result.backup
         self._metrics.seen(backup.created_ms)
@@ -97,15 +104,5 @@ class ConfiguredBackups(Backups):
         """Opens the target. A directory is checked on every call, because it may be unmounted."""
         backup_settings = self._settings.backup
         if self._target is None or not backup_settings.target.startswith(S3_SCHEME):
-            data_dir = self._settings.storage.data_dir
-            self._target = open_target(
-                backup_settings, backup_settings.target, self._tasks, data_dir
-            )
+            self._target = self._open(self._tasks)
         return self._target
-
-
-def backup_job(settings: Settings, context: ServiceContext) -> Job:
-    """Builds the job that creates scheduled backups."""
-    metrics = BackupMetrics(settings.backup.interval_s)
-    backups = ConfiguredBackups(settings, context, AsyncioTasks(_THREAD_COUNT), metrics)
-    return BackupSchedule(backups, context.clock, metrics, settings.backup.interval_s).job()

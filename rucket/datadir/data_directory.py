@@ -143,6 +143,11 @@ class DataDirectory:
         self._identity = posixpath.join(root, "rucket.json")
         self._sealing_key = posixpath.join(root, "keys", "sealing.key")
 
+    @property
+    def disk(self) -> Disk:
+        """The disk that holds the directory."""
+        return self._disk
+
     def check(self) -> NodeIdentity | None:
         """Runs the checks of `prepare` without writing anything.
 

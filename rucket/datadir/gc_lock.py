@@ -10,7 +10,7 @@ from __future__ import annotations
 import fcntl
 import os
 import posixpath
-from contextlib import contextmanager
+from contextlib import closing, contextmanager, suppress
 from typing import TYPE_CHECKING, Final
 
 from rucket.disk.os_disk import OsDisk
@@ -20,6 +20,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterator
 
     from rucket.model.errors import OperatingError
+    from rucket.ports.disk import Disk
 
 LOCK: Final = "LOCK"
 
@@ -74,20 +75,18 @@ class GcLock:
 
 
 @contextmanager
-def locked_for_backup(directory: str, busy_error: OperatingError) -> Iterator[None]:
+def locked_for_backup(
+    directory: str, busy_error: OperatingError, disk: Disk | None = None
+) -> Iterator[None]:
     """Locks a directory so that only one backup can use it at a time.
 
     Raises:
         OperatingError: another process holds the lock. The exception raised is `busy_error`.
     """
-    flags = os.O_RDWR | os.O_CREAT | os.O_CLOEXEC
-    with device_errors(directory):
-        descriptor = os.open(posixpath.join(directory, LOCK), flags, 0o600)
-    try:
-        try:
-            fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
-        except BlockingIOError as error:
-            raise busy_error from error
+    disk, path = disk or OsDisk(), posixpath.join(directory, LOCK)
+    with suppress(FileExistsError):
+        disk.create(path).close()
+    with closing(disk.open(path, writable=True)) as file:
+        if not file.try_lock():
+            raise busy_error
         yield
-    finally:
-        os.close(descriptor)

@@ -24,6 +24,7 @@ from rucket.store.small_documents import read_small_file
 if TYPE_CHECKING:
     from rucket.cluster.members import Members
     from rucket.datadir.data_directory import DataDirectory
+    from rucket.ports.disk import Disk
 
 T = TypeVar("T")
 
@@ -35,7 +36,8 @@ class RunFile(Generic[T]):
         default: the value to return if the file has not been written.
     """
 
-    def __init__(self, path: str, kind: type[T], default: T) -> None:
+    def __init__(self, path: str, kind: type[T], default: T, disk: Disk | None = None) -> None:
+        self._disk = disk or OsDisk()
         self._path = path
         self._kind = kind
         self._default = default
@@ -48,7 +50,7 @@ class RunFile(Generic[T]):
         data = msgspec.json.encode(value)
         if data == self._written:
             return
-        disk, temporary_path = OsDisk(), self._path + ".new"
+        disk, temporary_path = self._disk, self._path + ".new"
         with suppress(DeviceError, StorageFullError, FileNotFoundError):
             disk.make_directory(posixpath.dirname(self._path))
             with suppress(FileNotFoundError):
@@ -61,30 +63,30 @@ class RunFile(Generic[T]):
     def read(self) -> T:
         """Returns the most recently written value."""
         with suppress(DeviceError, FileNotFoundError, *UNDECODABLE):
-            return msgspec.json.decode(read_small_file(OsDisk(), self._path), type=self._kind)
+            return msgspec.json.decode(read_small_file(self._disk, self._path), type=self._kind)
         return self._default
 
 
 def repair_work_file(directory: DataDirectory) -> RunFile[NodeReport]:
     """Returns the file that holds this node's status report, including its repair backlog."""
-    return RunFile(directory.repair_work, NodeReport, NodeReport())
+    return RunFile(directory.repair_work, NodeReport, NodeReport(), directory.disk)
 
 
 def absent_replicas_file(directory: DataDirectory) -> RunFile[dict[str, int]]:
     """Returns the file that records, for each node that is down, how many replicas and fragments
     are unavailable.
     """
-    return RunFile(directory.absent_replicas, dict[str, int], {})
+    return RunFile(directory.absent_replicas, dict[str, int], {}, directory.disk)
 
 
 def peer_health_file(directory: DataDirectory) -> RunFile[dict[str, Health]]:
     """Returns the file with the health of the other nodes, as derived from their heartbeats."""
-    return RunFile(directory.peer_health, dict[str, Health], {})
+    return RunFile(directory.peer_health, dict[str, Health], {}, directory.disk)
 
 
 def jobs_file(directory: DataDirectory) -> RunFile[tuple[JobStatus, ...]]:
     """Returns the file with the status of this node's jobs."""
-    return RunFile(directory.jobs, tuple[JobStatus, ...], ())
+    return RunFile(directory.jobs, tuple[JobStatus, ...], (), directory.disk)
 
 
 class ClusterJobs(Jobs):

@@ -15,14 +15,14 @@ from typing_extensions import override
 from rucket.config.storage import PackedSettings
 from rucket.datadir.data_directory import DataDirectory
 from rucket.datadir.declared_mounts import missing_mount, mount_point_of
+from rucket.datadir.host import SYSTEM_HOST, Host
 from rucket.disk.os_disk import OsDisk
 from rucket.jobs.compaction import Compaction
 from rucket.model.errors import DataDirectoryError, DeviceError
 from rucket.observe.device_metrics import DeviceState, UnsyncedMetrics
 from rucket.ports.devices import DeviceView
 from rucket.runtime.asyncio_tasks import DEVICE_TIMEOUT_S
-from rucket.runtime.system import SystemClock, SystemRandom
-from rucket.runtime.system_threads import SystemThreads
+from rucket.runtime.system import SystemRandom
 from rucket.store.blobs.blob_ids import packed_id_prefix
 from rucket.store.blobs.deferred_sync import DeferredSync
 from rucket.store.blobs.device_blobs import DeviceBlobs
@@ -52,6 +52,7 @@ if TYPE_CHECKING:
     from rucket.model.errors import OperatingError
     from rucket.model.names import BlobId
     from rucket.observe.device_metrics import DeviceDrainMetrics, UnresponsiveDeviceMetrics
+    from rucket.ports.disk import Disk
     from rucket.runtime.asyncio_tasks import AsyncioTasks
     from rucket.store.blobs.rescue import BlobsByPrefix
     from rucket.store.sync_strategy import SyncStrategy
@@ -82,7 +83,7 @@ def check_node_devices(storage: StorageSettings) -> None:
     check_devices(disk, directory.devices, node_id, paths, SystemRandom())
 
 
-def prepare_node_devices(storage: StorageSettings) -> None:
+def prepare_node_devices(storage: StorageSettings, host: Host = SYSTEM_HOST) -> None:
     """Initializes the data directory and new devices, and checks existing devices.
 
     The supervisor calls this at startup. The device states determined here remain in effect until
@@ -92,11 +93,9 @@ def prepare_node_devices(storage: StorageSettings) -> None:
         DataDirectoryError: a device is unusable. The message explains the fix.
         CorruptionError, UnknownFormatError: an identity file cannot be read.
     """
-    disk, random = OsDisk(), SystemRandom()
-    directory = storage.directory
-    identity = directory.prepare(
-        SystemClock(), random, finalizes_upgrades=storage.finalizes_upgrades
-    )
+    disk, random = host.open_disk(), host.random
+    directory = host.directory(storage.data_dir)
+    identity = directory.prepare(host.clock, random, finalizes_upgrades=storage.finalizes_upgrades)
     paths = _paths_to_use(disk, directory, storage)
     for device in storage.devices:
         if str(device.path) not in paths:
@@ -108,13 +107,13 @@ def prepare_node_devices(storage: StorageSettings) -> None:
             )
     node = DeviceOwner(
         identity.node_id,
-        lambda known: open_device(known.number, known.path, storage.packed).prepare(),
+        lambda known: open_device(known.number, known.path, storage.packed, host=host).prepare(),
     )
     draining = [str(device.path) for device in storage.devices if device.draining]
     prepare_devices(disk, directory.devices, node, paths, random, draining)
 
 
-def _paths_to_use(disk: OsDisk, directory: DataDirectory, storage: StorageSettings) -> list[str]:
+def _paths_to_use(disk: Disk, directory: DataDirectory, storage: StorageSettings) -> list[str]:
     """Returns the directories of the configured devices that should be used.
 
     After an operator has declared a device lost, its path is reused only if another disk is
@@ -160,17 +159,18 @@ def open_device(
     packed: PackedSettings | None = None,
     deferred_sync: DeferredSync | None = None,
     is_placed_locally: Callable[[bytes], bool] | None = None,
+    host: Host = SYSTEM_HOST,
 ) -> DeviceBlobs:
     """Builds a device's blob store without any I/O.
 
     In a cluster, `is_placed_locally` is used to choose IDs that place new blobs on this node (see
     `generate_token`).
     """
-    disk, random = OsDisk(), SystemRandom()
+    disk, random = host.open_disk(), host.random
     settings = packed or PackedSettings()
     segments = PackedBlobs(
-        WriterPorts(disk, random, SystemThreads(), is_placed_locally),
-        SystemClock(),
+        WriterPorts(disk, random, host.threads, is_placed_locally),
+        host.clock,
         posixpath.join(path, _PACKED),
         number,
         settings.segment_size_bytes,
@@ -181,7 +181,7 @@ def open_device(
 
 
 def _build_deferred_sync(
-    sync: SyncStrategy, flags: DeviceFlags, known: KnownDevice, metrics: UnsyncedMetrics
+    sync: SyncStrategy, flags: DeviceFlags, known: KnownDevice, metrics: UnsyncedMetrics, host: Host
 ) -> DeferredSync:
     """Builds the background syncer for a device with deferred syncs."""
 
@@ -189,7 +189,7 @@ def _build_deferred_sync(
         flags.set_flag(known.number, DeviceFlag.FAILED, known.path, str(error))
 
     observer = metrics.for_device(known.number)
-    return DeferredSync(OsDisk(), sync, SystemClock(), SystemThreads(), on_failure, observer)
+    return DeferredSync(host.open_disk(), sync, host.clock, host.threads, on_failure, observer)
 
 
 @dataclass(frozen=True, slots=True)
@@ -309,7 +309,7 @@ class DeviceDrainer:
         is_failed = self._flags.has(number, DeviceFlag.FAILED)
         size_bytes = self._rescue.step() if is_failed else self._drain.step()
         if (self._drain.is_empty or self._rescue.is_complete) and not self._is_recorded:
-            record_drained(OsDisk(), self._directory.devices, number)
+            record_drained(self._directory.disk, self._directory.devices, number)
             self._is_recorded = True
             _logger.info(
                 "device %d (%s) %s: remove it from storage.devices, restart the server, and "
@@ -330,6 +330,7 @@ def open_node_devices(
     *,
     has_peers: bool = False,
     cluster_version: Callable[[], int] = lambda: 0,
+    host: Host = SYSTEM_HOST,
 ) -> NodeDevices:
     """Opens the devices registered in the data directory.
 
@@ -344,7 +345,7 @@ def open_node_devices(
     Raises:
         CorruptionError, UnknownFormatError: the device registry cannot be read.
     """
-    disk = OsDisk()
+    disk = host.open_disk()
     packed = None if storage is None else storage.packed
     configured = {} if storage is None else {str(each.path): each for each in storage.devices}
     devices: list[BlobDevice] = []
@@ -358,10 +359,10 @@ def open_node_devices(
             continue
         setting = configured.get(known.path)
         deferred_sync = (
-            None if unsynced is None else _build_deferred_sync(sync, flags, known, unsynced)
+            None if unsynced is None else _build_deferred_sync(sync, flags, known, unsynced, host)
         )
         blobs = by_number[known.number] = open_device(
-            known.number, known.path, packed, deferred_sync, is_placed_locally
+            known.number, known.path, packed, deferred_sync, is_placed_locally, host
         )
         is_default = known.path == directory.devices.default_device
         root = directory.root if is_default else known.path
@@ -412,8 +413,8 @@ def open_node_devices(
         devices,
         disk,
         flags,
-        SystemRandom(),
-        SystemClock(),
+        host.random,
+        host.clock,
         has_relocated_blobs=has_moved_blobs,
         stalled_s=stalled_s,
         has_replicas=has_peers,
@@ -440,7 +441,7 @@ def open_node_devices(
     )
 
 
-def _capacity_bytes(disk: OsDisk, path: str) -> int:
+def _capacity_bytes(disk: Disk, path: str) -> int:
     """Returns a device's capacity in bytes. An inaccessible device counts as 1 byte."""
     try:
         return max(1, disk.capacity_bytes(path))
@@ -474,8 +475,8 @@ def _has_replicas(blobs: DeviceBlobs) -> bool:
 class DeviceWatch:
     """Reads the state of the devices for metrics. Called on the metrics thread."""
 
-    def __init__(self, data_dir: str) -> None:
-        self._disk = OsDisk()
+    def __init__(self, data_dir: str, disk: Disk | None = None) -> None:
+        self._disk = disk or OsDisk()
         self._paths = DataDirectory(data_dir, self._disk).devices
         self._flags = DeviceFlags(self._disk, self._paths.flags)
 

@@ -23,26 +23,23 @@ def build_request_queues(settings: Settings) -> list[RequestQueue]:
     """Builds one request queue per audit sink. The queues last until the gateway process exits."""
     return [
         RequestQueue(sink, AuditMetrics(name), AsyncioTasks(1), settings.audit.queue_bytes_max)
-        for name, sink in _sinks(settings).items()
+        for name, sink in open_audit_sinks(settings).items()
     ]
 
 
-def build_audit_deliveries(
-    settings: Settings, context: ServiceContext, resources: JobResources
-) -> list[AuditDelivery]:
+def build_audit_deliveries(context: ServiceContext, resources: JobResources) -> list[AuditDelivery]:
     """Builds one `AuditDelivery` per audit sink to deliver change records."""
     deliveries = []
-    for name, sink in _sinks(settings).items():
-        tasks = AsyncioTasks(1)
+    for name, sink in resources.open_audit_sinks().items():
         # A shutdown waits for a write to the file, so that no line is cut off. It does not wait for
         # the webhook, because unacknowledged records are sent again after the next start.
-        if isinstance(sink, AuditFile):
-            resources.register(tasks)
+        tasks = resources.create_tasks(1, is_awaited=isinstance(sink, AuditFile))
         deliveries.append(AuditDelivery(context, name, sink, AuditMetrics(name), tasks))
     return deliveries
 
 
-def _sinks(settings: Settings) -> dict[str, AuditSink]:
+def open_audit_sinks(settings: Settings) -> dict[str, AuditSink]:
+    """Opens the configured audit sinks, keyed by name."""
     audit = settings.audit
     sinks: dict[str, AuditSink] = {}
     if audit.file is not None:

@@ -11,10 +11,7 @@ from rucket.jobs.bucket_replication.local_target import LocalTarget
 from rucket.jobs.bucket_replication.sender import Lanes, Sender
 from rucket.jobs.stream_backlog import BacklogWatch
 from rucket.jobs.throttle import Throttle
-from rucket.net.http_client import HttpClient
-from rucket.net.http_peer import PooledPeer
 from rucket.observe.replication_metrics import ReplicationMetrics
-from rucket.runtime.system_threads import SystemThreads
 from rucket.wire.s3_client.peer import S3Peer
 from rucket.wire.s3_client.replication_target import RemoteTarget
 from rucket.wire.sigv4.signer import SigningCredentials
@@ -42,7 +39,7 @@ def build_replication(
         ConfigurationError: a target's CA file cannot be loaded.
     """
     replication, metrics = settings.replication, ReplicationMetrics()
-    throttle = Throttle(context.clock, SystemThreads(), replication.max_bytes_per_s)
+    throttle = Throttle(context.clock, resources.threads, replication.max_bytes_per_s)
     jobs, backlogs = [unknown_targets_job(context)], []
     for target in (None, *replication.targets):
         name = "" if target is None else target.name
@@ -50,21 +47,17 @@ def build_replication(
         tails = resources.open_log(), resources.open_log()
         # Each target has a dedicated thread pool, because a target may be slow.
         thread_count = 1 if target is None else replication.objects_at_once + large_count + 1
-        tasks = settings.tracing.create_tasks(thread_count)
+        peer = None if target is None else resources.connect_replication_target(target)
+        tasks = resources.create_tasks(thread_count, is_traced=True)
         destination: ReplicaTarget = LocalTarget(context)
         lanes = Lanes(math.inf)
-        if target is not None:
-            client = HttpClient(
-                target.url, replication.timeout_s, target.tls(), clock=context.clock
-            )
+        if target is not None and peer is not None:
             credentials = SigningCredentials(
                 target.access_key, target.secret_key.get_secret_value(), target.region
             )
-            peer = resources.register(PooledPeer(client))
             s3 = S3Peer(peer, credentials, tasks, context.clock)
             destination = RemoteTarget(context, name, s3, throttle.wait_s)
             lanes = Lanes(LARGE_SIZE_BYTES_MIN)
-        resources.register(tasks)
         observer = metrics.for_target(name)
         sender = Sender(context, name, destination, observer, replication.objects_at_once, lanes)
         follower, large_objects = Follower(sender, tails[0], tasks), LargeObjects(sender)

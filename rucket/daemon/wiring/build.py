@@ -10,7 +10,6 @@
 
 from __future__ import annotations
 
-import hashlib
 import ipaddress
 import math
 from dataclasses import dataclass, replace
@@ -18,10 +17,8 @@ from functools import partial
 from typing import TYPE_CHECKING
 
 from rucket.cluster.blobs.repair_backlog import ClusterRepairBacklog
-from rucket.cluster.blobs.replica_readers import LocalBlobs
 from rucket.cluster.blobs.replicated_blobs import ReplicatedBlobs
 from rucket.cluster.fullness import is_in_full_minority
-from rucket.cluster.log.history_reader import ClusterLogReader
 from rucket.cluster.log.snapshot_install import install_snapshot
 from rucket.daemon.declarations import DECLARATIONS
 from rucket.daemon.telemetry.bucket_logs import BucketAccessLogs
@@ -37,7 +34,7 @@ from rucket.daemon.wiring.replicated_log import (
 )
 from rucket.datadir.damaged_metadata import classify_metadata_damage
 from rucket.datadir.format_upgrade import FormatUpgrader
-from rucket.datadir.key_registry import KeyRegistry
+from rucket.datadir.host import SYSTEM_HOST, Host
 from rucket.datadir.monitoring_files import ClusterMonitoring, MonitoringFiles
 from rucket.datadir.run_files import (
     ClusterJobs,
@@ -48,32 +45,18 @@ from rucket.datadir.run_files import (
 )
 from rucket.devices.administration import DeviceAdministration
 from rucket.devices.node_devices import (
-    DeviceCompaction,
-    DeviceDrainer,
     DeviceWatch,
     NodeDevices,
     open_node_devices,
 )
 from rucket.disk.os_disk import OsDisk
-from rucket.jobs.access_logs import AccessLogDelivery
-from rucket.jobs.blob_scrubbing import HeldBlobs
-from rucket.jobs.compaction import PacedCompaction, referenced_blobs
 from rucket.jobs.event_delivery import STREAM as EVENTS
-from rucket.jobs.event_delivery import EventDelivery, end_event_stream_job
-from rucket.jobs.key_rotation import KeyRotation
-from rucket.jobs.log_follower import INDEXED_POSITION_VERSION, FollowerPorts, LogFollower
-from rucket.jobs.scrub_findings import FindingKind
-from rucket.jobs.scrubbing import Scrubber, ScrubPace, ScrubPorts
 from rucket.model.commit_ids import rank_of
 from rucket.model.errors import CorruptionError
 from rucket.net.commit_server import CommitServer
 from rucket.net.remote_commits import RemoteCommits
 from rucket.net.unix_sockets import UnixSockets
-from rucket.net.webhook import Webhook, WebhookTarget
-from rucket.observe.device_metrics import DrainMetrics, PackedMetrics
-from rucket.observe.job_metrics import AccessLogMetrics, EventMetrics, RotationMetrics, ScrubMetrics
 from rucket.observe.metrics import WalMetrics
-from rucket.ports.jobs import JobName
 from rucket.runtime.asyncio_tasks import AsyncioTasks
 from rucket.runtime.system import SystemClock, SystemRandom, disk_read_count
 from rucket.runtime.system_threads import SystemThreads
@@ -89,10 +72,7 @@ from rucket.service.open_readers import OpenReaders
 from rucket.service.upload_memory import UploadMemory
 from rucket.state.delivery.notification_streams import STREAM_PREFIX as NOTIFICATIONS
 from rucket.state.rows import applied_position
-from rucket.store.access_log_spool import AccessLogSpool, AccessLogWriter, SpoolLimits
-from rucket.store.blobs.blob_ids import is_packed, packed_id_prefix
-from rucket.store.blobs.mirrors.mirror_compactor import MirrorCompactor
-from rucket.store.blobs.packed.compactor import Compactor
+from rucket.store.access_log_spool import AccessLogWriter, SpoolLimits
 from rucket.store.checkpoints.files import list_checkpoints
 from rucket.store.checkpoints.retention import CheckpointLogRetention
 from rucket.store.index.caching_reader import CachingIndexReader
@@ -104,7 +84,6 @@ from rucket.store.log_cursors import CursorLogRetention, LogCursors, StreamLogRe
 from rucket.store.read_lease import ReadLease
 from rucket.store.rebuilding import CheckpointSource
 from rucket.store.reserve import Reserve
-from rucket.store.scrub_cursor_file import ScrubCursorFile
 from rucket.store.store import Store
 from rucket.store.sync_strategy import ALWAYS, SyncMode
 from rucket.store.wal.reader import log_extent
@@ -117,19 +96,12 @@ from rucket.wire.s3.server_access_log import ServerAccessLog
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from rucket.cluster.members import Members
     from rucket.config.settings import Settings
-    from rucket.daemon.wiring.job_resources import JobResources
     from rucket.datadir.data_directory import DataDirectory
-    from rucket.jobs.runner import Job
-    from rucket.jobs.scrubbing import IndexRepairer
-    from rucket.jobs.throttle import Throttle
-    from rucket.model.names import BlobId
     from rucket.net.region_client import RegionClient
     from rucket.ports.blobs import Blobs
     from rucket.ports.commits import Commits
     from rucket.ports.index import IndexReader
-    from rucket.store.blobs.device_blobs import DeviceBlobs
     from rucket.store.blobs.node_blobs import NodeBlobs
     from rucket.store.index.row_versions import RowVersions
     from rucket.store.sync_strategy import SyncStrategy
@@ -138,9 +110,6 @@ _NODE_THREAD_COUNT = 4
 _GATEWAY_THREAD_COUNT = 8
 _MAINTENANCE_THREAD_COUNT = 8  # a thread per job, so a slow device blocks only its job
 _WATERMARK_NAME_SIZE_BYTES = 8
-_MS_PER_S = 1000
-_SECONDS_PER_DAY = 24 * 60 * 60
-_STRUCTURE_CHECKED_BYTES_MAX = 1 << 30  # takes a few seconds and cannot be throttled
 
 
 @dataclass(frozen=True, slots=True)
@@ -366,11 +335,11 @@ def build_watermark_file(settings: Settings) -> WatermarkFile:
     return WatermarkFile(OsDisk(), settings.storage.directory.watermarks, name)
 
 
-def build_watermark_reader(settings: Settings) -> WatermarkFiles:
+def build_watermark_reader(settings: Settings, host: Host = SYSTEM_HOST) -> WatermarkFiles:
     """Builds the reader for the garbage collection watermarks of all gateway processes."""
     stale_after_s = settings.storage.garbage.reader_lease_s
     return WatermarkFiles(
-        OsDisk(), settings.storage.directory.watermarks, SystemClock(), stale_after_s
+        host.open_disk(), settings.storage.directory.watermarks, host.clock, stale_after_s
     )
 
 
@@ -380,177 +349,6 @@ def build_bucket_logs(settings: Settings, context: ServiceContext) -> BucketAcce
     limits = SpoolLimits(logs.interval_s, logs.object_size_bytes, logs.backlog_bytes_max)
     writer = AccessLogWriter(OsDisk(), directory.access_logs, context.clock, context.random, limits)
     return BucketAccessLogs(ServerAccessLog(context), writer)
-
-
-def build_log_delivery(settings: Settings, context: ServiceContext) -> AccessLogDelivery:
-    """Builds the component that delivers access logs in the maintenance process."""
-    spool = AccessLogSpool(OsDisk(), settings.storage.directory.access_logs)
-    return AccessLogDelivery(context, spool, AccessLogMetrics())
-
-
-def build_scrubber(
-    settings: Settings,
-    context: ServiceContext,
-    replace: Callable[[BlobId], None] | None,
-    throttle: Throttle,
-    resources: JobResources,
-    index_repair: IndexRepairer,
-    members: Members | None = None,
-    report_missing: Callable[[BlobId], None] | None = None,
-) -> Scrubber:
-    """Builds the scrubber for the maintenance process.
-
-    `replace` repairs a damaged blob from other nodes. `report_missing` is called for each replica
-    that belongs on this node but is missing. On a standalone server, `replace` and `members` are
-    None.
-    """
-
-    def is_holder(blob_id: BlobId) -> bool:
-        return members is None or members.local_name in members.map.holders(blob_id)
-
-    directory, index = resources.directory, resources.open_index()
-    devices = open_node_devices(directory, settings.storage, has_peers=settings.cluster.is_enabled)
-    ports = ScrubPorts(
-        index=index,
-        index_problems=lambda: index.structure_problems(_STRUCTURE_CHECKED_BYTES_MAX),
-        blobs=devices.blobs
-        if replace is None
-        else LocalBlobs(devices.blobs, needs_complete_blobs=False),
-        whole_blobs=(
-            devices.blobs
-            if replace is None
-            else LocalBlobs(
-                devices.blobs,
-                needs_complete_blobs=True,
-                is_holder=is_holder,
-                on_missing=report_missing,
-            )
-        ),
-        held=None if replace is None else HeldBlobs(index, devices.blobs.list_ids),
-        may_be_unlisted=lambda blob_id: replace is not None and is_packed(blob_id),
-        tasks=context.tasks,
-        clock=context.clock,
-        cursors=ScrubCursorFile(OsDisk(), directory.scrub_cursor),
-        quarantine=devices.quarantine,
-        observer=ScrubMetrics(FindingKind),
-        replace=replace,
-        start_fraction=_hash_fraction(settings.cluster.node_id)
-        if settings.cluster.is_enabled
-        else 0.0,
-        index_repair=index_repair,
-    )
-    scrub = settings.storage.scrub
-    pace = ScrubPace(scrub.cycle_days * _SECONDS_PER_DAY, scrub.max_bytes_per_s, throttle)
-    return Scrubber(ports, pace)
-
-
-def _hash_fraction(name: str) -> float:
-    """Hashes a name to a uniformly distributed number between 0 and 1."""
-    return int.from_bytes(hashlib.sha256(name.encode()).digest()[:4], "big") / (1 << 32)
-
-
-def build_events(settings: Settings, parts: GatewayParts, resources: JobResources) -> Job:
-    """Builds the event delivery job, or a job that ends delivery if no sink is configured."""
-    events, context, directory = settings.events, parts.context, resources.directory
-    cursors = LogCursors(OsDisk(), directory.log_cursors)
-    if events.sink == "none":
-        cursors.remove(EVENTS)
-        return end_event_stream_job(context)
-    identity = directory.read_identity()
-    target = WebhookTarget(
-        url=events.url.get_secret_value(),
-        secret=events.secret.get_secret_value(),
-        timeout_s=events.timeout_s,
-        region=settings.server.region,
-        node_id=identity.node_id,
-    )
-    index, tail = resources.open_index(), resources.open_log()
-    webhook = resources.register(Webhook(target))
-    tasks = resources.register(AsyncioTasks(1))
-    send_tasks = AsyncioTasks(1)  # Never closed, so that a shutdown does not wait for the webhook.
-    log = tail if parts.cluster is None else ClusterLogReader(tail, parts.cluster.members)
-    follower = LogFollower(
-        EVENTS, FollowerPorts(index, log, context.commits, tasks, context.clock, context.random)
-    )
-    delivery = EventDelivery(
-        follower, webhook, EventMetrics(), send_tasks, events.records_per_message_max
-    )
-    # Earlier releases store the position in a file. Keep that file while a standalone server can
-    # still be rolled back.
-    keeps_file = parts.cluster is None and identity.format_version < INDEXED_POSITION_VERSION
-    migrate_cursor = partial(follower.migrate_cursor, cursors, keeps_file=keeps_file)
-    return delivery.job(events.poll_interval_ms / _MS_PER_S, migrate_cursor)
-
-
-def build_rotation(settings: Settings, context: ServiceContext) -> Job | None:
-    """Builds the job that rewraps data keys under the active master key. Returns None if no
-    previous master key is in use.
-
-    Raises:
-        OperatingError: the key registry cannot be read.
-    """
-    ring = context.encryption.ring
-    if ring is None:
-        return None
-    registry = KeyRegistry(OsDisk(), settings.storage.directory.key_registry)
-    in_use = (bytes.fromhex(key.id) for key in registry.read())
-    previous = tuple(key_id for key_id in in_use if key_id != ring.active.key_id)
-    if not previous:
-        return None
-    return KeyRotation(context, ring, RotationMetrics()).job(previous, registry.remove)
-
-
-def build_compactions(
-    settings: Settings, parts: GatewayParts, throttle: Throttle, resources: JobResources
-) -> list[Job]:
-    """Builds the jobs that free space: compaction and, if any device is draining, the drain job."""
-    devices, index = parts.devices, resources.open_index()
-    metrics = PackedMetrics()
-
-    def compactor(number: int, blobs: DeviceBlobs) -> DeviceCompaction:
-        compactor = Compactor(
-            blobs.packed,
-            parts.context.clock,
-            lambda segment_id: referenced_blobs(index, packed_id_prefix(number, segment_id)),
-            settings.storage.packed.compaction_dead_ratio_min,
-            metrics.for_device(number),
-            MirrorCompactor(blobs.mirrors, parts.context.clock, partial(referenced_blobs, index)),
-        )
-        return DeviceCompaction(compactor, devices.flags, number)
-
-    draining = {device.number for device in devices.draining}
-    compactors = [
-        compactor(number, blobs)
-        for number, blobs in devices.by_number.items()
-        if number not in draining
-    ]
-    bytes_per_s_max = settings.storage.packed.compaction_max_bytes_per_s
-    compaction = PacedCompaction(parts.tasks, compactors, bytes_per_s_max, throttle=throttle)
-    jobs = [compaction.job(JobName.COMPACTION)]
-    if devices.draining:
-        jobs.append(_build_drain(settings, parts, throttle, resources))
-    return jobs
-
-
-def _build_drain(
-    settings: Settings, parts: GatewayParts, throttle: Throttle, resources: JobResources
-) -> Job:
-    """Builds the job that drains devices, which is throttled in the same way as compaction."""
-    index, metrics = resources.open_index(), DrainMetrics()
-    drains = [
-        DeviceDrainer(
-            parts.devices,
-            device,
-            resources.directory,
-            partial(referenced_blobs, index),
-            metrics.for_device(device.number),
-        )
-        for device in parts.devices.draining
-    ]
-    bytes_per_s_max = settings.storage.drain.max_bytes_per_s
-    return PacedCompaction(parts.tasks, drains, bytes_per_s_max, throttle=throttle).job(
-        JobName.DRAIN
-    )
 
 
 def _build_client(

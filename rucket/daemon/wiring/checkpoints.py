@@ -7,13 +7,10 @@ import threading
 from functools import partial
 from typing import TYPE_CHECKING, Final
 
-from rucket.disk.os_disk import OsDisk
 from rucket.jobs.checkpoints import CheckpointJob
 from rucket.jobs.throttle import pause_s
 from rucket.model.errors import OperatingError
 from rucket.observe.job_metrics import CheckpointMetrics
-from rucket.runtime.asyncio_tasks import AsyncioTasks
-from rucket.runtime.system import SystemClock
 from rucket.store.checkpoints.retention import CheckpointManager
 from rucket.store.wal.reader import log_bytes_after
 
@@ -32,7 +29,7 @@ class CheckpointCancelledError(OperatingError):
     """The checkpoint was abandoned because the process is stopping. It will be retried later."""
 
 
-def _file_size_bytes(path: str) -> int:
+def file_size_bytes(path: str) -> int:
     """Returns the size of a file, or 0 if it does not exist."""
     try:
         return os.stat(path).st_size  # noqa: PTH116 -- the path is already a string
@@ -63,7 +60,7 @@ class CheckpointThrottle:
         Raises:
             CheckpointCancelledError: `cancel` was called.
         """
-        is_wal_too_large = _file_size_bytes(self._wal_path) > INDEX_WAL_BYTES_MAX
+        is_wal_too_large = file_size_bytes(self._wal_path) > INDEX_WAL_BYTES_MAX
         delay_s = (
             0.0 if is_wal_too_large else pause_s(size_bytes, self._bytes_per_s_max, self._throttle)
         )
@@ -75,18 +72,17 @@ def build_checkpoints(
     settings: Settings, commits: Commits, throttle: Throttle, resources: JobResources
 ) -> Job:
     """Builds the checkpoint job, which has a dedicated thread."""
-    disk, wal, directory = OsDisk(), settings.storage.wal, resources.directory
-    index, tasks = resources.open_index(), resources.register(AsyncioTasks(1))
-    pace = CheckpointThrottle(directory.index, wal.checkpoint_max_bytes_per_s, throttle)
-    resources.callback(pace.cancel)  # interrupts a checkpoint in progress
+    disk, wal, directory = resources.disk, settings.storage.wal, resources.directory
+    index, tasks = resources.open_index(), resources.create_tasks(1)
+    pace = resources.pace_checkpoints(throttle)
     return CheckpointJob(
         wal.checkpoint_log_bytes,
         CheckpointManager(disk, directory.checkpoints, index, pace),
         index,
         partial(log_bytes_after, disk, directory.log),
-        partial(_file_size_bytes, directory.index),
+        resources.index_size_bytes,
         commits,
         tasks,
-        SystemClock(),
+        resources.host.clock,
         CheckpointMetrics(),
     ).job()

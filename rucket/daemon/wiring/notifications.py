@@ -5,48 +5,35 @@ from __future__ import annotations
 from functools import cache, partial
 from typing import TYPE_CHECKING, Final
 
-from rucket.cluster.log.history_reader import ClusterLogReader
-from rucket.daemon.notification_sinks import create_sink
-from rucket.jobs.log_follower import FollowerPorts
 from rucket.jobs.notification_cleanup import NotificationCleanup, UndefinedSink
 from rucket.jobs.notification_delivery import Destination, NotificationDelivery
 from rucket.model.notifications import NotificationTarget
 from rucket.net.notifications.messages import encode_message
-from rucket.net.notifications.reopening_sink import ReopeningSink
 from rucket.observe.notification_metrics import NotificationMetrics
-from rucket.runtime.asyncio_tasks import AsyncioTasks
 from rucket.service.bucket_replication.target_users import EVERYBODY
 
 if TYPE_CHECKING:
     from rucket.config.settings import Settings
-    from rucket.daemon.wiring.build import GatewayParts
-    from rucket.daemon.wiring.job_resources import JobResources
+    from rucket.daemon.wiring.job_ports import JobPorts
+    from rucket.jobs.log_follower import FollowerPorts
     from rucket.jobs.runner import Job
 
 _BROKER_BATCH_SIZE_MAX: Final = 200
 _MS_PER_S: Final = 1000
 
 
-def build_notification_jobs(
-    settings: Settings, parts: GatewayParts, resources: JobResources
-) -> list[Job]:
+def build_notification_jobs(settings: Settings, job_ports: JobPorts) -> list[Job]:
     """Builds a delivery job for each notification target, plus the cleanup job."""
-    gateway = parts.context
+    gateway, resources = job_ports.context, job_ports.resources
     encode = partial(
         encode_message, region=settings.server.region, node_id=gateway.settings.node_id
     )
-
-    def open_ports() -> FollowerPorts:
-        index, tail = resources.open_index(), resources.open_log()
-        log = tail if parts.cluster is None else ClusterLogReader(tail, parts.cluster.members)
-        tasks = resources.register(AsyncioTasks(1))
-        return FollowerPorts(index, log, gateway.commits, tasks, gateway.clock, gateway.random)
 
     def deliver(destination: Destination, ports: FollowerPorts) -> NotificationDelivery:
         metrics = NotificationMetrics(destination.target.id)
         return NotificationDelivery(destination, ports, gateway.settings, metrics)
 
-    shared_ports = cache(open_ports)
+    shared_ports = cache(job_ports.open_follower)
 
     def deliver_to_undefined(target_id: str) -> NotificationDelivery:
         name, _, kind = target_id.partition(":")
@@ -61,11 +48,11 @@ def build_notification_jobs(
     for target_settings in settings.notifications.targets:
         destination = Destination(
             target_settings.target,
-            resources.register(ReopeningSink(partial(create_sink, target_settings))),
+            resources.open_notification_sink(target_settings),
             partial(encode, is_minio_format=target_settings.format == "minio"),
             1 if target_settings.TYPE == "webhook" else _BROKER_BATCH_SIZE_MAX,
-            AsyncioTasks(1),  # Never closed, so that a shutdown does not wait for the target.
+            resources.create_tasks(1, is_awaited=False),
         )
         interval_s = settings.notifications.poll_interval_ms / _MS_PER_S
-        jobs.append(deliver(destination, open_ports()).job(interval_s))
+        jobs.append(deliver(destination, job_ports.open_follower()).job(interval_s))
     return jobs

@@ -17,7 +17,6 @@ from rucket.jobs.throttle import Throttle
 from rucket.net.cluster.member_identity import MemberIdentity, server_name
 from rucket.net.http_client import HttpClient
 from rucket.net.region_client import CONNECT_TIMEOUT_S, RegionClient
-from rucket.observe.replication_metrics import RegionMetrics
 from rucket.runtime.system import SystemClock
 from rucket.runtime.system_threads import SystemThreads
 from rucket.service.geo.outgoing import OutgoingChanges
@@ -30,7 +29,7 @@ if TYPE_CHECKING:
 
     from rucket.config.settings import Settings
     from rucket.daemon.telemetry.request_tracing import RequestTracing
-    from rucket.daemon.wiring.job_resources import JobResources
+    from rucket.daemon.wiring.job_ports import JobPorts
     from rucket.net.http.server import HttpServer
     from rucket.ports.asgi import Application
     from rucket.service.context import ServiceContext
@@ -123,22 +122,20 @@ class StreamParts(NamedTuple):
     backlog: BacklogWatch
 
 
-def build_streams(
-    settings: Settings, context: ServiceContext, resources: JobResources
-) -> list[StreamParts]:
+def build_streams(settings: Settings, job_ports: JobPorts) -> list[StreamParts]:
     """Builds a stream for each peer region. Each stream has dedicated threads and connections,
     because it may block for a long time.
     """
-    clients = connect_regions(settings)
+    context, resources = job_ports.context, job_ports.resources
+    clients = resources.connect_regions()
     if not clients:
         return []
-    observer, local_region = RegionMetrics(), settings.server.region
+    observer, local_region = job_ports.observers.regions(), settings.server.region
     streams = []
     for name, client in clients.items():
         logs = resources.open_log(), resources.open_log()
         indexes = resources.open_index(), resources.open_index()
-        tasks = resources.register(settings.tracing.create_tasks(1 + 2 * CONCURRENT_TRANSFERS_MAX))
-        resources.register(client)
+        tasks = resources.create_tasks(1 + 2 * CONCURRENT_TRANSFERS_MAX, is_traced=True)
         sealing_key = context.settings.sealing_key
         outgoing = OutgoingChanges(
             local_region, indexes[0], context.blobs, context.encryption, sealing_key

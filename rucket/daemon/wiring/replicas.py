@@ -70,6 +70,7 @@ if TYPE_CHECKING:
     from rucket.ports.devices import DeviceView
     from rucket.ports.index import IndexReader
     from rucket.ports.replicas import ReplicaStore
+    from rucket.ports.tasks import Tasks
     from rucket.service.context import ServiceContext
     from rucket.store.watermark_files import WatermarkFiles
 
@@ -238,10 +239,11 @@ def build_replica_repair(
     settings: Settings,
     local: ReplicaStore,
     members: Members,
-    tasks: AsyncioTasks,
+    tasks: Tasks,
     throttle: Throttle,
     is_current: Callable[[], bool],
     resources: JobResources,
+    create_metrics: Callable[..., RepairMetrics] = RepairMetrics,
 ) -> ReplicaParts:
     """Builds the jobs that repair missing replicas and remove surplus replicas.
 
@@ -249,7 +251,7 @@ def build_replica_repair(
     up to date (see `SurplusRemoval`).
     """
     directory, index = resources.directory, resources.open_index()
-    metrics = RepairMetrics(
+    metrics = create_metrics(
         on_report=repair_work_file(directory).write,
         report_absent=absent_replicas_file(directory).write,
     )
@@ -258,9 +260,9 @@ def build_replica_repair(
         members=members,
         index=index,
         log=resources.open_log(),
-        cursors=LogCursors(OsDisk(), directory.log_cursors),
+        cursors=LogCursors(resources.disk, directory.log_cursors),
         observer=metrics,
-        clock=SystemClock(),
+        clock=resources.host.clock,
         is_current=is_current,
     )
     repairer = ReplicaRepairer(ports)
@@ -270,7 +272,7 @@ def build_replica_repair(
             members=members,
             index=resources.open_index(),
             observer=metrics,
-            clock=SystemClock(),
+            clock=resources.host.clock,
             fragment_counts=repairer.fragment_counts,
             inspect=repairer.queue_repair,
             is_current=is_current,
@@ -291,7 +293,7 @@ def build_replica_repair(
 def build_missing_replica_counter(
     local: ReplicaStore,
     members: Members,
-    tasks: AsyncioTasks,
+    tasks: Tasks,
     metrics: RepairMetrics,
     resources: JobResources,
 ) -> Job:
@@ -301,7 +303,7 @@ def build_missing_replica_counter(
     """
     needs_reencoding = StripeLayoutCheck(local, members).is_too_wide
     counter = MissingReplicaCounter(
-        members, resources.open_index(), needs_reencoding, metrics, SystemClock()
+        members, resources.open_index(), needs_reencoding, metrics, resources.host.clock
     )
     paced_counter = PacedCompaction(tasks, [counter], _COUNTING_BYTES_PER_S, _IDLE_INTERVAL_S)
     return paced_counter.job(JobName.ABSENT_REPLICAS)

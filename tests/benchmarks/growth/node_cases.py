@@ -8,7 +8,8 @@ from typing import TYPE_CHECKING, Any
 from rucket.backup.cluster_backup import back_up_cluster, open_target
 from rucket.cluster.log.snapshot_install import SnapshotPaths, install_snapshot
 from rucket.daemon.index_repair import IndexRepair
-from rucket.daemon.wiring.build import build_compactions, build_scrubber
+from rucket.daemon.wiring.job_ports import JobPorts
+from rucket.daemon.wiring.storage_jobs import build_compactions, build_scrubber
 from rucket.disk.os_disk import OsDisk
 from rucket.jobs.garbage import GarbageCollector, remove_orphans
 from rucket.jobs.garbage_age import measure_garbage
@@ -80,7 +81,9 @@ async def blob_listing(server: Server) -> None:
 
 
 async def _run_pass(server: Server, name: JobName) -> None:
-    jobs = build_compactions(server.settings, server.parts, server.throttle, server.resources)
+    parts = server.parts
+    ports = JobPorts(parts.context, parts.index, parts.commits, parts.devices, server.resources)
+    jobs = build_compactions(server.settings, ports, server.throttle)
     job = next(each for each in jobs if each.name is name)
     with server.measured():
         while (await job.step()).pause_s < 1:

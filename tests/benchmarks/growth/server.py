@@ -14,7 +14,7 @@ import msgspec
 from rucket.config.settings import Settings
 from rucket.daemon.membership.version_upgrade import raise_standalone_version
 from rucket.daemon.wiring.build import build_maintenance, build_node
-from rucket.daemon.wiring.job_resources import JobResources
+from rucket.daemon.wiring.system_resources import SystemResources
 from rucket.devices.node_devices import prepare_node_devices
 from rucket.jobs.throttle import Throttle
 from rucket.model.records import Content, Extent, ObjectMetadata
@@ -90,7 +90,7 @@ class Server:
         self.stack.push_async_callback(_cancel, asyncio.ensure_future(node.store.run()))
         await raise_standalone_version(node.store, node.index, SystemRandom())
         parts = self.parts = build_maintenance(self.settings, None)
-        self.resources = self.stack.enter_context(JobResources(self.settings.storage.directory))
+        self.resources = self.stack.enter_context(SystemResources(self.settings))
         for resource in (*parts.devices.by_number.values(), parts.index, parts.tasks):
             self.resources.register(resource)
         self.gateway = replace(parts.context, commits=node.store)

@@ -9,9 +9,9 @@ from typing import TYPE_CHECKING
 from rucket.cluster.blobs.replicated_blobs import ReplicatedBlobs
 from rucket.config.settings import Settings
 from rucket.daemon.wiring.build import build_node, build_watermark_reader
-from rucket.daemon.wiring.job_resources import JobResources
 from rucket.daemon.wiring.replicas import build_replica_repair, connect_cluster, serve_replicas
 from rucket.daemon.wiring.replicated_log import identity_of
+from rucket.daemon.wiring.system_resources import SystemResources
 from rucket.datadir.data_directory import DataDirectory
 from rucket.devices.node_devices import open_node_devices, prepare_node_devices
 from rucket.disk.os_disk import OsDisk
@@ -79,7 +79,7 @@ def test_members_keep_and_answer_each_other(tmp_path: Path) -> None:
         blobs = ReplicatedBlobs(own, members, SystemThreads(), SystemRandom())
         tasks = AsyncioTasks(1)
         throttle = Throttle(SystemClock(), SystemThreads(), 0)
-        resources = JobResources(here.storage.directory)
+        resources = SystemResources(here)
         keeping = build_replica_repair(here, own, members, tasks, throttle, lambda: True, resources)
 
         blob_id = await tasks.run_blocking(write, blobs, b"data")

@@ -1,0 +1,71 @@
+"""The inputs of `rucket.daemon.wiring.jobs.build_jobs`."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field
+from typing import TYPE_CHECKING
+
+from rucket.cluster.log.history_reader import ClusterLogReader
+from rucket.jobs.log_follower import FollowerPorts
+from rucket.observe.job_metrics import EventMetrics
+from rucket.observe.repair_metrics import RepairMetrics
+from rucket.observe.replication_metrics import RegionMetrics
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+    from rucket.cluster.members import Members
+    from rucket.daemon.membership.cluster_nodes import KnownCluster
+    from rucket.daemon.wiring.job_resources import JobResources
+    from rucket.devices.node_devices import NodeDevices
+    from rucket.ports.commits import Commits
+    from rucket.ports.index import IndexReader
+    from rucket.service.context import ServiceContext
+
+
+@dataclass(frozen=True, slots=True)
+class ClusterPorts:
+    """A process's view of its peer nodes.
+
+    Attributes:
+        update: applies the cluster state from the index to `members`. Does not block.
+    """
+
+    members: Members
+    update: Callable[[KnownCluster], None]
+
+
+@dataclass(frozen=True, slots=True)
+class JobObservers:
+    """Creates the metrics objects whose reports the simulator checks."""
+
+    events: Callable[[], EventMetrics] = EventMetrics
+    regions: Callable[[], RegionMetrics] = RegionMetrics
+    repair: Callable[..., RepairMetrics] = RepairMetrics
+
+
+@dataclass(frozen=True, slots=True)
+class JobPorts:
+    """The components of a maintenance process on which its jobs are built.
+
+    Attributes:
+        index: an uncached index reader for use on the event loop.
+        commits: the direct connection to the node process.
+        cluster: None on a standalone server.
+    """
+
+    context: ServiceContext
+    index: IndexReader
+    commits: Commits
+    devices: NodeDevices
+    resources: JobResources
+    cluster: ClusterPorts | None = None
+    observers: JobObservers = field(default_factory=JobObservers)
+
+    def open_follower(self) -> FollowerPorts:
+        """Opens dedicated connections and a dedicated thread for a consumer of the log."""
+        context, resources = self.context, self.resources
+        index, tail = resources.open_index(), resources.open_log()
+        log = tail if self.cluster is None else ClusterLogReader(tail, self.cluster.members)
+        tasks = resources.create_tasks(1)
+        return FollowerPorts(index, log, context.commits, tasks, context.clock, context.random)

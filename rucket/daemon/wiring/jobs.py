@@ -1,0 +1,229 @@
+"""Builds all background jobs of a node. Both the server and the simulators call `build_jobs`.
+
+The builders reach the outside only through `JobPorts`, so a simulated job has the same triggers and
+the same dependencies on other jobs as a real job.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from functools import partial
+from typing import TYPE_CHECKING, NoReturn, TypeAlias
+
+from rucket.cluster.blobs.widening import WideningPolicy
+from rucket.cluster.down_nodes import DownNodeTracker
+from rucket.cluster.stripe_layout import StripeLayoutCheck
+from rucket.daemon.index_repair import IndexRepair
+from rucket.daemon.membership.cluster_nodes import follow_nodes, publish_node_settings, read_cluster
+from rucket.daemon.membership.failure_detection import LocalState, mark_nodes_out
+from rucket.daemon.membership.index_freshness import IndexFreshness
+from rucket.daemon.wiring.audit import build_audit_deliveries
+from rucket.daemon.wiring.bucket_replication import build_replication
+from rucket.daemon.wiring.checkpoints import build_checkpoints
+from rucket.daemon.wiring.deliveries import build_events, build_log_delivery
+from rucket.daemon.wiring.notifications import build_notification_jobs
+from rucket.daemon.wiring.regions import build_streams
+from rucket.daemon.wiring.replicas import (
+    build_missing_replica_counter,
+    build_replica_repair,
+    total_disk_usage,
+)
+from rucket.daemon.wiring.storage_jobs import (
+    build_backup_job,
+    build_compactions,
+    build_garbage_job,
+    build_lifecycle_job,
+    build_rotation,
+    build_scrubber,
+)
+from rucket.devices.node_devices import DeviceWatch
+from rucket.jobs.compaction import close_removed_segments
+from rucket.jobs.garbage import orphans_job
+from rucket.jobs.garbage_age import watch_garbage
+from rucket.jobs.history import history_job
+from rucket.jobs.missed_deletions import MissedDeletions
+from rucket.jobs.reencoding import ReencodeJob
+from rucket.jobs.runner import RateLimitedErrorReporter, Runner
+from rucket.jobs.stream_backlog import REPORT_TIMEOUT_S
+from rucket.jobs.throttle import Throttle
+from rucket.model.errors import OperatingError
+from rucket.observe.job_metrics import GarbageMetrics
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Coroutine, Sequence
+
+    from rucket.cluster.members import Members
+    from rucket.config.settings import Settings
+    from rucket.daemon.wiring.job_ports import ClusterPorts, JobPorts
+    from rucket.daemon.wiring.job_resources import JobResources
+    from rucket.daemon.wiring.regions import StreamParts
+    from rucket.daemon.wiring.replicas import ReplicaParts
+    from rucket.jobs.runner import Job
+    from rucket.jobs.stream_backlog import BacklogWatch
+    from rucket.ports.replicas import DiskUsage
+    from rucket.ports.tasks import Task, Tasks
+
+NamedMonitor: TypeAlias = "tuple[str, Callable[[], Coroutine[None, None, None]]]"
+
+_DAY_MS = 24 * 60 * 60 * 1000
+
+
+@dataclass(frozen=True, slots=True)
+class NodeJobs:
+    """The background work of a node.
+
+    Attributes:
+        monitors: named loops that supply peers, metrics and jobs with current information. Unlike
+            jobs, they cannot be paused.
+    """
+
+    jobs: list[Job]
+    monitors: list[NamedMonitor]
+    streams: Sequence[StreamParts]
+    index_freshness: IndexFreshness
+    index_repair: IndexRepair
+
+    def start(self, tasks: Tasks, runner: Runner) -> list[Task[None]]:
+        """Starts all jobs and monitors as essential tasks."""
+        spawn = tasks.spawn_essential
+        return [
+            *(spawn(monitor(), name) for name, monitor in self.monitors),
+            *(spawn(runner.run(job), job.title) for job in self.jobs),
+            spawn(runner.follow_switches(), "job-switches"),
+        ]
+
+
+def build_jobs(settings: Settings, ports: JobPorts) -> NodeJobs:
+    """Builds the jobs and monitors that the settings call for, without starting them."""
+    context, cluster, resources = ports.context, ports.cluster, ports.resources
+    throttle = Throttle(context.clock, resources.threads, settings.jobs.max_bytes_per_s)
+    replication, backlogs = build_replication(settings, context, resources)
+    streams = build_streams(settings, ports)
+    backlogs += [each.backlog for each in streams]
+    freshness = IndexFreshness(context, partial(_refresh_nodes, settings, ports))
+    index_repair = IndexRepair(resources.directory, resources.disk, is_member=cluster is not None)
+    repair = None
+    if cluster is not None:
+        repair = build_replica_repair(
+            settings,
+            ports.devices.blobs,
+            cluster.members,
+            context.tasks,
+            throttle,
+            freshness,
+            resources,
+            ports.observers.repair,
+        )
+
+    jobs = [
+        build_garbage_job(settings, ports),
+        orphans_job(context),
+        *build_compactions(settings, ports, throttle),
+        build_checkpoints(settings, ports.commits, throttle, resources),
+        build_lifecycle_job(settings, ports, streams),
+        build_log_delivery(context, resources).job(),
+        *replication,
+    ]
+    if settings.storage.scrub.enabled:
+        replace = None if repair is None else repair.repairer.queue_repair
+        members = None if cluster is None else cluster.members
+        report_missing = None if repair is None else repair.repairer.queue_check
+        scrubber = build_scrubber(
+            settings, context, replace, throttle, resources, index_repair, members, report_missing
+        )
+        jobs.append(scrubber.job())
+    jobs.append(build_events(settings, ports))
+    jobs += build_notification_jobs(settings, ports)
+    audits = build_audit_deliveries(context, resources)
+    jobs += [each.job() for each in audits]
+    rotation = build_rotation(ports)
+    if rotation is not None:
+        jobs.append(rotation)
+    if settings.backup.target:
+        jobs.append(build_backup_job(settings, ports))
+    monitors = _local_monitors(ports, freshness, backlogs)
+    monitors += [("audit-backlog", each.watch) for each in audits]
+    if cluster is not None and repair is not None:
+        jobs += _cluster_jobs(settings, ports, cluster.members, repair, throttle, freshness)
+        monitors += _cluster_monitors(settings, ports, cluster, repair, freshness)
+    if streams:
+        jobs.append(history_job(context, round(settings.geo.conflict_days * _DAY_MS)))
+    jobs += [each.stream.job() for each in streams]
+    return NodeJobs(jobs, monitors, streams, freshness, index_repair)
+
+
+def _cluster_jobs(
+    settings: Settings,
+    ports: JobPorts,
+    members: Members,
+    repair: ReplicaParts,
+    throttle: Throttle,
+    freshness: IndexFreshness,
+) -> list[Job]:
+    """Builds the jobs that only the nodes of a cluster run."""
+    cluster, context, resources = settings.cluster, ports.context, ports.resources
+    local, rate = ports.devices.blobs, cluster.repair_max_bytes_per_s
+    layout_check = StripeLayoutCheck(local, members)
+    widening = WideningPolicy(
+        members, cluster.redundancy, context.clock, cluster.out_after_s, _local_usage(resources)
+    )
+    return [
+        *repair.jobs,
+        build_missing_replica_counter(local, members, context.tasks, repair.metrics, resources),
+        ReencodeJob(context, layout_check, repair.metrics, rate, throttle, widening=widening).job(),
+        MissedDeletions(context, resources.open_log(), lambda: members.peers, freshness).job(),
+    ]
+
+
+def _local_monitors(
+    ports: JobPorts, freshness: IndexFreshness, backlogs: Sequence[BacklogWatch]
+) -> list[NamedMonitor]:
+    context = ports.context
+    return [
+        ("garbage-age", partial(watch_garbage, context, GarbageMetrics(), freshness)),
+        *(
+            ("removed-segments", partial(close_removed_segments, context.tasks, number, blobs))
+            for number, blobs in ports.devices.by_number.items()
+        ),
+        *(("backlog", partial(_watch_backlog, ports, each)) for each in backlogs),
+    ]
+
+
+def _cluster_monitors(
+    settings: Settings,
+    ports: JobPorts,
+    peers: ClusterPorts,
+    repair: ReplicaParts,
+    freshness: IndexFreshness,
+) -> list[NamedMonitor]:
+    cluster, context, index = settings.cluster, ports.context, ports.index
+    down_nodes = DownNodeTracker(cluster.out_after_s, cluster.repair_fill_max)
+    usage = _local_usage(ports.resources)
+    local = LocalState(usage, ports.devices.blobs.accepts_replicas, repair.metrics)
+    publish = partial(publish_node_settings, context, index, cluster, repair.surplus_remover)
+    return [
+        ("current-index", freshness.watch),
+        ("cluster-nodes", partial(follow_nodes, context.tasks, index, cluster, peers.update)),
+        ("description", publish),
+        ("nodes-out", partial(mark_nodes_out, context, index, peers.members, down_nodes, local)),
+    ]
+
+
+def _refresh_nodes(settings: Settings, ports: JobPorts) -> None:
+    if ports.cluster is not None:
+        ports.cluster.update(read_cluster(ports.index, settings.cluster))
+
+
+def _local_usage(resources: JobResources) -> Callable[[], DiskUsage]:
+    return partial(total_disk_usage, DeviceWatch(resources.directory.root, resources.disk))
+
+
+async def _watch_backlog(ports: JobPorts, backlog: BacklogWatch) -> NoReturn:
+    """Keeps a stream's backlog metrics up to date, even while the stream is waiting."""
+    error_reporter = RateLimitedErrorReporter("backlog", ports.context.clock)
+    while True:
+        try:
+            await backlog.check()
+        except OperatingError as error:
+            error_reporter.report(error)
+        await ports.context.tasks.sleep(REPORT_TIMEOUT_S)

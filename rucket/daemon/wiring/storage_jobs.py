@@ -1,0 +1,237 @@
+"""Builds the jobs that check, rewrite, delete and back up stored data."""
+
+from __future__ import annotations
+
+import hashlib
+from functools import partial
+from typing import TYPE_CHECKING
+
+from rucket.backup.scheduled_backups import ConfiguredBackups
+from rucket.cluster.blobs.replica_readers import LocalBlobs
+from rucket.cluster.gc_watermark import cluster_watermark
+from rucket.daemon.wiring.build import build_watermark_reader
+from rucket.datadir.key_registry import KeyRegistry
+from rucket.devices.node_devices import (
+    DeviceCompaction,
+    DeviceDrainer,
+    open_node_devices,
+)
+from rucket.jobs.backups import BackupSchedule
+from rucket.jobs.blob_scrubbing import HeldBlobs
+from rucket.jobs.compaction import PacedCompaction, referenced_blobs
+from rucket.jobs.garbage import GarbageCollector, garbage_job
+from rucket.jobs.key_rotation import KeyRotation
+from rucket.jobs.lifecycle import LifecyclePass
+from rucket.jobs.scrub_findings import FindingKind
+from rucket.jobs.scrubbing import Scrubber, ScrubPace, ScrubPorts
+from rucket.observe.device_metrics import DrainMetrics, PackedMetrics
+from rucket.observe.job_metrics import (
+    BackupMetrics,
+    LifecycleMetrics,
+    RotationMetrics,
+    ScrubMetrics,
+)
+from rucket.ports.jobs import JobName
+from rucket.store.blobs.blob_ids import is_packed, packed_id_prefix
+from rucket.store.blobs.mirrors.mirror_compactor import MirrorCompactor
+from rucket.store.blobs.packed.compactor import Compactor
+from rucket.store.scrub_cursor_file import ScrubCursorFile
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Sequence
+
+    from rucket.cluster.members import Members
+    from rucket.config.settings import Settings
+    from rucket.daemon.wiring.job_ports import JobPorts
+    from rucket.daemon.wiring.job_resources import JobResources
+    from rucket.daemon.wiring.regions import StreamParts
+    from rucket.jobs.runner import Job
+    from rucket.jobs.scrubbing import IndexRepairer
+    from rucket.jobs.throttle import Throttle
+    from rucket.model.names import BlobId
+    from rucket.service.context import ServiceContext
+    from rucket.store.blobs.device_blobs import DeviceBlobs
+
+_BACKUP_THREAD_COUNT = 10
+_SECONDS_PER_DAY = 24 * 60 * 60
+_STRUCTURE_CHECKED_BYTES_MAX = 1 << 30  # takes a few seconds and cannot be throttled
+
+
+def build_garbage_job(settings: Settings, ports: JobPorts) -> Job:
+    """Builds the garbage collection job, which is suspended during backups."""
+    lowest_watermark_hlc: Callable[[], int | None] = build_watermark_reader(
+        settings, ports.resources.host
+    ).lowest_watermark_hlc
+    if ports.cluster is not None:
+        # The limit also applies to a node that cannot be marked out, as in a three-node cluster.
+        unreachable_s_max = min(
+            settings.storage.garbage.reader_lease_s, settings.cluster.out_after_s
+        )
+        members = ports.cluster.members
+        lowest_watermark_hlc = cluster_watermark(
+            lowest_watermark_hlc, members, ports.context.clock, unreachable_s_max
+        )
+    collector = GarbageCollector(ports.context, lowest_watermark_hlc)
+
+    async def collect() -> int:
+        with ports.resources.try_lock_for_gc() as is_open:
+            return await collector.step() if is_open else 0
+
+    return garbage_job(collect)
+
+
+def build_lifecycle_job(settings: Settings, ports: JobPorts, streams: Sequence[StreamParts]) -> Job:
+    """Builds the job that applies bucket lifecycle rules."""
+    streams_by_region = {each.region: each.stream for each in streams}
+    lifecycle_settings = settings.storage.lifecycle
+    lifecycle_pass = LifecyclePass(
+        ports.context,
+        LifecycleMetrics(),
+        round(lifecycle_settings.day_s * 1000),
+        lambda region: streams_by_region[region].replicated,
+    )
+    return lifecycle_pass.job(lifecycle_settings.interval_s)
+
+
+def build_scrubber(
+    settings: Settings,
+    context: ServiceContext,
+    replace: Callable[[BlobId], None] | None,
+    throttle: Throttle,
+    resources: JobResources,
+    index_repair: IndexRepairer,
+    members: Members | None = None,
+    report_missing: Callable[[BlobId], None] | None = None,
+) -> Scrubber:
+    """Builds the scrubber for the maintenance process.
+
+    `replace` repairs a damaged blob from other nodes. `report_missing` is called for each replica
+    that belongs on this node but is missing. On a standalone server, `replace` and `members` are
+    None.
+    """
+
+    def is_holder(blob_id: BlobId) -> bool:
+        return members is None or members.local_name in members.map.holders(blob_id)
+
+    directory, index = resources.directory, resources.open_index()
+    devices = open_node_devices(
+        directory, settings.storage, has_peers=settings.cluster.is_enabled, host=resources.host
+    )
+    ports = ScrubPorts(
+        index=index,
+        index_problems=lambda: index.structure_problems(_STRUCTURE_CHECKED_BYTES_MAX),
+        blobs=devices.blobs
+        if replace is None
+        else LocalBlobs(devices.blobs, needs_complete_blobs=False),
+        whole_blobs=(
+            devices.blobs
+            if replace is None
+            else LocalBlobs(
+                devices.blobs,
+                needs_complete_blobs=True,
+                is_holder=is_holder,
+                on_missing=report_missing,
+            )
+        ),
+        held=None if replace is None else HeldBlobs(index, devices.blobs.list_ids),
+        may_be_unlisted=lambda blob_id: replace is not None and is_packed(blob_id),
+        tasks=context.tasks,
+        clock=context.clock,
+        cursors=ScrubCursorFile(resources.disk, directory.scrub_cursor),
+        quarantine=devices.quarantine,
+        observer=ScrubMetrics(FindingKind),
+        replace=replace,
+        start_fraction=_hash_fraction(settings.cluster.node_id)
+        if settings.cluster.is_enabled
+        else 0.0,
+        index_repair=index_repair,
+    )
+    scrub = settings.storage.scrub
+    pace = ScrubPace(scrub.cycle_days * _SECONDS_PER_DAY, scrub.max_bytes_per_s, throttle)
+    return Scrubber(ports, pace)
+
+
+def _hash_fraction(name: str) -> float:
+    """Hashes a name to a uniformly distributed number between 0 and 1."""
+    return int.from_bytes(hashlib.sha256(name.encode()).digest()[:4], "big") / (1 << 32)
+
+
+def build_rotation(ports: JobPorts) -> Job | None:
+    """Builds the job that rewraps data keys under the active master key. Returns None if no
+    previous master key is in use.
+
+    Raises:
+        OperatingError: the key registry cannot be read.
+    """
+    context, resources = ports.context, ports.resources
+    ring = context.encryption.ring
+    if ring is None:
+        return None
+    registry = KeyRegistry(resources.disk, resources.directory.key_registry)
+    in_use = (bytes.fromhex(key.id) for key in registry.read())
+    previous = tuple(key_id for key_id in in_use if key_id != ring.active.key_id)
+    if not previous:
+        return None
+    return KeyRotation(context, ring, RotationMetrics()).job(previous, registry.remove)
+
+
+def build_compactions(settings: Settings, ports: JobPorts, throttle: Throttle) -> list[Job]:
+    """Builds the jobs that free space: compaction and, if any device is draining, the drain job."""
+    devices, index = ports.devices, ports.resources.open_index()
+    metrics = PackedMetrics()
+
+    def compactor(number: int, blobs: DeviceBlobs) -> DeviceCompaction:
+        compactor = Compactor(
+            blobs.packed,
+            ports.context.clock,
+            lambda segment_id: referenced_blobs(index, packed_id_prefix(number, segment_id)),
+            settings.storage.packed.compaction_dead_ratio_min,
+            metrics.for_device(number),
+            MirrorCompactor(blobs.mirrors, ports.context.clock, partial(referenced_blobs, index)),
+        )
+        return DeviceCompaction(compactor, devices.flags, number)
+
+    draining = {device.number for device in devices.draining}
+    compactors = [
+        compactor(number, blobs)
+        for number, blobs in devices.by_number.items()
+        if number not in draining
+    ]
+    bytes_per_s_max = settings.storage.packed.compaction_max_bytes_per_s
+    compaction = PacedCompaction(
+        ports.context.tasks, compactors, bytes_per_s_max, throttle=throttle
+    )
+    jobs = [compaction.job(JobName.COMPACTION)]
+    if devices.draining:
+        jobs.append(_build_drain(settings, ports, throttle))
+    return jobs
+
+
+def _build_drain(settings: Settings, ports: JobPorts, throttle: Throttle) -> Job:
+    """Builds the job that drains devices, which is throttled in the same way as compaction."""
+    index, metrics = ports.resources.open_index(), DrainMetrics()
+    drains = [
+        DeviceDrainer(
+            ports.devices,
+            device,
+            ports.resources.directory,
+            partial(referenced_blobs, index),
+            metrics.for_device(device.number),
+        )
+        for device in ports.devices.draining
+    ]
+    bytes_per_s_max = settings.storage.drain.max_bytes_per_s
+    return PacedCompaction(ports.context.tasks, drains, bytes_per_s_max, throttle=throttle).job(
+        JobName.DRAIN
+    )
+
+
+def build_backup_job(settings: Settings, ports: JobPorts) -> Job:
+    """Builds the job that creates scheduled backups."""
+    context, resources = ports.context, ports.resources
+    metrics = BackupMetrics(settings.backup.interval_s)
+    tasks = resources.create_tasks(_BACKUP_THREAD_COUNT, is_awaited=False)
+    backups = ConfiguredBackups(
+        settings, context, tasks, metrics, resources.host, resources.open_backup_target
+    )
+    return BackupSchedule(backups, context.clock, metrics, settings.backup.interval_s).job()

@@ -1,0 +1,121 @@
+"""Implements `JobResources` with the operating system's files, threads and sockets."""
+
+from __future__ import annotations
+
+from functools import partial
+from typing import TYPE_CHECKING
+
+from typing_extensions import override
+
+from rucket.backup.cluster_backup import open_target
+from rucket.daemon.notification_sinks import create_sink
+from rucket.daemon.wiring.audit import open_audit_sinks
+from rucket.daemon.wiring.checkpoints import CheckpointThrottle, file_size_bytes
+from rucket.daemon.wiring.job_resources import JobResources
+from rucket.daemon.wiring.regions import connect_regions
+from rucket.datadir.gc_lock import GcLock
+from rucket.datadir.host import SYSTEM_HOST
+from rucket.net.http_client import HttpClient
+from rucket.net.http_peer import PooledPeer
+from rucket.net.notifications.reopening_sink import ReopeningSink
+from rucket.net.webhook import Webhook, WebhookTarget
+from rucket.runtime.asyncio_tasks import AsyncioTasks
+from rucket.store.index.sqlite_index import SqliteIndexReader
+
+if TYPE_CHECKING:
+    from collections.abc import Mapping
+    from contextlib import AbstractContextManager
+
+    from rucket.config.notifications import (
+        AmqpTargetSettings,
+        KafkaTargetSettings,
+        WebhookTargetSettings,
+    )
+    from rucket.config.replication import ReplicationTargetSettings
+    from rucket.config.settings import Settings
+    from rucket.jobs.throttle import Throttle
+    from rucket.net.region_client import RegionClient
+    from rucket.ports.audit import AuditSink
+    from rucket.ports.backup_target import BackupTarget
+    from rucket.ports.tasks import Tasks
+
+
+class SystemResources(JobResources):
+    """The resources of a real maintenance process."""
+
+    def __init__(self, settings: Settings) -> None:
+        super().__init__(settings, SYSTEM_HOST)
+        self._region_clients: list[RegionClient] = []
+
+    @override
+    def close(self) -> None:
+        # Region clients are closed before the thread pools, which may be waiting for them.
+        for client in self._region_clients:
+            self.register(client)
+        super().close()
+
+    @override
+    def open_index(self) -> SqliteIndexReader:
+        return self.register(SqliteIndexReader(self.directory.index))
+
+    @override
+    def create_tasks(
+        self, thread_count: int, *, is_awaited: bool = True, is_traced: bool = False
+    ) -> AsyncioTasks:
+        create = self.settings.tracing.create_tasks if is_traced else AsyncioTasks
+        tasks = create(thread_count)
+        return self.register(tasks) if is_awaited else tasks
+
+    @override
+    def index_size_bytes(self) -> int:
+        return file_size_bytes(self.directory.index)
+
+    @override
+    def pace_checkpoints(self, throttle: Throttle) -> CheckpointThrottle:
+        bytes_per_s_max = self.settings.storage.wal.checkpoint_max_bytes_per_s
+        pace = CheckpointThrottle(self.directory.index, bytes_per_s_max, throttle)
+        self.callback(pace.cancel)  # interrupts a checkpoint in progress
+        return pace
+
+    @override
+    def try_lock_for_gc(self) -> AbstractContextManager[bool]:
+        return GcLock(self.directory.gc_lock).try_lock_for_gc()
+
+    @override
+    def connect_regions(self) -> Mapping[str, RegionClient]:
+        clients = connect_regions(self.settings)
+        self._region_clients += clients.values()
+        return clients
+
+    @override
+    def connect_replication_target(self, target: ReplicationTargetSettings) -> PooledPeer:
+        timeout_s = self.settings.replication.timeout_s
+        client = HttpClient(target.url, timeout_s, target.tls(), clock=self.host.clock)
+        return self.register(PooledPeer(client))
+
+    @override
+    def open_event_sink(self) -> Webhook:
+        events = self.settings.events
+        target = WebhookTarget(
+            url=events.url.get_secret_value(),
+            secret=events.secret.get_secret_value(),
+            timeout_s=events.timeout_s,
+            region=self.settings.server.region,
+            node_id=self.directory.read_identity().node_id,
+        )
+        return self.register(Webhook(target))
+
+    @override
+    def open_notification_sink(
+        self, target: WebhookTargetSettings | KafkaTargetSettings | AmqpTargetSettings
+    ) -> ReopeningSink:
+        return self.register(ReopeningSink(partial(create_sink, target)))
+
+    @override
+    def open_audit_sinks(self) -> Mapping[str, AuditSink]:
+        return open_audit_sinks(self.settings)
+
+    @override
+    def open_backup_target(self, tasks: Tasks) -> BackupTarget:
+        backup = self.settings.backup
+        return open_target(backup, backup.target, tasks, self.settings.storage.data_dir)

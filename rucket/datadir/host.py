@@ -1,0 +1,56 @@
+"""The ports through which a process uses its machine. The simulator substitutes its own."""
+
+from __future__ import annotations
+
+from contextlib import closing
+from dataclasses import dataclass
+from typing import TYPE_CHECKING, Final
+
+from rucket.datadir.data_directory import DataDirectory
+from rucket.disk.os_disk import OsDisk
+from rucket.runtime.system import SystemClock, SystemRandom
+from rucket.runtime.system_threads import SystemThreads
+from rucket.store.index.sqlite_index import SqliteIndex, SqliteIndexReader
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+    from contextlib import AbstractContextManager
+    from pathlib import Path
+
+    from rucket.ports.clock import Clock
+    from rucket.ports.disk import Disk
+    from rucket.ports.index import Index, IndexReader
+    from rucket.ports.random import Random
+    from rucket.ports.threads import Threads
+
+
+@dataclass(frozen=True, slots=True)
+class Host:
+    """The local ports of a process.
+
+    Attributes:
+        open_disk: creates a `Disk` with its own I/O buffers, so that devices do not share them.
+        read_index: opens a connection to the existing index at a path.
+        create_index: creates an empty index at a path.
+    """
+
+    open_disk: Callable[[], Disk]
+    clock: Clock
+    random: Random
+    threads: Threads
+    read_index: Callable[[str], AbstractContextManager[IndexReader]]
+    create_index: Callable[[str], Index]
+
+    def directory(self, data_dir: Path) -> DataDirectory:
+        """Returns the data directory at a path on this host's disk."""
+        return DataDirectory(str(data_dir), self.open_disk())
+
+
+SYSTEM_HOST: Final = Host(
+    OsDisk,
+    SystemClock(),
+    SystemRandom(),
+    SystemThreads(),
+    lambda path: closing(SqliteIndexReader(path)),
+    lambda path: SqliteIndex(path, OsDisk()),
+)

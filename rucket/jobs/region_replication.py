@@ -10,8 +10,9 @@ a change's timestamp is ahead of its own clock (AHEAD).
 
 If there is no position yet or the log has been truncated past it, a full sync runs concurrently
 (`rucket.service.geo.full_sync`). The position advances past a change only after the other region
-has received the change. The exception is an entity of a type that the other region does not support
-yet. Such an entity is withheld, and all entities are sent after that region has been upgraded.
+has received the change, or after a durable record obliges the stream to send it later. An
+unreadable version is recorded as pending (`rucket.jobs.region_retries`). An entity that the other
+region does not support yet is withheld, and all entities are sent after that region's upgrade.
 """
 
 from __future__ import annotations
@@ -23,10 +24,12 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 import msgspec
 
+from rucket.jobs.region_retries import Retries
 from rucket.jobs.runner import Job, StepResult
 from rucket.jobs.stream_backlog import lag_s
 from rucket.model.errors import (
     LogPositionLostError,
+    OperatingError,
     RegionRejectedError,
     RegionUnreachableError,
 )
@@ -34,10 +37,9 @@ from rucket.model.hlc import LOGICAL_BITS, physical_ms_of
 from rucket.model.records import StreamPosition
 from rucket.model.region_messages import PROTOCOL_VERSION, Batch, Result
 from rucket.ports.jobs import JobName
-from rucket.service.commits import new_commit_id
+from rucket.service.commits import committed, new_commit_id
 from rucket.service.geo.full_sync import FullSync
 from rucket.service.geo.joining import join_if_new
-from rucket.service.geo.sending import Uploads
 from rucket.service.geo.stream_notes import (
     FULL_SYNC_KEY,
     SENT_KEY,
@@ -74,12 +76,12 @@ if TYPE_CHECKING:
     from rucket.ports.tasks import Tasks
     from rucket.service.context import ServiceContext
     from rucket.service.geo.outgoing import OutgoingChanges
+    from rucket.service.geo.sending import Uploads
     from rucket.state.changes import Change
 
 _READ_SIZE_BYTES_MAX: Final = 1024 * 1024
 _COMMIT_INTERVAL_S: Final = 1.0
 _CLOCK_SKEW_NOISE_MS: Final = 100
-_MISSED_RETRY_S: Final = 60 * 60.0
 _HANDSHAKE_INTERVAL_S: Final = 5.0
 _SENT_NOTE_INTERVAL_MS: Final = 10 * 60 * 1000
 _POLL_INTERVAL_S: Final = 0.05
@@ -89,6 +91,8 @@ _RETRY_DELAY_S_MAX: Final = 2.0
 _AHEAD_PAUSE_S_MAX: Final = 1.0
 _MS_PER_S: Final = 1000
 _NO_POSITION: Final = StreamPosition(0, 0)
+_OWES_SYNC: Final = "some versions could not be sent and will be retried. See the server log"
+_CLASHES: Final = "a bucket with the same name has a different owner in that region"
 _STATES: Final = {
     "following": "the region is receiving new changes",
     "filling": "the region is receiving a full sync",
@@ -141,16 +145,18 @@ class RegionStream:
         self.replicated: dict[str, int] | None = {}
         self._created_hlc = self._now_hlc()
         self._position: StreamPosition | None = None
+        self._heard: StreamPosition | None = None  # The other region has stored this position.
         self._full_sync: FullSync | None = None
         self._next_sync_step: tuple[FullSync | None] | None = None
-        self._uploads = Uploads(ports.tasks, ports.outgoing, ports.other)
-        self._sync_uploads = Uploads(ports.tasks, ports.outgoing, ports.other)
+        resend = partial(self._send_changes, position=_NO_POSITION, with_data=False)
+        self._retries = Retries(ports, self.name, resend)
+        self._uploads = self._retries.new_uploads()
+        self._sync_uploads = self._retries.new_uploads()
         self._state = StreamState("following")
         self._committed: tuple[StreamPosition, StreamState, FullSync | None] | None = None
         self._committed_at_s = 0.0
         self._has_moved = False
         self._handshake_at_s = 0.0
-        self._missed_since_s = 0.0
         self._sent_ms = 0
         self._peer_version = 0
         self._withheld_at_version: int | None = None
@@ -206,6 +212,9 @@ class RegionStream:
             return await self._handle_failure("unreachable", str(error))
         except RegionRejectedError as error:
             return await self._handle_failure("refused", str(error))
+        except OperatingError:
+            self.reset()  # A failed transfer is repeated only from the committed position.
+            raise
         self._delay_s = _RETRY_DELAY_S_MIN
         return pause_s
 
@@ -213,15 +222,16 @@ class RegionStream:
         """Discards in-memory progress, because another node may advance the committed position."""
         self._uploads.cancel()
         self._sync_uploads.cancel()
+        self._retries.reset()
         self._next_sync_step = self._position = self._full_sync = self._committed = None
 
     async def _handle_failure(self, state: str, reason: str) -> float:
         """Reverts to the committed position and returns an exponential backoff delay."""
         failed = StreamState(state, reason, self._ahead_ms)
+        self.reset()  # The next node that responds may have lost data.
         if failed != self._state:
             self._set_state(failed)
             await self._commit(None)
-        self.reset()  # The next node that responds may have lost data.
         delay_s = self._delay_s * self._ports.gateway.random.uniform(0.5, 1.0)
         self._delay_s = min(2 * self._delay_s, _RETRY_DELAY_S_MAX)
         return delay_s
@@ -295,34 +305,35 @@ class RegionStream:
             await self._commit_notes(None, StreamNote(SENT_KEY, msgspec.msgpack.encode(sent_hlcs)))
             self._sent_ms = sent_ms
 
-    async def _refresh_handshake(self) -> None:
+    async def _refresh_handshake(self) -> bool:
         """Repeats the handshake, and restarts the stream if the other region has lost data.
 
-        This detects data loss even if the connection was never interrupted.
+        This detects data loss even if the connection was never interrupted. Returns whether the
+        stream was restarted.
         """
-        handshake, recorded = await self._handshake(), self._committed
-        has_lost_data = handshake.heard is None or (
-            recorded is not None and handshake.heard.sequence_number < recorded[0].sequence_number
-        )
-        if has_lost_data and recorded is not None:
-            self.reset()
-            await self._begin()
+        heard, known = (await self._handshake()).heard, self._heard
+        if known is None or (heard is not None and heard.sequence_number >= known.sequence_number):
+            return False
+        self.reset()
+        await self._begin()
+        return True
 
     async def _begin(self) -> None:
         handshake = await self._handshake()
         position, self._full_sync = await self._tasks.run_blocking(self._load)
-        if handshake.heard is None:
-            self._full_sync = self._new_full_sync(
-                position
-            )  # The region is new or has lost its data.
-        elif handshake.heard.sequence_number < position.sequence_number:
+        heard, new_sync = handshake.heard, None
+        if heard is None:  # The region is new or has lost its data.
+            new_sync = self._new_full_sync(position)
+        elif heard.sequence_number < position.sequence_number:
             # The region was restored from a backup. Its own later writes are not in the local log.
-            position = handshake.heard
-            self._full_sync = self._new_full_sync(position, position.hlc)
-            await self._commit(position, StreamNote(FULL_SYNC_KEY, self._full_sync.encode()))
-        self._position = position
+            new_sync, position = self._new_full_sync(position, heard.hlc), heard
+        self._full_sync = new_sync or self._full_sync
         state = "following" if self._full_sync is None else "filling"
         self._set_state(StreamState(state, ahead_ms=self._ahead_ms))
+        if new_sync is not None:
+            # Once the region has received a position, its handshake no longer reveals the loss.
+            await self._commit(position, StreamNote(FULL_SYNC_KEY, new_sync.encode()))
+        self._position, self._heard = position, None if heard is None else position
 
     def _load(self) -> tuple[StreamPosition, FullSync | None]:
         with self._ports.index.snapshot() as snapshot:
@@ -407,17 +418,25 @@ class RegionStream:
         """
         assert self._position is not None, "the replication stream has started"
         position = self._uploads.resume_position(self._position)
-        recorded = position, self._state, self._full_sync
+        await self._retries.record()  # This covers every transfer that `position` has passed.
+        self._update_state()
+        full_sync = self._full_sync
+        if (owed := self._retries.owed_sync) is not None:
+            told_from_hlc = max(owed.told_from_hlc, full_sync.told_from_hlc if full_sync else 0)
+            full_sync = msgspec.structs.replace(owed, told_from_hlc=told_from_hlc)
+        recorded = position, self._state, full_sync
         now_s = self._clock.monotonic_s()
         has_state_changed = self._committed is None or recorded[1:] != self._committed[1:]
         is_due = is_urgent or now_s - self._committed_at_s >= _COMMIT_INTERVAL_S
         if recorded == self._committed or not (has_state_changed or (self._has_moved and is_due)):
             return
+        if now_s - self._handshake_at_s > _COMMIT_INTERVAL_S and await self._refresh_handshake():
+            return  # The new position would have concealed that the region has lost data.
         batch = Batch(self._ports.gateway.settings.region, (), (), told=position)
         await self._tasks.run_blocking(self._ports.other.send_changes, batch)
-        full_sync = None if self._full_sync is None else self._full_sync.encode()
-        await self._commit(position, StreamNote(FULL_SYNC_KEY, full_sync))
-        self._committed, self._committed_at_s = recorded, now_s
+        progress = None if full_sync is None else full_sync.encode()
+        await self._commit(position, StreamNote(FULL_SYNC_KEY, progress))
+        self._committed, self._committed_at_s, self._heard = recorded, now_s, position
         self._has_moved = position != self._position
 
     async def _commit(self, position: StreamPosition | None, *notes: StreamNote) -> None:
@@ -427,8 +446,8 @@ class RegionStream:
         )
 
     async def _commit_notes(self, position: StreamPosition | None, *notes: StreamNote) -> None:
-        commit_id = new_commit_id(self._ports.gateway)
-        await self._ports.gateway.commits.commit(NoteStream(commit_id, self.name, position, notes))
+        command = NoteStream(new_commit_id(self._ports.gateway), self.name, position, notes)
+        committed(await self._ports.gateway.commits.commit(command))
 
     # --- Sending
 
@@ -449,30 +468,19 @@ class RegionStream:
             if found.needs_full_sync:
                 await self._start_full_sync("a bucket was renamed")
         has_synced = self._full_sync is not None and await self._send_sync_batch(self._full_sync)
-        self._retry_missed()
-        state = "following" if self._full_sync is None else "filling"
-        missed_count = self._ports.outgoing.unreadable_count
-        reason = (
-            f"{missed_count} versions are unreadable in this region. See the server log"
-            if missed_count
-            else ""
-        )
-        self._set_state(StreamState(state, reason, self._ahead_ms))
+        has_retried = await self._retries.step()
+        self._full_sync = self._full_sync or self._retries.take_due_sync()
+        self._update_state()
         if found.changes or has_synced or not found.has_records:
             await self._save_progress(is_urgent=not found.has_records and not has_synced)
-        return 0.0 if found.has_records or has_synced else _POLL_INTERVAL_S
+        # A new position reveals if the region is later restored to a state before the retry.
+        self._has_moved |= has_retried
+        return 0.0 if found.has_records or has_synced or has_retried else _POLL_INTERVAL_S
 
-    def _retry_missed(self) -> None:
-        """Starts another full sync if unreadable versions were skipped earlier, because those
-        versions may have been repaired since.
-        """
-        outgoing, now_s = self._ports.outgoing, self._clock.monotonic_s()
-        if not outgoing.unreadable_count:
-            self._missed_since_s = now_s
-        elif self._full_sync is None and now_s - self._missed_since_s > _MISSED_RETRY_S:
-            outgoing.unreadable_count = 0
-            assert self._position is not None, "the replication stream has started"
-            self._full_sync = self._new_full_sync(self._position)
+    def _update_state(self) -> None:
+        reason = "" if self._retries.owed_sync is None else _OWES_SYNC
+        state = "filling" if reason or self._full_sync is not None else "following"
+        self._set_state(StreamState(state, reason, self._ahead_ms))
 
     async def _send_sync_batch(self, full_sync: FullSync) -> bool:
         """Sends the next full sync batch, omitting data that the other region may already have.
@@ -537,7 +545,8 @@ class RegionStream:
 
     def _report_current_lag(self, position: StreamPosition, applied: int) -> None:
         settled = self._uploads.resume_position(position)
-        count, full_sync = applied - settled.sequence_number, self._full_sync
+        count = applied - settled.sequence_number
+        full_sync = self._retries.owed_sync or self._full_sync
         found = [settled.hlc] if count else []
         found += [full_sync.since_hlc] if full_sync is not None and full_sync.since_hlc else []
         self.report_lag(count, min(found, default=0))
@@ -545,7 +554,9 @@ class RegionStream:
     def report_lag(self, record_count: int, since_hlc: int) -> None:
         """See `WatchedStream.report_lag`."""
         self.lag_reported_at_s = self._clock.monotonic_s()
-        behind_s = lag_s(self._clock.wall_ms(), since_hlc)
+        pending, now_ms = self._retries.backlog, self._clock.wall_ms()
+        record_count += pending.version_count
+        behind_s = max(lag_s(now_ms, since_hlc), lag_s(now_ms, pending.oldest_hlc))
         self._ports.observer.is_behind_by(self._ports.other.name, record_count, behind_s)
 
     def needs_sending(self, snapshot: Snapshot, entry: LogEntry) -> bool:
@@ -557,6 +568,7 @@ class RegionStream:
         """See `WatchedStream.oldest_pending_hlc`. If the region has never been reached, all changes
         count as pending.
         """
+        self._retries.measure(snapshot)  # `report_lag` adds the pending versions.
         full_sync = stream_note(snapshot, self.name, FULL_SYNC_KEY)
         if full_sync is not None:
             return FullSync.decode(full_sync).since_hlc
@@ -570,7 +582,7 @@ class RegionStream:
         *,
         with_data: bool = True,
     ) -> None:
-        """Sends changes and waits until all have arrived or are being transferred in chunks.
+        """Sends changes and waits until all have arrived, are in transfer or have been skipped.
 
         Raises:
             _ClockAheadError: The other region's clock has not yet reached the timestamp of a
@@ -581,10 +593,15 @@ class RegionStream:
             sent = await self._tasks.run_blocking(
                 partial(self._ports.outgoing.build_batch, changes, with_data=with_data)
             )
+            for unreadable in sent.unreadable:
+                self._retries.skip(unreadable.version)
             if sent.batch.changes:
                 response = await self._tasks.run_blocking(
                     self._ports.other.send_changes, sent.batch
                 )
+                for index, result in enumerate(response.results):
+                    if result is Result.CLASHES:
+                        self._retries.skip(sent.as_pending(index, _CLASHES))
                 wanted = []
                 for index in self._wanted_indexes(response):
                     if not with_data and sent.is_small(index):

@@ -29,6 +29,12 @@ class RegionMetrics:
             "Age of the oldest change not yet replicated to the peer region.",
             "region",
         )
+        self._pending = gauge(
+            "rucket_replication_pending_versions",
+            "Object versions that could not be delivered to the peer region and are being retried. "
+            "At most 10,000 are counted.",
+            "region",
+        )
         self._state = gauge(
             "rucket_replication_state",
             "State of replication to the peer region. The series for the current state has the "
@@ -55,6 +61,11 @@ class RegionMetrics:
         """Sets the number of unsent log records and the age of the oldest unsent record."""
         self._records.labels(region).set(record_count)
         self._lag.labels(region).set(lag_s)
+        self._pending.labels(region)  # The series exists before any version is pending.
+
+    def has_pending(self, region: str, version_count: int) -> None:
+        """Sets the number of versions that the stream has passed without delivering them."""
+        self._pending.labels(region).set(version_count)
 
     def clock_differs(self, region: str, ahead_ms: int) -> None:
         """Sets how far the local clock is ahead of the region's clock. Negative means behind."""

@@ -1,7 +1,7 @@
 """Computes whether a version has been replicated to all other regions.
 
 The status is not stored. A version has reached a region once the replication stream to that region
-has advanced beyond the version, unless a full sync of the region is still running.
+has advanced beyond the version, unless the version is pending or a full sync has yet to reach it.
 """
 
 from __future__ import annotations
@@ -11,8 +11,10 @@ from typing import TYPE_CHECKING
 from rucket.model.records import REPLICA
 from rucket.service.bucket_replication.status import COMPLETED, PENDING
 from rucket.service.geo.full_sync import FullSync
+from rucket.service.geo.pending import is_pending
 from rucket.service.geo.stream_notes import FULL_SYNC_KEY, STREAM_PREFIX
 from rucket.state.causality import newest_timestamp
+from rucket.state.object_versions import name_of
 from rucket.state.rules.bucket_merging import joined_region_name
 from rucket.state.rules.stream_rules import stream_note, stream_position
 
@@ -52,6 +54,8 @@ def has_passed(
     """Return whether a stream has delivered a version, including its last change."""
     position = stream_position(snapshot, stream)
     if position is None or position.hlc < newest_timestamp(metadata):
+        return False
+    if is_pending(snapshot, stream, bucket.bucket_id, key, name_of(metadata)):
         return False
     full_sync = stream_note(snapshot, stream, FULL_SYNC_KEY)
     return full_sync is None or FullSync.decode(full_sync).has_passed(

@@ -32,6 +32,7 @@ async def deliver(
     Raises:
         OperatingError: the region is unreachable or refuses the batch, or data is unreadable here.
     """
+    outgoing_batch.check_complete()
     wait_count = transfer_count = 0
     while True:
         response = await peer.call(

@@ -8,28 +8,40 @@ replication streams. The streams send the changes again later, which is harmless
 from __future__ import annotations
 
 from functools import partial
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 from rucket.model.errors import CommitUnknownError
+from rucket.model.key_messages import ObjectRef
 from rucket.model.region_messages import Result
 from rucket.service.geo.delivery import MERGED, deliver
+from rucket.service.geo.key_state import state_of
 from rucket.service.geo.peers import Peer, majority_of, reach_quorum
 from rucket.service.geo.placement import home_of, placement_of
-from rucket.state.changes import changes_of
+from rucket.state.changes import VersionChange, changes_of
 from rucket.state.commands import ChangeObject
 from rucket.state.rows import find_bucket
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-    from rucket.model.records import Record
+    from rucket.model.records import BucketInfo, Record
     from rucket.ports.index import IndexReader
     from rucket.ports.tasks import Tasks
     from rucket.service.context import ServiceSettings
     from rucket.service.geo.outgoing import OutgoingBatch, OutgoingChanges
+    from rucket.state.changes import Change
 
 WAIT_S_MAX: Final = 20.0
+_ROUNDS_MAX: Final = 8
 _ACCEPTED_BY_HOME: Final = frozenset({Result.TAKEN})
+
+
+class _Write(NamedTuple):
+    """The changes of a command, and the first batch of their messages."""
+
+    bucket: BucketInfo
+    changes: Sequence[Change]
+    batch: OutgoingBatch
 
 
 class GlobalWrites:
@@ -74,26 +86,58 @@ class GlobalWrites:
         changes = changes_of(command, hlc) if is_global or is_for_home else ()
         if not changes:
             return
-        batch = await self._tasks.run_blocking(
-            partial(self._outgoing.build_batch, changes, with_data=True)
-        )
-        if is_for_home and not await self._deliver_to_quorum(homes, 1, batch, _ACCEPTED_BY_HOME):
+        write = _Write(bucket, changes, await self._encode(changes))
+        if is_for_home and not await self._deliver_to_quorum(homes, 1, write, _ACCEPTED_BY_HOME):
             raise CommitUnknownError(
                 f"the home region {home_region} has not confirmed this Object Lock change"
             )
         majority = majority_of(self._peers)
-        if is_global and not await self._deliver_to_quorum(self._peers, majority, batch, MERGED):
+        if is_global and not await self._deliver_to_quorum(self._peers, majority, write, MERGED):
             raise CommitUnknownError("too few regions are reachable to form a majority")
 
     async def _deliver_to_quorum(
-        self, peers: Sequence[Peer], needed: int, batch: OutgoingBatch, results: frozenset[Result]
+        self, peers: Sequence[Peer], needed: int, write: _Write, results: frozenset[Result]
     ) -> bool:
         """Return whether enough regions confirmed the changes in time."""
-
-        async def send(peer: Peer) -> bool:
-            return await deliver(peer, self._outgoing, batch) <= results
-
+        send = partial(self._deliver, write, results)
         return await reach_quorum(self._tasks, peers, needed, send, WAIT_S_MAX)
+
+    async def _encode(self, changes: Sequence[Change]) -> OutgoingBatch:
+        build = partial(self._outgoing.build_batch, changes)
+        batch = await self._tasks.run_blocking(partial(build, with_data=True))
+        if batch.unreadable:  # A region that has the data can still confirm a new tag or lock.
+            return await self._tasks.run_blocking(partial(build, with_data=False))
+        return batch
+
+    async def _deliver(self, write: _Write, accepted: frozenset[Result], peer: Peer) -> bool:
+        """Returns whether a region confirmed a write.
+
+        If a version was replaced or deleted before it was sent, the region must confirm that later
+        change instead. The later change may not have been acknowledged, so it could still be lost.
+        """
+        bucket, changes, batch = write
+        for _ in range(_ROUNDS_MAX):
+            results = await deliver(peer, self._outgoing, batch)
+            if Result.WANTED not in results:  # Otherwise, a version vanished during its transfer.
+                if not results <= accepted:
+                    return False
+                changes = self._remaining(bucket, changes, batch)
+                if not changes:
+                    return True
+            batch = await self._encode(changes)
+        return False
+
+    def _remaining(
+        self, bucket: BucketInfo, changes: Sequence[Change], batch: OutgoingBatch
+    ) -> list[Change]:
+        """Returns the changes that did not fit in a batch, or that superseded its versions."""
+        remaining = list(changes[batch.change_count :])
+        for source, change in enumerate(changes[: batch.change_count]):
+            if isinstance(change, VersionChange) and source not in batch.sources:
+                with self._index.snapshot() as snapshot:
+                    for version in (change.version, None):
+                        remaining += state_of(snapshot, bucket, ObjectRef(change.key, version))
+        return list(dict.fromkeys(remaining))
 
 
 def _changes_object_lock(command: Record) -> bool:

@@ -107,6 +107,7 @@ class KeySync:
             for start in range(0, len(changes), _CHANGES_PER_MESSAGE):
                 subset = changes[start : start + _CHANGES_PER_MESSAGE]
                 encoded = await self._encode(subset)
+                encoded.check_complete()
                 response = await peer.call(
                     peer.messages, TIMEOUT_S, peer.region.send_changes, encoded.batch
                 )
@@ -207,7 +208,9 @@ class KeySync:
         Returns:
             None if the peer runs a release that does not support the request.
         """
-        request = KeyRequest((await self._encode(changes)).batch, bucket_name, ())
+        encoded = await self._encode(changes)
+        encoded.check_complete()
+        request = KeyRequest(encoded.batch, bucket_name, ())
         return await peer.call(peer.messages, PULL_TIMEOUT_S, peer.region.read_keys, request)
 
     async def respond(self, request: KeyRequest) -> KeyReply:
@@ -357,7 +360,11 @@ class KeySync:
             )
             sources = encoded.sources + [count + source for source in more.sources]
             encoded = OutgoingBatch(
-                batch, encoded.contents + more.contents, sources, count + more.change_count
+                batch,
+                encoded.contents + more.contents,
+                sources,
+                count + more.change_count,
+                encoded.unreadable + more.unreadable,
             )
         return encoded
 

@@ -3,16 +3,18 @@
 All rows are read from a single snapshot, which is released before any blob is read. Small bodies
 are included in the message. For a large body, only the row is sent, and the other region requests
 the data.
+
+A missing blob does not prove that its version was deleted, because lifecycle transitions and
+re-encoding replace blobs. The row is therefore read again whenever a read fails.
 """
 
 from __future__ import annotations
 
-import logging
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import TYPE_CHECKING, Final, NamedTuple, NoReturn
 
 import msgspec
 
-from rucket.model.errors import CorruptionError, DeviceError, EncryptionKeyError
+from rucket.model.errors import CorruptionError, DeviceError, EncryptionKeyError, MissingBlobError
 from rucket.model.names import BlobId
 from rucket.model.region_messages import (
     CHANGES_PER_BATCH_MAX,
@@ -24,6 +26,7 @@ from rucket.model.region_messages import (
     SentRemoval,
     SentVersion,
 )
+from rucket.service.geo.pending import PendingVersion
 from rucket.service.geo.sent_users import deletion_of_previous_users, sent_user
 from rucket.service.identity.key_wrapping import export_entity
 from rucket.service.identity.sealed_secrets import sealer_of
@@ -63,7 +66,9 @@ SMALL_SIZE_BYTES_MAX: Final = 1024 * 1024
 _BATCH_SIZE_BYTES_MAX: Final = 4 * 1024 * 1024
 _ROW_SIZE_BYTES: Final = 500
 
-_logger = logging.getLogger(__name__)
+READ_ERRORS: Final = (CorruptionError, DeviceError, FileNotFoundError)
+MOVES_MAX: Final = 3
+"""How often a read follows a version to new blobs before it reports the version as unreadable."""
 
 
 class LargeVersion(NamedTuple):
@@ -75,6 +80,17 @@ class LargeVersion(NamedTuple):
     batch: Batch
     content: Content
 
+    def as_pending(self, reason: str) -> PendingVersion:
+        """Describes the version as undelivered."""
+        return _as_pending(self.batch.buckets, self.batch.changes[0], reason)
+
+
+class Unreadable(NamedTuple):
+    """A version that exists, but whose data or data key cannot be read."""
+
+    version: PendingVersion
+    error: OperatingError
+
 
 class OutgoingBatch(NamedTuple):
     """A batch of messages built from a list of changes.
@@ -83,12 +99,23 @@ class OutgoingBatch(NamedTuple):
         contents: The content of each message's version, or None if the message has no data.
         sources: The index of the change from which each message was built.
         change_count: The number of changes that these messages cover.
+        unreadable: The versions among those changes that have no message and still have to be sent.
     """
 
     batch: Batch
     contents: list[Content | None]
     sources: list[int]
     change_count: int
+    unreadable: tuple[Unreadable, ...] = ()
+
+    def check_complete(self) -> None:
+        """Raises the error of the first unreadable version, if any."""
+        if self.unreadable:
+            raise self.unreadable[0].error
+
+    def as_pending(self, index: int, reason: str) -> PendingVersion:
+        """Describes the version at `index` as undelivered."""
+        return _as_pending(self.batch.buckets, self.batch.changes[index], reason)
 
     def is_small(self, index: int) -> bool:
         """Returns whether a version's data is small enough to include in a batch."""
@@ -113,9 +140,6 @@ class OutgoingChanges:
     Args:
         index: A dedicated reader.
         sealing_key: The key that encrypts the stored secret access keys.
-
-    Attributes:
-        unreadable_count: The number of versions that were skipped because they were unreadable.
     """
 
     def __init__(
@@ -131,14 +155,6 @@ class OutgoingChanges:
         self._blobs = blobs
         self._encryption = encryption
         self._sealing_key = sealing_key
-        self.unreadable_count = 0
-
-    def record_unreadable(self, error: OperatingError) -> None:
-        """Records that a version is unreadable, so that it does not block later changes."""
-        self.unreadable_count += 1
-        _logger.error(
-            "cannot replicate an object version to other regions: %s. Run `rucket verify`", error
-        )
 
     def build_batch(self, changes: Sequence[Change], *, with_data: bool) -> OutgoingBatch:
         """Builds messages for as many changes as fit in a batch. Deleted versions are skipped."""
@@ -150,34 +166,53 @@ class OutgoingChanges:
                 count += 1
                 if builder.size_bytes > _BATCH_SIZE_BYTES_MAX or len(builder.sent) > _CHANGES_MAX:
                     break
-        sent = [
-            self._attach_data(each, content, with_data=with_data)
-            for each, content in zip(builder.sent, builder.contents, strict=True)
-        ]
-        included = [index for index, each in enumerate(sent) if each is not None]
-        batch = Batch(
-            self._region,
-            tuple(builder.buckets.values()),
-            tuple(each for each in sent if each is not None),
+        buckets = tuple(builder.buckets.values())
+        included: dict[int, SentChange] = {}
+        unreadable = []
+        for index, (sent, content) in enumerate(zip(builder.sent, builder.contents, strict=True)):
+            try:
+                message = self._attach_data(buckets, sent, content, with_data=with_data)
+            except (CorruptionError, DeviceError, EncryptionKeyError) as error:
+                unreadable.append(Unreadable(_as_pending(buckets, sent, str(error)), error))
+                continue
+            if message is not None:
+                included[index] = message
+        return OutgoingBatch(
+            Batch(self._region, buckets, tuple(included.values())),
+            [builder.contents[index] for index in included],
+            [builder.sources[index] for index in included],
+            count,
+            tuple(unreadable),
         )
-        contents = [builder.contents[index] for index in included]
-        return OutgoingBatch(batch, contents, [builder.sources[index] for index in included], count)
 
     def _attach_data(
-        self, sent: SentChange, content: Content | None, *, with_data: bool
+        self,
+        buckets: Sequence[BucketState],
+        sent: SentChange,
+        content: Content | None,
+        *,
+        with_data: bool,
     ) -> SentChange | None:
+        """Returns the complete message, or None if the version has been deleted in the meantime."""
         if content is None or not isinstance(sent, SentVersion):
             return sent
-        try:
-            sent = self.with_key(sent)
-            if not with_data or size_of(content) > SMALL_SIZE_BYTES_MAX:
-                return sent
-            return msgspec.structs.replace(sent, data=self.read(content))
-        except FileNotFoundError:
-            return None  # The version was replaced or deleted, and that change will be sent later.
-        except (CorruptionError, DeviceError, EncryptionKeyError) as error:
-            self.record_unreadable(error)
-            return None
+        sent = self.with_key(sent)
+        if not with_data or size_of(content) > SMALL_SIZE_BYTES_MAX:
+            return sent
+        move_count = 0
+        while content is not None:
+            try:
+                return msgspec.structs.replace(sent, data=self.read(content))
+            except READ_ERRORS as error:
+                current = self.reread(_as_pending(buckets, sent, "").change)
+                if current == content or move_count == MOVES_MAX:
+                    raise_unreadable(sent.key, error)
+                content, move_count = current, move_count + 1
+        return None
+
+    def reread(self, change: VersionChange) -> Content | None:
+        """Returns the current content of a version, or None if the version no longer exists."""
+        return current_content(self._index, change)
 
     def with_key(self, sent: SentVersion) -> SentVersion:
         """Attaches the unwrapped data key to an SSE-S3 version.
@@ -195,7 +230,7 @@ class OutgoingChanges:
         """Reads all stored bytes of a small object, without decrypting them.
 
         Raises:
-            FileNotFoundError: A blob has been deleted, along with the row that referenced it.
+            FileNotFoundError: A blob is missing. The version may still exist.
         """
         if content.inline is not None:
             return content.inline
@@ -223,6 +258,29 @@ This is half the maximum batch size, because a single change can produce several
 def size_of(content: Content) -> int:
     """Returns the stored size of the content."""
     return len(content.inline or b"") + sum(extent.size_bytes for extent in content.extents)
+
+
+def current_content(index: IndexReader, change: VersionChange) -> Content | None:
+    """Returns the content of a version in a new snapshot, or None if the version is not there."""
+    with index.snapshot() as snapshot:
+        found = find_changed_versions(snapshot, change)
+    return found[0][1] if found else None
+
+
+def raise_unreadable(key: str, error: Exception) -> NoReturn:
+    """Raises the read error of a version that still exists, as an `OperatingError`."""
+    if isinstance(error, FileNotFoundError):
+        raise MissingBlobError(f"object {key}", error) from error
+    raise error
+
+
+def _as_pending(buckets: Sequence[BucketState], sent: SentChange, reason: str) -> PendingVersion:
+    assert isinstance(sent, SentVersion), "only object versions can be pending"
+    bucket, metadata = buckets[sent.bucket].bucket, sent.metadata
+    assert bucket is not None, "a version is sent with its bucket"
+    return PendingVersion(
+        bucket.bucket_id, bucket.name, sent.key, name_of(metadata), metadata.size_bytes, reason
+    )
 
 
 class _BatchBuilder:

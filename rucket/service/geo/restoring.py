@@ -16,12 +16,10 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Final
 
 import msgspec
-from typing_extensions import override
 
 from rucket.model.errors import (
     ConfigurationError,
     CorruptionError,
-    EncryptionKeyError,
 )
 from rucket.model.records import Record
 from rucket.model.region_messages import (
@@ -56,12 +54,12 @@ from rucket.state.rules.stream_rules import stream_note
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
 
-    from rucket.model.errors import OperatingError
     from rucket.model.region_messages import Batch, SentChange
     from rucket.ports.blobs import ReadableBlobs
     from rucket.ports.index import IndexReader
     from rucket.service.context import ServiceContext
     from rucket.service.geo.outgoing import LargeVersion, OutgoingBatch
+    from rucket.service.geo.pending import PendingVersion
     from rucket.service.geo.sending import Piece
     from rucket.state.changes import Change
 
@@ -128,20 +126,6 @@ class RestoreReport:
     problems: list[str] = field(default_factory=list)
 
 
-class _BackupChanges(OutgoingChanges):
-    """Reads the changes from a backup. A missing master key aborts the restore."""
-
-    def __init__(self, source: RestoreSource, context: ServiceContext) -> None:
-        super().__init__("", source.index, source.blobs, context.encryption, source.sealing_key)
-        self.problems: list[str] = []
-
-    @override
-    def record_unreadable(self, error: OperatingError) -> None:
-        if isinstance(error, EncryptionKeyError):
-            raise error
-        self.problems.append(str(error))
-
-
 class Restore:
     """Restores the entire contents of a backup into a cluster.
 
@@ -156,7 +140,9 @@ class Restore:
         self._source = source
         self._progress = progress
         self._incoming = IncomingChanges(context)
-        self._changes = _BackupChanges(source, context)
+        self._changes = OutgoingChanges(
+            "", source.index, source.blobs, context.encryption, source.sealing_key
+        )
         self._report = RestoreReport()
 
     async def run(self) -> RestoreReport:
@@ -254,9 +240,13 @@ class Restore:
         committed(await self._context.commits.commit(command))
 
     async def _restore(self, changes: Sequence[Change]) -> None:
-        backup_changes, report = self._changes, self._report
+        report = self._report
         while changes:
             outgoing = await self._context.tasks.run_blocking(self._build_batch, changes)
+            for version, error in outgoing.unreadable:
+                if not isinstance(error, CorruptionError):
+                    raise error  # The next run can restore the version, given its master key.
+                self._record_skipped(version)
             small = [index for index in range(len(outgoing.contents)) if outgoing.is_small(index)]
             sent = await self._attach_data(outgoing, small)
             await self._apply(msgspec.structs.replace(outgoing.batch, changes=tuple(sent)))
@@ -267,9 +257,6 @@ class Restore:
             await for_each_concurrently(
                 self._context.tasks, large, self._restore_large, _LARGE_CONCURRENCY
             )
-            report.problems += backup_changes.problems
-            report.left_out_count += len(backup_changes.problems)
-            backup_changes.problems.clear()
             self._progress(report.version_count)
             changes = changes[outgoing.change_count :]
 
@@ -295,14 +282,14 @@ class Restore:
         try:
             data = await self._context.tasks.run_blocking(self._changes.read, content)
         except CorruptionError as error:
-            self._record_skipped(outgoing.batch, sent, error)
+            self._record_skipped(outgoing.as_pending(index, str(error)))
             return None
         return msgspec.structs.replace(sent, data=data)
 
-    def _record_skipped(self, batch: Batch, sent: SentVersion, error: CorruptionError) -> None:
-        name = f"{batch.buckets[sent.bucket].name}/{sent.key}"
-        version_id = sent.metadata.version_id.hex()
-        self._changes.problems.append(f"{name}, version {version_id}: {error}")
+    def _record_skipped(self, skipped: PendingVersion) -> None:
+        name, version_id = f"{skipped.bucket_name}/{skipped.key}", skipped.version.version_id.hex()
+        self._report.problems.append(f"{name}, version {version_id}: {skipped.reason}")
+        self._report.left_out_count += 1
 
     async def _restore_large(self, version: LargeVersion) -> None:
         """Restores a version in pieces, reusing pieces from an interrupted run."""
@@ -330,7 +317,7 @@ class Restore:
         try:
             await for_each_concurrently(context.tasks, missing, restore_piece, _PIECE_CONCURRENCY)
         except CorruptionError as error:
-            self._record_skipped(batch, sent, error)
+            self._record_skipped(version.as_pending(str(error)))
             upload_ref = TRANSFERS_ID, name, state.upload_id
             await context.commits.commit(AbortMultipartUpload(self._new_id(), *upload_ref))
             return

@@ -19,14 +19,17 @@ from rucket.model.errors import (
 )
 from rucket.model.region_messages import Result, SentVersion, UploadRequest
 from rucket.service.geo.incoming import upload_name
+from rucket.service.geo.outgoing import MOVES_MAX, READ_ERRORS, current_content, raise_unreadable
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator
+    from collections.abc import Callable, Iterator
 
     from rucket.model.records import Content, ObjectMetadata, StreamPosition
+    from rucket.ports.index import IndexReader
     from rucket.ports.regions import PeerRegion
     from rucket.ports.tasks import Task, Tasks
     from rucket.service.geo.outgoing import LargeVersion, OutgoingBatch, OutgoingChanges
+    from rucket.service.geo.pending import PendingVersion
 
 CONCURRENT_TRANSFERS_MAX: Final = 3
 WAITING_MAX: Final = 1000
@@ -76,9 +79,20 @@ async def send_pieces(
 
 
 async def send_in_pieces(
-    tasks: Tasks, outgoing: OutgoingChanges, peer: PeerRegion, version: LargeVersion
+    tasks: Tasks,
+    outgoing: OutgoingChanges,
+    peer: PeerRegion,
+    version: LargeVersion,
+    index: IndexReader | None = None,
 ) -> None:
     """Sends a version in pieces, skipping pieces that have already arrived.
+
+    If the version's blobs are replaced, the transfer continues from the new blobs. The pieces
+    remain valid, because a replacement keeps the size and the bytes of every extent.
+
+    Args:
+        index: The event loop's reader. Required if another thread may be using the reader of
+            `outgoing`.
 
     Raises:
         FileNotFoundError: The version has been deleted locally.
@@ -86,8 +100,22 @@ async def send_in_pieces(
     """
     (sent,) = version.batch.changes
     assert isinstance(sent, SentVersion), "only object versions have data"
-    sender = version.batch.region
-    upload_id = await send_pieces(tasks, outgoing, peer, sent.metadata, version.content, sender)
+    sender, content, move_count = version.batch.region, version.content, 0
+    while True:
+        try:
+            upload_id = await send_pieces(tasks, outgoing, peer, sent.metadata, content, sender)
+            break
+        except READ_ERRORS as error:
+            change = version.as_pending("").change
+            if index is None:
+                current = await tasks.run_blocking(outgoing.reread, change)
+            else:
+                current = current_content(index, change)
+            if current is None:
+                raise FileNotFoundError(sent.key) from error
+            if current == content or move_count == MOVES_MAX:
+                raise_unreadable(sent.key, error)
+            content, move_count = current, move_count + 1
     completed = msgspec.structs.replace(sent, upload_id=upload_id)
     batch = msgspec.structs.replace(version.batch, changes=(completed,))
     response = await tasks.run_blocking(peer.send_changes, batch)
@@ -103,9 +131,23 @@ class _Upload(NamedTuple):
 
 
 class Uploads:
-    """Manages the transfers of versions that are sent in pieces."""
+    """Manages the transfers of versions that are sent in pieces.
 
-    def __init__(self, tasks: Tasks, outgoing: OutgoingChanges, peer: PeerRegion) -> None:
+    Args:
+        index: The event loop's reader.
+        skip: Takes over an unreadable version before its transfer stops holding back the position.
+    """
+
+    def __init__(
+        self,
+        tasks: Tasks,
+        outgoing: OutgoingChanges,
+        peer: PeerRegion,
+        index: IndexReader,
+        skip: Callable[[PendingVersion], None],
+    ) -> None:
+        self._index = index
+        self._skip = skip
         self._tasks = tasks
         self._outgoing = outgoing
         self._peer = peer
@@ -149,9 +191,11 @@ class Uploads:
 
     async def _run(self, number: int, upload: _Upload) -> None:
         try:
-            await send_in_pieces(self._tasks, self._outgoing, self._peer, upload.version)
+            await send_in_pieces(
+                self._tasks, self._outgoing, self._peer, upload.version, self._index
+            )
         except (CorruptionError, DeviceError, EncryptionKeyError) as error:
-            self._outgoing.record_unreadable(error)
+            self._skip(upload.version.as_pending(str(error)))
         except OperatingError as error:
             self._error = error
             return  # The transfer counts as pending until the stream rewinds.

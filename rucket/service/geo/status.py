@@ -12,10 +12,12 @@ from rucket.model.errors import LogPositionLostError
 from rucket.model.hlc import physical_ms_of
 from rucket.ports.index import Table
 from rucket.service.geo.full_sync import FullSync
+from rucket.service.geo.pending import COUNTED_MAX, PendingBacklog, pending_backlog
 from rucket.service.geo.stream_notes import (
     FULL_SYNC_KEY,
     STATE_KEY,
     STREAM_PREFIX,
+    WITHHELD_KEY,
     StreamState,
     decode_state,
 )
@@ -37,6 +39,7 @@ _COUNTED_MAX: Final = 10_000
 _READ_SIZE_BYTES_MAX: Final = 4 * 1024 * 1024
 _CONFLICTS_COUNTED_MAX: Final = 10_000
 _MS_PER_S: Final = 1000
+_WITHHELD: Final = "Some identity records or settings are withheld until that region is upgraded"
 
 
 class OtherRegionView(msgspec.Struct, frozen=True):
@@ -50,6 +53,8 @@ class OtherRegionView(msgspec.Struct, frozen=True):
         waiting_bytes: The total size of the undelivered objects.
         sent_objects: The number of changes delivered since the stream began.
         clock_ahead_ms: How far the local clock is ahead of the other region's clock.
+        pending_versions: The number of versions that could not be delivered and are being retried.
+            The lag and the waiting changes include these versions.
     """
 
     name: str
@@ -60,6 +65,7 @@ class OtherRegionView(msgspec.Struct, frozen=True):
     waiting_bytes: int
     sent_objects: int
     clock_ahead_ms: int
+    pending_versions: int = 0
 
 
 class GeoView(msgspec.Struct, frozen=True):
@@ -93,14 +99,14 @@ def _view(context: ServiceContext) -> GeoView:
 class _IndexState(NamedTuple):
     """The stream state read from the index.
 
-    `streams` maps each region to its position, its state, and the time since which it has needed a
-    full sync (0 if none is needed).
+    `streams` maps each region to its position, its state, the time since which it has needed a
+    full sync (0 if none is needed), and its pending versions.
     """
 
     applied: int
     is_joined: bool
     conflict_count: int
-    streams: dict[str, tuple[StreamPosition | None, StreamState, int]]
+    streams: dict[str, tuple[StreamPosition | None, StreamState, int, PendingBacklog]]
 
 
 def _poll(names: Sequence[str], snapshot: ReadSnapshot) -> _IndexState:
@@ -110,19 +116,34 @@ def _poll(names: Sequence[str], snapshot: ReadSnapshot) -> _IndexState:
         state = StreamState("starting") if note is None else decode_state(note)
         full_sync = stream_note(snapshot, STREAM_PREFIX + name, FULL_SYNC_KEY)
         since_hlc = 0 if full_sync is None else FullSync.decode(full_sync).since_hlc
-        streams[name] = stream_position(snapshot, STREAM_PREFIX + name), state, since_hlc
+        pending = pending_backlog(snapshot, STREAM_PREFIX + name)
+        is_withheld = stream_note(snapshot, STREAM_PREFIX + name, WITHHELD_KEY) is not None
+        reasons = state.reason, _WITHHELD if is_withheld else "", _describe_pending(pending)
+        state = msgspec.structs.replace(state, reason=". ".join(filter(None, reasons)))
+        streams[name] = stream_position(snapshot, STREAM_PREFIX + name), state, since_hlc, pending
     conflicts = snapshot.scan(Table.CONFLICTS, b"", None, _CONFLICTS_COUNTED_MAX)
     applied, _ = applied_position(snapshot)
     return _IndexState(applied, bool(joined_region_name(snapshot)), len(conflicts), streams)
 
 
+def _describe_pending(pending: PendingBacklog) -> str:
+    oldest, count = pending.oldest, pending.version_count
+    if oldest is None:
+        return ""
+    amount = "1 version is" if count == 1 else f"{count:,} versions are"
+    return (
+        f"{'At least ' if count == COUNTED_MAX else ''}{amount} pending and will be retried. The "
+        f"oldest is {oldest.bucket_name}/{oldest.key}: {oldest.reason}"
+    )
+
+
 def _describe(context: ServiceContext, index_state: _IndexState, log: LogReader) -> GeoView:
     now_ms = context.clock.wall_ms()
     regions = []
-    for name, (position, state, sync_since_hlc) in index_state.streams.items():
+    for name, (position, state, sync_since_hlc, pending) in index_state.streams.items():
         count, size_bytes, since_ms = _measure_backlog(log, position, index_state.applied)
         found_ms = [since_ms] if count else []
-        found_ms += [physical_ms_of(sync_since_hlc)] if sync_since_hlc else []
+        found_ms += [physical_ms_of(hlc) for hlc in (sync_since_hlc, pending.oldest_hlc) if hlc]
         lag_s = max(0.0, (now_ms - min(found_ms, default=now_ms)) / _MS_PER_S)
         regions.append(
             OtherRegionView(
@@ -130,10 +151,11 @@ def _describe(context: ServiceContext, index_state: _IndexState, log: LogReader)
                 state.state,
                 state.reason,
                 round(lag_s, 3),
-                count,
-                size_bytes,
+                count + pending.version_count,
+                size_bytes + pending.size_bytes,
                 state.sent_count,
                 state.ahead_ms,
+                pending_versions=pending.version_count,
             )
         )
     return GeoView(

@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING
 
 import msgspec
 
+from rucket.service.geo.pending import pending_versions
 from rucket.service.geo.stream_notes import FULL_SYNC_KEY, SENT_KEY, STREAM_PREFIX
 from rucket.state.rules.stream_rules import stream_note, stream_position
 
@@ -27,7 +28,7 @@ if TYPE_CHECKING:
 def replicated_from_region(snapshot: Snapshot, other_regions: Sequence[str]) -> dict[str, int]:
     """Returns, per region, the timestamp up to which that region has received all local changes.
 
-    Regions in a full sync are omitted.
+    Regions in a full sync are omitted. The timestamp stays below the oldest pending version.
     """
     found = {}
     for name in other_regions:
@@ -36,7 +37,8 @@ def replicated_from_region(snapshot: Snapshot, other_regions: Sequence[str]) -> 
             position is not None
             and stream_note(snapshot, STREAM_PREFIX + name, FULL_SYNC_KEY) is None
         ):
-            found[name] = position.hlc
+            oldest = pending_versions(snapshot, STREAM_PREFIX + name, 1)
+            found[name] = min([position.hlc, *(max(0, each.version.hlc - 1) for each in oldest)])
     return found
 
 

@@ -181,6 +181,9 @@ class StreamCounts:
     def is_behind_by(self, region: str, record_count: int, lag_s: float) -> None:
         """See `RegionMetrics.is_behind_by`."""
 
+    def has_pending(self, region: str, version_count: int) -> None:
+        """See `RegionMetrics.has_pending`."""
+
     def clock_differs(self, region: str, ahead_ms: int) -> None:
         """See `RegionMetrics.clock_differs`."""
 

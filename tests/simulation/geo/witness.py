@@ -9,6 +9,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from rucket.ports.index import Table
+from rucket.service.geo.pending import is_pending
 from rucket.service.geo.stream_notes import FULL_SYNC_KEY, STREAM_PREFIX
 from rucket.state.changes import (
     BucketChange,
@@ -192,6 +193,8 @@ class RegionWitness(EventWitness):
         if any(name_of(metadata) in each.replaced for each in (self, *self.peers.values())):
             return True
         here, there = self._rows, self.peers[other]._rows
+        if is_pending(here, STREAM_PREFIX + other, change.bucket_id, change.key, name_of(metadata)):
+            return True
         ours, bucket = (find_bucket(rows, change.bucket_name) for rows in (here, there))
         is_renamed = ours is None or ours.bucket_id != change.bucket_id  # and told anew
         if is_renamed or self._clashes(change.bucket_name, other):

@@ -1,0 +1,205 @@
+"""Records and retries the versions that a region stream could not deliver.
+
+Each version becomes a durable note (`rucket.service.geo.pending`), so it does not block later
+changes. Nodes of an earlier release would ignore those notes. Until the upgrade is finalized, the
+stream therefore records that it owes the other region a full sync, which every release resumes.
+"""
+
+from __future__ import annotations
+
+import logging
+import math
+from functools import partial
+from typing import TYPE_CHECKING, Final
+
+from rucket.model.errors import RegionRejectedError
+from rucket.service.commits import committed, new_commit_id
+from rucket.service.geo.delivery import MERGED
+from rucket.service.geo.full_sync import FullSync
+from rucket.service.geo.pending import (
+    PENDING_FROM_VERSION,
+    PendingBacklog,
+    pending_backlog,
+    pending_note,
+    pending_versions,
+)
+from rucket.service.geo.sending import Uploads
+from rucket.state.cluster_version import cluster_version
+from rucket.state.commands import NoteStream, StreamNote
+from rucket.state.rows import applied_position
+from rucket.state.rules.stream_rules import stream_note
+
+if TYPE_CHECKING:
+    from collections.abc import Awaitable, Callable, Sequence
+
+    from rucket.jobs.region_replication import StreamPorts
+    from rucket.ports.index import Snapshot
+    from rucket.service.geo.pending import PendingVersion
+    from rucket.state.changes import Change
+
+_PAGE_SIZE: Final = 100
+_LOGGED_PER_PAGE_MAX: Final = 3
+_PAUSE_S_MIN: Final = 1.0
+_PAUSE_S_MAX: Final = 30.0
+_SYNC_PAUSE_S_MAX: Final = 10 * 60.0
+_MEASURE_INTERVAL_S: Final = 1.0
+
+_logger = logging.getLogger(__name__)
+
+
+class Retries:
+    """Tracks the undelivered versions of one stream.
+
+    Args:
+        send: Sends changes, and queues the large versions in the given transfers.
+
+    Attributes:
+        backlog: The stored pending versions, as of the last measurement.
+        owed_sync: The full sync that must be stored in place of the running sync's progress.
+    """
+
+    def __init__(
+        self,
+        ports: StreamPorts,
+        stream: str,
+        send: Callable[[Sequence[Change], Uploads], Awaitable[None]],
+    ) -> None:
+        self._ports = ports
+        self._clock = ports.gateway.clock
+        self._stream = stream
+        self._send = send
+        self.backlog = PendingBacklog()
+        self.owed_sync: FullSync | None = None
+        self._skipped: list[PendingVersion] = []
+        self._uploads = self.new_uploads()
+        self._page: list[PendingVersion] = []
+        self._after = b""
+        self._due_s = self._sync_due_s = self._measured_at_s = -math.inf
+        self._pause_s = self._sync_pause_s = _PAUSE_S_MIN
+
+    def new_uploads(self) -> Uploads:
+        """Returns a queue of transfers whose unreadable versions are retried by this object."""
+        ports = self._ports
+        return Uploads(ports.tasks, ports.outgoing, ports.other, ports.gateway.index, self.skip)
+
+    def reset(self) -> None:
+        """Discards the in-memory state, because the stream returns to its committed progress."""
+        self._uploads.cancel()
+        self._skipped, self._page, self.owed_sync = [], [], None
+        self._measured_at_s = -math.inf
+
+    def skip(self, version: PendingVersion) -> None:
+        """Adds an undelivered version. Call `record` before storing progress that passes it."""
+        self._skipped.append(version)
+
+    async def record(self) -> None:
+        """Commits the skipped versions. Before finalization, sets `owed_sync` instead."""
+        while page := self._skipped[:_PAGE_SIZE]:
+            with self._ports.index.snapshot() as snapshot:
+                has_notes = cluster_version(snapshot) >= PENDING_FROM_VERSION
+                _, applied_hlc = applied_position(snapshot)
+                new = [
+                    each
+                    for each in page
+                    if stream_note(snapshot, self._stream, each.note_key) is None
+                ]
+            for each in new[:_LOGGED_PER_PAGE_MAX]:
+                _logger.error(
+                    "cannot replicate object %s/%s to region %s: %s. The version remains pending "
+                    "and will be retried",
+                    each.bucket_name,
+                    each.key,
+                    self._ports.other.name,
+                    each.reason,
+                )
+            if has_notes:
+                await self._commit(
+                    [pending_note(each.change, each.size_bytes, each.reason) for each in new]
+                )
+            else:
+                self._owe_sync(min(each.version.hlc for each in page), applied_hlc)
+            del self._skipped[: len(page)]
+
+    def _owe_sync(self, since_hlc: int, applied_hlc: int) -> None:
+        if self.owed_sync is None:
+            self._sync_due_s = self._clock.monotonic_s() + self._sync_pause_s
+            self._sync_pause_s = min(2 * self._sync_pause_s, _SYNC_PAUSE_S_MAX)
+        else:
+            since_hlc = min(since_hlc, self.owed_sync.since_hlc)
+        self.owed_sync = FullSync(since_hlc=since_hlc, told_from_hlc=applied_hlc)
+
+    def take_due_sync(self) -> FullSync | None:
+        """Returns the owed full sync once it is due. The caller must then run that sync."""
+        if self._clock.monotonic_s() < self._sync_due_s:
+            return None
+        due, self.owed_sync = self.owed_sync, None
+        return due
+
+    def measure(self, snapshot: Snapshot) -> None:
+        """Updates `backlog` and its metric."""
+        previous, self.backlog = self.backlog, pending_backlog(snapshot, self._stream)
+        self._measured_at_s = self._clock.monotonic_s()
+        if self.backlog.version_count != previous.version_count:
+            self._ports.observer.has_pending(self._ports.other.name, self.backlog.version_count)
+
+    async def step(self) -> bool:
+        """Retries a page of pending versions, if one is due. Returns whether any were resolved."""
+        await self.record()
+        now_s = self._clock.monotonic_s()
+        if now_s - self._measured_at_s >= _MEASURE_INTERVAL_S:
+            await self._ports.tasks.run_blocking(self._ports.index.read, self.measure)
+        try:
+            self._uploads.check()
+            if not self._page and not self.backlog.version_count:
+                self._pause_s, self._due_s, self._after = _PAUSE_S_MIN, now_s, b""
+            elif not self._page and now_s >= self._due_s:
+                await self._send_page()
+            return bool(self._page) and self._uploads.is_idle and await self._resolve_page()
+        except RegionRejectedError:
+            self._pause()  # The stream must advance between the attempts.
+            raise
+
+    def _pause(self) -> None:
+        self._due_s = self._clock.monotonic_s() + self._pause_s
+        self._pause_s = min(2 * self._pause_s, _PAUSE_S_MAX)
+
+    async def _send_page(self) -> None:
+        with self._ports.index.snapshot() as snapshot:
+            self._page = pending_versions(snapshot, self._stream, _PAGE_SIZE, self._after)
+        if len(self._page) == _PAGE_SIZE:
+            self._after = self._page[-1].note_key
+        else:
+            self._after = b""
+            self._pause()
+        await self._send([each.change for each in self._page], self._uploads)
+
+    async def _resolve_page(self) -> bool:
+        """Deletes the notes of the versions whose current state the other region confirms.
+
+        A finished transfer is not enough, because the version may have changed in the meantime.
+        """
+        ports, resolved = self._ports, []
+        page, self._page = self._page, []
+        while page:
+            changes = [each.change for each in page]
+            sent = await ports.tasks.run_blocking(
+                partial(ports.outgoing.build_batch, changes, with_data=False)
+            )
+            unconfirmed = {each.version.change for each in sent.unreadable}
+            if sent.batch.changes:
+                response = await ports.tasks.run_blocking(ports.other.send_changes, sent.batch)
+                results = zip(sent.sources, response.results, strict=True)
+                unconfirmed |= {changes[source] for source, each in results if each not in MERGED}
+            covered, page = page[: sent.change_count], page[sent.change_count :]
+            resolved += [each for each in covered if each.change not in unconfirmed]
+        await self._commit([StreamNote(each.note_key, None) for each in resolved])
+        return bool(resolved)
+
+    async def _commit(self, notes: Sequence[StreamNote]) -> None:
+        if not notes:
+            return
+        context = self._ports.gateway
+        command = NoteStream(new_commit_id(context), self._stream, None, tuple(notes))
+        committed(await context.commits.commit(command))
+        if self.backlog.version_count <= _PAGE_SIZE:
+            self._ports.index.read(self.measure)

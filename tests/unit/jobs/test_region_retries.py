@@ -1,0 +1,223 @@
+"""A region never reports a version as replicated unless the other region has it."""
+
+import random
+
+import pytest
+
+from rucket.jobs.stream_backlog import BacklogWatch
+from rucket.model.configurations import PLACEMENT, BucketPlacement, encode_configuration
+from rucket.model.errors import (
+    CommitUnknownError,
+    CorruptionError,
+    DeviceUnavailableError,
+    OverloadedError,
+    RegionUnreachableError,
+)
+from rucket.model.key_messages import ObjectRef
+from rucket.service.geo.global_writes import GlobalWrites
+from rucket.service.geo.key_sync import KeySync
+from rucket.service.geo.peers import Peer
+from rucket.service.geo.watermarks import replicated_from_region
+from rucket.state.commands import DeleteObject, PutBucketConfiguration
+from tests.unit.jobs.region_pair import LARGE, SMALL, run_pair
+
+UNMOUNTED = DeviceUnavailableError("the device is not mounted")
+ERRORS = UNMOUNTED, FileNotFoundError("blob"), CorruptionError("blob", "checksum mismatch")
+each_size = pytest.mark.parametrize("size_bytes", [SMALL, LARGE])
+each_version = pytest.mark.parametrize("version", [5, 6])
+
+
+@each_size
+@pytest.mark.parametrize("move_count", [1, 6])
+def test_a_version_is_sent_although_its_blob_is_replaced(size_bytes, move_count):
+    async def scenario(pair):
+        pair.put("key", size_bytes)
+        pair.before_read = [lambda: pair.move("key")] * move_count
+        await pair.run()
+        assert pair.peer.objects == pair.objects
+        assert await pair.claims_no_lag()
+
+    run_pair(scenario)
+
+
+@each_size
+@each_version
+@pytest.mark.parametrize("error", ERRORS, ids=lambda error: type(error).__name__)
+@pytest.mark.parametrize("source", ["log", "full sync"])
+def test_an_unreadable_version_stays_pending_across_restarts(size_bytes, version, error, source):
+    async def scenario(pair):
+        _, hlc = pair.put("key", size_bytes)
+        pair.put("later")
+        pair.errors["key"] = error
+        if source == "full sync":
+            pair.truncate_log()
+        for _ in range(2):
+            await pair.run()
+            assert list(pair.peer.objects) == ["later"]
+            assert pair.status("key") == "PENDING"
+            assert (await pair.view()).lag_s > 0
+            assert pair.gauges.lag_s > 0
+            assert replicated_from_region(pair.index, ["eu"]).get("eu", 0) < hlc
+            pair.restart()
+        pair.errors.clear()
+        await pair.run()
+        assert pair.peer.objects == pair.objects
+        assert pair.status("key") == "COMPLETED"
+        assert await pair.claims_no_lag()
+        assert (pair.gauges.lag_s, pair.gauges.pending_count) == (0, 0)
+
+    run_pair(scenario, version)
+
+
+def test_every_node_reports_a_pending_version_until_it_is_deleted():
+    async def scenario(pair):
+        pair.put("key")
+        pair.put("later")
+        pair.errors["key"] = UNMOUNTED
+        await pair.run()
+        view = await pair.view()
+        assert (view.pending_versions, view.waiting_records, view.waiting_bytes) == (1, 1, SMALL)
+        assert "bucket/key: the device is not mounted" in view.reason
+        assert pair.status("later") == "COMPLETED"
+        pair.restart()
+        await BacklogWatch(pair.context, pair.node.tasks, pair.stream, pair).check()
+        assert (pair.gauges.pending_count, pair.gauges.record_count) == (1, 1)
+        assert pair.gauges.lag_s > 0
+        pair.apply(DeleteObject, 1, "key", bucket_name="bucket")
+        await pair.run()
+        assert await pair.claims_no_lag()
+
+    run_pair(scenario)
+
+
+def test_versions_that_remain_unreadable_do_not_starve_the_others():
+    async def scenario(pair):
+        for number in range(250):
+            pair.put(str(number))
+            pair.errors[str(number)] = UNMOUNTED
+        await pair.run(5)
+        del pair.errors["249"]
+        await pair.run(15)
+        assert list(pair.peer.objects) == ["249"]
+        assert pair.gauges.pending_count == 249
+
+    run_pair(scenario)
+
+
+def test_a_transfer_is_repeated_after_a_transient_local_error():
+    async def scenario(pair):
+        pair.put("key", LARGE)
+        pair.errors["key"] = OverloadedError("too many open files")
+        await pair.run(10)
+        pair.errors.clear()
+        await pair.run()
+        assert pair.peer.objects == pair.objects
+
+    run_pair(scenario)
+
+
+def test_an_emptied_region_is_filled_although_the_sender_crashes_at_the_start():
+    async def scenario(pair):
+        pair.put("key")
+        await pair.run()
+        pair.peer.wipe()
+        pair.fails_commit = lambda: pair.peer.heard is not None
+        await pair.run(1)
+        pair.fails_commit = lambda: False
+        pair.restart()
+        await pair.run()
+        assert pair.peer.objects == pair.objects
+
+    run_pair(scenario)
+
+
+def test_a_region_that_returns_empty_between_two_handshakes_is_filled():
+    async def scenario(pair):
+        pair.put("before")
+        await pair.run()
+        pair.peer.wipe()
+        pair.put("after")
+        await pair.run(1, step_ms=500)
+        await pair.run()
+        assert pair.peer.objects == pair.objects
+
+    run_pair(scenario)
+
+
+@each_version
+@pytest.mark.parametrize("seed", range(15))
+def test_claims_hold_amid_random_faults(seed, version):
+    choices = random.Random(seed)
+
+    async def scenario(pair):
+        pair.fails_commit = lambda: choices.random() < 0.05
+        for number in range(40):
+            key = str(number)
+            pair.put(key, choices.choice([SMALL, SMALL, LARGE]))
+            match choices.randrange(8):
+                case 0 | 1:
+                    pair.errors[key] = choices.choice(ERRORS)
+                case 2:
+                    pair.before_read.append(lambda key=key: pair.move(key))
+                case 3:
+                    pair.errors.clear()
+                case 4:
+                    pair.restart()
+                case 5:
+                    pair.truncate_log()
+            for _ in range(choices.randrange(15)):
+                await pair.run(1, choices.choice([10, 5000]))
+                for missing in pair.objects.keys() - pair.peer.objects.keys():
+                    assert pair.status(missing) == "PENDING"
+                assert not await pair.claims_no_lag() or len(pair.peer.objects) == number + 1
+        pair.errors.clear()
+        pair.fails_commit = lambda: False
+        await pair.run(150)
+        assert pair.peer.objects == pair.objects
+        assert await pair.claims_no_lag()
+
+    run_pair(scenario, version)
+
+
+def _peer_of(pair):
+    return Peer(pair.peer, *[pair.node.tasks] * 3)
+
+
+def _global_writes(pair):
+    placement = encode_configuration(BucketPlacement(consistency="Global"))
+    pair.apply(PutBucketConfiguration, 1, "bucket", PLACEMENT, placement)
+    peers, context = [_peer_of(pair)], pair.context
+    return GlobalWrites(pair.index, pair.outgoing, peers, context.tasks, context.settings)
+
+
+@each_size
+def test_a_global_write_that_cannot_be_read_is_not_acknowledged(size_bytes):
+    async def scenario(pair):
+        pair.errors["key"] = UNMOUNTED
+        with pytest.raises(CommitUnknownError):
+            await _global_writes(pair).replicate(*pair.put("key", size_bytes))
+
+    run_pair(scenario)
+
+
+@each_size
+@pytest.mark.parametrize("action", ["move", "put"])
+def test_a_global_write_waits_for_its_version_or_the_replacement(size_bytes, action):
+    async def scenario(pair):
+        pair.before_read = [lambda: getattr(pair, action)("key")]
+        await _global_writes(pair).replicate(*pair.put("key", size_bytes))
+        assert pair.peer.objects == pair.objects
+
+    run_pair(scenario)
+
+
+def test_pushing_an_unreadable_key_fails():
+    async def scenario(pair):
+        pair.put("key")
+        pair.errors["key"] = UNMOUNTED
+        peer = _peer_of(pair)
+        keys = KeySync(pair.context, pair.outgoing, [peer])
+        with pytest.raises(RegionUnreachableError):
+            await keys.push(peer, "bucket", [ObjectRef("key")])
+
+    run_pair(scenario)

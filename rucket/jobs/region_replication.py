@@ -20,10 +20,11 @@ from __future__ import annotations
 import logging
 import math
 from functools import partial
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import TYPE_CHECKING, Final
 
 import msgspec
 
+from rucket.jobs.region_changes import ChangedRows, read_changes
 from rucket.jobs.region_retries import Retries
 from rucket.jobs.runner import Job, StepResult
 from rucket.jobs.stream_backlog import lag_s
@@ -53,7 +54,6 @@ from rucket.service.region_support import LACKS_IAM_KEY
 from rucket.state.changes import (
     EntityChange,
     changes_of,
-    has_renamed_bucket,
     should_replicate,
 )
 from rucket.state.cluster_version import OLDEST_CLUSTER_VERSION
@@ -61,9 +61,8 @@ from rucket.state.commands import NoteStream, StreamNote, decode_command
 from rucket.state.entity_kinds import KINDS
 from rucket.state.iam.indexing import supports_iam_records
 from rucket.state.iam.kinds import IAM_VERSION
-from rucket.state.outcomes import NOOP_COUNT_MIN, noops_between, oldest_retained
 from rucket.state.rows import applied_position
-from rucket.state.rules.stream_rules import is_stream_command, stream_note, stream_position
+from rucket.state.rules.stream_rules import stream_note, stream_position
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -461,6 +460,7 @@ class RegionStream:
                 "the changes that the region still needs have been removed from the log"
             )
             return 0.0
+        self._report_current_lag(found.before, found.applied)
         if found.has_records:
             await self._send_changes(found.changes, self._uploads, found.before)
             self._position = found.position
@@ -499,47 +499,8 @@ class RegionStream:
         self._next_sync_step = (next_sync,)
         return True
 
-    def _next_changes(self, position: StreamPosition) -> _ChangedRows:
-        """Reads the next log records and returns their deduplicated changes."""
-        after = position.sequence_number
-        with self._ports.index.snapshot() as snapshot:
-            applied, _ = applied_position(snapshot)
-        if applied < after:
-            raise LogPositionLostError(after, applied + 1)
-        if applied == after:
-            self._report_current_lag(position, applied)
-            return _ChangedRows([], position, position)
-        first_known = oldest_retained(applied, NOOP_COUNT_MIN)
-        if after + 1 < first_known:
-            raise LogPositionLostError(after, first_known)
-        entries = self._ports.log.read(after, applied, _READ_SIZE_BYTES_MAX)
-        # Nothing was written between the position and the next record, however long that gap was.
-        before = StreamPosition(after, max(position.hlc, entries[0].hlc - 1))
-        self._report_current_lag(before, applied)
-        changes: dict[Change, None] = {}
-        needs_full_sync = needs_commit = False
-        last = entries[-1]
-        with self._ports.index.snapshot() as snapshot:
-            idle = noops_between(snapshot, entries[0].sequence_number, last.sequence_number)
-            for entry in entries:
-                command = decode_command(entry.payload)
-                if is_stream_command(command):
-                    continue
-                needs_commit = True
-                if entry.sequence_number in idle:
-                    continue
-                if should_replicate(snapshot, command):
-                    changes.update(dict.fromkeys(changes_of(command, entry.hlc)))
-                needs_full_sync |= has_renamed_bucket(snapshot, command, entry.hlc)
-        next_position = StreamPosition(last.sequence_number, last.hlc)
-        return _ChangedRows(
-            list(changes),
-            before,
-            next_position,
-            has_records=True,
-            needs_commit=needs_commit,
-            needs_full_sync=needs_full_sync,
-        )
+    def _next_changes(self, position: StreamPosition) -> ChangedRows:
+        return read_changes(self._ports.index, self._ports.log, position, _READ_SIZE_BYTES_MAX)
 
     # --- Replication lag
 
@@ -624,24 +585,3 @@ class RegionStream:
                 f"region {self._ports.other.name} is not ready to apply the replicated changes yet"
             )
         return [index for index, each in enumerate(response.results) if each is Result.WANTED]
-
-
-class _ChangedRows(NamedTuple):
-    """The rows changed by a batch of log records.
-
-    Attributes:
-        before: The position before the batch.
-        position: The position after the batch.
-        has_records: Whether the batch contains any records.
-        needs_commit: Whether the batch contains anything besides progress records. A progress
-            record must not trigger another progress record, or the stream would never become idle.
-        needs_full_sync: Whether `changes` cannot express everything that changed, so a full sync is
-            needed.
-    """
-
-    changes: list[Change]
-    before: StreamPosition
-    position: StreamPosition
-    has_records: bool = False
-    needs_commit: bool = False
-    needs_full_sync: bool = False

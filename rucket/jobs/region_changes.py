@@ -1,0 +1,89 @@
+"""Reads the log and finds the changed rows that a region stream must send."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, NamedTuple
+
+from rucket.model.errors import LogPositionLostError
+from rucket.model.records import StreamPosition
+from rucket.state.changes import changes_of, has_renamed_bucket, should_replicate
+from rucket.state.commands import decode_command
+from rucket.state.outcomes import NOOP_COUNT_MIN, noops_between, oldest_retained
+from rucket.state.rows import applied_position
+from rucket.state.rules.stream_rules import is_stream_command
+
+if TYPE_CHECKING:
+    from rucket.ports.index import IndexReader
+    from rucket.ports.log import LogReader
+    from rucket.state.changes import Change
+
+
+class ChangedRows(NamedTuple):
+    """The rows changed by a batch of log records.
+
+    Attributes:
+        before: The position before the batch.
+        position: The position after the batch.
+        applied: The sequence number of the last applied record.
+        has_records: Whether the batch contains any records.
+        needs_commit: Whether the batch contains anything besides progress records. A progress
+            record must not trigger another progress record, or the stream would never become idle.
+        needs_full_sync: Whether `changes` cannot express everything that changed, so a full sync is
+            needed.
+    """
+
+    changes: list[Change]
+    before: StreamPosition
+    position: StreamPosition
+    applied: int
+    has_records: bool = False
+    needs_commit: bool = False
+    needs_full_sync: bool = False
+
+
+def read_changes(
+    index: IndexReader, log: LogReader, position: StreamPosition, size_bytes_max: int
+) -> ChangedRows:
+    """Reads the log records after `position` and returns their deduplicated changes.
+
+    Raises:
+        LogPositionLostError: The records are no longer in the log.
+    """
+    after = position.sequence_number
+    with index.snapshot() as snapshot:
+        applied, _ = applied_position(snapshot)
+    if applied < after:
+        raise LogPositionLostError(after, applied + 1)
+    if applied == after:
+        return ChangedRows([], position, position, applied)
+    first_known = oldest_retained(applied, NOOP_COUNT_MIN)
+    if after + 1 < first_known:
+        raise LogPositionLostError(after, first_known)
+    entries = log.read(after, applied, size_bytes_max)
+    # Nothing was written between the position and the next record, however long that gap was.
+    before = StreamPosition(after, max(position.hlc, entries[0].hlc - 1))
+    changes: dict[Change, None] = {}
+    needs_full_sync = needs_commit = False
+    last = entries[-1]
+    with index.snapshot() as snapshot:
+        idle = noops_between(snapshot, entries[0].sequence_number, last.sequence_number)
+        for entry in entries:
+            command = decode_command(entry.payload)
+            if is_stream_command(command):
+                continue
+            needs_commit = True
+            if entry.sequence_number in idle:
+                continue
+            if should_replicate(snapshot, command):
+                changes.update(dict.fromkeys(changes_of(command, entry.hlc)))
+            needs_full_sync |= has_renamed_bucket(snapshot, command, entry.hlc)
+    next_position = StreamPosition(last.sequence_number, last.hlc)
+    return ChangedRows(
+        list(changes),
+        before,
+        next_position,
+        applied,
+        has_records=True,
+        needs_commit=needs_commit,
+        needs_full_sync=needs_full_sync,
+    )

@@ -6,7 +6,14 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from rucket.model.errors import LogPositionLostError
 from rucket.model.records import StreamPosition
-from rucket.state.changes import changes_of, has_renamed_bucket, should_replicate
+from rucket.state.changes import (
+    BucketChange,
+    RemovalChange,
+    VersionChange,
+    changes_of,
+    has_renamed_bucket,
+    should_replicate,
+)
 from rucket.state.commands import decode_command
 from rucket.state.outcomes import NOOP_COUNT_MIN, noops_between, oldest_retained
 from rucket.state.rows import applied_position
@@ -87,3 +94,17 @@ def read_changes(
         needs_commit=needs_commit,
         needs_full_sync=needs_full_sync,
     )
+
+
+def access_changes(changes: list[Change], stalled_at: StreamPosition) -> list[Change]:
+    """Selects the changes to identities and bucket settings, which may overtake a stalled stream.
+
+    Deletions of objects must wait, because they could remove the other region's only copy of data
+    whose replacement has not arrived. Deletions of buckets must wait for those of their objects
+    (see `find_changed_bucket`).
+    """
+    return [
+        BucketChange(change.name, stalled_at.hlc) if isinstance(change, BucketChange) else change
+        for change in changes
+        if not isinstance(change, VersionChange | RemovalChange)
+    ]

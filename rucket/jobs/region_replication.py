@@ -19,12 +19,13 @@ from __future__ import annotations
 
 import logging
 import math
+from contextlib import suppress
 from functools import partial
 from typing import TYPE_CHECKING, Final
 
 import msgspec
 
-from rucket.jobs.region_changes import ChangedRows, read_changes
+from rucket.jobs.region_changes import ChangedRows, access_changes, read_changes
 from rucket.jobs.region_retries import Retries
 from rucket.jobs.runner import Job, StepResult
 from rucket.jobs.stream_backlog import lag_s
@@ -79,6 +80,7 @@ if TYPE_CHECKING:
     from rucket.state.changes import Change
 
 _READ_SIZE_BYTES_MAX: Final = 1024 * 1024
+_READS_AHEAD_MAX: Final = 16
 _COMMIT_INTERVAL_S: Final = 1.0
 _CLOCK_SKEW_NOISE_MS: Final = 100
 _HANDSHAKE_INTERVAL_S: Final = 5.0
@@ -154,6 +156,7 @@ class RegionStream:
         self._state = StreamState("following")
         self._committed: tuple[StreamPosition, StreamState, FullSync | None] | None = None
         self._committed_at_s = 0.0
+        self._read_ahead = _NO_POSITION
         self._has_moved = False
         self._handshake_at_s = 0.0
         self._sent_ms = 0
@@ -210,6 +213,8 @@ class RegionStream:
         except RegionUnreachableError as error:
             return await self._handle_failure("unreachable", str(error))
         except RegionRejectedError as error:
+            with suppress(OperatingError, _ClockAheadError):
+                await self._send_access_changes()
             return await self._handle_failure("refused", str(error))
         except OperatingError:
             self.reset()  # A failed transfer is repeated only from the committed position.
@@ -476,6 +481,25 @@ class RegionStream:
         # A new position reveals if the region is later restored to a state before the retry.
         self._has_moved |= has_retried
         return 0.0 if found.has_records or has_synced or has_retried else _POLL_INTERVAL_S
+
+    async def _send_access_changes(self) -> None:
+        """Sends later changes to identities and bucket settings while the region refuses versions.
+
+        A revocation must not wait until a full disk has free space. The position does not advance,
+        so the stream sends these changes again.
+        """
+        if (stalled_at := self._position) is None:
+            return
+        if self._read_ahead.sequence_number < stalled_at.sequence_number:
+            self._read_ahead = stalled_at
+        for _ in range(_READS_AHEAD_MAX):
+            found = await self._tasks.run_blocking(self._next_changes, self._read_ahead)
+            if not found.has_records:
+                return
+            if changes := access_changes(found.changes, stalled_at):
+                await self._handshake()  # The refusal may have come from the wrong region.
+                await self._send_changes(changes, self._uploads, stalled_at)
+            self._read_ahead = found.position
 
     def _update_state(self) -> None:
         reason = "" if self._retries.owed_sync is None else _OWES_SYNC

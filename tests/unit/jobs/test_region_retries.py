@@ -14,11 +14,19 @@ from rucket.model.errors import (
     RegionUnreachableError,
 )
 from rucket.model.key_messages import ObjectRef
+from rucket.model.records import AccessKey, User
+from rucket.model.region_messages import SentAccessKey, SentBucket
 from rucket.service.geo.global_writes import GlobalWrites
 from rucket.service.geo.key_sync import KeySync
 from rucket.service.geo.peers import Peer
 from rucket.service.geo.watermarks import replicated_from_region
-from rucket.state.commands import DeleteObject, PutBucketConfiguration
+from rucket.state.commands import (
+    DeleteAccessKey,
+    DeleteObject,
+    PutAccessKey,
+    PutBucketConfiguration,
+    PutUser,
+)
 from tests.unit.jobs.region_pair import LARGE, SMALL, run_pair
 
 UNMOUNTED = DeviceUnavailableError("the device is not mounted")
@@ -175,6 +183,27 @@ def test_claims_hold_amid_random_faults(seed, version):
         await pair.run(150)
         assert pair.peer.objects == pair.objects
         assert await pair.claims_no_lag()
+
+    run_pair(scenario, version)
+
+
+@each_size
+@each_version
+def test_a_revocation_overtakes_versions_that_a_full_region_refuses(size_bytes, version):
+    async def scenario(pair):
+        pair.peer.is_full, pair.peer.others = True, []
+        for number in range(10):
+            pair.put(str(number), size_bytes)
+        pair.apply(PutUser, User("alice", "c" * 64, "Alice"), must_be_new=True)
+        pair.apply(PutAccessKey, AccessKey("KEY", "alice", b""))
+        pair.apply(DeleteAccessKey, "alice", "KEY")
+        pair.apply(PutBucketConfiguration, 1, "bucket", "policy", None)
+        await pair.run()
+        assert {SentAccessKey, SentBucket} <= {type(each) for each in pair.peer.others}
+        assert pair.status("0") == "PENDING"
+        pair.peer.is_full = False
+        await pair.run()
+        assert pair.peer.objects == pair.objects
 
     run_pair(scenario, version)
 

@@ -7,7 +7,7 @@
 Each object is written through the normal PUT path on behalf of the S3 log delivery service, which
 needs permission from the target's policy or ACL. These writes are not logged themselves, so a
 bucket can be its own target. A log is normally delivered once, but a crash or a full disk can cause
-a duplicate. Lines are dropped if permission is denied.
+a duplicate. Lines are dropped if permission is denied, but kept after an error of the server.
 
 Source: S3 User Guide, "Enabling Amazon S3 server access logging", and S3 API Reference,
 TargetObjectKeyFormat.
@@ -29,7 +29,15 @@ from rucket.model.configurations import (
     LoggingEnabled,
     find_configuration,
 )
-from rucket.model.errors import EncryptionKeyError, InvalidTargetBucketForLogging, S3Error
+from rucket.model.errors import (
+    DeliveryFailedError,
+    EncryptionKeyError,
+    InternalError,
+    InvalidTargetBucketForLogging,
+    S3Error,
+    ServiceUnavailable,
+    SlowDown,
+)
 from rucket.ports.jobs import JobName
 from rucket.service.authorization.decision import Reason, decide
 from rucket.service.authorization.requester import LOG_DELIVERY_SERVICE, Requester
@@ -124,17 +132,26 @@ class AccessLogDelivery:
         """
         run_blocking = self._context.tasks.run_blocking
         names = await run_blocking(self._spool.completed_files)
+        failure: DeliveryFailedError | None = None
         for name in names:
             age_ms = self._context.clock.wall_ms() - self._spool.started_ms(name)
-            self._observer.waits(max(0, age_ms) / 1000)
+            if failure is None:
+                self._observer.waits(max(0, age_ms) / 1000)
             lines = await run_blocking(self._spool.read, name)
             by_day = await run_blocking(_group, lines)
-            for group, grouped in self._merge(by_day).items():
+            groups = self._merge(by_day)
+            for group, grouped in groups.items():
                 if group not in self._delivered[name]:
-                    await self._deliver(group, grouped)
-                    self._delivered[name].add(group)
-            await run_blocking(self._spool.remove, name)
-            self._delivered.pop(name, None)
+                    try:
+                        await self._deliver(group, grouped)
+                        self._delivered[name].add(group)
+                    except DeliveryFailedError as error:
+                        failure = error  # One target must not delay the other targets.
+            if self._delivered[name].issuperset(groups):
+                await run_blocking(self._spool.remove, name)
+                del self._delivered[name]
+        if failure is not None:
+            raise failure
         self._observer.waits(0)
 
     def _merge(self, by_day: dict[_Group, list[bytes]]) -> dict[_Group, list[bytes]]:
@@ -176,7 +193,11 @@ class AccessLogDelivery:
                 WriteCondition(),
                 await encryption_of_write(request, context, target),
             )
-        except (S3Error, EncryptionKeyError) as error:
+        except (EncryptionKeyError, InternalError, ServiceUnavailable, SlowDown) as error:
+            raise DeliveryFailedError(
+                f"cannot store the access log of bucket {group.bucket}: {error}"
+            ) from error
+        except S3Error as error:
             self._observer.refused(len(lines))
             _logger.warning(
                 "dropped %d access log lines for bucket %s: %s",

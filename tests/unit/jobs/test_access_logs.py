@@ -13,7 +13,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from rucket.jobs.access_logs import AccessLogDelivery
-from rucket.model.errors import StorageFullError
+from rucket.model.errors import EncryptionKeyError, OperatingError, SlowDown, StorageFullError
 from rucket.wire.s3.protocol.request_observer import DeletedKey
 from rucket.wire.s3.server_access_log import ServerAccessLog
 from tests.unit.fakes import NOW_MS, FakeBlobs
@@ -245,6 +245,28 @@ def test_what_may_not_be_delivered_is_dropped_and_what_cannot_waits() -> None:
         await delivery.step()
         assert (counts.delivered_count, counts.refused_count, spool.files) == (101, 1, {})
         assert len(await delivered_keys(setting)) == 2
+
+    run(scenario)
+
+
+@pytest.mark.parametrize("error", [SlowDown(), EncryptionKeyError("00")], ids=["busy", "no key"])
+def test_lines_are_kept_after_a_server_error_and_do_not_block_other_files(error) -> None:
+    class FailingBlobs(FakeBlobs):
+        def store_all(self, *_: object) -> list:
+            raise error
+
+    async def scenario(setting: Setting) -> None:
+        await log_requests(setting)
+        node, counts = setting.node, Counts()
+        (line,) = ServerAccessLog(node.gateway).lines(setting.records.reports[-1:])
+        spool = Spool(line * 100, line)
+        failing = AccessLogDelivery(replace(node.gateway, blobs=FailingBlobs()), spool, counts)
+        with pytest.raises(OperatingError):
+            await failing.step()
+        assert (counts.delivered_count, counts.age_s) == (1, 60)
+
+        await AccessLogDelivery(node.gateway, spool, counts).step()
+        assert (counts.delivered_count, counts.refused_count) == (101, 0)
 
     run(scenario)
 

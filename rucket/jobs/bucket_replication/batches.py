@@ -6,17 +6,22 @@ import logging
 from collections import Counter, deque
 from typing import TYPE_CHECKING, Final
 
-from rucket.jobs.bucket_replication.comparison import Comparison, missing_earlier_versions
+from rucket.jobs.bucket_replication.comparison import (
+    Comparison,
+    MissingVersions,
+    missing_earlier_versions,
+)
 from rucket.jobs.bucket_replication.sender import run_all
 from rucket.model.errors import CorruptionError
-from rucket.service.bucket_replication.notes import PendingComparison, defer_key
+from rucket.model.names import ID_SIZE_BYTES
+from rucket.model.records import NULL_VERSION, VersionName
+from rucket.service.bucket_replication.notes import FailureKey, PendingComparison, defer_key
 from rucket.service.bucket_replication.rules import is_replica, rules_of
 from rucket.service.bucket_replication.targets import (
     ReplicaRefusedError,
     SourceVersion,
     TargetFailedError,
 )
-from rucket.state.object_versions import find_version
 from rucket.state.rows import find_bucket
 
 if TYPE_CHECKING:
@@ -47,10 +52,16 @@ async def send_logged(sender: Sender, change: LoggedChange) -> list[StreamNote] 
     bucket, metadata, destinations = source
     name, changed = (bucket.bucket_id, change.key), change.changed
     missing = None if changed else missing_earlier_versions(sender, *name)
+    # A new tag can make a rule select a version that has never been sent.
+    may_be_new = not changed or (
+        "tags" in changed
+        and not is_replica(metadata)
+        and any(rule.required_tags for rule in destinations.values())
+    )
     if not is_replica(metadata) and sender.lanes.defer_if_large(
-        name, 0 if changed else metadata.size_bytes
+        name, metadata.size_bytes if may_be_new else 0
     ):
-        sent_until_hlc = metadata.hlc if changed else metadata.hlc - 1
+        sent_until_hlc = metadata.hlc - 1 if may_be_new else metadata.hlc
         if missing is not None:
             sent_until_hlc = min(sent_until_hlc, missing.sent_until_hlc)
         pending = PendingComparison(
@@ -63,10 +74,13 @@ async def send_logged(sender: Sender, change: LoggedChange) -> list[StreamNote] 
             sent_until_hlc=sent_until_hlc,
         )
         return [defer_key(bucket.bucket_id, pending)]
+    rules = rules_of(bucket)
+    if changed and may_be_new and rules is not None:
+        tagged = MissingVersions(metadata.hlc - 1, refreshes=True, changed={metadata.hlc: changed})
+        return await Comparison(sender, bucket, change.key, rules, tagged).run(change.hlc)
     if changed:
         return await sender.refresh(bucket, change.key, metadata, destinations, changed)
     notes: list[StreamNote] = []
-    rules = rules_of(bucket)
     if missing is not None and rules is not None:
         comparison = Comparison(sender, bucket, change.key, rules, missing)
         notes = await comparison.run(metadata.hlc - 1)
@@ -176,9 +190,8 @@ class Batch:
         try:
             return await send_logged(self._sender, change)
         except CorruptionError as error:  # This change must not block later changes.
-            self._sender.observer.failed()
             _logger.error("cannot replicate object %s/%s: %s", change.bucket, change.key, error)  # noqa: TRY400
-            return []
+            return self._corruption_notes(change, str(error))
         except TargetFailedError as error:
             number = change.sequence_number
             self._failure_counts[number] = self._failure_counts.get(number, 0) + 1
@@ -186,20 +199,36 @@ class Batch:
                 raise
             return self._failure_notes(change, str(error))
 
+    def _corruption_notes(self, change: LoggedChange, reason: str) -> list[StreamNote]:
+        """Records a failure for every destination, because the version's row may be unreadable."""
+        sender = self._sender
+        with sender.context.index.snapshot() as snapshot:
+            bucket = find_bucket(snapshot, change.bucket)
+        rules = None if bucket is None else rules_of(bucket)
+        spans = [] if rules is None else rules.spans_for(sender.name)
+        # A retry compares the whole key, so the record need not identify an existing version.
+        version = change.version
+        if version is None or version == NULL_VERSION:
+            version = VersionName(change.hlc, bytes(ID_SIZE_BYTES))
+        return [
+            sender.failure_note(
+                FailureKey(change.bucket_id, change.key, version, name), reason, change.changed
+            )
+            for name in sorted({span.rule.destination.parsed_bucket.bucket for span in spans})
+        ]
+
     def _failure_notes(self, change: LoggedChange, reason: str) -> list[StreamNote]:
         """Returns the failure records for a version that has repeatedly failed to replicate.
 
         Recording the failure lets replication skip this version and continue with later changes.
         """
         with self._sender.context.index.snapshot() as snapshot:
-            bucket = find_bucket(snapshot, change.bucket)
-            found = find_version(snapshot, change.bucket_id, change.key, change.version)
-        rules = None if bucket is None else rules_of(bucket)
-        if bucket is None or found is None or rules is None:
+            found = self._sender.find_source(snapshot, change)
+        if found is None:
             return []
-        source = SourceVersion(bucket, change.key, found[0], changed=change.changed)
+        source = SourceVersion(found.bucket, change.key, found.metadata, changed=change.changed)
         return [
             self._sender.failure(source, destination, reason)
-            for destination in rules.for_version(change.key, found[0])
+            for destination in found.destinations
             if destination.target == self._sender.name
         ]

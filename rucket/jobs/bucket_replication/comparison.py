@@ -20,6 +20,7 @@ from typing import TYPE_CHECKING, NamedTuple
 import msgspec
 
 from rucket.jobs.bucket_replication.sender import key_versions, run_all
+from rucket.model.hlc import physical_ms_of
 from rucket.service.bucket_replication.notes import (
     COMPARISON,
     comparisons_of,
@@ -45,10 +46,12 @@ if TYPE_CHECKING:
     from rucket.jobs.bucket_replication.sender import Sender
     from rucket.model.records import BucketInfo, ObjectMetadata, VersionName
     from rucket.model.replication import DestinationBucket, ReplicationRule
+    from rucket.ports.index import Snapshot
     from rucket.service.bucket_replication.notes import PendingComparison
     from rucket.service.bucket_replication.rules import BucketRules
     from rucket.service.bucket_replication.targets import TargetVersion
 
+_RULE_WAIT_MS = 5 * 60 * 1000
 _VERSIONS_PER_PAGE = 100
 _FAILURES_PER_PAGE = 100
 _FAILURES_PER_KEY_MAX = 10_000
@@ -74,9 +77,10 @@ async def scan_next(sender: Sender, until_hlc: int) -> list[StreamNote]:
     """
     with sender.context.index.snapshot() as snapshot:
         comparisons = comparisons_of(snapshot, sender.name)
-        if not comparisons:
+        ready = (each for each in comparisons if not _awaits_rule(sender, snapshot, each[2]))
+        if (first := next(ready, None)) is None:
             return []
-        note_key, bucket_id, pending = comparisons[0]
+        note_key, bucket_id, pending = first
         bucket = find_bucket(snapshot, pending.bucket)
     rules = None if bucket is None or bucket.bucket_id != bucket_id else rules_of(bucket)
     if bucket is None or rules is None:
@@ -103,6 +107,21 @@ async def scan_next(sender: Sender, until_hlc: int) -> list[StreamNote]:
         None if last is None else COMPARISON.encode(msgspec.structs.replace(pending, after=last))
     )
     return [*notes, StreamNote(note_key, progress)]
+
+
+def _awaits_rule(sender: Sender, snapshot: Snapshot, pending: PendingComparison) -> bool:
+    """Returns whether `put_rules` has recorded a comparison, but not yet the rule that needs it.
+
+    In such a record, `since_hlc` is the time of the request and is later than `until_hlc`.
+    """
+    if pending.refreshes or pending.since_hlc <= pending.until_hlc:
+        return False
+    bucket = find_bucket(snapshot, pending.bucket)
+    rules = None if bucket is None else rules_of(bucket)
+    spans = [] if rules is None else rules.spans_for(sender.name)
+    if any(span.since_hlc >= pending.until_hlc for span in spans):
+        return False
+    return sender.context.clock.wall_ms() - physical_ms_of(pending.since_hlc) < _RULE_WAIT_MS
 
 
 async def _next_keys(

@@ -129,6 +129,9 @@ class Follower:
         self._has_taken_over = True  # The previous leader may have sent unrecorded changes.
         self._replicated_buckets: set[int] = set()  # The buckets known to have rules.
         self._removed_rules: list[ChangedRules] = []
+        self._rule_starts: dict[int, set[int]] = {}  # The start times of the known rules.
+        self._written_hlcs: dict[int, int] = {}  # The last change that was read, by bucket ID.
+        self._resumed_hlc = 0
         self._has_changes = False
         self._saved_at_s = 0.0
         self._buckets_scanned_at_s: float | None = None
@@ -151,13 +154,16 @@ class Follower:
         if (
             position != self._committed
         ):  # This is the first step, or another node has been the leader.
+            buckets = await self._scan_buckets()
+            self._sender.lanes.deferred = self._load_deferred_keys()
+            self._rule_starts = {each.bucket_id: self._starts_of(each) for each in buckets}
+            self._written_hlcs, self._resumed_hlc = {}, position.hlc
             self._committed = self._processed = position
             self._entries.clear()
             self._batch, self._has_changes = None, False
             self._has_taken_over = True
             self._removed_rules.clear()
-            self._sender.lanes.deferred = self._load_deferred_keys()
-            if not await self._scan_buckets():
+            if not buckets:
                 await self._end_stream()
                 return 1
         self._report_current_lag(applied, pending_hlc)
@@ -246,34 +252,66 @@ class Follower:
             )
         self._next_hlc = self._entries[0].hlc
         changes: list[LoggedChange] = []
-        while self._entries and len(changes) < BATCH_CHANGES_MAX:
-            entry = self._entries.popleft()
+        entries, self._entries = self._entries, deque()  # After an error, the log is read again.
+        while entries and len(changes) < BATCH_CHANGES_MAX:
+            entry = entries.popleft()
             self._batch_end = StreamPosition(entry.sequence_number, entry.hlc)
             found = logged_change(entry)
             self._has_changes = self._has_changes or not isinstance(found, PositionNote)
             if isinstance(found, LoggedChange):
+                self._written_hlcs[found.bucket_id] = found.hlc
                 if found.bucket_id in self._replicated_buckets:
                     changes.append(found)
             elif isinstance(found, ChangedRules):
-                self._update_rules(found)
+                await self._update_rules(found)
+        self._entries = entries
         self._batch = Batch(self._sender, changes, may_be_delivered=self._has_taken_over)
 
-    def _update_rules(self, changed: ChangedRules) -> None:
+    async def _update_rules(self, changed: ChangedRules) -> None:
         """Updates the set of buckets that have rules."""
         with self._context.index.snapshot() as snapshot:
             bucket = find_bucket(snapshot, changed.bucket)
+        if changed.bucket_id is not None and (
+            bucket is None or bucket.bucket_id != changed.bucket_id
+        ):
+            self._written_hlcs.pop(changed.bucket_id, None)
+            self._rule_starts.pop(changed.bucket_id, None)
         if bucket is not None and rules_of(bucket) is not None:
+            await self._compare_passed_versions(bucket)
             self._replicated_buckets.add(bucket.bucket_id)
             if changed.bucket_id in (None, bucket.bucket_id):
                 return
         if changed.bucket_id in self._replicated_buckets:
             self._removed_rules.append(changed)
 
+    async def _compare_passed_versions(self, bucket: BucketInfo) -> None:
+        """Schedules a comparison if a new rule covers versions that precede the rule in the log.
+
+        A rule applies from the time of its request. The rule is logged later, especially if it
+        comes from another region.
+        """
+        bucket_id, starts = bucket.bucket_id, self._starts_of(bucket)
+        written_hlc = self._written_hlcs.get(bucket_id, self._resumed_hlc)
+        since_hlc = min(starts - self._rule_starts.get(bucket_id, set()), default=written_hlc)
+        if since_hlc < written_hlc:
+            pending = PendingComparison(
+                bucket.name, until_hlc=written_hlc, since_hlc=since_hlc, sent_until_hlc=since_hlc
+            )
+            note = new_comparison(bucket_id, pending, new_commit_id(self._context))
+            await self._commit_progress(None, [note])
+        self._rule_starts[bucket_id] = starts
+
+    def _starts_of(self, bucket: BucketInfo) -> set[int]:
+        rules = rules_of(bucket)
+        spans = [] if rules is None else rules.spans_for(self._sender.name)
+        return {span.since_hlc for span in spans}
+
     async def _schedule_comparisons(
         self, buckets: Sequence[BucketInfo], applied: StreamPosition, *, refreshes: bool
     ) -> None:
         """Skips to the current log position and schedules comparisons for all earlier versions."""
         since_hlc = self._processed.hlc
+        self._rule_starts = {each.bucket_id: self._starts_of(each) for each in buckets}
         notes = [
             new_comparison(
                 bucket.bucket_id,

@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, NamedTuple
 from rucket.model import replication
 from rucket.model.commit_ids import is_unreplicated_id
 from rucket.model.records import VersionName
+from rucket.ports.index import Table
 from rucket.state.causality import REPLICATED_MUTABLE_ATTRIBUTES
 from rucket.state.command_properties import properties_of, unhandled
 from rucket.state.commands import (
@@ -24,9 +25,18 @@ from rucket.state.commands import (
     PutObject,
     decode_command,
 )
+from rucket.state.object_versions import name_of
+from rucket.state.rows import (
+    find_object,
+    name_of_version_row,
+    prefix_end,
+    version_row_key,
+    versions_prefix,
+)
 from rucket.state.rules.stream_rules import is_stream_command
 
 if TYPE_CHECKING:
+    from rucket.ports.index import Snapshot
     from rucket.ports.log import LogEntry
 
 
@@ -35,7 +45,7 @@ class LoggedChange(NamedTuple):
 
     Attributes:
         sequence_number, hlc: The log position and HLC timestamp of the command.
-        version: The affected version, or None for the newest version.
+        version: The affected version, or None for the version that was the newest at `hlc`.
         changed: The attributes modified in place (`REPLICATED_MUTABLE_ATTRIBUTES`). Empty for a new
             version.
     """
@@ -115,3 +125,16 @@ def logged_change(entry: LogEntry) -> LoggedChange | ChangedRules | PositionNote
             return None
         case _:
             raise unhandled(command, "reaches_targets")
+
+
+def affected_version(snapshot: Snapshot, change: LoggedChange) -> VersionName | None:
+    """Returns the version that a change affected, even if the key has been overwritten since."""
+    if change.version is not None:
+        return change.version
+    location = change.bucket_id, change.key
+    current = find_object(snapshot, *location)
+    if current is not None and current.hlc <= change.hlc:
+        return name_of(current)
+    start = version_row_key(*location, VersionName(change.hlc, b""))
+    rows = snapshot.scan(Table.OBJECT_VERSIONS, start, prefix_end(versions_prefix(*location)), 1)
+    return name_of_version_row(rows[0][0])[1] if rows else None

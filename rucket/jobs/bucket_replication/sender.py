@@ -7,6 +7,7 @@ from collections import deque
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, NamedTuple
 
+from rucket.jobs.bucket_replication.logged_changes import affected_version
 from rucket.service.authorization.decision import EMPTY_CONTEXT, Access, decide
 from rucket.service.authorization.requester import Requester
 from rucket.service.bucket_replication.notes import (
@@ -105,7 +106,10 @@ class Sender:
         rules = rules_of(bucket)
         if rules is None or self.name not in rules.targets:
             return None
-        found = find_version(snapshot, bucket.bucket_id, change.key, change.version)
+        version = affected_version(snapshot, change)
+        if version is None:
+            return None
+        found = find_version(snapshot, bucket.bucket_id, change.key, version)
         if found is None:
             return None
         find_destinations = rules.for_changes if change.changed else rules.for_version
@@ -181,11 +185,15 @@ class Sender:
         self, source: SourceVersion, destination: DestinationBucket, reason: str
     ) -> StreamNote:
         """Returns the failure record for a version that the target has rejected."""
-        self.observer.failed()
         name = FailureKey(
             source.bucket.bucket_id, source.key, name_of(source.metadata), destination.bucket
         )
-        changed = {*source.changed}
+        return self.failure_note(name, reason, source.changed)
+
+    def failure_note(self, name: FailureKey, reason: str, fields: Iterable[str]) -> StreamNote:
+        """Returns a failure record. `fields` lists the in-place changes that were not sent."""
+        self.observer.failed()
+        changed = {*fields}
         with self.context.index.snapshot() as snapshot:
             previous = stream_note(snapshot, stream_name(self.name), name.encode())
         if previous is not None:

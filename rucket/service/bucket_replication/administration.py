@@ -10,6 +10,8 @@ from rucket.model.version_ids import format_version_id
 from rucket.service.bucket_replication.notes import (
     PendingComparison,
     comparisons_of,
+    deferred_keys_of,
+    deferred_prefix,
     failures_of,
     failures_prefix,
     new_comparison,
@@ -26,6 +28,7 @@ if TYPE_CHECKING:
     from rucket.ports.index import Snapshot
     from rucket.service.context import ServiceContext
 
+_DEFERRED_MAX = 10_000
 FAILURES_LISTED_MAX = 1000
 
 
@@ -74,9 +77,13 @@ def get_replication_status(context: ServiceContext, name: str) -> list[TargetVie
 def _target_view(snapshot: Snapshot, bucket_id: int, target: str) -> TargetView:
     position = stream_position(snapshot, stream_name(target))
     prefix = failures_prefix(bucket_id)
+    deferred = deferred_keys_of(snapshot, target, deferred_prefix(bucket_id), _DEFERRED_MAX)
+    done_hlc = 0
+    if position is not None and len(deferred) < _DEFERRED_MAX:
+        done_hlc = min([position.hlc, *(each.sent_until_hlc for _, _, each in deferred)])
     return TargetView(
         target,
-        0 if position is None else physical_ms_of(position.hlc),
+        physical_ms_of(done_hlc),
         is_comparing=bool(comparisons_of(snapshot, target, bucket_id)),
         failures=[
             FailureView(

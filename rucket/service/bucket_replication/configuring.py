@@ -7,12 +7,14 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from rucket.model.configurations import encode_configuration, find_configuration
+from rucket.model.hlc import LOGICAL_BITS
 from rucket.model.records import StreamPosition
 from rucket.model.replication import REPLICATION, RuleSpan, StoredReplication
 from rucket.service.bucket_replication.notes import PendingComparison, new_comparison, stream_name
+from rucket.service.bucket_replication.status import replication_watermarks
 from rucket.service.commits import committed, new_commit_id
 from rucket.service.s3 import buckets
-from rucket.state.commands import NoteStream, StreamNote
+from rucket.state.commands import NoteStream
 from rucket.state.rows import applied_position
 from rucket.state.rules.stream_rules import stream_position
 
@@ -39,27 +41,30 @@ async def put_rules(
     }
     with context.index.snapshot() as snapshot:
         now = StreamPosition(*applied_position(snapshot))
-        positions = {name: stream_position(snapshot, stream_name(name)) for name in targets}
+        replicated_hlcs = replication_watermarks(snapshot)
     previous = find_configuration(bucket, REPLICATION, StoredReplication)
     stored = StoredReplication(
-        configuration.role, _spans(previous, configuration, now.hlc, positions)
+        configuration.role, _spans(previous, configuration, now.hlc, replicated_hlcs)
     )
-    await buckets.put_configuration(context, bucket, REPLICATION, encode_configuration(stored))
     to_compare = {
         span.rule.destination.parsed_bucket.target
         for span in stored.span
         if span.since_hlc == now.hlc and _is_enabled(span.rule) and span.rule.replicates_existing
     }
+    requested_hlc = max(now.hlc + 1, context.clock.wall_ms() << LOGICAL_BITS)
+    comparison = PendingComparison(bucket.name, until_hlc=now.hlc, since_hlc=requested_hlc)
+    note = new_comparison(bucket.bucket_id, comparison, new_commit_id(context))
+    for name in sorted(to_compare):
+        # Without this record, a crash after the next commit would leave existing objects unsent.
+        command = NoteStream(new_commit_id(context), stream_name(name), None, (note,))
+        committed(await context.commits.commit(command))
+    await buckets.put_configuration(context, bucket, REPLICATION, encode_configuration(stored))
     with context.index.snapshot() as snapshot:
         # An existing stream may have ended in the meantime. A stream that ends checks for rules
         # again.
         positions = {name: stream_position(snapshot, stream_name(name)) for name in targets}
     for name in sorted(targets):
-        notes: tuple[StreamNote, ...] = ()
-        if name in to_compare:
-            comparison = PendingComparison(bucket.name, until_hlc=now.hlc)
-            token = new_commit_id(context)
-            notes = (new_comparison(bucket.bucket_id, comparison, token),)
+        notes = (note,) if name in to_compare else ()
         position = now if positions[name] is None else None
         if notes or position:
             commit_id = new_commit_id(context)
@@ -71,7 +76,7 @@ def _spans(
     previous: StoredReplication | None,
     configuration: ReplicationConfiguration,
     now_hlc: int,
-    positions: Mapping[str, StreamPosition | None],
+    replicated_hlcs: Mapping[str, int],
 ) -> tuple[RuleSpan, ...]:
     """Returns the current rules, plus any superseded rules that still apply to unreplicated
     versions.
@@ -96,11 +101,11 @@ def _spans(
             past.append(RuleSpan(old.rule, old.since_hlc, now_hlc))
     names = {_rule_key(span.rule) for span in current if _is_enabled(span.rule)}
     for span in () if previous is None else previous.span:
-        position = positions.get(span.rule.destination.parsed_bucket.target)
+        replicated_hlc = replicated_hlcs.get(span.rule.destination.parsed_bucket.target, 0)
         if (
             span.until_hlc is not None
             and _rule_key(span.rule) in names
-            and (position is None or position.hlc < span.until_hlc)
+            and replicated_hlc < span.until_hlc
         ):
             past.append(span)
     return (*current, *past[:PAST_RULES_MAX])

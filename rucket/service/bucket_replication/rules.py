@@ -35,10 +35,17 @@ class BucketRules:
         enabled = [span for span in stored.span if span.rule.status == "Enabled"]
         self.targets = frozenset(span.rule.destination.parsed_bucket.target for span in enabled)
         self.takes_existing = any(span.rule.replicates_existing for span in enabled)
+        self._enabled = enabled
         self._by_prefix: dict[str, list[RuleSpan]] = {}
         for span in sorted(enabled, key=_rank):
             self._by_prefix.setdefault(span.rule.required_prefix, []).append(span)
         self._lengths = sorted({len(prefix) for prefix in self._by_prefix})
+
+    def spans_for(self, target: str) -> list[RuleSpan]:
+        """Returns the enabled rules that replicate to a target."""
+        return [
+            each for each in self._enabled if each.rule.destination.parsed_bucket.target == target
+        ]
 
     def for_version(
         self, key: str, metadata: ObjectMetadata

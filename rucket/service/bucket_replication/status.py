@@ -90,7 +90,7 @@ def replication_watermarks(snapshot: Snapshot) -> dict[str, int]:
         comparisons = comparisons_of(snapshot, target)
         timestamps = [position.hlc, *(name.version.hlc - 1 for name, _ in failures)]
         timestamps += [comparison.sent_until_hlc for _, _, comparison in (*deferred, *comparisons)]
-        is_known = max(len(failures), len(deferred)) < _NOTES_MAX
+        is_known = max(len(failures), len(deferred), len(comparisons)) < _NOTES_MAX
         found[target] = min(timestamps) if is_known else 0
     return found
 

@@ -26,6 +26,7 @@ from typing import TYPE_CHECKING, Final
 import msgspec
 
 from rucket.jobs.region_changes import ChangedRows, access_changes, read_changes
+from rucket.jobs.region_ports import StreamPorts
 from rucket.jobs.region_retries import Retries
 from rucket.jobs.runner import Job, StepResult
 from rucket.jobs.stream_backlog import lag_s
@@ -69,15 +70,12 @@ if TYPE_CHECKING:
     from collections.abc import Sequence
 
     from rucket.model.region_messages import BatchResponse, RegionHandshake
-    from rucket.observe.replication_metrics import RegionMetrics
-    from rucket.ports.index import IndexReader, Snapshot
-    from rucket.ports.log import LogEntry, LogReader
-    from rucket.ports.regions import PeerRegion
-    from rucket.ports.tasks import Tasks
-    from rucket.service.context import ServiceContext
-    from rucket.service.geo.outgoing import OutgoingChanges
+    from rucket.ports.index import Snapshot
+    from rucket.ports.log import LogEntry
     from rucket.service.geo.sending import Uploads
     from rucket.state.changes import Change
+
+__all__ = ["RegionStream", "StreamPorts"]
 
 _READ_SIZE_BYTES_MAX: Final = 1024 * 1024
 _READS_AHEAD_MAX: Final = 16
@@ -100,24 +98,6 @@ _STATES: Final = {
 }
 
 _logger = logging.getLogger(__name__)
-
-
-class StreamPorts(msgspec.Struct, frozen=True):
-    """The dependencies of a stream.
-
-    Attributes:
-        tasks: A task runner with dedicated threads, because the other region may be slow.
-        index, log, outgoing: Dedicated to this stream. Their methods block and are called from one
-            thread at a time.
-    """
-
-    gateway: ServiceContext
-    tasks: Tasks
-    index: IndexReader
-    log: LogReader
-    outgoing: OutgoingChanges
-    other: PeerRegion
-    observer: RegionMetrics
 
 
 class _ClockAheadError(Exception):

@@ -32,7 +32,7 @@ from rucket.state.rules.stream_rules import stream_note
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Sequence
 
-    from rucket.jobs.region_replication import StreamPorts
+    from rucket.jobs.region_ports import StreamPorts
     from rucket.ports.index import Snapshot
     from rucket.service.geo.pending import PendingVersion
     from rucket.state.changes import Change

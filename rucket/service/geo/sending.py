@@ -101,10 +101,10 @@ async def send_in_pieces(
     (sent,) = version.batch.changes
     assert isinstance(sent, SentVersion), "only object versions have data"
     sender, content, move_count = version.batch.region, version.content, 0
-    while True:
+    upload_id = None
+    while upload_id is None:
         try:
             upload_id = await send_pieces(tasks, outgoing, peer, sent.metadata, content, sender)
-            break
         except READ_ERRORS as error:
             change = version.as_pending("").change
             if index is None:

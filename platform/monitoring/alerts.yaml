@@ -119,6 +119,14 @@ groups:
           summary: Garbage collection in region {{ $labels.region }} is stalled
           description: Deleted data has been awaiting garbage collection for {{ $value | humanizeDuration }} and still uses disk space.
           runbook: docs/operations/garbage-collection.md#when-garbage-is-old
+      - alert: RucketLifecycleWaiting
+        expr: max by (region) (rucket_lifecycle_waiting_seconds) > 3600
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: Lifecycle rules in region {{ $labels.region }} are not being applied
+          description: Lifecycle actions have been waiting for {{ $value | humanizeDuration }}, because the region may lack changes.
+          runbook: docs/operations/jobs.md#when-lifecycle-rules-wait
       - alert: RucketDeviceUndrainable
         expr: rucket_storage_device_undrainable > 0
         labels: {severity: warning}

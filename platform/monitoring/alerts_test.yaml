@@ -101,6 +101,19 @@ tests:
       - expr: count by (alertname) (ALERTS{alertstate="firing"})
         eval_time: 4h29m
         exp_samples: []
+  - name: "Lifecycle rules wait for two hours in region eu, and briefly in region us"
+    interval: 1m
+    input_series:
+      - {series: 'rucket_lifecycle_waiting_seconds{region="eu", node="a"}', values: "0+60x120 0x30"}
+      - {series: 'rucket_lifecycle_waiting_seconds{region="us", node="u"}', values: "0x70 0+60x30 0x49"}
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 90m
+        exp_samples:
+          - {labels: '{alertname="RucketLifecycleWaiting"}', value: 1}
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 140m
+        exp_samples: []
   - name: "Cluster: region eu is cut into single nodes; region us has one that is behind, with a wrong clock"
     interval: 1m
     input_series:

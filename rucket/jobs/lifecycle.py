@@ -1,9 +1,9 @@
 """Applies lifecycle rules: expiration, storage class transitions and aborting incomplete uploads.
 
-A pass lists the versions of every bucket that has rules, key by key and newest first. Actions use
-the same commands as client requests and refer to a specific version, so a newer object is never
-affected and Object Lock is enforced. Actions on a version are postponed while it is waiting to be
-replicated. An interrupted pass starts over, but does not repeat the actions that it has completed.
+A pass lists the versions of every bucket that has rules, key by key and newest first. The due
+actions are performed by `rucket.jobs.lifecycle_actions`, which stops the pass if this node may lack
+changes. Actions on a version are postponed while it is waiting to be replicated. An interrupted
+pass starts over, but does not repeat the actions that it has completed.
 
 If several actions are due for a version, permanent deletion takes precedence, then the transition
 to the coldest class, then a delete marker. `rucket.service.s3.lifecycle_rules` computes the due
@@ -19,12 +19,17 @@ import logging
 from functools import partial
 from typing import TYPE_CHECKING
 
-from rucket.jobs.runner import Job, every
+from rucket.jobs.lifecycle_actions import (
+    ACTIONS_IN_FLIGHT_MAX,
+    BucketActions,
+    DueAbort,
+    DueExpiration,
+    DueTransition,
+)
+from rucket.jobs.runner import Job, StepResult
 from rucket.model.configurations import LIFECYCLE
 from rucket.model.dates import parse_iso8601
-from rucket.model.errors import CorruptionError, OperatingError, S3Error
 from rucket.model.hlc import physical_ms_of
-from rucket.model.notifications import LIFECYCLE_EXPIRATION, EventOrigin
 from rucket.model.replication import REPLICATION
 from rucket.model.storage_classes import CLASSES_BY_COLDNESS, may_transition
 from rucket.ports.jobs import JobName
@@ -32,10 +37,9 @@ from rucket.service.bucket_replication.status import (
     awaits_replication,
     awaits_replication_elsewhere,
 )
+from rucket.service.geo.catch_up import CatchUp, IncompleteStateError
 from rucket.service.geo.placement import is_home_region
-from rucket.service.notifications.origins import caused_by
 from rucket.service.s3.buckets import iter_buckets
-from rucket.service.s3.content_moving import move_to_class
 from rucket.service.s3.lifecycle_rules import (
     DAY_MS,
     BucketRules,
@@ -45,26 +49,25 @@ from rucket.service.s3.lifecycle_rules import (
     matches_prefix,
     rules_of,
 )
-from rucket.service.s3.multipart import UploadName, abort_upload
-from rucket.service.s3.objects import Deletion, delete_object
 from rucket.service.s3.upload_listing import UploadQuery, list_uploads
 from rucket.service.s3.version_listing import ListedVersion, VersionQuery, list_versions
-from rucket.state.commands import DeleteCondition
+from rucket.state.commands import ExaminedVersion
 from rucket.state.object_versions import VERSIONING_ENABLED, name_of
+from rucket.state.revisions import revision_of
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Coroutine, Mapping, Sequence
-    from typing import Any
+    from collections.abc import Callable, Mapping, Sequence
 
     from rucket.model.configurations import LifecycleRule
-    from rucket.model.records import BucketInfo
+    from rucket.model.records import BucketInfo, VersionName
     from rucket.observe.job_metrics import LifecycleMetrics
+    from rucket.ports.regions import PeerRegion
+    from rucket.ports.tasks import Tasks
     from rucket.service.context import ServiceContext
 
-ACTIONS_IN_FLIGHT_MAX = 32
+__all__ = ["ACTIONS_IN_FLIGHT_MAX", "LifecyclePass"]
 
-_EXPIRATION = EventOrigin(LIFECYCLE_EXPIRATION, "s3.amazonaws.com")
-"""The event origin for lifecycle expirations. It uses the same principal as Amazon S3."""
+_BLOCKED_POLL_S = 2.0
 
 _logger = logging.getLogger(__name__)
 
@@ -76,6 +79,8 @@ class LifecyclePass:
         day_ms: The length of a day. Only tests use a different value.
         replicated_by: Returns another region's report on its bucket replication progress
             (`RegionHandshake`).
+        regions: All other regions, whose changes must arrive before an action is performed.
+        region_tasks: Runs the blocking calls to those regions.
     """
 
     def __init__(
@@ -84,48 +89,93 @@ class LifecyclePass:
         observer: LifecycleMetrics,
         day_ms: int = DAY_MS,
         replicated_by: Callable[[str], Mapping[str, int] | None] = lambda _: None,
+        regions: Sequence[PeerRegion] = (),
+        region_tasks: Tasks | None = None,
     ) -> None:
         self._context = context
         self._replicated_by = replicated_by
         self._observer = observer
         self._day_ms = day_ms
+        self._catch_up = CatchUp(context, regions, region_tasks or context.tasks)
+        self._started_ms = 0
+        self._blocked_by = ""
+        self._blocked_since_s = 0.0
+        self._scanned_at_s = 0.0
 
     def job(self, interval_s: float) -> Job:
         """Returns the job that runs a pass every `interval_s` seconds."""
         return Job(
             name=JobName.LIFECYCLE,
-            step=every(interval_s, self.run),
+            step=partial(self._step, interval_s),
             unit="objects and uploads",
             leader_only=True,
             retry_s=interval_s,
             corruption_retry_s=interval_s,
             leader_poll_s=interval_s,
+            stand_by=self._unblock,
+            blocked_by=lambda: self._blocked_by,
         )
+
+    async def _step(self, interval_s: float) -> StepResult:
+        now_s = self._context.clock.monotonic_s
+        try:
+            # A blocked job scans only once per interval, to learn whether anything is still due.
+            if self._blocked_by and now_s() - self._scanned_at_s < interval_s:
+                await self._catch_up.confirm()
+            self._scanned_at_s = now_s()
+            count = await self.run()
+        except IncompleteStateError as error:
+            if not self._blocked_by:
+                self._blocked_since_s = now_s()
+                _logger.warning("lifecycle rules are waiting, because %s", error)
+            self._blocked_by = str(error)
+            self._observer.waits(now_s() - self._blocked_since_s)
+            return StepResult(min(interval_s, _BLOCKED_POLL_S))
+        self._unblock()
+        return StepResult(interval_s, count)
+
+    def _unblock(self) -> None:
+        if self._blocked_by:
+            self._blocked_by = ""
+            self._observer.waits(0.0)
+
+    def _record_action(self, action: str) -> None:
+        self._unblock()
+        self._observer.acted(action)
 
     async def run(self) -> int:
         """Performs the actions that are due and returns how many were performed.
 
         Raises:
+            IncompleteStateError: An action is due, but this node may lack changes that cancel it.
             OperatingError: An action could not be committed. The remaining actions wait for the
                 next pass.
         """
         count = 0
+        # Due dates are compared with a time before any confirmation. A rule that was removed before
+        # it became due is therefore never applied, however long the pass takes.
+        self._started_ms = self._context.clock.wall_ms()
+        self._catch_up.discard()
         buckets = iter_buckets(self._context)
         for bucket in [each async for each in buckets if LIFECYCLE in each.configurations]:
             rules = rules_of(bucket.configurations[LIFECYCLE])
             if rules.enabled:
-                count += await self._scan_versions(bucket, rules)
-                count += await self._scan_uploads(bucket, rules.enabled)
+                actions = BucketActions(self._context, self._record_action, self._catch_up, bucket)
+                await self._scan_versions(bucket, rules, actions)
+                await self._scan_uploads(bucket, rules.enabled, actions)
+                count += actions.count
         if count:
             _logger.info("lifecycle rules were applied to %d objects and uploads", count)
         return count
 
-    async def _scan_versions(self, bucket: BucketInfo, rules: BucketRules) -> int:
-        count = 0
+    async def _scan_versions(
+        self, bucket: BucketInfo, rules: BucketRules, actions: BucketActions
+    ) -> None:
         # Only the bucket's home region removes versions, but each region transitions its own data.
         may_remove = is_home_region(self._context.settings, bucket)
         query = VersionQuery(bucket.bucket_id)
         previous: ListedVersion | None = None  # The previously listed version.
+        newer: VersionName | None = None  # The nearest newer version that this pass keeps.
         newer_noncurrent_count = 0
         while True:
             page = await list_versions(self._context, query)
@@ -135,10 +185,10 @@ class LifecyclePass:
                 # Defer the last version to the next page, which shows whether its key has more
                 # versions.
                 next_versions.pop()
-            due: list[Coroutine[Any, Any, str]] = []
+            due: list[DueTransition | DueExpiration] = []
             for version, next_version in zip(versions, next_versions, strict=False):
                 if previous is None or previous.key != version.key:
-                    previous, newer_noncurrent_count = None, 0
+                    previous, newer, newer_noncurrent_count = None, None, 0
                 listed = RankedVersion(
                     version.key,
                     version.metadata,
@@ -147,13 +197,20 @@ class LifecyclePass:
                     is_only_version=previous is None
                     and (next_version is None or next_version.key != version.key),
                 )
-                due += self._actions(bucket, rules, listed, may_remove=may_remove)
+                found = self._actions(bucket, rules, listed, newer, may_remove=may_remove)
+                due += found
+                if newer is None or not any(isinstance(each, DueExpiration) for each in found):
+                    newer = name_of(version.metadata)
                 if previous is not None and not version.metadata.is_delete_marker:
                     newer_noncurrent_count += 1
                 previous = version
-            count += await self._execute(due)
+            await actions.perform([each for each in due if isinstance(each, DueTransition)])
+            # Older versions go first, because their expiration relies on the newer versions.
+            expirations = [each for each in due if isinstance(each, DueExpiration)]
+            expirations.sort(key=lambda each: (each.key, each.metadata.hlc))
+            await actions.perform(expirations)
             if not page.is_truncated:
-                return count
+                return
             last = versions[-2] if len(versions) > 1 else versions[-1]
             query = VersionQuery(
                 bucket.bucket_id, key_marker=last.key, version_marker=name_of(last.metadata)
@@ -164,15 +221,16 @@ class LifecyclePass:
         bucket: BucketInfo,
         rules: BucketRules,
         version: RankedVersion,
+        newer: VersionName | None,
         *,
         may_remove: bool,
-    ) -> list[Coroutine[Any, Any, str]]:
+    ) -> list[DueTransition | DueExpiration]:
         """Returns the actions that are due for a version: a transition, a removal, or both."""
         matching = rules.for_version(version)
-        removal = self._removal(bucket, matching, version)
+        expiring = [rule for rule in matching if self._removes(rule, version)]
         storage_class = None
-        if removal is None:
-            storage_class = self._due_class(rules, matching, version, self._now_ms())
+        if not expiring:
+            storage_class = self._due_class(rules, matching, version, self._started_ms)
         elif not may_remove:
             return []
         elif _stays_behind_marker(bucket, version):
@@ -180,11 +238,19 @@ class LifecyclePass:
                 each for rule in matching for each in self._expiration_ms(rule, version)
             )
             storage_class = self._due_class(rules, matching, version, expired_ms)
-        if removal is None and storage_class is None:
+        if not expiring and storage_class is None:
             return []
-        if self._awaits_replication(bucket, version, is_removal=removal is not None):
+        if self._awaits_replication(bucket, version, is_removal=bool(expiring)):
             return []
-        return [self._apply_actions(bucket, version, storage_class, removal)]
+        metadata = version.metadata
+        keep_count = 0 if newer is None else min(map(_keep_count, expiring), default=0)
+        examined = ExaminedVersion(name_of(metadata), revision_of(metadata), newer, keep_count)
+        due: list[DueTransition | DueExpiration] = []
+        if storage_class is not None:
+            due.append(DueTransition(version.key, examined, storage_class))
+        if expiring:
+            due.append(DueExpiration(version.key, examined, metadata))
+        return due
 
     def _awaits_replication(
         self, bucket: BucketInfo, version: RankedVersion, *, is_removal: bool
@@ -206,24 +272,16 @@ class LifecyclePass:
         with self._context.index.snapshot() as snapshot:
             return awaits_replication(snapshot, bucket, *key_and_metadata, region)
 
-    def _removal(
-        self, bucket: BucketInfo, matching: Sequence[LifecycleRule], version: RankedVersion
-    ) -> Callable[[], Coroutine[Any, Any, str]] | None:
-        """Returns a function that expires or removes a version, or None if neither is due."""
-        if version.metadata.is_delete_marker and version.noncurrent_since_ms is None:
-            is_due = version.is_only_version and any(
-                self._marker_is_due(r, version) for r in matching
-            )
-            return partial(self._remove, bucket, version, "marker_removed") if is_due else None
-        if version.noncurrent_since_ms is None:
-            if any(self._expires(rule, version) for rule in matching):
-                return partial(self._expire, bucket, version)
-        elif any(self._noncurrent_expires(rule, version) for rule in matching):
-            return partial(self._remove, bucket, version, "expired")
-        return None
+    def _removes(self, rule: LifecycleRule, version: RankedVersion) -> bool:
+        """Returns whether a version or delete marker is due to expire under a rule."""
+        if version.noncurrent_since_ms is not None:
+            return self._noncurrent_expires(rule, version)
+        if version.metadata.is_delete_marker:
+            return version.is_only_version and self._marker_is_due(rule, version)
+        return self._expires(rule, version)
 
     def _expires(self, rule: LifecycleRule, version: RankedVersion) -> bool:
-        return any(each <= self._now_ms() for each in self._expiration_ms(rule, version))
+        return any(each <= self._started_ms for each in self._expiration_ms(rule, version))
 
     def _expiration_ms(self, rule: LifecycleRule, version: RankedVersion) -> Sequence[int]:
         """Returns the time at which a current version expires under a rule.
@@ -248,7 +306,7 @@ class LifecyclePass:
         expiration = rule.noncurrent_version_expiration
         if expiration is None or version.noncurrent_since_ms is None:
             return False
-        keep_count = expiration.newer_noncurrent_versions or 0
+        keep_count = _keep_count(rule)
         if not expiration.noncurrent_days and keep_count < 1:
             return False  # The rule specifies neither an age nor a number of versions to keep.
         if version.newer_noncurrent_count < keep_count:
@@ -294,7 +352,7 @@ class LifecyclePass:
         return max(colder, key=CLASSES_BY_COLDNESS.index, default=None)
 
     def _is_due(self, days: int | None, date: str | None, since_ms: int) -> bool:
-        return any(each <= self._now_ms() for each in self._due_times_ms(days, date, since_ms))
+        return any(each <= self._started_ms for each in self._due_times_ms(days, date, since_ms))
 
     def _due_times_ms(self, days: int | None, date: str | None, since_ms: int) -> Sequence[int]:
         """Returns the due time given by `date` or `days`, or an empty sequence if neither is
@@ -305,94 +363,19 @@ class LifecyclePass:
             return () if date_ms is None else (date_ms,)
         return () if days is None else (due_ms(since_ms, days, self._day_ms),)
 
-    def _now_ms(self) -> int:
-        return self._context.clock.wall_ms()
-
-    async def _execute(self, due: list[Coroutine[Any, Any, str]]) -> int:
-        """Runs actions concurrently, so that they share WAL syncs."""
-        tasks, count = self._context.tasks, 0
-        for start in range(0, len(due), ACTIONS_IN_FLIGHT_MAX):
-            batch = [
-                tasks.spawn(action, "lifecycle")
-                for action in due[start : start + ACTIONS_IN_FLIGHT_MAX]
-            ]
-            failure: OperatingError | None = None
-            for task in batch:
-                try:
-                    self._observer.acted(await task)
-                    count += 1
-                except S3Error as error:  # The version is locked or has changed.
-                    _logger.debug("lifecycle: %s", error)
-                except CorruptionError as error:  # Damage must not block other objects.
-                    _logger.warning("cannot apply a lifecycle rule: %s", error)
-                except OperatingError as error:
-                    failure = error
-            if failure is not None:
-                for action in due[start + ACTIONS_IN_FLIGHT_MAX :]:
-                    action.close()
-                raise failure
-        return count
-
-    async def _apply_actions(
-        self,
-        bucket: BucketInfo,
-        version: RankedVersion,
-        storage_class: str | None,
-        removal: Callable[[], Coroutine[Any, Any, str]] | None,
-    ) -> str:
-        """Performs the actions that are due for a version.
-
-        The storage class transition runs before the removal.
-        """
-        if storage_class is not None:
-            action = await self._transition(bucket, version, storage_class)
-            if removal is None:
-                return action
-            self._observer.acted(action)
-        assert removal is not None, "a lifecycle action is due"
-        return await removal()
-
-    async def _expire(self, bucket: BucketInfo, version: RankedVersion) -> str:
-        """Expires a version as if a client had deleted the object.
-
-        In a versioned bucket, this adds a delete marker.
-        """
-        if not bucket.versioning:
-            return await self._remove(bucket, version, "expired")
-        metadata = version.metadata
-        condition = DeleteCondition(
-            if_match=metadata.etag, if_match_last_modified_s=physical_ms_of(metadata.hlc) // 1000
-        )
-        deletion = Deletion(
-            version.key, condition, requester_id=bucket.owner_id, is_replicated=False
-        )
-        await caused_by(_EXPIRATION, delete_object(self._context, bucket, deletion))
-        return "expired"
-
-    async def _remove(self, bucket: BucketInfo, version: RankedVersion, action: str) -> str:
-        deletion = Deletion(version.key, version=name_of(version.metadata))
-        await caused_by(_EXPIRATION, delete_object(self._context, bucket, deletion))
-        return action
-
-    async def _transition(
-        self, bucket: BucketInfo, version: RankedVersion, storage_class: str
-    ) -> str:
-        await move_to_class(
-            self._context, bucket, version.key, name_of(version.metadata), storage_class
-        )
-        return "transitioned"
-
-    async def _scan_uploads(self, bucket: BucketInfo, rules: Sequence[LifecycleRule]) -> int:
+    async def _scan_uploads(
+        self, bucket: BucketInfo, rules: Sequence[LifecycleRule], actions: BucketActions
+    ) -> None:
         limits = [
             (rule, rule.abort_incomplete_multipart_upload.days_after_initiation)
             for rule in rules
             if rule.abort_incomplete_multipart_upload is not None and filters_by_key_only(rule)
         ]
-        count, query = 0, UploadQuery(bucket.bucket_id)
+        query = UploadQuery(bucket.bucket_id)
         while limits:
             page = await list_uploads(self._context, query)
             due = [
-                self._abort(bucket, listed.key, listed.upload.upload_id)
+                DueAbort(listed.key, listed.upload.upload_id)
                 for listed in page.uploads
                 if any(
                     matches_prefix(rule, listed.key)
@@ -400,18 +383,19 @@ class LifecyclePass:
                     for rule, days in limits
                 )
             ]
-            count += await self._execute(due)
+            await actions.perform(due)
             if not page.is_truncated or not page.uploads:
                 break
             last = page.uploads[-1]
             query = UploadQuery(
                 bucket.bucket_id, key_marker=last.key, upload_id_marker=last.upload.upload_id
             )
-        return count
 
-    async def _abort(self, bucket: BucketInfo, key: str, upload_id: bytes) -> str:
-        await abort_upload(self._context, UploadName(bucket, key, upload_id))
-        return "upload_aborted"
+
+def _keep_count(rule: LifecycleRule) -> int:
+    """Returns the number of noncurrent versions that a rule retains."""
+    expiration = rule.noncurrent_version_expiration
+    return 0 if expiration is None else max(expiration.newer_noncurrent_versions or 0, 0)
 
 
 def _stays_behind_marker(bucket: BucketInfo, version: RankedVersion) -> bool:

@@ -153,6 +153,8 @@ class NotificationCleanup:
         due = {target for target, (_, due_s) in self._undefined.items() if due_s <= now_s}
         if not due:
             return
+        if context.cluster is not None:  # A stale leader may lack the rule that uses a target.
+            await context.cluster.read_barrier()
         used = {
             rule.target
             async for bucket in iter_buckets(context)

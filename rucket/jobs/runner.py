@@ -125,6 +125,8 @@ class Job:
         stand_by: Called while another node is the leader.
         run_now: Schedules all postponed work to run immediately. Called when an operator starts the
             job.
+        blocked_by: Returns the reason why the job cannot do its work yet, or an empty string. A
+            step that ends with such a reason does not count as a success.
     """
 
     name: JobName
@@ -141,6 +143,7 @@ class Job:
     prepare: Callable[[], Awaitable[None]] | None = None
     stand_by: Callable[[], None] = lambda: None
     run_now: Callable[[], None] = lambda: None
+    blocked_by: Callable[[], str] = lambda: ""
 
     @property
     def title(self) -> str:
@@ -226,6 +229,7 @@ class _JobRun:
             self.last_error,
             self.last_error_ms,
             self.next_run_ms,
+            "" if self.state is JobState.PAUSED else self.job.blocked_by(),
         )
 
 
@@ -315,8 +319,9 @@ class Runner:
         run.retry_s = job.retry_s
         run.done_count += result.done_count
         run.progress = result.progress
-        run.last_success_ms = now_ms()
-        self._ports.observer.succeeded(job.name, run.last_success_ms)
+        if not job.blocked_by():
+            run.last_success_ms = now_ms()
+            self._ports.observer.succeeded(job.name, run.last_success_ms)
         if result.pause_s:
             run.state = JobState.COMPLETE if result.pause_s == math.inf else JobState.WAITING
         return result.pause_s

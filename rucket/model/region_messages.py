@@ -197,6 +197,9 @@ class SentEntity(Record, frozen=True, tag=6):
 
 SentChange = SentVersion | SentRemoval | SentUser | SentAccessKey | SentBucket | SentEntity
 
+BARRIER: Final = SentAccessKey("", "", "", 0, 0)
+"""A change that every release commits without any effect (`rucket.service.geo.catch_up`)."""
+
 
 class Batch(Record, frozen=True):
     """A list of changes, plus each affected bucket's current state in the sending region.
@@ -240,10 +243,13 @@ class BatchResponse(Record, frozen=True):
 
     Attributes:
         ahead_ms: how far the newest timestamp is ahead of the receiver's clock.
+        barrier_hlc: the log timestamp of a `BARRIER` that was sent alone. This is 0 for other
+            batches, and if the receiver's release does not report it.
     """
 
     results: tuple[Result, ...]
     ahead_ms: int = 0
+    barrier_hlc: Hlc = 0
 
 
 class UploadRequest(Record, frozen=True):

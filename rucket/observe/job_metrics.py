@@ -293,6 +293,15 @@ class LifecycleMetrics:
             "transitioned and uploads aborted.",
             "action",
         )
+        self._waiting = gauge(
+            "rucket_lifecycle_waiting_seconds",
+            "Time for which due lifecycle actions have been waiting for a restore, a backfill or "
+            "another region. 0 if none are waiting.",
+        )
+
+    def waits(self, duration_s: float) -> None:
+        """Sets the time for which due actions have been waiting."""
+        self._waiting.set(duration_s)
 
     def acted(self, action: str) -> None:
         """Records a lifecycle action."""

@@ -182,6 +182,14 @@ RULES: Final = (
         "space.",
     ),
     Rule(
+        "RucketLifecycleWaiting",
+        _WARNING,
+        5 * _MINUTE,
+        above("rucket_lifecycle_waiting_seconds", _HOUR),
+        "Lifecycle rules are not being applied",
+        "Lifecycle actions have been waiting for {duration}, because this region may lack changes.",
+    ),
+    Rule(
         "RucketDeviceUndrainable",
         _WARNING,
         0,

@@ -123,6 +123,13 @@ RUNBOOKS: Final = {
         "Search the leader's log for `cannot free the space used by deleted blobs`. That log "
         "line identifies any unresponsive device.",
     ),
+    "RucketLifecycleWaiting": _runbook(
+        "jobs.md#when-lifecycle-rules-wait",
+        "Run `rucket admin job list`, which shows what the `lifecycle` job is waiting for.",
+        "If a restore was interrupted, run `rucket restore` again.",
+        "If the job is waiting for another region, run `rucket geo status` in that region.",
+        "If that region is permanently lost, remove it from `geo.regions`.",
+    ),
     "RucketDeviceUndrainable": _runbook(
         "devices.md#taking-a-device-out",
         "Keep the device attached, and find the damaged blobs in the node's log.",

@@ -69,6 +69,7 @@ class JobStatus(msgspec.Struct, frozen=True):
         progress: the completed fraction of the current round, from 0 to 1, or None if unknown.
         last_error: the error from the last failed run. Empty if no run has failed since startup.
         next_run_ms: the time of the next run, or None if no run is scheduled.
+        blocked_by: the reason why the job cannot do its work yet. Empty if it is not blocked.
     """
 
     name: str
@@ -82,6 +83,7 @@ class JobStatus(msgspec.Struct, frozen=True):
     last_error: str = ""
     last_error_ms: int | None = None
     next_run_ms: int | None = None
+    blocked_by: str = ""
 
 
 class Jobs(Protocol):

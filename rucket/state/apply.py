@@ -75,6 +75,7 @@ from rucket.state.outcomes import Committed, noop_row
 from rucket.state.rows import put_applied_position
 from rucket.state.rules import (
     bucket_merging,
+    bucket_revival,
     bucket_rules,
     cluster_rules,
     encryption_rules,
@@ -237,6 +238,8 @@ def apply_command(
             return cluster_rules.declare_placement(command, hlc, transaction)
         case ForgetCluster():
             return cluster_rules.forget_cluster(hlc, transaction)
+        case MergeVersion() if command.bucket is not None:
+            return bucket_revival.merge_with_bucket(command, hlc, transaction, removal)
         case MergeVersion():
             return version_merging.merge_version(command, hlc, transaction, removal)
         case MergeRemoval():

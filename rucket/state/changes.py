@@ -26,6 +26,7 @@ from rucket.state.commands import (
     DeleteUser,
     MergeBucket,
     MergeUser,
+    MergeVersion,
     PutAccessKey,
     PutBucketConfiguration,
     PutBucketVersioning,
@@ -34,6 +35,7 @@ from rucket.state.commands import (
     PutUser,
     RenameObject,
 )
+from rucket.state.expirations import marker_name
 from rucket.state.iam.user_facts import USER_KINDS, USER_NAME
 from rucket.state.object_versions import find_version, name_of
 from rucket.state.registers import RegisterKind, find_register
@@ -128,7 +130,8 @@ def changes_of(command: Record, hlc: int) -> tuple[Change, ...]:
             return (_version_created(command, hlc),)
         case DeleteObject():
             if command.versioning and command.version is None:
-                return (_version_created(command, hlc),)
+                marker = marker_name(command, hlc)
+                return (VersionChange(command.bucket_id, command.bucket_name, command.key, marker),)
             version = command.version or NULL_VERSION
             return (RemovalChange(command.bucket_id, command.bucket_name, command.key, version),)
         case RenameObject():
@@ -157,6 +160,8 @@ def changes_of(command: Record, hlc: int) -> tuple[Change, ...]:
             return (AccessKeyChange(command.access_key_id),)
         case MergeBucket():
             return (BucketChange(command.state.name, hlc),)
+        case MergeVersion():
+            return () if command.bucket is None else (BucketChange(command.bucket_name, hlc),)
         case MergeUser():
             user_id = "" if command.user is None else command.user.canonical_id
             return (UserChange(command.name, user_id),)
@@ -169,7 +174,7 @@ def changes_of(command: Record, hlc: int) -> tuple[Change, ...]:
 
 
 def _version_created(
-    command: PutObject | CompleteMultipartUpload | DeleteObject | RenameObject, hlc: int
+    command: PutObject | CompleteMultipartUpload | RenameObject, hlc: int
 ) -> VersionChange:
     version = VersionName(hlc, command.commit_id)
     return VersionChange(command.bucket_id, command.bucket_name, command.key, version)
@@ -194,9 +199,13 @@ def should_replicate(snapshot: Snapshot, command: Command) -> bool:
 
 def has_renamed_bucket(snapshot: Snapshot, command: Command, hlc: int) -> bool:
     """Returns whether a command renamed a bucket, which affects all of the bucket's objects."""
-    if not isinstance(command, MergeBucket):
+    if isinstance(command, MergeBucket):
+        name = command.state.name
+    elif isinstance(command, MergeVersion) and command.bucket is not None:
+        name = command.bucket_name
+    else:
         return False
-    register = find_register(snapshot, RegisterKind.CLASH, command.state.name)
+    register = find_register(snapshot, RegisterKind.CLASH, name)
     return register is not None and register.hlc == hlc
 
 

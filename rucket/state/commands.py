@@ -80,6 +80,50 @@ class DeleteCondition(Record, frozen=True):
     if_match_last_modified_s: int | None = None
 
 
+class ExaminedRules(Record, frozen=True):
+    """The bucket settings on which a lifecycle action is based (`rucket.state.expirations`).
+
+    Attributes:
+        deadline_ms: The latest log time for the action, or 0. Other regions may change the
+            settings, so the knowledge that they have not done so expires.
+    """
+
+    bucket_name: str
+    digest: bytes
+    deadline_ms: int = 0
+
+
+class ExaminedVersion(Record, frozen=True):
+    """The state of a version on which a lifecycle action is based.
+
+    Attributes:
+        revision: See `rucket.state.revisions`.
+        newer: A newer version that must still exist, or None if this version must be the newest.
+        keep_count: The number of newer noncurrent versions that must exist.
+    """
+
+    name: VersionName
+    revision: str
+    newer: VersionName | None = None
+    keep_count: Annotated[int, msgspec.Meta(ge=0, lt=1 << 31)] = 0
+
+
+class Expiration(Record, frozen=True):
+    """Restricts a deletion to the version that a lifecycle rule has expired.
+
+    Attributes:
+        marker_hlc: The timestamp for a new delete marker, or 0 for that of the log entry. All
+            writes that have yet to arrive from other regions are newer, so they stay current.
+        marker_has_id: Whether the marker gets a version ID although versioning is suspended,
+            because a null marker would replace an older null version.
+    """
+
+    rules: ExaminedRules
+    version: ExaminedVersion
+    marker_hlc: Hlc = 0
+    marker_has_id: bool = False
+
+
 class CreateBucket(Record, frozen=True, tag=1):
     """Creates a bucket. Has no effect if the same owner already has the bucket.
 
@@ -146,6 +190,8 @@ class DeleteObject(Record, frozen=True, tag=4):
     has asked to do so. `asked_at_ms` is the wall-clock time of the request, or 0 if no version is
     permanently deleted. A retention period expires only when both this time and the HLC timestamp
     are past its end, because the HLC stays ahead after a clock error.
+
+    `expiration` is set by the lifecycle job, and requires cluster version 6.
     """
 
     commit_id: Id
@@ -159,6 +205,7 @@ class DeleteObject(Record, frozen=True, tag=4):
     bypasses_governance: bool = False
     asked_at_ms: int = 0
     region: str = ""
+    expiration: Expiration | None = None
 
 
 class CreateMultipartUpload(Record, frozen=True, tag=5):
@@ -217,12 +264,16 @@ class CompleteMultipartUpload(Record, frozen=True, tag=7):
 
 
 class AbortMultipartUpload(Record, frozen=True, tag=8):
-    """Aborts an upload and releases its parts."""
+    """Aborts an upload and releases its parts.
+
+    `rules` is set by the lifecycle job, and requires cluster version 6.
+    """
 
     commit_id: Id
     bucket_id: BucketNumber
     key: str
     upload_id: bytes
+    rules: ExaminedRules | None = None
 
 
 class PutUser(Record, frozen=True, tag=9):
@@ -461,6 +512,9 @@ class MergeVersion(Record, frozen=True, tag=26):
     If `upload_id` is set, `content` refers to the parts of that upload
     (`rucket.state.commands.PutPart`), and the upload at `upload_key` is ended. If `winner` is set,
     the version has lost a conflict to that version and is stored as hidden.
+
+    `bucket` replaces `bucket_id` if the bucket has been deleted here. It requires cluster version 6
+    (`rucket.state.rules.bucket_revival`).
     """
 
     commit_id: Id
@@ -473,6 +527,7 @@ class MergeVersion(Record, frozen=True, tag=26):
     upload_key: str = ""
     winner: VersionName | None = None
     blobs_begun_hlc: int = 0
+    bucket: BucketState | None = None
 
 
 class MergeRemoval(Record, frozen=True, tag=27):

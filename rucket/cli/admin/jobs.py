@@ -110,6 +110,9 @@ def _print(response: dict[str, Any], output: Format) -> None:
         "LAST ERROR": "last_error",
     }
     print_table(sorted(rows, key=itemgetter("title", "node")), columns)
+    for row in rows:
+        if reason := row.get("blocked_by"):
+            typer.echo(f"Job {row['title']} is waiting, because {reason}.")
     for node, jobs in response["nodes"].items():
         if jobs is None:
             typer.echo(

@@ -89,6 +89,8 @@ def build_lifecycle_job(settings: Settings, ports: JobPorts, streams: Sequence[S
         LifecycleMetrics(),
         round(lifecycle_settings.day_s * 1000),
         lambda region: streams_by_region[region].replicated,
+        list(ports.resources.connect_regions().values()),
+        ports.resources.create_tasks(1, is_awaited=False) if streams else None,
     )
     return lifecycle_pass.job(lifecycle_settings.interval_s)
 

@@ -21,6 +21,7 @@ from rucket.state.commands import (
     DeleteBucket,
     DeleteObject,
     MergeBucket,
+    MergeVersion,
     PutBucketConfiguration,
     PutObject,
     decode_command,
@@ -121,6 +122,8 @@ def logged_change(entry: LogEntry) -> LoggedChange | ChangedRules | PositionNote
             return ChangedRules(command.name, command.bucket_id)
         case MergeBucket():
             return ChangedRules(command.state.name, None)
+        case MergeVersion():
+            return None if command.bucket is None else ChangedRules(command.bucket_name, None)
         case DeleteObject() | PutBucketConfiguration():
             return None
         case _:

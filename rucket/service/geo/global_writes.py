@@ -18,7 +18,7 @@ from rucket.service.geo.key_state import state_of
 from rucket.service.geo.peers import Peer, majority_of, reach_quorum
 from rucket.service.geo.placement import home_of, placement_of
 from rucket.state.changes import VersionChange, changes_of
-from rucket.state.commands import ChangeObject
+from rucket.state.commands import ChangeObject, MergeVersion
 from rucket.state.rows import find_bucket
 
 if TYPE_CHECKING:
@@ -74,7 +74,7 @@ class GlobalWrites:
                 replicated later.
         """
         name = getattr(command, "bucket_name", "")
-        if not name:
+        if not name or isinstance(command, MergeVersion):
             return
         bucket = self._index.read(lambda snapshot: find_bucket(snapshot, name))
         if bucket is None:

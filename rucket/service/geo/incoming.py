@@ -2,7 +2,8 @@
 
 A batch is applied in this order: deletions, buckets, users and access keys, entities, and finally
 versions, which are merged concurrently. Deletions come first, because a bucket that was deleted in
-another region is kept here unless it is empty.
+another region is kept here unless it is empty. A bucket that was deleted here is restored only
+together with a live version (`rucket.state.rules.bucket_revival`).
 
 A small version arrives with its data. If the data is missing, the result is WANTED and the sender
 transfers it in pieces. If a change's timestamp is ahead of the local clock, the result is AHEAD and
@@ -20,6 +21,7 @@ from rucket.model.errors import RegionRejectedError
 from rucket.model.hlc import REMOTE_SKEW_MS_MAX, physical_ms_of
 from rucket.model.records import AccessKey, Content, Extent, ObjectMetadata, Stream
 from rucket.model.region_messages import (
+    BARRIER,
     Batch,
     BatchResponse,
     Result,
@@ -31,7 +33,7 @@ from rucket.model.region_messages import (
     SentVersion,
 )
 from rucket.ports.index import Table
-from rucket.service.commits import new_commit_id
+from rucket.service.commits import committed, new_commit_id
 from rucket.service.encryption.key_ring import DataKey
 from rucket.service.identity.key_wrapping import import_entity
 from rucket.service.identity.sealed_secrets import sealer_of
@@ -53,7 +55,6 @@ from rucket.state.entity_kinds import is_storable
 from rucket.state.inspection.recount import all_rows
 from rucket.state.object_versions import find_version, name_of
 from rucket.state.outcomes import Committed
-from rucket.state.placement import placement_group
 from rucket.state.rows import (
     CONTENT,
     PART,
@@ -66,6 +67,13 @@ from rucket.state.rows import (
     prefix_end,
 )
 from rucket.state.rules.bucket_merging import is_merge_needed
+from rucket.state.rules.bucket_revival import (
+    REVIVAL_VERSION,
+    in_bucket,
+    is_deleted,
+    loses_name,
+    revives_bucket,
+)
 from rucket.state.rules.stream_rules import REMOTE_LOG_PREFIX
 from rucket.state.rules.version_merging import MergeNeed, merge_need_of
 
@@ -78,6 +86,7 @@ if TYPE_CHECKING:
 RECEIVED_PREFIX: Final = REMOTE_LOG_PREFIX
 """The prefix of the stream names that record the progress of other regions."""
 
+_NO_BUCKET_ID: Final = 2**63
 _ATTEMPTS_MAX: Final = 20
 _ENTITIES_PER_COMMAND: Final = 32
 _TRANSFERS_PER_VERSION_MAX: Final = 64
@@ -105,6 +114,10 @@ class IncomingChanges:
         if batch.told is not None:
             name = RECEIVED_PREFIX + batch.region
             await self._context.commits.commit(NoteStream(self._new_id(), name, batch.told))
+        if batch.changes == (BARRIER,):
+            barrier = MergeAccessKey(self._new_id(), "", None, 0)
+            outcome = committed(await self._context.commits.commit(barrier))
+            return BatchResponse((Result.TAKEN,), barrier_hlc=outcome.hlc)
         now_ms = self._context.clock.wall_ms()
         ahead_ms = max((_timestamp_ms(batch, each) - now_ms for each in batch.changes), default=0)
         if 0 <= ahead_ms <= REMOTE_SKEW_MS_MAX:
@@ -166,7 +179,6 @@ class IncomingChanges:
 
     async def _apply_buckets(self, batch: Batch, results: list[Result]) -> set[int]:
         """Merges the buckets and returns the indexes of those that must be retried later."""
-        needed = {change.bucket for change in batch.changes if isinstance(change, SentVersion)}
         waiting = {
             change.bucket_name
             for change, result in zip(batch.changes, results, strict=True)
@@ -176,12 +188,11 @@ class IncomingChanges:
         for index, state in enumerate(batch.buckets):
             if index in deferred:
                 continue
-            is_needed = index in needed
             with self._context.index.snapshot() as snapshot:
-                has_changes = is_merge_needed(snapshot, state, is_needed=is_needed)
+                has_changes = is_merge_needed(snapshot, state, is_needed=False)
             if not has_changes:
                 continue
-            command = MergeBucket(self._new_id(), state, is_needed)
+            command = MergeBucket(self._new_id(), state)
             if self._is_ahead(_bucket_ms(state)) or await self._commit(command) is None:
                 deferred.add(index)
         return deferred
@@ -280,7 +291,7 @@ class IncomingChanges:
         bucket = self._context.index.read(lambda rows: find_bucket(rows, change.bucket_name))
         command = MergeRemoval(
             self._new_id(),
-            2**63 if bucket is None else bucket.bucket_id,
+            _NO_BUCKET_ID if bucket is None else bucket.bucket_id,
             change.bucket_name,
             change.key,
             change.version,
@@ -289,42 +300,56 @@ class IncomingChanges:
         return Result.AHEAD if await self._commit(command) is None else Result.TAKEN
 
     async def _apply_version(self, state: BucketState, sent: SentVersion) -> Result:
-        context = self._context
-        with context.index.snapshot() as snapshot:
-            bucket = find_bucket(snapshot, state.name)
-            if bucket is None or state.bucket is None:
-                return Result.NOT_NOW
-            if bucket.owner_id != state.bucket.owner_id:
-                return Result.CLASHES
-            object_ref = bucket.bucket_id, bucket.name, sent.key
-            need = merge_need_of(snapshot, object_ref, sent.metadata)
-            if need is MergeNeed.NOTHING:
-                name = name_of(sent.metadata)
-                found = find_version(snapshot, bucket.bucket_id, sent.key, name)
-                return Result.GONE if found is None else Result.TAKEN
+        target = self._context.index.read(lambda snapshot: _target_of(snapshot, state, sent))
+        if isinstance(target, Result):
+            return target
+        bucket_id, need = target
+        if bucket_id is None and self._is_ahead(_bucket_ms(state)):
+            return Result.AHEAD
         metadata, content = sent.metadata, Content()
         if need is MergeNeed.ALL and not metadata.is_delete_marker:
             found = await self.store(sent)
             if found is None:
                 return Result.WANTED
             metadata, content = found
-        group = placement_group(bucket.bucket_id, sent.key)
-        metadata = msgspec.structs.replace(metadata, placement_group=group)
         command = MergeVersion(
             self._new_id(),
-            *object_ref,
+            _NO_BUCKET_ID,
+            state.name,
+            sent.key,
             metadata,
             content,
             upload_id=sent.upload_id if content.extents else b"",
             upload_key=upload_name(metadata) if sent.upload_id else "",
             winner=sent.winner,
+            bucket=state,
         )
+        if bucket_id is not None:
+            command = in_bucket(command, bucket_id)
         return await self._merge(command, is_uploaded=bool(sent.upload_id))
 
     async def _merge(self, command: MergeVersion, *, is_uploaded: bool) -> Result:
         content = Content() if is_uploaded else command.content
         with committing(self._context, command, content) as stamped:
-            return await self._commit_version(stamped, content)
+            if (
+                stamped.bucket is None
+                or self._context.index.read(cluster_version) >= REVIVAL_VERSION
+            ):
+                return await self._commit_version(stamped, content)
+            return await self._revive_and_commit(stamped.bucket, stamped, content)
+
+    async def _revive_and_commit(
+        self, state: BucketState, command: MergeVersion, content: Content
+    ) -> Result:
+        """Restores a bucket with a separate command, as older cluster versions require."""
+        index = self._context.index
+        if index.read(lambda rows: revives_bucket(rows, state, command.key, command.metadata)):
+            await self._commit(MergeBucket(self._new_id(), state, is_needed=True))
+        bucket = index.read(lambda rows: find_bucket(rows, state.name))
+        if bucket is None or state.bucket is None or bucket.owner_id != state.bucket.owner_id:
+            await discard(self._context, content)
+            return Result.NOT_NOW
+        return await self._commit_version(in_bucket(command, bucket.bucket_id), content)
 
     async def _commit_version(self, command: MergeVersion, content: Content) -> Result:
         for _ in range(_ATTEMPTS_MAX):
@@ -402,6 +427,29 @@ class IncomingChanges:
                 metadata, encryption=upload.template.encryption, streams=tuple(streams)
             )
         return metadata, Content(extents=tuple(extents))
+
+
+def _target_of(
+    snapshot: Snapshot, state: BucketState, sent: SentVersion
+) -> tuple[int | None, MergeNeed] | Result:
+    """Returns the local bucket ID and the needed parts of a version, or else the final result.
+
+    The bucket ID is None if the version restores a deleted bucket.
+    """
+    if state.bucket is None:
+        return Result.NOT_NOW
+    if sent.winner is None and revives_bucket(snapshot, state, sent.key, sent.metadata):
+        return None, MergeNeed.ALL
+    bucket = find_bucket(snapshot, state.name)
+    if bucket is None or bucket.owner_id != state.bucket.owner_id:
+        if is_deleted(snapshot, state) and not loses_name(snapshot, state):
+            return Result.GONE
+        return Result.NOT_NOW if bucket is None else Result.CLASHES
+    need = merge_need_of(snapshot, (bucket.bucket_id, bucket.name, sent.key), sent.metadata)
+    if need is not MergeNeed.NOTHING:
+        return bucket.bucket_id, need
+    found = find_version(snapshot, bucket.bucket_id, sent.key, name_of(sent.metadata))
+    return Result.GONE if found is None else Result.TAKEN
 
 
 def upload_name(metadata: ObjectMetadata) -> str:

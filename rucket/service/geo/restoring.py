@@ -56,7 +56,7 @@ if TYPE_CHECKING:
 
     from rucket.model.region_messages import Batch, SentChange
     from rucket.ports.blobs import ReadableBlobs
-    from rucket.ports.index import IndexReader
+    from rucket.ports.index import IndexReader, Snapshot
     from rucket.service.context import ServiceContext
     from rucket.service.geo.outgoing import LargeVersion, OutgoingBatch
     from rucket.service.geo.pending import PendingVersion
@@ -77,6 +77,11 @@ _AHEAD_MS_MAX: Final = 60_000
 _PAUSE_S: Final = 0.05
 _VERSION_WAIT_S: Final = 10.0
 _MS_PER_S: Final = 1000
+
+
+def is_restoring(snapshot: Snapshot) -> bool:
+    """Returns whether a restore is running or was interrupted."""
+    return stream_note(snapshot, STREAM, _PROGRESS_KEY) is not None
 
 
 class RestoreProgress(Record, frozen=True):

@@ -29,6 +29,7 @@ from rucket.state.commands import (
     decode_envelope,
     enclosed_command,
 )
+from rucket.state.expirations import marker_name
 from rucket.state.object_versions import VERSIONING_ENABLED
 
 if TYPE_CHECKING:
@@ -135,7 +136,10 @@ def _event_of(command: Command, entry: LogEntry) -> Event | None:
                 kind = EventKind.DELETE_MARKER_CREATED
             version_id = _id_of(command.version)
             if command.version is None or not command.versioning:
-                version_id = _version_id(command.versioning, entry.hlc, command.commit_id)
+                has_id = command.expiration is not None and command.expiration.marker_has_id
+                versioning = VERSIONING_ENABLED if has_id else command.versioning
+                marker = marker_name(command, entry.hlc)
+                version_id = _version_id(versioning, marker.hlc, marker.version_id)
             return Event(
                 kind, *common_fields, command.bucket_name, command.key, version_id=version_id
             )

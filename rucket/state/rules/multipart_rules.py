@@ -14,6 +14,7 @@ from rucket.model.errors import InvalidPart, NoSuchUpload
 from rucket.model.hlc import HlcTimestamp
 from rucket.model.records import BucketStatistics, CompletedUpload, Content, Part
 from rucket.ports.index import Table
+from rucket.state.expirations import STALE_DECISION, rules_hold
 from rucket.state.object_versions import put_newest
 from rucket.state.outcomes import Committed, Conflicted, Outcome, Rejected
 from rucket.state.quota_counters import part_sizes, with_upload_bytes
@@ -216,6 +217,8 @@ def abort_upload(
     command: AbortMultipartUpload, hlc: int, transaction: Transaction, removal: Removal
 ) -> Outcome:
     """Aborts an upload and releases its parts."""
+    if command.rules is not None and not rules_hold(transaction, command.rules, hlc):
+        return STALE_DECISION
     if find_upload(transaction, command.bucket_id, command.key, command.upload_id) is None:
         return _no_such_upload(command.upload_id)
     statistics = find_statistics(transaction, command.bucket_id)

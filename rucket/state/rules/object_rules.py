@@ -31,6 +31,7 @@ from rucket.state.causality import (
     with_change_timestamps,
 )
 from rucket.state.cluster_version import cluster_version
+from rucket.state.expirations import EXPIRED, STALE_DECISION, expiration_holds, marker_name
 from rucket.state.object_lock import (
     RELEASED_HOLDS_VERSION,
     lock_clock_ms,
@@ -175,6 +176,9 @@ def delete_object(
         return no_such_bucket()
     if command.versioning != statistics.versioning:
         return Conflicted()
+    is_expiration = command.expiration is not None
+    if is_expiration and not expiration_holds(transaction, command, hlc):
+        return STALE_DECISION
     bucket_id, key = command.bucket_id, command.key
     if command.version is None and statistics.versioning:
         return _add_delete_marker(command, hlc, transaction, statistics, removal)
@@ -197,7 +201,14 @@ def delete_object(
     if refusal is not None:
         return refusal
     remove_version(transaction, bucket_id, key, removed, statistics, removal)
-    _record_removal(command.region, hlc, (command.bucket_name, key), metadata, transaction)
+    _record_removal(
+        command.region,
+        hlc,
+        (command.bucket_name, key),
+        metadata,
+        transaction,
+        is_expiration=is_expiration,
+    )
     if not statistics.versioning:
         return Committed(hlc, existed=True)
     return Committed(
@@ -215,6 +226,8 @@ def _record_removal(
     location: tuple[str, str],
     removed: ObjectMetadata,
     transaction: Transaction,
+    *,
+    is_expiration: bool = False,
 ) -> None:
     """Writes a tombstone if the deletion must be replicated to other regions."""
     if region:
@@ -222,6 +235,10 @@ def _record_removal(
         bucket = find_bucket(transaction, location[0])
         owner_id = "" if bucket is None else bucket.owner_id
         tombstone = Tombstone(hlc, region, version_vector_for_write(region, removed), hlc, owner_id)
+        if is_expiration and removed.is_null_version:
+            # This tombstone deletes every null version up to its timestamp. See `deletion_hlc`.
+            seen = {**tombstone.seen, region: hlc}
+            tombstone = msgspec.structs.replace(tombstone, hlc=removed.hlc, seen=seen)
         put_tombstone(transaction, *location, version, tombstone)
 
 
@@ -243,10 +260,14 @@ def _add_delete_marker(
     marker = new_version(
         ObjectMetadata(b"", 0, 0, "", command.requester_id, is_delete_marker=True),
         command.commit_id,
-        hlc,
+        marker_name(command, hlc).hlc,
         statistics,
     )
+    if command.expiration is not None and command.expiration.marker_has_id:
+        marker = msgspec.structs.replace(marker, is_null_version=False)
     marker = add_causal_history(command, marker, current, statistics, transaction)
+    if marker.hlc != hlc:
+        marker = with_change_timestamps(marker, [EXPIRED], hlc)
     new = marker, Content()
     put_newest(transaction, command.bucket_id, command.key, current, new, statistics, removal)
     return Committed(

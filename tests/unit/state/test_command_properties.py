@@ -5,6 +5,7 @@ import pytest
 
 from rucket.jobs.bucket_replication.logged_changes import PositionNote, logged_change
 from rucket.model.entities import EntityWrite
+from rucket.model.records import BucketState
 from rucket.ports.log import LogEntry
 from rucket.state import commands
 from rucket.state.changes import changes_of
@@ -35,6 +36,9 @@ def test_every_command_has_a_sample():
 
 @pytest.mark.parametrize("command", COMMANDS, ids=lambda command: type(command).__name__)
 def test_every_consumer_handles_the_command_as_declared(command):
+    if isinstance(command, commands.MergeVersion):  # Only a restored bucket is sent on.
+        assert not changes_of(command, 1)
+        command = msgspec.structs.replace(command, bucket=BucketState("bucket", None, 1))
     declared = properties_of(command)
     entry = LogEntry(1, 1, commands.encode_command(command))
 

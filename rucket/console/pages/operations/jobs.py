@@ -30,6 +30,7 @@ class JobRow:
         last_success_ms: the time of the last successful run. The oldest value across all nodes is
             used, so that a stuck node is not hidden.
         failures: the node and the status of each instance whose last run failed.
+        blocked_by: the reason why the job cannot do its work yet, if any.
     """
 
     name: str
@@ -42,6 +43,7 @@ class JobRow:
     next_run_ms: int | None
     can_start: bool
     failures: Sequence[tuple[str, JobStatus]]
+    blocked_by: str = ""
 
 
 async def show_jobs(page: Page) -> Response:
@@ -115,4 +117,5 @@ def _row(name: str, instances: Sequence[tuple[str, JobStatus]], *, is_paused: bo
         next_run_ms=min(next_runs, default=None),
         can_start=not is_paused and name != JobName.REBALANCE,
         failures=[each for each in instances if each[1].state is JobState.FAILING],
+        blocked_by=next((status.blocked_by for _, status in instances if status.blocked_by), ""),
     )

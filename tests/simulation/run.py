@@ -12,6 +12,7 @@ are told of what is committed, and in the end of all of it (`event_witness`).
 from __future__ import annotations
 
 import random
+from contextlib import AbstractContextManager, nullcontext
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
@@ -88,10 +89,12 @@ class Sabotage:
     Attributes:
         settings: changes settings of the world.
         prepare: changes the world before it starts.
+        patch: changes the product for the duration of the run.
     """
 
     settings: Callable[[WorldSettings], WorldSettings] = lambda settings: settings
     prepare: Callable[[World], None] = lambda _: None
+    patch: Callable[[], AbstractContextManager[object]] = nullcontext
 
 
 @dataclass(frozen=True, slots=True)
@@ -157,10 +160,10 @@ def run_seed(
     Raises:
         SimulationFailedError: something is wrong.
     """
-    trace = Trace(listener)
+    trace, sabotage = Trace(listener), sabotage or Sabotage()
     try:
-        with removing_at_most(2):  # so that much is removed in steps
-            return _Run(seed, trace, sabotage or Sabotage()).execute()
+        with sabotage.patch(), removing_at_most(2):  # so that much is removed in steps
+            return _Run(seed, trace, sabotage).execute()
     except (Exception, SimulationError) as error:
         raise SimulationFailedError(seed, trace, error) from error
 

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING
 
 import msgspec
 
+from rucket.daemon.wiring.job_ports import JobPorts
 from rucket.model.errors import DeliveryFailedError
 from rucket.model.hlc import HlcClock, HlcTimestamp
 from rucket.model.records import StreamPosition
@@ -20,6 +21,8 @@ from rucket.state.delivery.events import event_of
 from rucket.state.rows import applied_position
 from rucket.store.index.row_versions import SIZE_BYTES, RowVersions
 from rucket.store.sync_strategy import ALWAYS, SyncMode, SyncStrategy
+from rucket.store.watermark_files import WatermarkFiles
+from tests.simulation.consensus.cluster import replaced
 from tests.simulation.event_witness import (
     EventSkippedError,
     EventsLostError,
@@ -187,11 +190,15 @@ class _CarelessSink:
             self._sink.deliver(events)
 
 
-def note_position_early(settings: WorldSettings) -> WorldSettings:
-    """Has the position noted before the sink has taken the events."""
-    return replace(
-        settings, wrap_follower=lambda ports: replace(ports, commits=_HastyCommits(ports))
-    )
+def note_position_early() -> AbstractContextManager[None]:
+    """Makes log consumers store their position before the sink has accepted the events."""
+    open_follower = JobPorts.open_follower
+
+    def open_hasty_follower(self: JobPorts) -> FollowerPorts:
+        ports = open_follower(self)
+        return replace(ports, commits=_HastyCommits(ports))
+
+    return replaced(JobPorts, "open_follower", open_hasty_follower)
 
 
 def forget_refusals(settings: WorldSettings) -> WorldSettings:
@@ -310,7 +317,7 @@ PLANTED_BUGS = {
         settings=lambda settings: replace(settings, wrap_index=ForgetfulIndex)
     ),
     "garbage is collected under readers": Sabotage(
-        settings=lambda settings: replace(settings, wrap_floors=lambda _: lambda: None)
+        patch=lambda: replaced(WatermarkFiles, "lowest_watermark_hlc", lambda _: None)
     ),
     "gateways don't say what they still read": Sabotage(
         settings=lambda settings: replace(settings, make_readers=HastyReaders)
@@ -337,7 +344,7 @@ PLANTED_BUGS_BY_FINDING: dict[str, tuple[Sabotage, type[SimulationError]]] = {
         EventTakenBackError,
     ),
     "the position is noted before the sink has taken the events": (
-        Sabotage(settings=note_position_early),
+        Sabotage(patch=note_position_early),
         PositionAheadError,
     ),
     "events that the sink refused count as taken": (

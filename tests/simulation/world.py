@@ -8,55 +8,60 @@
                                           │ log
                                 maintenance process ──events──> sink
 
-The processes run the product's code on simulated ports; what puts them together here is what
-`rucket.daemon` does there. A supervisor starts again whatever dies.
+The processes run the product's code on simulated ports. The server's own functions open the devices
+and build the jobs from real `Settings`. A supervisor restarts every process that dies.
 """
 
 from __future__ import annotations
 
+from collections import Counter
+from contextlib import contextmanager, nullcontext
 from dataclasses import replace
 from functools import partial
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 from rucket.daemon.membership.version_upgrade import raise_standalone_version
-from rucket.jobs.compaction import PacedCompaction, referenced_blobs
-from rucket.jobs.event_delivery import STREAM, EventDelivery
-from rucket.jobs.garbage import GarbageCollector, garbage_job
-from rucket.jobs.log_follower import FollowerPorts, LogFollower
-from rucket.model.errors import CorruptionError, DeviceError, OperatingError
+from rucket.daemon.wiring.job_ports import JobObservers, JobPorts
+from rucket.daemon.wiring.jobs import NodeJobs, build_jobs
+from rucket.datadir.host import Host
+from rucket.datadir.key_registry import KeyRegistry
+from rucket.devices.node_devices import (
+    DeviceWatch,
+    NodeDevices,
+    open_node_devices,
+    prepare_node_devices,
+)
+from rucket.jobs.event_delivery import STREAM
+from rucket.model.errors import CorruptionError, DeviceError
 from rucket.net.commit_server import CommitServer
 from rucket.net.remote_commits import RemoteCommits
 from rucket.ports.jobs import JobName
+from rucket.service.audit.changes import AuditedCommits
 from rucket.service.context import ConfiguredUser, ServiceContext, ServiceSettings
+from rucket.service.encryption.object_encryption import ObjectEncryption
 from rucket.service.gc_watermark import publish_watermark, publish_watermark_periodically
+from rucket.service.notifications.origins import AttributedCommits
 from rucket.state.rules.stream_rules import stream_position
-from rucket.store.blobs.blob_ids import packed_id_prefix
-from rucket.store.blobs.deferred_sync import DeferredSync, run_sync_timer
-from rucket.store.blobs.device_blobs import DeviceBlobs
-from rucket.store.blobs.device_flags import DeviceFlag, DeviceFlags
-from rucket.store.blobs.device_preparation import DeviceOwner, DevicePaths, prepare_devices
-from rucket.store.blobs.file_blobs import FileBlobs
-from rucket.store.blobs.mirrors.mirror_compactor import MirrorCompactor
-from rucket.store.blobs.node_blobs import BlobDevice, NodeBlobs
-from rucket.store.blobs.packed.compactor import Compactor
-from rucket.store.blobs.packed.packed_blobs import PackedBlobs
-from rucket.store.blobs.packed.segment_writer import WriterPorts
+from rucket.store.blobs.deferred_sync import run_sync_timer
 from rucket.store.index.caching_reader import CachingIndexReader
 from rucket.store.index.change_tracking import ChangeTrackingIndex
 from rucket.store.log_cursors import CursorLogRetention, LogCursors, StreamLogRetention
 from rucket.store.reserve import Reserve, watch_reserve
 from rucket.store.store import Store
 from rucket.store.sync_strategy import ALWAYS
-from rucket.store.wal.tail import LogTail
 from rucket.store.wal.wal import Wal
-from rucket.store.watermark_files import WatermarkFile, WatermarkFiles
+from rucket.store.watermark_files import WatermarkFile
 from rucket.wire.sigv4.signer import SigningCredentials
-from tests.simulation.event_witness import CollectingSink, EventWitness, WitnessedLog
+from tests.simulation.configuration import merged, scaled_settings
+from tests.simulation.event_witness import EventWitness, WitnessedLog
 from tests.simulation.http_exchange import RunningGateway
-from tests.simulation.jobs import run_jobs
+from tests.simulation.job_resources import SimulatedResources
+from tests.simulation.jobs import hurried, run_jobs
 from tests.simulation.loss_window import LossWindow, WatchedBlobs
+from tests.simulation.outside import Outside
 from tests.simulation.role import ProcessFailedError, Role
 from tests.simulator.breakable_disk import BreakableDisk, Fault
+from tests.simulator.index import SimulatedIndexFile
 from tests.simulator.machine import SimulatedMachine
 from tests.simulator.process import Process, SimulatedClock, SimulatedRandom, SimulatedTasks
 from tests.simulator.scheduler import Scheduler
@@ -64,12 +69,13 @@ from tests.simulator.threads import SimulatedThreads
 from tests.simulator.transport import SimulatedNetwork
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
+    from collections.abc import Callable, Iterator, Mapping
 
+    from rucket.config.settings import Settings
+    from rucket.datadir.data_directory import DataDirectory
     from rucket.jobs.runner import Job, StepResult
     from rucket.ports.blobs import Blobs
-    from rucket.ports.log import LogReader
-    from rucket.ports.random import Random
+    from rucket.ports.commits import Commits
     from rucket.store.store import LogRetention
     from rucket.store.sync_strategy import SyncStrategy
     from rucket.wire.s3.protocol.request_observer import RequestReport
@@ -78,20 +84,30 @@ if TYPE_CHECKING:
 
 CREDENTIALS = SigningCredentials("root", "root-secret-of-the-simulation")
 
-LOG_DIRECTORY = "/data/log"
+LOG_DIRECTORY = "/data/wal"
 DEVICES = {0: "/data/blobs", 1: "/disk1"}
-_PLACES = DevicePaths("/data", "/data/devices.json", "/data/run/devices")
-_LEASES = "/data/run/leases"
-_CURSORS = "/data/cursors"
-_NODE_ID = "simulated"
+_DATA_DIR = "/data"
+_LOOP_PATHS = ("/data/run",)
+"""Jobs and tools write status files and locks there without using a worker thread."""
+
 _LEASE_S_MAX = 60.0
 NODE_ENDPOINT = "/data/node.sock"
-_CLOCK_STEP_MS_MAX = 20_000
 _DEAD_RATIO_MIN = 0.3
-_COMPACTION_BYTES_PER_S = 64 * 1024 * 1024
 _BACKLOG_BYTES_MAX = 1024**4
 _EVENTS_PER_DELIVERY_MAX = 3
-_EVENT_POLL_INTERVAL_S = 0.05
+_EVENT_POLL_INTERVAL_MS = 50
+_SCRUB_CYCLE_DAYS = 10 / (24 * 60 * 60)
+_UNFAILING_JOBS = (JobName.GARBAGE, JobName.COMPACTION, JobName.CHECKPOINTS)
+_PAUSES_S_MAX = {
+    JobName.BACKUP: 2.0,
+    JobName.CHECKPOINTS: 2.0,
+    JobName.DRAIN: 1.0,
+    JobName.HISTORY: 3.0,
+    JobName.REPAIR: 0.5,
+    JobName.SCRUB: 5.0,
+    JobName.SURPLUS: 0.5,
+}
+"""Shorter polling intervals for jobs whose interval is not a setting."""
 
 
 class _Observer:
@@ -117,16 +133,6 @@ class _Observer:
             raise ProcessFailedError(f"{operation} crashed: {error!r}") from error
 
 
-class _Unobserved:
-    """Stands for `DevicePackedMetrics`, and counts nothing."""
-
-    def surveyed(self, segment_count: int, live_bytes: int, dead_bytes: int) -> None:
-        """See `DevicePackedMetrics.surveyed`."""
-
-    def compacted(self, copied_bytes: int, freed_bytes: int) -> None:
-        """See `DevicePackedMetrics.compacted`."""
-
-
 class World:
     """The machine and its processes, and the clients' process beside them.
 
@@ -144,7 +150,15 @@ class World:
         witness: of the events.
         stream_backlog_bytes_max: how much of the log is kept for other streams.
         window: what power cuts may take of blobs.
+        outside: the systems that jobs send data to.
+        jobs: the jobs of the newest maintenance process.
+        job_steps, job_work: the number of successful steps and the reported work, by job.
+        on_job_step: functions that are called after each successful step.
+        is_retired: whether the server has been stopped for good.
+        is_halted: whether the server is stopped until `resume` is called.
     """
+
+    _clock_step_ms_max = 20_000
 
     def __init__(
         self,
@@ -156,6 +170,12 @@ class World:
     ) -> None:
         self.settings = settings
         self.prefix = name
+        self._config: Settings | None = None
+        self._config_changes = settings.config
+        self._hosts: dict[Process, Host] = {}
+        self._node_commits: dict[Process, RemoteCommits] = {}
+        self._disk_count = self._onlooker_count = 0
+        self._is_prepared = self.is_retired = self.is_halted = False
         self._row_stamps = settings.make_row_stamps()
         self.scheduler = scheduler or Scheduler(seed, trace)
         self.machine = self._new_machine(f"{name}machine")
@@ -178,33 +198,125 @@ class World:
         self.window = LossWindow(self.scheduler, settings.data_sync)
         self._observer = _Observer(settings, self.window)
         self._running_gateways: dict[str, RunningGateway] = {}
+        self.outside = Outside(self.scheduler, f"{name}outside")
+        self.jobs: NodeJobs | None = None
+        self.job_steps: Counter[JobName] = Counter()
+        self.job_work: Counter[JobName] = Counter()
+        self.on_job_step: list[Callable[[Job, StepResult], None]] = []
 
     def _new_machine(self, name: str) -> SimulatedMachine:
-        return SimulatedMachine(self.scheduler, name, _CLOCK_STEP_MS_MAX)
+        self._disk_count += 1
+        before = self.machine.start_count if self._disk_count > 1 else 0
+        name = f"{name}.{self._disk_count}"
+        return SimulatedMachine(self.scheduler, name, self._clock_step_ms_max, before)
 
     @property
     def roles(self) -> list[Role]:
         """All roles of the machine."""
         return [self.node, *self.gateways, self.maintenance]
 
-    def prepare_disk(self) -> None:
-        """Makes the directories that are there before anything runs."""
-        setup = self.machine.start("setup")
-        self._prepare_devices(setup)
-        self._cursors(setup).save(STREAM, 0)  # everything is to be told
-        setup.kill()
+    # --- configuration
 
-    def _prepare_devices(self, process: Process) -> None:
-        random = SimulatedRandom(self.scheduler, process.name)
-        blobs = self._devices(process)
-        node = DeviceOwner(_NODE_ID, lambda known: blobs[known.number].prepare())
-        prepare_devices(self._disk(process), _PLACES, node, list(DEVICES.values()), random)
+    @property
+    def config(self) -> Settings:
+        """The settings with which the server was started."""
+        if self._config is None:
+            self._config = scaled_settings(merged(self._config_values(), self._config_changes))
+        return self._config
+
+    def configure(self, changes: Mapping[str, Any]) -> None:
+        """Edits the server's ``rucket.toml``. The changes take effect when the server starts."""
+        self._config_changes = merged(self._config_changes, changes)
+        if not any(role.process for role in self.roles):
+            self._config = None
+
+    def _config_values(self) -> dict[str, Any]:
+        settings = self.settings
+        return {
+            "storage": {
+                "data_dir": _DATA_DIR,
+                "devices": [{"path": path} for path in DEVICES.values()],
+                "wal": {"checkpoint_log_bytes": settings.log_segment_size_bytes // 2},
+                "packed": {
+                    "blob_size_bytes_max": settings.packed_size_bytes_max,
+                    "segment_size_bytes": settings.packed_segment_size_bytes,
+                    "compaction_dead_ratio_min": _DEAD_RATIO_MIN,
+                },
+                "scrub": {"enabled": False, "cycle_days": _SCRUB_CYCLE_DAYS},
+                "garbage": {"reader_lease_s": _LEASE_S_MAX},
+            },
+            "events": {
+                "sink": "webhook",
+                "url": "https://events.test",
+                "secret": "secret-of-the-simulated-event-sink",
+                "records_per_message_max": _EVENTS_PER_DELIVERY_MAX,
+                "poll_interval_ms": _EVENT_POLL_INTERVAL_MS,
+            },
+        }
+
+    # --- disks
+
+    def host(self, process: Process) -> Host:
+        """The local ports of a process. They are cached, because a copy would repeat blob IDs."""
+        if process not in self._hosts:
+            self._hosts[process] = Host(
+                partial(self._disk, process),
+                self.machine.clock,
+                SimulatedRandom(self.scheduler, f"{process.name}/host"),
+                SimulatedThreads(process),
+                lambda _: nullcontext(self.machine.index_file.open(process)),
+                lambda path: SimulatedIndexFile(self.scheduler, path).open(process),
+            )
+        return self._hosts[process]
+
+    def directory(self, process: Process) -> DataDirectory:
+        """The data directory, as a process sees it."""
+        return self.host(process).directory(self.config.storage.data_dir)
+
+    def prepare_disk(self) -> None:
+        """Initializes an empty disk, so that events are delivered from the first record on."""
+        if not self._is_prepared:
+            self._is_prepared = True
+            setup = self.machine.start(f"{self.prefix}setup")
+            with self.scheduler.blocking_allowed():
+                prepare_node_devices(self.config.storage, self.host(setup))
+                self._cursors(setup).save(STREAM, 0)
+            setup.kill()
+
+    def replace_disk(self) -> None:
+        """Restarts the server with empty, working devices."""
+        self.kill_all()
+        self.device_faults.clear()
+        clock = self.machine.clock
+        self.machine = self._new_machine(f"{self.prefix}machine")
+        self.machine.clock = self.machine.device.clock = clock
+        self._row_stamps = self.settings.make_row_stamps()
+        if not self.config.cluster.is_enabled:  # The log starts again with the first record.
+            self.witness = EventWitness()
+        self._is_prepared = False
+        self.prepare_disk()
+
+    def device_states(self) -> dict[str, str]:
+        """The `DeviceState` that the server reports for each device, by path."""
+        with self.scheduler.blocking_allowed():
+            views = DeviceWatch(_DATA_DIR, self._disk(self.clients))()
+        return {view.path: view.state for view in views}
+
+    def destroy_device(self, path: str) -> None:
+        """Pulls out a device, removes it from the settings and restarts the server."""
+        devices = self.config.storage.devices
+        others = [each.model_dump() for each in devices if str(each.path) != path]
+        self.configure({"storage": {"devices": others}})
+        self.kill_all()
+        self.device_faults[path] = Fault.GONE
 
     def _cursors(self, process: Process) -> LogCursors:
-        return LogCursors(self._disk(process), _CURSORS)
+        return LogCursors(self._disk(process), self.directory(process).log_cursors)
 
     def _disk(self, process: Process) -> BreakableDisk:
         return BreakableDisk(self.machine.device.attach(process), self.device_faults)
+
+    # --- processes
 
     def start(self) -> None:
         """Starts all processes."""
@@ -222,9 +334,26 @@ class World:
         for role in self.roles:
             role.kill()
 
+    def retire(self) -> None:
+        """Stops the server for good."""
+        self.is_retired = True
+        self.kill_all()
+
+    def halt(self) -> None:
+        """Stops the server until `resume` is called."""
+        self.is_halted = True
+        self.kill_all()
+
+    def resume(self) -> None:
+        """Starts a halted server."""
+        self.is_halted = False
+        self.node.start_unless_running()
+
     def may_start(self, role: Role) -> bool:
         """Whether a role's process may start now. Since the machine has started, the node has to
         have recovered once: before, the index may be older than what was acknowledged."""
+        if self.is_retired or self.is_halted:
+            return False
         waits = self.settings.gateways_wait_for_node
         return role is self.node or self._node_was_ready or not waits
 
@@ -244,10 +373,23 @@ class World:
         """All gateways that take requests."""
         return list(self._running_gateways.values())
 
+    async def _start_server(self, process: Process) -> None:
+        """Performs the supervisor's steps, unless only the node process is being restarted."""
+        if not self._node_was_ready:
+            self._config = None
+            await SimulatedTasks(process).run_blocking(self._prepare_devices, process)
+
+    def _prepare_devices(self, process: Process) -> None:
+        storage, directory = self.config.storage, self.directory(process)
+        prepare_node_devices(storage, self.host(process))
+        if (ring := storage.encryption.key_ring()) is not None:
+            registry = KeyRegistry(directory.disk, directory.key_registry)
+            registry.check(ring)
+            registry.add(ring.active.key_id, self.machine.clock.wall_ms())
+
     async def _run_node(self, process: Process) -> None:
         tasks = SimulatedTasks(process)
-        if not self._node_was_ready:  # the supervisor's part, at the start of a server
-            await tasks.run_blocking(self._prepare_devices, process)
+        await self._start_server(process)
         wal = Wal(
             self.machine.device.attach(process),
             LOG_DIRECTORY,
@@ -256,7 +398,7 @@ class World:
             SimulatedRandom(self.scheduler, process.name),
             segment_size_bytes=self.settings.log_segment_size_bytes,
         )
-        reserve = Reserve(self.machine.device.attach(process), _PLACES.root)
+        reserve = Reserve(self.machine.device.attach(process), _DATA_DIR)
         store = Store(
             self.settings.wrap_log(WitnessedLog(wal, self.witness)),
             self.settings.wrap_index(
@@ -280,6 +422,7 @@ class World:
         self._node_is_ready()
 
     def _log_users(self, process: Process, wal: Wal) -> list[LogRetention]:
+        """Checkpoints retain nothing here, so that consumers meet a truncated log more often."""
         if not self.settings.keeps_log_for_consumers:
             return []
         return [
@@ -300,12 +443,12 @@ class World:
     async def _run_gateway(self, process: Process) -> None:
         devices = self._devices(process, self.settings.data_sync)
         gateway = self._make_gateway(process, devices)
-        for number, blobs in devices.items():
+        for number, blobs in devices.by_number.items():
             if blobs.deferred_sync is not None:
                 syncing = run_sync_timer(gateway.tasks, number, blobs.deferred_sync)
                 gateway.tasks.spawn_essential(syncing, "late-sync")
         name = f"{process.name}-{gateway.random.token_bytes(8).hex()}"
-        lease = WatermarkFile(self._disk(process), _LEASES, name)
+        lease = WatermarkFile(self._disk(process), self.directory(process).watermarks, name)
         await publish_watermark(gateway, lease)
         gateway.tasks.spawn_essential(publish_watermark_periodically(gateway, lease), "read-floor")
         running = RunningGateway(process, self.settings.make_app(gateway, self._observer))
@@ -315,19 +458,58 @@ class World:
             del self._running_gateways[process.name]
 
         process.at_end(forget)
+        next(role for role in self.gateways if role.process is process).is_ready()
+
+    # --- jobs
 
     async def _run_maintenance(self, process: Process) -> None:
-        self._maintain(self._make_gateway(process), process)
+        process.loop_paths = _LOOP_PATHS
+        ports = self._job_ports(process)
+        with self.scheduler.blocking_allowed():
+            work = self.jobs = build_jobs(self.config, ports)
+        jobs = [self._adapted(job, ports) for job in work.jobs]
+        run_jobs(ports.context, replace(work, jobs=jobs), self._job_has_run)
+        self.maintenance.is_ready()
 
-    def _maintain(self, gateway: ServiceContext, process: Process) -> None:
-        run_jobs(gateway, self._jobs(gateway, process))
+    def _job_ports(self, process: Process) -> JobPorts:
+        devices = self._devices(process)
+        context = self._make_gateway(process, devices)
+        return JobPorts(
+            context,
+            self.machine.index_file.open(process),
+            self._node_commits[process],
+            devices,
+            self._job_resources(process),
+            observers=JobObservers(events=lambda: self.witness),
+        )
 
-    def _jobs(self, gateway: ServiceContext, process: Process) -> list[Job]:
-        return [
-            self._unfailing(self._garbage(gateway, process)),
-            self._unfailing(self._compaction(gateway, process)),
-            self._events(gateway, process),
-        ]
+    def _job_resources(self, process: Process) -> SimulatedResources:
+        return SimulatedResources(self, process)
+
+    def _job_has_run(self, job: Job, result: StepResult) -> None:
+        self.job_steps[job.name] += 1
+        self.job_work[job.name] += result.done_count
+        for listener in self.on_job_step:
+            listener(job, result)
+
+    def _adapted(self, job: Job, ports: JobPorts) -> Job:
+        """Adds the simulator's checks to a job, and shortens its pauses."""
+        if job.name in _UNFAILING_JOBS:
+            job = self._unfailing(job)
+        if job.name is JobName.EVENTS and job.prepare is not None:
+            job = replace(job, prepare=partial(self._prepare_events, job, ports))
+        pauses_s = _PAUSES_S_MAX | {
+            JobName.GARBAGE: self.settings.garbage_interval_s,
+            JobName.COMPACTION: self.settings.compaction_rest_s,
+        }
+        return hurried(job, pauses_s[job.name]) if job.name in pauses_s else job
+
+    async def _prepare_events(self, job: Job, ports: JobPorts) -> None:
+        await job.prepare()
+        with ports.index.snapshot() as snapshot:
+            position = stream_position(snapshot, STREAM)
+        if position is not None or ports.cluster is None:  # A node's index may lag.
+            self.witness.check_position(position)
 
     def _unfailing(self, job: Job) -> Job:
         """Has the run fail when a job does for no good reason."""
@@ -341,160 +523,71 @@ class World:
 
         return replace(job, step=step)
 
-    def _log_of_events(self, process: Process) -> LogReader:
-        return LogTail(self._disk(process), LOG_DIRECTORY)
+    # --- service contexts
 
-    def _events(self, gateway: ServiceContext, process: Process) -> Job:
-        random = self.scheduler.random_stream(f"sink/{process.name}")
-        ports = FollowerPorts(
-            index=self.machine.index_file.open(process),
-            log=self._log_of_events(process),
-            commits=gateway.commits,
-            tasks=gateway.tasks,
-            clock=self.machine.clock,
-            random=gateway.random,
-        )
-        sink = CollectingSink(self.witness, process, self.machine.pass_crash_point, random)
-        follower = LogFollower(STREAM, self.settings.wrap_follower(ports))
-
-        async def take_position_along() -> None:
-            await follower.migrate_cursor(self._cursors(process))
-            with ports.index.snapshot() as snapshot:
-                position = stream_position(snapshot, STREAM)
-            if position is not None or gateway.cluster is None:  # a node may lack what others know
-                self.witness.check_position(position)
-
-        delivery = EventDelivery(
-            follower,
-            self.settings.wrap_sink(sink),
-            self.witness,
-            gateway.tasks,
-            _EVENTS_PER_DELIVERY_MAX,
-        )
-        return delivery.job(_EVENT_POLL_INTERVAL_S, take_position_along)
-
-    def _compaction(self, gateway: ServiceContext, process: Process) -> Job:
-        compactors = [
-            self._compactor(gateway, number, blobs)
-            for number, blobs in self._devices(process, purpose="compaction").items()
-        ]
-        rest_s = self.settings.compaction_rest_s
-        compaction = PacedCompaction(gateway.tasks, compactors, _COMPACTION_BYTES_PER_S, rest_s)
-        return compaction.job(JobName.COMPACTION, retry_s=rest_s)
-
-    def _compactor(self, gateway: ServiceContext, number: int, blobs: DeviceBlobs) -> Compactor:
-        return Compactor(
-            blobs.packed,
-            self.machine.clock,
-            lambda segment_id: referenced_blobs(
-                gateway.index, packed_id_prefix(number, segment_id)
-            ),
-            _DEAD_RATIO_MIN,
-            _Unobserved(),
-            MirrorCompactor(
-                blobs.mirrors, self.machine.clock, partial(referenced_blobs, gateway.index)
-            ),
-        )
-
-    def _garbage(self, gateway: ServiceContext, process: Process) -> Job:
-        collector = GarbageCollector(gateway, self.settings.wrap_floors(self._floors(process)))
-        return garbage_job(collector.step, self.settings.garbage_interval_s)
-
-    def _floors(self, process: Process) -> Callable[[], int | None]:
-        leases = WatermarkFiles(self._disk(process), _LEASES, self.machine.clock, _LEASE_S_MAX)
-        return leases.lowest_watermark_hlc
-
-    def _make_gateway(
-        self, process: Process, devices: dict[int, DeviceBlobs] | None = None
-    ) -> ServiceContext:
+    def _make_gateway(self, process: Process, devices: NodeDevices | None = None) -> ServiceContext:
         tasks = SimulatedTasks(process, hanging_devices=self.hanging_devices)
         random = SimulatedRandom(self.scheduler, process.name)
-        commits = RemoteCommits(
+        commits = self._node_commits[process] = RemoteCommits(
             self.network.attach(process), NODE_ENDPOINT, tasks, self.settings.commit_timeout_s
         )
         commits.start()
         return ServiceContext(
             index=CachingIndexReader(self.machine.index_file.open(process), self._row_stamps),
-            commits=commits,
+            commits=self._recording(commits, process),
             blobs=self._blobs(process, random, devices or self._devices(process)),
             tasks=tasks,
             clock=self.machine.clock,
             random=random,
             settings=self._service_settings(),
-            encryption=self.settings.encryption,
+            encryption=self._encryption(),
             readers=self.settings.make_readers(),
         )
 
+    def _recording(self, commits: Commits, process: Process) -> Commits:
+        """Adds the details that notifications and the audit log need to each command."""
+        config, index = self.config, self.machine.index_file.open(process)
+        if config.notifications.targets:
+            commits = AttributedCommits(commits, index)
+        if config.audit.sink_names and process is not self.maintenance.process:
+            commits = AuditedCommits(commits, index, config.audit.sink_names)
+        return commits
+
+    def _encryption(self) -> ObjectEncryption:
+        encryption = self.config.storage.encryption
+        if (ring := encryption.key_ring()) is None:
+            return self.settings.encryption
+        return ObjectEncryption(ring, is_enabled=encryption.enabled)
+
     def _devices(
-        self, process: Process, sync: SyncStrategy = ALWAYS, purpose: str = "blobs"
-    ) -> dict[int, DeviceBlobs]:
-        """Each purpose has its own random stream, because equal streams would repeat blob IDs."""
-        random = SimulatedRandom(self.scheduler, f"{process.name}/{purpose}")
-        return {
-            number: self._device(process, number, random, self._late_sync(process, number, sync))
-            for number in DEVICES
-        }
+        self, process: Process, sync: SyncStrategy = ALWAYS, **options: Any
+    ) -> NodeDevices:
+        directory, host = self.directory(process), self.host(process)
+        with self.scheduler.blocking_allowed():
+            return open_node_devices(directory, self.config.storage, sync, host=host, **options)
 
-    def _keeps_token(self, process: Process) -> Callable[[bytes], bool] | None:
-        """See `generate_token`."""
-        del process
+    def _blobs(self, process: Process, random: SimulatedRandom, devices: NodeDevices) -> Blobs:
+        del random
+        return WatchedBlobs(devices.blobs, process, self.window)
 
-    def _late_sync(self, process: Process, number: int, sync: SyncStrategy) -> DeferredSync | None:
-        if sync.is_always:
-            return None
-        disk = self._disk(process)
+    @contextmanager
+    def onlooker(self) -> Iterator[ServiceContext]:
+        """A gateway in a short-lived process that no crash affects, for commands and checks."""
+        process = self._new_onlooker_process()
+        try:
+            yield self._make_gateway(process)
+        finally:
+            process.kill()
 
-        def failed(error: OperatingError) -> None:
-            marks = DeviceFlags(disk, _PLACES.flags)
-            marks.set_flag(number, DeviceFlag.FAILED, DEVICES[number], str(error))
-
-        return DeferredSync(disk, sync, self.machine.clock, SimulatedThreads(process), failed)
-
-    def _device(
-        self, process: Process, number: int, random: Random, late: DeferredSync | None
-    ) -> DeviceBlobs:
-        disk, is_kept_here = self._disk(process), self._keeps_token(process)
-        packed = PackedBlobs(
-            WriterPorts(disk, random, SimulatedThreads(process), is_kept_here),
-            self.machine.clock,
-            f"{DEVICES[number]}/packed",
-            number,
-            self.settings.packed_segment_size_bytes,
-            late,
-        )
-        files = FileBlobs(disk, DEVICES[number], number, random, late, is_kept_here)
-        return DeviceBlobs(files, packed, self.settings.packed_size_bytes_max, late)
-
-    def _blobs(
-        self, process: Process, random: SimulatedRandom, by_number: dict[int, DeviceBlobs]
-    ) -> Blobs:
-        return WatchedBlobs(self._own_blobs(process, random, by_number), process, self.window)
-
-    def _own_blobs(
-        self, process: Process, random: SimulatedRandom, by_number: dict[int, DeviceBlobs]
-    ) -> NodeBlobs:
-        disk = self._disk(process)
-        devices = [
-            BlobDevice(number, DEVICES[number], blobs) for number, blobs in by_number.items()
-        ]
-        marks = DeviceFlags(disk, _PLACES.flags)
-        return NodeBlobs(
-            devices,
-            disk,
-            marks,
-            random,
-            self.machine.clock,
-            has_replicas=self._keeps_token(process) is not None,
-            cluster_version=partial(self._cluster_version, process),
-        )
-
-    def _cluster_version(self, process: Process) -> int:
-        """The version that a process knows. It matters only on the node of a cluster."""
-        del process
-        return 0
+    def _new_onlooker_process(self) -> Process:
+        self._onlooker_count += 1
+        process = Process(self.scheduler, f"{self.prefix}onlooker-{self._onlooker_count}")
+        process.loop_paths = _LOOP_PATHS
+        return process
 
     def gateway_of_clients(self) -> ServiceContext:
         """A gateway in the clients' process: looks at the machine from outside, for checks."""
+        self.prepare_disk()
         return self._make_gateway(self.clients)
 
     def _service_settings(self) -> ServiceSettings:
@@ -516,4 +609,6 @@ class World:
             started_at_ms=self.machine.clock.wall_ms(),
             inline_size_bytes_max=self.settings.inline_size_bytes_max,
             commit_timeout_s=self.settings.commit_timeout_s,
+            replication_targets=self.config.replication.users_by_target(),
+            notification_targets=tuple(each.target for each in self.config.notifications.targets),
         )

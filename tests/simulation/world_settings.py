@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
-from typing import TYPE_CHECKING
+from dataclasses import dataclass, field
+from typing import TYPE_CHECKING, Any
 
 from rucket.service.encryption.object_encryption import NO_ENCRYPTION, ObjectEncryption
 from rucket.service.open_readers import OpenReaders
@@ -11,10 +11,9 @@ from rucket.store.index.row_versions import SIZE_BYTES, RowVersions
 from rucket.store.sync_strategy import ALWAYS, SyncStrategy
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
+    from collections.abc import Callable, Mapping
 
     from rucket.jobs.event_delivery import EventSink
-    from rucket.jobs.log_follower import FollowerPorts
     from rucket.ports.asgi import Application
     from rucket.ports.index import Index
     from rucket.ports.log import Log
@@ -24,9 +23,6 @@ if TYPE_CHECKING:
     AppMaker = Callable[[ServiceContext, RequestObserver], Application]
     LogWrapper = Callable[[Log], Log]
     IndexWrapper = Callable[[Index], Index]
-    LowestFloor = Callable[[], int | None]
-    FloorsWrapper = Callable[[LowestFloor], LowestFloor]
-    FollowerWrapper = Callable[[FollowerPorts], FollowerPorts]
     SinkWrapper = Callable[[EventSink], EventSink]
 
 
@@ -42,14 +38,14 @@ class WorldSettings:
     Attributes:
         make_app: makes a gateway's application.
         wrap_log, wrap_index: plant something between the store and its log or index.
-        wrap_follower, wrap_sink: plant something between the delivery of events and its ports.
-        wrap_floors: plants something between garbage collection and what readers say.
+        wrap_sink: plants something between the delivery of events and its sink.
         make_row_stamps: by which the node tells gateways what has changed.
         keeps_log_for_consumers: whether the log waits for the delivery of events.
         gateways_wait_for_node: whether gateways start only when the node has recovered.
         processes_may_fail: whether disks fail, so that processes may end by themselves.
         encryption: what gateways do about it.
         data_sync: when gateways sync blobs.
+        config: server settings in the shape of ``rucket.toml``. See `World.configure`.
     """
 
     make_app: AppMaker
@@ -64,9 +60,7 @@ class WorldSettings:
     compaction_rest_s: float = 2.0
     wrap_log: LogWrapper = lambda log: log
     wrap_index: IndexWrapper = lambda index: index
-    wrap_follower: FollowerWrapper = lambda ports: ports
     wrap_sink: SinkWrapper = lambda sink: sink
-    wrap_floors: FloorsWrapper = lambda floors: floors
     make_readers: Callable[[], OpenReaders] = OpenReaders
     make_row_stamps: Callable[[], RowVersions] = new_row_stamps
     keeps_log_for_consumers: bool = True
@@ -74,3 +68,4 @@ class WorldSettings:
     processes_may_fail: bool = False
     encryption: ObjectEncryption = NO_ENCRYPTION
     data_sync: SyncStrategy = ALWAYS
+    config: Mapping[str, Any] = field(default_factory=dict)

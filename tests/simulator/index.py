@@ -278,6 +278,11 @@ class SimulatedIndex(Index):
                 forget()
                 self._roll_back()
 
+    def structure_problems(self, size_bytes_max: int) -> list[str]:
+        """See `CheckableIndex.structure_problems`. Simulated rows have no pages to damage."""
+        del size_bytes_max
+        return []
+
     def _roll_back(self) -> None:
         self._file.is_being_written = False
 

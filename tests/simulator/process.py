@@ -29,11 +29,13 @@ class Process:
         failure: raises what an essential task has raised, which the process doesn't survive. Where
             nobody awaits it, the run fails.
         deferred: the tasks and timers that became due while the process was paused, in order.
+        loop_paths: the directories that the process may use on its event loop.
     """
 
     def __init__(self, scheduler: Scheduler, name: str) -> None:
         self.name = name
         self.alive = True
+        self.loop_paths: tuple[str, ...] = ()
         self.is_paused = False
         self.deferred: list[Callable[[], None]] = []
         self.scheduler = scheduler

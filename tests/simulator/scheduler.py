@@ -32,7 +32,7 @@ from tests.simulator.errors import (
 )
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Coroutine, Generator
+    from collections.abc import Callable, Coroutine, Generator, Iterator
 
     from tests.simulator.process import Process
     from tests.simulator.trace import Trace
@@ -111,6 +111,7 @@ class SimulatedTask(SimulatedPromise[T]):
         self.name = name
         self.process = process
         self.coroutine = coroutine
+        self.context = contextvars.copy_context()
         self.is_essential = False
         self.waiting_for: SimulatedPromise[Any] | None = None
         self._context = contextvars.copy_context()
@@ -179,7 +180,7 @@ class Scheduler:
         self._ready: list[SimulatedTask[Any]] = []
         self._timers: list[tuple[float, float, int, Timer]] = []
         self._timer_count = 0
-        self._in_blocking_work = False
+        self._in_blocking_work = self._may_block = False
         self._failures: list[tuple[float, SimulatedTask[Any], BaseException]] = []
 
     def random_stream(self, name: str) -> random.Random:
@@ -222,8 +223,19 @@ class Scheduler:
 
     def refuse_on_loop(self, what: str) -> None:
         """Fails the run if called from a task: in production that would block the event loop."""
-        if self.current_task is not None:
-            raise SimulationError(f"{what}: blocks the loop; it belongs into run_blocking")
+        task = self.current_task
+        if task is None or self._may_block or any(it in what for it in task.process.loop_paths):
+            return
+        raise SimulationError(f"{what}: blocks the loop; it belongs into run_blocking")
+
+    @contextlib.contextmanager
+    def blocking_allowed(self) -> Iterator[None]:
+        """Lets a task use the disk, for checks and for a process's startup. Do not await inside."""
+        before, self._may_block = self._may_block, True
+        try:
+            yield
+        finally:
+            self._may_block = before
 
     def run_work(self, process: Process, work: Callable[[], T]) -> T:
         """Calls `work` as a thread of `process` would; also where another one waits for that."""
@@ -277,7 +289,7 @@ class Scheduler:
         self.trace.add(self.now_s, task.name, "runs")
         self.current_task, self.current_process = task, task.process
         try:
-            waits_for = task.step()
+            waits_for = task.context.run(task.step)
         except SimulationError:
             raise
         except BaseException as error:  # noqa: BLE001 - the task's, not ours

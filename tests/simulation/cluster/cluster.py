@@ -4,18 +4,17 @@ from __future__ import annotations
 
 from collections import Counter
 from contextlib import suppress
-from dataclasses import replace
 from functools import partial
 from types import SimpleNamespace
 from typing import TYPE_CHECKING
 
-from rucket.cluster.blobs.replicated_blobs import Redundancy
 from rucket.cluster.consensus.engine import patch_engine
 from rucket.cluster.placement import DEFAULT_REPLICA_COUNT
 from rucket.jobs.event_delivery import STREAM
 from rucket.model.errors import InvalidRequest, NoSuchNode, OperatingError, RegionNeedsNode
 from rucket.model.records import PlacementChoice
 from rucket.ports.transport import ConnectionLostError
+from rucket.service.admin.node_safety import Check, check_nodes
 from rucket.state.cluster_version import NEWEST_CLUSTER_VERSION
 from rucket.state.rules.stream_rules import stream_position
 from rucket.store.blobs.blob_ids import coding_of
@@ -30,6 +29,7 @@ from tests.simulation.cluster.situations import Situation, size_of
 from tests.simulation.event_witness import EventWitness
 from tests.simulation.final_checks import check_rows
 from tests.simulation.log_agreement import LogAgreement
+from tests.simulation.outside import Outside
 from tests.simulation.s3_client import S3Client, UnavailableError
 from tests.simulation.workload import ALL_KEYS, Book, Client
 from tests.simulation.world import CREDENTIALS
@@ -125,6 +125,10 @@ class Loader(Client):
 class Cluster:
     """The nodes, the network between them, and the steps that all kinds of runs share.
 
+    Args:
+        scheduler, prefix: a shared scheduler and the prefix of process names, for a cluster that
+            is one of several regions.
+
     Attributes:
         founders: the names of the initial nodes.
         nodes: all nodes by name, including the nodes that have left.
@@ -140,13 +144,23 @@ class Cluster:
         reached: how often each situation has happened.
     """
 
-    def __init__(self, seed: int, trace: Trace, plan: Plan) -> None:
+    def __init__(
+        self,
+        seed: int,
+        trace: Trace,
+        plan: Plan,
+        scheduler: Scheduler | None = None,
+        prefix: str = "",
+    ) -> None:
+        self.prefix = prefix
         self.plan = plan
         self.reached: Counter[Situation] = Counter()
-        self.scheduler = Scheduler(f"cluster/{seed}", trace)
-        self.scheduler.turn_count_max = _TURNS_PER_NODE_MAX * (plan.node_count + plan.join_count)
-        self.scheduler.now_s = _UPTIME_S
-        self.random = self.scheduler.random_stream("cluster")
+        if scheduler is None:
+            scheduler = Scheduler(f"cluster/{seed}", trace)
+            scheduler.turn_count_max = _TURNS_PER_NODE_MAX * (plan.node_count + plan.join_count)
+        self.scheduler = scheduler
+        scheduler.now_s = max(scheduler.now_s, _UPTIME_S)
+        self.random = scheduler.random_stream(f"{prefix}cluster")
         patch_engine(lambda: self.scheduler.now_s, self.scheduler.random_stream("engine").random)
         self.network = SimulatedNetwork(self.scheduler)
         self.blocked: set[tuple[str, str]] = set()
@@ -156,29 +170,38 @@ class Cluster:
         self.placement = PlacementChoice(plan.rule, DEFAULT_REPLICA_COUNT)
         self.avoided: set[str] = set()
         self.has_faults = self.is_flaky = self.reads_may_break_off = False
-        self._observer = Process(self.scheduler, "observer")
+        self._observer = Process(self.scheduler, f"{prefix}observer")
         self.client_tasks = SimulatedTasks(self._observer)
         self.sleep = self.client_tasks.sleep
         self.agreement = LogAgreement()
         self.checker = SafetyChecker(self._observer)
         self.witness = _Witness(self.checker)
-        self.redundancy = Redundancy(
-            fragments=plan.fragments, fragments_from_bytes=plan.fragments_from_bytes
-        )
-        self.settings = WorldSettings(
-            make_app=make_app,
-            gateway_count=1,
-            log_segment_size_bytes=32 * 1024,
-            garbage_interval_s=0.5,
-            inline_size_bytes_max=plan.inline_size_bytes_max,
-            packed_size_bytes_max=plan.packed_size_bytes_max,
-            processes_may_fail=True,
-        )
+        self.outside = Outside(scheduler, f"{prefix}outside")
+        self.settings = self._world_settings()
         self.founders = NAMES[: plan.node_count]
-        self.nodes = {name: Node(self, name) for name in self.founders}
+        self.nodes = {name: self._new_node(name) for name in self.founders}
         self._client_clock = SimulatedClock(self.scheduler, "clients")
         self._book = Book()
         self._client_count = 0
+
+    def _world_settings(self) -> WorldSettings:
+        return WorldSettings(
+            make_app=make_app,
+            gateway_count=1,
+            log_segment_size_bytes=16 * 1024,
+            garbage_interval_s=0.5,
+            inline_size_bytes_max=self.plan.inline_size_bytes_max,
+            packed_size_bytes_max=self.plan.packed_size_bytes_max,
+            processes_may_fail=True,
+        )
+
+    def _new_node(self, name: str) -> Node:
+        return Node(self, name)
+
+    def add_node(self, name: str) -> Node:
+        """Creates a node with an empty disk, without starting it."""
+        self.nodes[name] = self._new_node(name)
+        return self.nodes[name]
 
     def execute(self) -> None:
         """Runs `live`, and then checks that the history of every key is linearizable."""
@@ -234,7 +257,7 @@ class Cluster:
     def zone_of(self, name: str) -> list[Node]:
         """The running nodes in the zone of a node."""
         location = self.location_of(name)
-        return [node for node in self.running.values() if node.described.location == location]
+        return [node for node in self.running.values() if self.location_of(node.name) == location]
 
     def note(self, situation: Situation) -> None:
         """Counts a situation and adds it to the trace."""
@@ -268,13 +291,29 @@ class Cluster:
 
         async def send() -> bool:
             node = self.random.choice(list(self.running.values()))
-            backlog = SimpleNamespace(moved_share=lambda _: 0.0, backlogs=dict)
             # The command may be too early for this node, or an earlier attempt has succeeded.
             with node.onlooker() as gateway, suppress(InvalidRequest, NoSuchNode, RegionNeedsNode):
-                await command(replace(gateway, repair_backlog=backlog))
+                await command(gateway)
             return is_done()
 
         await self.until_answered(send)
+
+    async def is_ok_to_stop(self, names: Collection[str]) -> bool:
+        """Runs `cluster ok-to-stop` on a random node. A failed command counts as a refusal."""
+        return await self._is_approved(names, Check.STOP)
+
+    async def is_safe_to_destroy(self, names: Collection[str]) -> bool:
+        """Runs `cluster safe-to-destroy` on a random node. A failed command counts as a refusal."""
+        return await self._is_approved(names, Check.DESTROY)
+
+    async def _is_approved(self, names: Collection[str], check: Check) -> bool:
+        if serving := [node for node in self.nodes.values() if node.running_gateways()]:
+            with (
+                suppress(*_NO_RESPONSE, NoSuchNode),
+                self.random.choice(serving).onlooker() as gateway,
+            ):
+                return (await check_nodes(gateway, names, check)).is_safe
+        return False
 
     # --- clients
 

@@ -7,7 +7,6 @@ from typing import TYPE_CHECKING
 
 from rucket.model.records import NodeState
 from rucket.service.admin.cluster_administration import add_node, pause_rebalance, remove_node
-from tests.simulation.cluster.node import Node
 from tests.simulation.cluster.node_world import address_of
 from tests.simulation.cluster.plan import NAMES
 from tests.simulation.cluster.situations import Situation
@@ -15,6 +14,7 @@ from tests.simulation.cluster.situations import Situation
 if TYPE_CHECKING:
     from rucket.model.records import PlacementChoice
     from tests.simulation.cluster.cluster import Cluster
+    from tests.simulation.cluster.node import Node
 
 _RESTART_INTERVAL_S_MAX = 0.6
 
@@ -38,8 +38,7 @@ async def register_nodes(cluster: Cluster, count: int) -> tuple[str, ...]:
 def start_nodes(cluster: Cluster, names: tuple[str, ...]) -> list[Node]:
     """Starts registered nodes with empty disks."""
     for name in names:
-        node = cluster.nodes[name] = Node(cluster, name)
-        node.start()
+        cluster.add_node(name).start()
         cluster.note(Situation.NODE_JOINED)
     if len(names) > 1:
         cluster.note(Situation.SEVERAL_JOINED)
@@ -67,7 +66,7 @@ async def change_placement(cluster: Cluster, placement: PlacementChoice) -> None
     """Changes the placement settings by a rolling restart, and waits until the nodes agree."""
     before, cluster.placement = cluster.placement, placement
     for node in cluster.present.values():
-        node.described.placement, node.described.copies = placement.rule, placement.copy_count
+        node.configure({"cluster": {"placement": placement.rule, "copies": placement.copy_count}})
         node.kill_all()
         await cluster.sleep(cluster.random.random() * _RESTART_INTERVAL_S_MAX)
     await cluster.until(lambda: cluster.checker.placement == placement, f"agreement on {placement}")

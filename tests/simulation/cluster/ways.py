@@ -23,7 +23,6 @@ from rucket.model.errors import (
 )
 from rucket.model.group_messages import confirmation_of, decode_bulk_read, encode_bulk_read
 from rucket.model.replica_messages import HEAD_SIZE_BYTES, decode_batch
-from rucket.ports.cluster import NodeReport, NodeWork
 from rucket.ports.replicas import BlobHead, DiskUsage, never_skip
 from tests.simulator.errors import ProcessKilled, SimulationError
 
@@ -32,6 +31,7 @@ if TYPE_CHECKING:
 
     from rucket.model.group_messages import BulkRead, GroupDigest
     from rucket.model.names import BlobId
+    from rucket.ports.cluster import NodeReport, NodeWork
     from rucket.ports.log import LogEntry
     from tests.simulation.cluster.node_world import NodeWorld
     from tests.simulator.process import Process
@@ -304,15 +304,15 @@ class Way:
 
     def report(self) -> NodeReport:
         """See `BlobPeer.report`."""
-        return self._send_request(lambda far, _own: far.repair.report)
+        return self._send_request(lambda far, _own: far.report())
 
     def repair_backlog(self) -> NodeWork:
         """See `BlobPeer.repair_backlog`."""
-        return self._send_request(lambda _far, _own: NodeWork())
+        return self.report().work
 
     def disk_usage(self) -> DiskUsage:
         """See `BlobPeer.disk_usage`."""
-        return self._send_request(lambda _far, _own: DiskUsage(0, 1))
+        return self._send_request(lambda far, _own: far.disk_usage())
 
     def read_log(self, after: int) -> Sequence[LogEntry]:
         """See `BlobPeer.read_log`."""

@@ -7,35 +7,34 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any
 
-from rucket.jobs.history import history_job
-from rucket.jobs.region_replication import RegionStream, StreamPorts
 from rucket.model.commit_ids import rank_of
+from rucket.observe.replication_metrics import RegionMetrics
 from rucket.ports.asgi import IS_OVER_CONNECTION_LIMIT
 from rucket.service.context import ConfiguredUser
-from rucket.service.geo.outgoing import OutgoingChanges
 from rucket.service.geo.region_commits import RegionCommits
-from rucket.store.wal.tail import LogTail
 from rucket.wire.app import make_app
 from rucket.wire.internode.region_server import RegionsApp
+from tests.simulation.configuration import merged
 from tests.simulation.geo.ways import TasksWithWays, Way, Ways
 from tests.simulation.geo.witness import RegionWitness
-from tests.simulation.world import LOG_DIRECTORY, World
+from tests.simulation.world import World
 from tests.simulation.world_settings import WorldSettings
 from tests.simulator.process import Process, SimulatedClock
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
-    from rucket.jobs.runner import Job
+    from rucket.daemon.wiring.job_ports import JobPorts
     from rucket.ports.asgi import Application, Receive, Scope, Send
     from rucket.service.context import ServiceContext, ServiceSettings
     from rucket.wire.s3.protocol.request_observer import RequestObserver
+    from tests.simulation.job_resources import SimulatedResources
     from tests.simulation.world_settings import WorldSettings
     from tests.simulator.scheduler import Scheduler
 
 CONFLICT_MS = 10**9
 SOMEBODY_ELSE = ConfiguredUser("else", "e" * 64, "Else", "", "else", "secret-of-somebody-else")
-_HISTORY_INTERVAL_S = 3.0
+_DAY_MS = 24 * 60 * 60 * 1000
 _MS_PER_S = 1000
 
 
@@ -74,7 +73,55 @@ def serve_both(gateway: ServiceContext, observer: RequestObserver) -> Applicatio
     return serve
 
 
-class RegionWorld(World):
+class RegionMixin:
+    """Connects a `World` to other regions.
+
+    The world must have the attributes `others`, `observer` and `_ways`, as `RegionWorld` does.
+    """
+
+    @property
+    def region_name(self) -> str:
+        """The name of the region. A node of a cluster overrides this property."""
+        return self.name
+
+    def _config_values(self) -> dict[str, Any]:
+        names = sorted((self.region_name, *self.others))
+        geo = {
+            "regions": [f"{name}=10.1.0.{number}:9004" for number, name in enumerate(names, 1)],
+            "secret": "secret-that-the-simulated-regions-share",
+            "conflict_days": CONFLICT_MS / _DAY_MS,
+        }
+        return merged(
+            super()._config_values(), {"server": {"region": self.region_name}, "geo": geo}
+        )
+
+    def _make_gateway(self, process: Process, devices: Any = None) -> ServiceContext:
+        gateway = super()._make_gateway(process, devices)
+        return replace(gateway, commits=RegionCommits(gateway.commits, self.region_name))
+
+    def _service_settings(self) -> ServiceSettings:
+        settings = super()._service_settings()
+        return replace(
+            settings,
+            users=(*settings.users, SOMEBODY_ELSE),
+            region=self.region_name,
+            other_regions=self.others,
+            signing_regions=" ".join((self.region_name, *self.others)),
+            region_rank=rank_of(self.region_name, sorted((self.region_name, *self.others))),
+        )
+
+    def _job_resources(self, process: Process) -> SimulatedResources:
+        resources = super()._job_resources(process)
+        resources.regions = {name: Way(self._ways, self.region_name, name) for name in self.others}
+        resources.new_tasks = TasksWithWays
+        return resources
+
+    def _job_ports(self, process: Process) -> JobPorts:
+        ports = super()._job_ports(process)
+        return replace(ports, observers=replace(ports.observers, regions=lambda: self.observer))
+
+
+class RegionWorld(RegionMixin, World):
     """One of the regions.
 
     Args:
@@ -104,62 +151,17 @@ class RegionWorld(World):
         self.machine.clock = self.machine.device.clock = self.clock
         self.observer = StreamCounts()
         self.witness = self.region_witness = RegionWitness(name)
-        self._names = names
         self._ways = ways
         self.stream_backlog_bytes_max = backlog_bytes_max
-        self._onlooker_count = 0
         ways.regions[name] = self
-
-    def _make_gateway(self, process: Process, devices: Any = None) -> ServiceContext:
-        gateway = super()._make_gateway(process, devices)
-        return replace(gateway, commits=RegionCommits(gateway.commits, self.name))
-
-    def _service_settings(self) -> ServiceSettings:
-        settings = super()._service_settings()
-        return replace(
-            settings,
-            users=(*settings.users, SOMEBODY_ELSE),
-            region=self.name,
-            other_regions=self.others,
-            signing_regions=" ".join((self.name, *self.others)),
-            region_rank=rank_of(self.name, self._names),
-        )
 
     def new_onlooker(self) -> ServiceContext:
         """A gateway in a new process, which holds no file open that is gone."""
-        self._onlooker_count += 1
-        return self._make_gateway(
-            Process(self.scheduler, f"{self.prefix}onlooker-{self._onlooker_count}")
-        )
-
-    def _jobs(self, gateway: ServiceContext, process: Process) -> list[Job]:
-        return [
-            *super()._jobs(gateway, process),
-            history_job(gateway, CONFLICT_MS, _HISTORY_INTERVAL_S),
-            *(self._new_stream(gateway, process, other).job() for other in self.others),
-        ]
-
-    def _new_stream(self, gateway: ServiceContext, process: Process, other: str) -> RegionStream:
-        open_index = self.machine.index_file.open
-        key = gateway.settings.sealing_key
-        outgoing = OutgoingChanges(
-            self.name, open_index(process), gateway.blobs, gateway.encryption, key
-        )
-        return RegionStream(
-            StreamPorts(
-                gateway,
-                TasksWithWays(process),
-                open_index(process),
-                LogTail(self._disk(process), LOG_DIRECTORY),
-                outgoing,
-                Way(self._ways, self.name, other),
-                self.observer,
-            )
-        )
+        return self._make_gateway(self._new_onlooker_process())
 
 
-class StreamCounts:
-    """Stands for `RegionMetrics`.
+class StreamCounts(RegionMetrics):
+    """Also counts what the streams report.
 
     Attributes:
         states: of the streams to others, by region.
@@ -167,6 +169,7 @@ class StreamCounts:
     """
 
     def __init__(self) -> None:
+        super().__init__()
         self.states: dict[str, str] = {}
         self.counts: dict[str, int] = {}
 

@@ -253,6 +253,11 @@ SECTIONS: Final[dict[str, list[tuple[str, str, type[msgspec.Struct] | None]]]] =
             None,
         ),
         (
+            "GET /_admin/v1/master-keys",
+            "Returns the [state and usage](encryption.md#key-states) of all master `keys`.",
+            None,
+        ),
+        (
             "GET /_admin/v1/jobs",
             (
                 "Returns the [background jobs](jobs.md) of all `nodes`, and the jobs that are "

@@ -92,6 +92,10 @@ class KeyRegistry:
         except FileNotFoundError:
             return ()
 
+    def key_ids(self) -> list[bytes]:
+        """Returns the IDs of the registered keys, oldest first. Raises like `read`."""
+        return [bytes.fromhex(key.id) for key in self.read()]
+
     def check(self, ring: KeyRing | None) -> None:
         """Checks that every registered key is in `ring`.
 

@@ -1,11 +1,12 @@
 """Key rotation, which rewraps data keys with the active master key.
 
-The job scans the object, version and upload tables in batches of 500 rows. For each data key that
-is wrapped with a previous master key, it commits a conditional `RewrapDataKey` command.
+The job runs on the leader. It first counts any rows that predate the state machine's counters
+(`rucket.state.master_key_usage`). It then scans the rows in batches, and commits a conditional
+command for each data key that is wrapped with a previous master key. No object data is read.
 
-A single pass is sufficient. Gateways commit new rows only with the active key (`ObjectEncryption`),
-and a server's keys do not change while it runs. Progress is not persisted, because a new scan skips
-finished rows quickly. No object data is read or written. A completed rotation is durable.
+A pass can miss a row that moves behind its cursor, so passes repeat until the counters of the
+previous keys are zero. Only those counters retire a key (`rucket.jobs.master_key_watch`). The
+position of a pass is not persisted, because a new pass skips finished rows quickly.
 """
 
 from __future__ import annotations
@@ -22,19 +23,25 @@ from rucket.model.errors import (
     OperatingError,
     UnknownFormatError,
 )
-from rucket.model.records import Content, MultipartUpload, ObjectMetadata
+from rucket.model.records import Conflict, Content, MultipartUpload, ObjectMetadata
 from rucket.ports.index import Table
 from rucket.ports.jobs import JobName
 from rucket.service.commits import new_commit_id
-from rucket.state.commands import RewrapDataKey
+from rucket.state.commands import CountMasterKeyUsage, RewrapConflict, RewrapDataKey
 from rucket.state.inspection.row_contents import decode_row
 from rucket.state.inspection.row_scan import read_rows
+from rucket.state.master_key_usage import (
+    ENCRYPTED_TABLES,
+    KeyUsage,
+    count_next_rows,
+    counted_tables,
+    key_usage,
+)
+from rucket.state.master_keys import master_keys
 from rucket.state.outcomes import Committed
 from rucket.state.rows import CONTENT
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Collection
-
     from rucket.model.records import Record
     from rucket.observe.job_metrics import RotationMetrics
     from rucket.service.context import ServiceContext
@@ -43,7 +50,8 @@ if TYPE_CHECKING:
 ROWS_PER_STEP: Final = 500
 REWRAPS_IN_FLIGHT_MAX: Final = 32
 _RETRY_S: Final = 1.0
-_ENCRYPTED_TABLES: Final = (Table.OBJECTS, Table.OBJECT_VERSIONS, Table.UPLOADS)
+_POLL_S: Final = 0.5
+_IDLE_PASSES_MAX: Final = 3
 _UNREADABLE: Final = (CorruptionError, EncryptionKeyError, UnknownFormatError)
 
 # The location of the object data is irrelevant here.
@@ -51,6 +59,84 @@ _NO_CONTENT: Final = CONTENT.encode(Content())
 _LOGGED_ERRORS_MAX: Final = 10
 
 _logger = logging.getLogger(__name__)
+
+
+def rotation_job(context: ServiceContext, observer: RotationMetrics) -> Job | None:
+    """Returns the job that counts and rewraps data keys, or None if there is no master key."""
+    ring = context.encryption.ring
+    if ring is None:
+        return None
+    passes = _RotationPasses(context, ring, observer)
+    return Job(
+        name=JobName.KEY_ROTATION,
+        step=passes.step,
+        unit="data keys",
+        leader_only=True,
+        retry_s=_RETRY_S,
+    )
+
+
+class _RotationPasses:
+    """Repeats `KeyRotation` until no row uses a previous key of the ring."""
+
+    def __init__(self, context: ServiceContext, ring: KeyRing, observer: RotationMetrics) -> None:
+        self._context = context
+        self._ring = ring
+        self._observer = observer
+        self._pass = KeyRotation(context, ring, observer)
+        self._idle_pass_count = 0
+
+    async def step(self) -> StepResult:
+        context = self._context
+        if context.cluster is not None:
+            await context.cluster.read_barrier()  # A new leader's index may be behind.
+        with context.index.snapshot() as snapshot:
+            is_counting = bool(counted_tables(snapshot))
+            active, usage = master_keys(snapshot).active, key_usage(snapshot)
+        if is_counting and usage.uncounted_from is not None:
+            return await self._count(usage)
+        if active != self._ring.active.key_id:
+            return StepResult(_POLL_S)
+        previous = [key_id for key_id in self._ring.key_ids[1:] if usage.row_count(key_id)]
+        if not previous:
+            # The active key cannot change until this node restarts with a different first key.
+            return StepResult(math.inf)
+        if self._pass.is_complete:
+            return await self._start_next_pass(previous)
+        before = self._pass.rewrapped_count
+        pause_s = await self._pass.step()
+        return StepResult(pause_s, self._pass.rewrapped_count - before)
+
+    async def _count(self, usage: KeyUsage) -> StepResult:
+        context = self._context
+        started_s = context.clock.monotonic_s()
+        # A corrupt row would stop the node if `apply` were the first to read it. The margin allows
+        # for concurrent deletions.
+        with context.index.snapshot() as snapshot:
+            count_next_rows(snapshot, usage, 2 * ROWS_PER_STEP)
+        command = CountMasterKeyUsage(new_commit_id(context), usage.uncounted_from, ROWS_PER_STEP)
+        await context.commits.commit(command)
+        return StepResult(context.clock.monotonic_s() - started_s)
+
+    async def _start_next_pass(self, previous: list[bytes]) -> StepResult:
+        context, finished = self._context, self._pass
+        self._pass = KeyRotation(context, self._ring, self._observer)
+        self._idle_pass_count = 0 if finished.rewrapped_count else self._idle_pass_count + 1
+        if self._idle_pass_count and finished.unreadable_count:
+            raise CorruptionError(
+                "the index",
+                f"{finished.unreadable_count} rows could not be read from the index and may still "
+                f"depend on master key {', '.join(key_id.hex() for key_id in previous)}. Keep "
+                "that key configured, and run `rucket verify`",
+            )
+        if self._idle_pass_count >= _IDLE_PASSES_MAX:
+            # The counters may include rows that were lost when the index was damaged.
+            _logger.warning("key rotation: found no rows to rewrap. Counting the rows again")
+            self._idle_pass_count = 0
+            await context.commits.commit(
+                CountMasterKeyUsage(new_commit_id(context), None, ROWS_PER_STEP)
+            )
+        return StepResult(_POLL_S if self._idle_pass_count else 0.0)
 
 
 class KeyRotation:
@@ -65,7 +151,7 @@ class KeyRotation:
         self._context = context
         self._ring = ring
         self._observer = observer
-        self._tables = list(_ENCRYPTED_TABLES)
+        self._tables = sorted(ENCRYPTED_TABLES)
         self._position = b""
         self.row_count = 0
         self.rewrapped_count = 0
@@ -75,56 +161,6 @@ class KeyRotation:
     def is_complete(self) -> bool:
         """Whether every row has been scanned."""
         return not self._tables
-
-    def job(
-        self,
-        previous_key_ids: Collection[bytes],
-        unregister_keys: Callable[[Collection[bytes]], None],
-    ) -> Job:
-        """Returns a job that runs until no data key depends on a previous master key.
-
-        Args:
-            previous_key_ids: IDs of the master keys to retire.
-            unregister_keys: Removes the given keys from the list of keys in use. This call blocks.
-        """
-        names = ", ".join(key_id.hex() for key_id in previous_key_ids)
-        _logger.info(
-            "key rotation: rewrapping data keys from the old master key %s to the active master "
-            "key",
-            names,
-        )
-
-        async def rotate() -> StepResult:
-            if not self.is_complete:
-                before = self.rewrapped_count
-                pause_s = await self.step()
-                return StepResult(pause_s, self.rewrapped_count - before)
-            if self.unreadable_count:
-                _logger.error(
-                    "key rotation: %d rows could not be read from the index and may still depend "
-                    "on master key %s. Keep that key configured, and run `rucket verify`",
-                    self.unreadable_count,
-                    names,
-                )
-                return StepResult(math.inf)
-            await self._context.tasks.run_blocking(unregister_keys, previous_key_ids)
-            _logger.info(
-                "key rotation: done (%d of %d rows needed an update). Master key %s is no longer "
-                "in use. You can remove that key from storage.encryption, but keep a copy for "
-                "older backups",
-                self.rewrapped_count,
-                self.row_count,
-                names,
-            )
-            return StepResult(math.inf)
-
-        return Job(
-            name=JobName.KEY_ROTATION,
-            step=rotate,
-            unit="data keys",
-            retry_s=_RETRY_S,
-            corruption_retry_s=_RETRY_S,
-        )
 
     async def step(self) -> float:
         """Processes the next batch of rows. A failed step can safely be retried.
@@ -154,9 +190,6 @@ class KeyRotation:
         self._observer.record_scan(len(read.rows), len(commands) - conflicted_count)
         if conflicted_count:
             return 0.0  # Some rows changed concurrently, so the whole batch is scanned again.
-        if read.position is None and len(self._tables) == 1:
-            # Once the previous key is gone, a power failure must not restore rows that need it.
-            await self._context.commits.sync()
         self.row_count += len(read.rows)
         self._record_errors(errors)
         self._position = read.position or b""
@@ -170,13 +203,17 @@ class KeyRotation:
             if self.unreadable_count <= _LOGGED_ERRORS_MAX:
                 _logger.error("key rotation: %s", error)
 
-    def _rewrap(self, table: Table, key: bytes, value: bytes) -> RewrapDataKey | None:
+    def _rewrap(
+        self, table: Table, key: bytes, value: bytes
+    ) -> RewrapDataKey | RewrapConflict | None:
         """Returns the rewrap command for a row, or None if the row needs no change."""
         row = decode_row(table, key, value, _NO_CONTENT)
         upload_id = b""
         metadata = row.value
         if isinstance(metadata, MultipartUpload):
             upload_id, metadata = metadata.upload_id, metadata.template
+        elif isinstance(metadata, Conflict):
+            metadata = metadata.metadata
         assert isinstance(metadata, ObjectMetadata)
         found = metadata.encryption
         if found is None:
@@ -184,13 +221,16 @@ class KeyRotation:
         record = decode_encryption_record(found)
         if record.method != SSE_S3 or record.key_id == self._ring.active.key_id:
             return None
+        rewrapped = self._ring.rewrap(found, self._context.random)
+        if table is Table.CONFLICTS:
+            return RewrapConflict(new_commit_id(self._context), key, found, rewrapped)
         return RewrapDataKey(
             commit_id=new_commit_id(self._context),
             bucket_id=int(row.key["bucket_id"]),
             key=str(row.key["key"]),
             version_id=b"" if upload_id else metadata.version_id,
             expected=found,
-            record=self._ring.rewrap(found, self._context.random),
+            record=rewrapped,
             upload_id=upload_id,
             hlc=0 if upload_id else metadata.hlc,
         )

@@ -15,6 +15,7 @@ from rucket.model.records import (
     AgreedPlacement,
     BucketStatistics,
     ClusterNode,
+    Conflict,
     MultipartUpload,
     NodeState,
     ObjectMetadata,
@@ -27,6 +28,7 @@ from rucket.service.identity.service_key_secrets import open_secret
 from rucket.state.inspection.recount import recount_quota
 from rucket.state.inspection.row_contents import extents_of, read_full_row, row_problems
 from rucket.state.inspection.row_scan import read_rows
+from rucket.state.master_key_usage import key_usage
 from rucket.state.rows import applied_position
 from rucket.state.service_keys import SERVICE_KEY
 
@@ -46,7 +48,7 @@ class IndexCheck:
     Attributes:
         references: the number of rows that reference each blob.
         needed_size_bytes: the minimum size of each blob that the referencing rows require.
-        key_ids: the number of objects and uploads that need each master key.
+        key_ids: the number of versions, uploads and conflicts that need each master key.
         reference_rows: the count that BLOB_REFERENCES stores for each blob.
         cluster_node_count: the number of nodes in the cluster, or 0 on a standalone server.
     """
@@ -86,6 +88,7 @@ class IndexCheck:
                 self._read_table(snapshot, table)
             if self.is_intact:
                 self._compare_parts(snapshot)
+                self._compare_key_usage(snapshot)
         if self.is_intact:
             self._compare()
         self._report.figures["index"] = {
@@ -179,11 +182,20 @@ class IndexCheck:
         An unreadable encryption record is reported elsewhere.
         """
         metadata = value.template if isinstance(value, MultipartUpload) else value
+        if isinstance(value, Conflict):
+            metadata = value.metadata
         if isinstance(metadata, ObjectMetadata) and metadata.encryption is not None:
             with contextlib.suppress(CorruptionError, UnknownFormatError):
                 record = decode_encryption_record(metadata.encryption)
                 if record.method == SSE_S3:
                     self.key_ids[record.key_id.hex()] += 1
+
+    def _compare_key_usage(self, snapshot: Snapshot) -> None:
+        usage = key_usage(snapshot)
+        stored = {key_id.hex(): count for key_id, count in usage.row_counts.items()}
+        if usage.uncounted_from is None and stored != self.key_ids:
+            detail = f"the counters show {stored} rows, but the index contains {dict(self.key_ids)}"
+            self._report.add(Area.INDEX, "the usage of master keys", detail)
 
     def _compare_parts(self, snapshot: Snapshot) -> None:
         for bucket_id, counters in self._counters.items():

@@ -14,6 +14,7 @@ from rucket.service.admin.node_safety import Check, check_nodes, has_replica_quo
 from rucket.service.capacity_health import CapacityHealth
 from rucket.service.quorum_health import QuorumHealth
 from rucket.service.sessions.shared_work import SharedWork
+from rucket.state.master_keys import keys_only_on_peers
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
@@ -75,16 +76,16 @@ class HealthChecks:
             return False
         if self._capacity is not None and not self._capacity.is_healthy():
             return False
-        return self._context.has_declared_state() and await self._accepts_commands()
+        return self._is_configured() and await self._accepts_commands()
 
     async def can_read(self) -> bool:
         """Returns whether this node can serve consistent reads."""
-        return self._context.has_declared_state() and await self._barrier.passes()
+        return self._is_configured() and await self._barrier.passes()
 
     async def can_write(self) -> bool:
         """Returns whether the metadata and the data of a write would both reach a quorum."""
         return (
-            self._context.has_declared_state()
+            self._is_configured()
             and await self._accepts_commands()
             and await self._barrier.passes()
             and await self._storage.passes()
@@ -95,6 +96,17 @@ class HealthChecks:
         if self._context.cluster is None:
             return False
         return await self._survey.passes(_MAINTENANCE_TIMEOUT_S)
+
+    def _is_configured(self) -> bool:
+        """Returns whether the node has applied its declarations and has the needed master keys."""
+        context = self._context
+        try:
+            lacking = context.index.read(
+                lambda snapshot: keys_only_on_peers(snapshot, context.encryption.key_ids)
+            )
+        except OperatingError:
+            return False
+        return context.has_declared_state() and not lacking
 
     async def _accepts_commands(self) -> bool:
         try:

@@ -28,9 +28,11 @@ from rucket.state.commands import (
     Command,
     CompleteMultipartUpload,
     ConvertUsers,
+    CountMasterKeyUsage,
     CreateBucket,
     CreateIamUser,
     CreateMultipartUpload,
+    DeclareMasterKeys,
     DeclarePlacement,
     DeleteAccessKey,
     DeleteBucket,
@@ -63,6 +65,7 @@ from rucket.state.commands import (
     PutUser,
     RaiseClusterVersion,
     RenameObject,
+    RewrapConflict,
     RewrapDataKey,
     decode_envelope,
     enclosed_command,
@@ -71,6 +74,7 @@ from rucket.state.deferred_deletions import REMOVAL_LIMITS, Removal
 from rucket.state.delivery.audit_outbox import store_record
 from rucket.state.delivery.notification_streams import activate_stored_rules, save_replaced_rules
 from rucket.state.entity_kinds import KINDS
+from rucket.state.master_key_usage import count_changes, counted_tables
 from rucket.state.outcomes import Committed, noop_row
 from rucket.state.rows import put_applied_position
 from rucket.state.rules import (
@@ -113,6 +117,7 @@ def apply_entries(
     """
     outcomes: list[tuple[bytes, Outcome]] = []
     rows = BatchedRows(transaction, WATCHED_TABLES)
+    rows.counted = counted_tables(rows)
     for entry in entries:
         decoded = decode_envelope(entry.payload)
         command = enclosed_command(decoded) if isinstance(decoded, Envelope) else decoded
@@ -120,9 +125,16 @@ def apply_entries(
         is_noop = outcome is not None
         if outcome is None:
             removal = Removal(entry.hlc, rows, REMOVAL_LIMITS[entry.payload[0]])
-            outcome = late_commit_refusal(command, rows)
+            outcome = late_commit_refusal(command, rows) or encryption_rules.key_refusal(
+                command, rows
+            )
             if outcome is None:
                 outcome = apply_command(command, entry.hlc, rows, removal)
+            if rows.replaced_rows:
+                count_changes(rows, rows.replaced_rows)
+                rows.replaced_rows.clear()
+            if isinstance(command, DeclareMasterKeys):
+                rows.counted = counted_tables(rows)
             if rows.watched_writes:
                 advance_epoch(rows, rows.watched_writes, entry.hlc, KINDS)
                 rows.watched_writes.clear()
@@ -222,6 +234,12 @@ def apply_command(
             return abandon_blobs(command, hlc, transaction)
         case RewrapDataKey():
             return encryption_rules.rewrap_data_key(command, hlc, transaction)
+        case RewrapConflict():
+            return encryption_rules.rewrap_conflict(command, hlc, transaction)
+        case DeclareMasterKeys():
+            return encryption_rules.declare_master_keys(command, hlc, transaction)
+        case CountMasterKeyUsage():
+            return encryption_rules.count_key_usage(command, hlc, transaction)
         case ChangeClusterNode():
             return cluster_rules.change_node(command, hlc, transaction)
         case PauseMoving():

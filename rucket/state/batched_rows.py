@@ -27,6 +27,9 @@ class BatchedRows(Transaction):
             clears the list. The key is empty for the deletion of a range.
         replaced_buckets: The previous value of each bucket row that was written or deleted, until
             the caller clears the mapping. It is filled only if the table is in `watched`.
+        counted: The tables for which `replaced_rows` is filled.
+        replaced_rows: The previous value of each row that was written or deleted, until the caller
+            clears the mapping.
     """
 
     def __init__(self, transaction: Transaction, watched: frozenset[Table] = frozenset()) -> None:
@@ -34,6 +37,8 @@ class BatchedRows(Transaction):
         self._watched = watched
         self.watched_writes: list[tuple[Table, bytes]] = []
         self.replaced_buckets: dict[bytes, bytes | None] = {}
+        self.counted: frozenset[Table] = frozenset()
+        self.replaced_rows: dict[tuple[Table, bytes], bytes | None] = {}
         # None marks a deleted row.
         self._changes: dict[Table, dict[bytes, FullRow | None]] = {table: {} for table in _TABLES}
 
@@ -69,17 +74,22 @@ class BatchedRows(Transaction):
     def put(self, table: Table, key: bytes, value: bytes, attachment: bytes = b"") -> None:
         if table in self._watched:
             self._watch(table, key)
+        if table in self.counted:
+            self._keep_replaced(table, key)
         self._changes[table][key] = key, value, attachment
 
     @override
     def delete(self, table: Table, key: bytes) -> None:
         if table in self._watched:
             self._watch(table, key)
+        if table in self.counted:
+            self._keep_replaced(table, key)
         self._changes[table][key] = None
 
     @override
     def delete_range(self, table: Table, start: bytes, stop: bytes) -> None:
         """Flushes the table's pending writes, then deletes the range."""
+        assert table not in self.counted, "counted rows must be deleted individually"
         self._flush(table)
         self._transaction.delete_range(table, start, stop)
         if table in self._watched:
@@ -95,6 +105,10 @@ class BatchedRows(Transaction):
         self.watched_writes.append((table, key))
         if table == Table.BUCKETS and key not in self.replaced_buckets:
             self.replaced_buckets[key] = self.get(table, key)
+
+    def _keep_replaced(self, table: Table, key: bytes) -> None:
+        if (table, key) not in self.replaced_rows:
+            self.replaced_rows[table, key] = self.get(table, key)
 
     def _flush(self, table: Table) -> None:
         changes, self._changes[table] = self._changes[table], {}

@@ -24,6 +24,7 @@ from typing import TYPE_CHECKING, Annotated, get_args
 
 import msgspec
 
+from rucket.model.encryption import KeyId  # noqa: TC001 -- msgspec reads annotations
 from rucket.model.entities import Entity, EntityWrite  # noqa: TC001 -- msgspec reads annotations
 from rucket.model.errors import UnknownFormatError
 from rucket.model.formats import unknown_format
@@ -717,6 +718,44 @@ class DeleteIamUser(Record, frozen=True, tag=43):
     region: str = ""
 
 
+class DeclareMasterKeys(Record, frozen=True, tag=45):
+    """Declares a node's master keys (`rucket.state.master_keys`). Requires cluster version 6.
+
+    Attributes:
+        node: The name of the node, or an empty string for a standalone server.
+        key_ids: The node's keys, starting with the first key in its configuration.
+        peers: All nodes that the node knows of, including nodes that have not registered yet.
+        required: The keys without which the node refuses to start.
+    """
+
+    commit_id: Id
+    node: str
+    key_ids: tuple[KeyId, ...]
+    peers: tuple[str, ...] = ()
+    required: tuple[KeyId, ...] = ()
+
+
+class CountMasterKeyUsage(Record, frozen=True, tag=46):
+    """Extends the counters of `rucket.state.master_key_usage`. Requires cluster version 6.
+
+    The command applies only if `position` is the first uncounted row. If `position` is None and
+    all rows have been counted, the counters are discarded so that counting starts again.
+    """
+
+    commit_id: Id
+    position: bytes | None
+    row_count: Annotated[int, msgspec.Meta(ge=1, le=10_000)]
+
+
+class RewrapConflict(Record, frozen=True, tag=47):
+    """Like `RewrapDataKey`, for a row of CONFLICTS. Requires cluster version 6."""
+
+    commit_id: Id
+    row_key: bytes
+    expected: bytes
+    record: bytes
+
+
 Command = (
     CreateBucket
     | DeleteBucket
@@ -733,6 +772,9 @@ Command = (
     | ForgetGarbage
     | AbandonBlobs
     | RewrapDataKey
+    | RewrapConflict
+    | DeclareMasterKeys
+    | CountMasterKeyUsage
     | PutBucketConfiguration
     | PutBucketVersioning
     | ChangeObject

@@ -84,9 +84,11 @@ from rucket.state.commands import (
     Command,
     CompleteMultipartUpload,
     ConvertUsers,
+    CountMasterKeyUsage,
     CreateBucket,
     CreateIamUser,
     CreateMultipartUpload,
+    DeclareMasterKeys,
     DeclarePlacement,
     DeleteAccessKey,
     DeleteBucket,
@@ -121,6 +123,7 @@ from rucket.state.commands import (
     PutUser,
     RaiseClusterVersion,
     RenameObject,
+    RewrapConflict,
     RewrapDataKey,
     StreamNote,
     WriteCondition,
@@ -128,6 +131,8 @@ from rucket.state.commands import (
 )
 from rucket.state.delivery.notification_streams import BUCKET_RULES, BucketRules
 from rucket.state.iam.user_facts import INLINE_POLICY
+from rucket.state.master_key_usage import KEY_USAGE, KeyUsage
+from rucket.state.master_keys import DECLARED_KEYS, MasterKeys
 from rucket.state.outcomes import (
     Committed,
     Conflicted,
@@ -289,6 +294,9 @@ COMMANDS: list[Command] = [
     ConvertUsers(ID),
     CreateIamUser(ID, USER, (EntityWrite(ENTITY.key, ENTITY.value),), HLC, "eu"),
     DeleteIamUser(ID, "500000000001/ada", "AIDAEXAMPLE", "eu"),
+    DeclareMasterKeys(ID, "one", (bytes(range(8)),), ("one", "two")),
+    CountMasterKeyUsage(ID, b"\x05row", 500),
+    RewrapConflict(ID, b"row", b"expected", b"record"),
 ]
 
 OUTCOMES: list[Outcome] = [
@@ -417,6 +425,7 @@ def golden_bytes() -> dict[str, bytes]:
 
 def _of_encryption() -> dict[str, bytes]:
     record = EncryptionRecord(bytes(range(8)), ID, bytes(range(60)))
+    key_id = record.key_id
     keys = [
         RegisteredKey("0001020304050607", 1_790_000_000_000),
         RegisteredKey("f0f1f2f3f4f5f6f7", 1_790_000_000_001),
@@ -424,6 +433,8 @@ def _of_encryption() -> dict[str, bytes]:
     return {
         "encryption-record.v1": encode_encryption_record(record),
         "key-register.v1": encode_registry(keys),
+        "master-keys.v1": DECLARED_KEYS.encode(MasterKeys(key_id, {"one": (key_id,), "two": ()})),
+        "master-key-usage.v1": KEY_USAGE.encode(KeyUsage({key_id: 3}, b"\x05row")),
     }
 
 

@@ -8,6 +8,7 @@ from rucket.cli.admin import (
     buckets,
     devices,
     jobs,
+    master_keys,
     monitoring,
     objects,
     policies,
@@ -53,4 +54,5 @@ app.add_typer(policies.app)
 app.add_typer(buckets.replication)
 app.add_typer(devices.app)
 app.add_typer(jobs.app)
+app.add_typer(master_keys.app)
 app.add_typer(monitoring.app)

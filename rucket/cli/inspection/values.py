@@ -37,7 +37,9 @@ def printable(value: object, name: str = "") -> Any:
             return {field: printable(content, field) for field, content in fields.items()}
         case dict():
             return {
-                str(key): printable(content, name if name in _DOCUMENTS else str(key))
+                key.hex() if isinstance(key, bytes) else str(key): printable(
+                    content, name if name in _DOCUMENTS else str(key)
+                )
                 for key, content in value.items()
             }
         case tuple() | list():

@@ -35,6 +35,7 @@ from rucket.daemon.wiring.replicated_log import (
 from rucket.datadir.damaged_metadata import classify_metadata_damage
 from rucket.datadir.format_upgrade import FormatUpgrader
 from rucket.datadir.host import SYSTEM_HOST, Host
+from rucket.datadir.key_registry import KeyRegistry
 from rucket.datadir.monitoring_files import ClusterMonitoring, MonitoringFiles
 from rucket.datadir.run_files import (
     ClusterJobs,
@@ -60,6 +61,7 @@ from rucket.observe.metrics import WalMetrics
 from rucket.runtime.asyncio_tasks import AsyncioTasks
 from rucket.runtime.system import SystemClock, SystemRandom, disk_read_count
 from rucket.runtime.system_threads import SystemThreads
+from rucket.service.active_key import with_active_key
 from rucket.service.audit.changes import AuditedCommits
 from rucket.service.context import HostNames, ServiceContext, ServiceSettings
 from rucket.service.encryption.object_encryption import ObjectEncryption
@@ -472,6 +474,9 @@ def _build_client(
         if cluster is None
         else partial(is_in_full_minority, DeviceWatch(directory.root), cluster.members),
     )
+    # Until a cluster has agreed on a key, a node keeps using the key that it registered first.
+    registered = [] if cluster is None else KeyRegistry(OsDisk(), directory.key_registry).key_ids()
+    context = with_active_key(context, registered[0] if registered else b"")
     if coordinate is not None:
         context = replace(context, commits=coordinate(context))
     return GatewayParts(context, tasks, commits, index, devices, cluster)

@@ -33,6 +33,7 @@ from rucket.daemon.wiring.storage_jobs import (
     build_compactions,
     build_garbage_job,
     build_lifecycle_job,
+    build_master_key_watch,
     build_rotation,
     build_scrubber,
 )
@@ -180,6 +181,7 @@ def _local_monitors(
 ) -> list[NamedMonitor]:
     context = ports.context
     return [
+        ("master-keys", build_master_key_watch(ports).run),
         ("garbage-age", partial(watch_garbage, context, GarbageMetrics(), freshness)),
         *(
             ("removed-segments", partial(close_removed_segments, context.tasks, number, blobs))

@@ -20,8 +20,9 @@ from rucket.jobs.backups import BackupSchedule
 from rucket.jobs.blob_scrubbing import HeldBlobs
 from rucket.jobs.compaction import PacedCompaction, referenced_blobs
 from rucket.jobs.garbage import GarbageCollector, garbage_job
-from rucket.jobs.key_rotation import KeyRotation
+from rucket.jobs.key_rotation import rotation_job
 from rucket.jobs.lifecycle import LifecyclePass
+from rucket.jobs.master_key_watch import MasterKeyWatch
 from rucket.jobs.scrub_findings import FindingKind
 from rucket.jobs.scrubbing import Scrubber, ScrubPace, ScrubPorts
 from rucket.observe.device_metrics import DrainMetrics, PackedMetrics
@@ -31,6 +32,7 @@ from rucket.observe.job_metrics import (
     RotationMetrics,
     ScrubMetrics,
 )
+from rucket.observe.master_key_metrics import MasterKeyMetrics
 from rucket.ports.jobs import JobName
 from rucket.store.blobs.blob_ids import is_packed, packed_id_prefix
 from rucket.store.blobs.mirrors.mirror_compactor import MirrorCompactor
@@ -159,22 +161,14 @@ def _hash_fraction(name: str) -> float:
 
 
 def build_rotation(ports: JobPorts) -> Job | None:
-    """Builds the job that rewraps data keys under the active master key. Returns None if no
-    previous master key is in use.
+    """Builds the job that rewraps data keys. Returns None if the node has no master key."""
+    return rotation_job(ports.context, RotationMetrics())
 
-    Raises:
-        OperatingError: the key registry cannot be read.
-    """
-    context, resources = ports.context, ports.resources
-    ring = context.encryption.ring
-    if ring is None:
-        return None
-    registry = KeyRegistry(resources.disk, resources.directory.key_registry)
-    in_use = (bytes.fromhex(key.id) for key in registry.read())
-    previous = tuple(key_id for key_id in in_use if key_id != ring.active.key_id)
-    if not previous:
-        return None
-    return KeyRotation(context, ring, RotationMetrics()).job(previous, registry.remove)
+
+def build_master_key_watch(ports: JobPorts) -> MasterKeyWatch:
+    """Builds the monitor that declares this node's master keys and maintains its key registry."""
+    registry = KeyRegistry(ports.resources.disk, ports.resources.directory.key_registry)
+    return MasterKeyWatch(ports.context, registry, MasterKeyMetrics())
 
 
 def build_compactions(settings: Settings, ports: JobPorts, throttle: Throttle) -> list[Job]:

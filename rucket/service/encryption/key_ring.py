@@ -143,7 +143,8 @@ class KeyRing:
     """The master keys of a node.
 
     Args:
-        active: The key that wraps new data keys.
+        active: The node's first key. It wraps new data keys once all nodes agree on it
+            (`rucket.service.active_key`).
         previous: Older keys that are still accepted for unwrapping.
     """
 
@@ -177,15 +178,18 @@ class KeyRing:
             )
         return master_key.unwrap(record)
 
-    def rewrap(self, encoded: bytes, random: Random) -> bytes:
-        """Rewraps a data key with the active key. A record that already uses that key is unchanged.
+    def rewrap(self, encoded: bytes, random: Random, key_id: bytes | None = None) -> bytes:
+        """Rewraps a data key with the given key of the ring, by default the active key.
+
+        A record that already uses that key is unchanged.
 
         Raises:
             EncryptionKeyError, CorruptionError, UnknownFormatError: See `unwrap`.
         """
-        if decode_encryption_record(encoded).key_id == self.active.key_id:
+        key = self.active if key_id is None else self._by_id[key_id]
+        if decode_encryption_record(encoded).key_id == key.key_id:
             return encoded
-        return self.active.wrap(self.unwrap(encoded), random)
+        return key.wrap(self.unwrap(encoded), random)
 
 
 def _context(key_id: bytes, object_id: bytes, chunk_size_bytes: int) -> bytes:

@@ -89,6 +89,11 @@ class ObjectEncryption:
         """The master keys."""
         return self._ring
 
+    @property
+    def key_ids(self) -> tuple[bytes, ...]:
+        """The IDs of the master keys, starting with the node's first key."""
+        return () if self._ring is None else self._ring.key_ids
+
     def with_encryption_enabled(self) -> ObjectEncryption:
         """Returns a new instance with encryption enabled, for a request that asks for it."""
         return self._copy_with(is_enabled=True)

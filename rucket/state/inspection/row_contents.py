@@ -33,6 +33,8 @@ from rucket.state.entities import ENTITY, key_of_entity_row
 from rucket.state.entity_kinds import KINDS, VIEWS, decode_value
 from rucket.state.iam.indexing import link_row_problems
 from rucket.state.iam.links import decode_link_row
+from rucket.state.master_key_usage import KEY_USAGE, MASTER_KEY_USAGE
+from rucket.state.master_keys import DECLARED_KEYS, MASTER_KEYS
 from rucket.state.outcomes import (
     NOOP_COUNT_MIN,
     OUTCOME_COUNT_MIN,
@@ -128,6 +130,10 @@ def _meta(key: bytes, value: bytes) -> DecodedRow:
     if key == AUTHORIZATION_EPOCH:
         epoch, membership_hlc = decode_epoch_row(value)
         return DecodedRow({"name": name}, {"epoch": epoch, "membership_hlc": membership_hlc})
+    if key == MASTER_KEYS:
+        return DecodedRow({"name": name}, DECLARED_KEYS.decode(value))
+    if key == MASTER_KEY_USAGE:
+        return DecodedRow({"name": name}, KEY_USAGE.decode(value))
     if key == rows.PLACEMENT:
         return DecodedRow({"name": name}, rows.AGREED_PLACEMENT.decode(value))
     return DecodedRow({"name": name}, value)

@@ -1,23 +1,113 @@
-"""Applies `RewrapDataKey`, which changes only how a data key is wrapped.
+"""Applies the commands that manage master keys, and rejects rows under a key that is not accepted.
 
-The object's version ID and Last-Modified stay the same, so the change is invisible to clients.
+Rewrapping changes neither an object's version ID nor its Last-Modified, so clients do not see it.
 """
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
 import msgspec
 
+from rucket.model.errors import ServiceUnavailable
 from rucket.model.records import VersionName
 from rucket.ports.index import Table
+from rucket.state.cluster_version import cluster_version
+from rucket.state.commands import (
+    CompleteMultipartUpload,
+    CreateMultipartUpload,
+    MergeVersion,
+    PutObject,
+    RewrapConflict,
+    RewrapDataKey,
+)
+from rucket.state.master_key_usage import (
+    KeyUsage,
+    count_next_rows,
+    counted_tables,
+    key_usage,
+    master_key_of,
+    put_key_usage,
+)
+from rucket.state.master_keys import (
+    DECLARED_KEYS,
+    MASTER_KEYS,
+    MASTER_KEYS_VERSION,
+    accepts_key,
+    after_declaration,
+)
 from rucket.state.object_versions import find_version, replace_metadata
-from rucket.state.outcomes import Committed, Conflicted, Outcome
-from rucket.state.rows import UPLOAD, find_upload, upload_row_key
+from rucket.state.outcomes import Committed, Conflicted, Outcome, Rejected
+from rucket.state.rows import CONFLICT, UPLOAD, find_upload, upload_row_key
+from rucket.state.rules.version_merging import MergeNeed, merge_need_of
 
 if TYPE_CHECKING:
-    from rucket.ports.index import Transaction
-    from rucket.state.commands import RewrapDataKey
+    from rucket.ports.index import Snapshot, Transaction
+    from rucket.state.commands import Command, CountMasterKeyUsage, DeclareMasterKeys
+
+INACTIVE_KEY: Final = Rejected(
+    ServiceUnavailable.code, "The master key is not active on all nodes. Please try again."
+)
+
+
+def encryption_record_of(command: Command) -> bytes | None:
+    """Returns the encryption record that a command would store, if any."""
+    match command:
+        case PutObject() | CompleteMultipartUpload() | MergeVersion():
+            return command.metadata.encryption
+        case CreateMultipartUpload():
+            return command.upload.template.encryption
+        case RewrapDataKey() | RewrapConflict():
+            return command.record
+        case _:
+            return None
+
+
+def key_refusal(command: Command, snapshot: Snapshot) -> Rejected | None:
+    """Returns `INACTIVE_KEY` if a command would use a key that is retired or not yet active."""
+    key_id = master_key_of(encryption_record_of(command))
+    if key_id is None or accepts_key(snapshot, key_id):
+        return None
+    if isinstance(command, MergeVersion):
+        location = command.bucket_id, command.bucket_name, command.key
+        if merge_need_of(snapshot, location, command.metadata) is not MergeNeed.ALL:
+            return None  # The command's encryption record will not be stored.
+    return INACTIVE_KEY
+
+
+def declare_master_keys(command: DeclareMasterKeys, hlc: int, transaction: Transaction) -> Outcome:
+    """Records a node's keys, and activates a key if all nodes agree on it."""
+    if cluster_version(transaction) < MASTER_KEYS_VERSION:
+        return Conflicted()
+    keys = after_declaration(transaction, command)
+    transaction.put(Table.META, MASTER_KEYS, DECLARED_KEYS.encode(keys))
+    if command.key_ids and not counted_tables(transaction):
+        put_key_usage(transaction, KeyUsage())
+    return Committed(hlc)
+
+
+def count_key_usage(command: CountMasterKeyUsage, hlc: int, transaction: Transaction) -> Outcome:
+    """Counts the next batch of rows, or discards a finished count."""
+    usage = key_usage(transaction)
+    if not counted_tables(transaction) or usage.uncounted_from != command.position:
+        return Conflicted()
+    if command.position is None:
+        put_key_usage(transaction, KeyUsage())
+    else:
+        put_key_usage(transaction, count_next_rows(transaction, usage, command.row_count))
+    return Committed(hlc)
+
+
+def rewrap_conflict(command: RewrapConflict, hlc: int, transaction: Transaction) -> Outcome:
+    """Replaces the encryption record of a conflict if it still has the expected value."""
+    value = transaction.get(Table.CONFLICTS, command.row_key)
+    conflict = None if value is None else CONFLICT.decode(value)
+    if conflict is None or conflict.metadata.encryption != command.expected:
+        return Conflicted()
+    metadata = msgspec.structs.replace(conflict.metadata, encryption=command.record)
+    rewrapped = msgspec.structs.replace(conflict, metadata=metadata)
+    transaction.put(Table.CONFLICTS, command.row_key, CONFLICT.encode(rewrapped))
+    return Committed(hlc)
 
 
 def rewrap_data_key(command: RewrapDataKey, hlc: int, transaction: Transaction) -> Outcome:

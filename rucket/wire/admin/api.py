@@ -27,6 +27,7 @@ from rucket.service.admin import (
     cluster_administration,
     device_administration,
     job_administration,
+    master_keys,
 )
 from rucket.service.admin.name_search import search_account_names
 from rucket.service.admin.node_safety import Check, check_nodes
@@ -151,6 +152,7 @@ class AdminApi:
                 Route(f"{_PREFIX}/devices", self._devices, methods=["GET"]),
                 Route(f"{_PREFIX}/devices/{{number:int}}", self._device, methods=["DELETE"]),
                 Route(f"{_PREFIX}/devices/{{number:int}}/losses", self._losses, methods=["GET"]),
+                Route(f"{_PREFIX}/master-keys", self._master_keys, methods=["GET"]),
                 Route(f"{_PREFIX}/jobs", self._jobs, methods=["GET"]),
                 Route(f"{_PREFIX}/jobs/{{name}}", self._job, methods=["POST"]),
                 Route(f"{_PREFIX}/jobs/{{name}}/start", self._start_job, methods=["POST"]),
@@ -326,6 +328,9 @@ class AdminApi:
         return json_response(
             {"objects": losses.objects, "next": losses.next, "others_have_copies": False}
         )
+
+    async def _master_keys(self, _request: Request) -> Response:
+        return json_response(await master_keys.list_master_keys(self._context))
 
     async def _jobs(self, _request: Request) -> Response:
         return json_response(await job_administration.list_jobs(self._context))

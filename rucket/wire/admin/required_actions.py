@@ -55,6 +55,7 @@ _TABLE: Final = """
     GET     /_admin/v1/overview                                   GetOverview
     GET     /_admin/v1/problems                                   ListProblems
     GET     /_admin/v1/history                                    GetHistory
+    GET     /_admin/v1/master-keys                                ListMasterKeys
     GET     /_admin/v1/jobs                                       ListJobs
     POST    /_admin/v1/jobs/{name}                                PauseJob
     POST    /_admin/v1/jobs/{name}/start                          StartJob

@@ -128,25 +128,6 @@ def test_a_rotation_goes_on_where_it_was_interrupted(world: World) -> None:
     assert again.rewrapped_count == 0
 
 
-def test_a_rotation_that_is_complete_survives_a_power_cut(world: World) -> None:
-    """Whatever the log's strategy: somebody takes the previous key away next."""
-    rotation = _rotation(world)
-    states: list[bool] = []
-
-    def fail_once() -> None:
-        states.append(rotation.is_complete)
-        if len(states) == 1:
-            raise CommitUnknownError("away")
-
-    world.commits.before_sync = fail_once
-    with pytest.raises(CommitUnknownError):
-        world.run(_finish(rotation))
-    world.run(_finish(rotation))
-
-    assert states == [False, False]
-    assert rotation.row_count == 102
-
-
 def test_an_object_that_changes_meanwhile_keeps_its_new_bytes(world: World) -> None:
     """The command that saw the old ones has no effect; the row is looked at again."""
     rotation = _rotation(world)

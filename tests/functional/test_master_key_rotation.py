@@ -1,0 +1,117 @@
+"""The documented key rotation on a real cluster and in two real regions."""
+
+from __future__ import annotations
+
+import json
+import os
+from contextlib import ExitStack
+
+import pytest
+
+from rucket.service.encryption.key_ring import MasterKey
+from tests.forked_rucket import run_rucket
+from tests.functional.test_cluster import Cluster, await_that, client_of
+from tests.functional.test_joined_regions import Regions
+
+OLD, NEW, OTHER = "11" * 32, "22" * 32, "33" * 32
+OLD_ID, NEW_ID = (MasterKey(bytes.fromhex(key)).key_id.hex() for key in (OLD, NEW))
+
+
+def _configure(server, first, *previous):
+    encryption = {"enabled": True, "master_key": first, "previous_keys": list(previous)}
+    server.config["storage"] = {**server.config["storage"], "encryption": encryption}
+
+
+def _restart(server, *keys):
+    server.stop()
+    _configure(server, *keys)
+    server.start()
+
+
+def _list(server, *options):
+    return run_rucket("admin", "master-key", "list", "-c", str(server.config_path), *options).stdout
+
+
+def _await_keys(server, expected):
+    def matches():
+        keys = json.loads(_list(server, "-f", "json") or "{}").get("keys", ())
+        return {key["id"]: (key["state"], key["rows"]) for key in keys} == expected
+
+    await_that(matches, f"the keys are {expected}")
+
+
+def _await_done(server):
+    message = f"key rotation: done. Master key {OLD_ID} is no longer in use"
+    await_that(lambda: message in server.log_tail(100_000), "the rotation is done")
+
+
+@pytest.mark.slow
+def test_every_node_serves_every_object_throughout_a_rotation(tmp_path):
+    cluster, objects = Cluster(tmp_path), {}
+    first, *others = servers = list(cluster.servers.values())
+
+    def write_and_read():
+        clients = [client_of(server) for server in servers]
+        for client in clients:
+            key, body = f"key-{len(objects)}", os.urandom(20_000)
+            client.put_object(Bucket="bucket", Key=key, Body=body)
+            objects[key] = body
+        for client in clients:
+            for key, body in objects.items():
+                assert client.get_object(Bucket="bucket", Key=key)["Body"].read() == body
+
+    with ExitStack() as stack:
+        for server in servers:
+            _configure(server, OLD)
+        cluster.start(stack)
+        client_of(first).create_bucket(Bucket="bucket")
+        write_and_read()
+        _await_keys(first, {OLD_ID: ("active", 3)})
+
+        _restart(first, NEW, OLD)
+        write_and_read()
+        _await_keys(first, {OLD_ID: ("active", 6), NEW_ID: ("pending", 0)})
+        assert "waiting for all nodes to have the same first key" in _list(first)
+        for server in others:
+            _restart(server, NEW, OLD)
+            write_and_read()
+        _await_keys(first, {NEW_ID: ("active", 12), OLD_ID: ("unused", 0)})
+        for server in servers:
+            _restart(server, NEW)
+            write_and_read()
+
+        # A replacement disk has no key registry that would refuse an outdated configuration.
+        first.stop()
+        (first.data_dir / "keys" / "encryption.json").unlink()
+        _configure(first, OLD)
+        first.spawn()
+        _await_keys(first, {NEW_ID: ("active", 21), OLD_ID: ("pending", 0)})
+        assert not first.is_ready()
+        _restart(first, NEW)
+        write_and_read()
+
+
+def test_a_region_rotates_its_key_independently_and_rewraps_hidden_conflicts(tmp_path):
+    regions = Regions(tmp_path)
+    rotating, other = regions.servers.values()
+    _configure(rotating, OLD)
+    _configure(other, OTHER)
+    with ExitStack() as stack:
+        regions.start(stack)
+        client_of(rotating).create_bucket(Bucket="bucket")
+        await_that(lambda: client_of(other).list_buckets()["Buckets"], "the bucket is replicated")
+        other.stop()
+        client_of(rotating).put_object(Bucket="bucket", Key="key", Body=b"loser")
+        rotating.stop()
+        other.start()
+        client_of(other).put_object(Bucket="bucket", Key="key", Body=b"winner")
+        rotating.start()
+        _await_keys(rotating, {OLD_ID: ("active", 2)})
+
+        _restart(rotating, NEW, OLD)
+        client_of(other).put_object(Bucket="bucket", Key="during", Body=os.urandom(20_000))
+        _await_done(rotating)
+        _restart(rotating, NEW)
+
+        _await_keys(rotating, {NEW_ID: ("active", 3)})
+        regions.await_same("bucket")

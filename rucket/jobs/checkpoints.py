@@ -4,6 +4,9 @@ A checkpoint is due when the data written to the WAL since the last checkpoint e
 ``storage.wal.checkpoint_log_bytes`` or the size of the index, whichever is larger. Checkpoints
 therefore never write more data than the WAL does.
 
+A checkpoint is also due when the WAL does not reach back to the newest checkpoint, for example
+because that file was lost. Such a node can neither rebuild its index nor backfill another node.
+
 A checkpoint is a single read transaction over the whole index, on a dedicated thread and
 connection. It is the only exception to the rule that read transactions are short, because there is
 no other way to read all rows at the same position.
@@ -81,6 +84,7 @@ class CheckpointJob:
         index_size_bytes: Returns the size of the index. This call blocks.
         commits: Used to sync the WAL before each checkpoint, so that the previous checkpoint
             contains nothing that a power failure could remove from the WAL.
+        log_start: Returns the sequence number at which the WAL starts. This call blocks.
     """
 
     log_bytes_min: int
@@ -92,6 +96,7 @@ class CheckpointJob:
     tasks: Tasks
     clock: Clock
     observer: CheckpointMetrics
+    log_start: Callable[[], int] = lambda: 1
 
     def job(self, interval_s: float = _CHECK_INTERVAL_S) -> Job:
         """Returns the checkpoint job."""
@@ -122,7 +127,8 @@ class CheckpointJob:
     def _is_due(self) -> bool:
         last = self.keeper.newest_position()
         threshold = max(self.log_bytes_min, self.index_size_bytes())
-        if self.log_bytes_after(last) < threshold:
+        covers_history = self.log_start() <= last + 1
+        if covers_history and self.log_bytes_after(last) < threshold:
             return False
         with self.index.snapshot() as snapshot:
             return applied_position(snapshot)[0] > last

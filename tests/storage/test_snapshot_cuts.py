@@ -9,6 +9,7 @@ from rucket.ports.index import Table
 from rucket.state.rows import applied_position, find_bucket
 from rucket.store import rebuilding
 from rucket.store.checkpoints import files
+from rucket.store.wal.reader import log_extent
 from tests.storage.images import Camera, blank_image, restore
 from tests.storage.survivors import Thoroughness, after_kill, after_power_cut, fingerprint
 from tests.unit.fakes import FakeRandom
@@ -38,6 +39,10 @@ class Machine:
         self.machine.device.crash_point = lambda _: images.append(self.camera.take())
         install_snapshot(self.disk, PATHS, self.index, FakeRandom())
         return [*images, self.camera.take()]
+
+    def can_rebuild_index(self):
+        (checkpoint,) = files.list_checkpoints(self.disk, PATHS.checkpoints)
+        return rebuilding.is_replayable_from(checkpoint, log_extent(self.disk, PATHS.log))
 
     def rows(self):
         return _rows(self.index)
@@ -88,6 +93,7 @@ def test_a_new_node_loads_in_small_steps_and_shows_nothing_before_the_last():
             assert restarted.index.read(lambda rows: find_bucket(rows, "new")) is None
         restarted.install()
         assert restarted.rows() == expected
+        assert restarted.can_rebuild_index()
 
     assert len(row_counts) > ROW_COUNT / ROWS_PER_TRANSACTION / 2
 
@@ -112,3 +118,4 @@ def test_a_returning_node_always_has_all_old_rows_or_all_new_rows():
         assert restarted.rows() in (old, expected)
         restarted.install()
         assert restarted.rows() == expected
+        assert restarted.can_rebuild_index()

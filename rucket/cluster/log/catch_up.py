@@ -12,6 +12,7 @@ harmless.
 from __future__ import annotations
 
 import logging
+from contextlib import suppress
 from typing import TYPE_CHECKING, Final, NamedTuple, Protocol
 
 from rucket.cluster.consensus.messages import (
@@ -22,6 +23,7 @@ from rucket.cluster.consensus.messages import (
     Message,
 )
 from rucket.cluster.log.full_disk import retry_while_disk_full
+from rucket.cluster.log.links import node_of
 from rucket.cluster.log.snapshot_install import (
     IncomingSnapshot,
     SnapshotFetchedError,
@@ -31,6 +33,9 @@ from rucket.cluster.log.snapshot_install import (
 )
 from rucket.model.errors import CorruptionError, LogPositionLostError, OperatingError
 from rucket.ports.log import LogEntry
+from rucket.store.checkpoints.files import checkpoint_path, list_checkpoints
+from rucket.store.checkpoints.retention import verify_or_quarantine
+from rucket.store.wal.reader import log_start
 from rucket.store.wal.tail import LogTail
 
 if TYPE_CHECKING:
@@ -48,6 +53,11 @@ BACKFILL_ADVICE: Final = (
     "directory, which may hold the last replica of a blob"
 )
 """The advice that is shown to the operator if a node's data does not match its cluster."""
+
+_NO_CHECKPOINT: Final = (
+    "the node that supplies the metadata has no usable checkpoint yet. If this message persists, "
+    "check the `checkpoints` job on the leader with `rucket admin job list`"
+)
 
 _logger = logging.getLogger(__name__)
 
@@ -105,6 +115,7 @@ class CatchUp:
         self._fetched: tuple[str, Fetched] | None = None
         self._chunk: tuple[str, CheckpointPiece] | None = None
         self._snapshot: IncomingSnapshot | None = None
+        self._sent_checkpoints: dict[str, int] = {}  # The last complete transfer to each node.
         self.problem = ""
 
     # --- Requesting side
@@ -153,6 +164,7 @@ class CatchUp:
 
     async def _handle_fetched(self, name: str, fetched: Fetched) -> CatchUpPosition | None:
         if fetched.checkpoint:
+            self.problem = ""
             self._request_snapshot(name, fetched.checkpoint)
             return None
         if fetched.trouble:
@@ -212,9 +224,18 @@ class CatchUp:
             )  # A newer checkpoint has replaced this one.
             return
         tasks = self._tasks
-        if await retry_while_disk_full(
-            tasks, lambda: tasks.run_blocking(snapshot.write_chunk, chunk)
-        ):
+        try:
+            is_complete = await retry_while_disk_full(
+                tasks, lambda: tasks.run_blocking(snapshot.write_chunk, chunk)
+            )
+        except CorruptionError as error:
+            self._snapshot = None
+            self.report_problem(
+                f"the checkpoint from node {name} is damaged ({error.detail}). This node will "
+                "request another checkpoint"
+            )
+            return
+        if is_complete:
             await self._host.mark_raft_log_behind()
             raise SnapshotFetchedError(
                 "this node has downloaded a checkpoint from the cluster (log position "
@@ -228,12 +249,11 @@ class CatchUp:
         last = self._commands.last
         tail = LogTail(self._disk, self._paths.log)
         try:
-            entries = await self._tasks.run_blocking(_read_chunk, tail, request, last)
-        except LogPositionLostError:
-            position = await self._tasks.run_blocking(
-                newest_checkpoint, self._disk, self._paths.checkpoints
+            entries = await self._tasks.run_blocking(
+                _read_chunk, self._disk, self._paths, tail, request, last
             )
-            self._host.send(name, Fetched(request.after, (), checkpoint=position))
+        except LogPositionLostError:
+            self._host.send(name, await self._tasks.run_blocking(self._offer_checkpoint, request))
         except OperatingError as error:
             self._host.send(name, Fetched(request.after, (), trouble=str(error)))
         else:
@@ -241,19 +261,56 @@ class CatchUp:
         finally:
             await self._tasks.run_blocking(tail.close)
 
+    def _offer_checkpoint(self, request: Fetch) -> Fetched:
+        """Offers the newest checkpoint, if the WAL continues from it. This call blocks."""
+        try:
+            position = newest_checkpoint(self._disk, self._paths.checkpoints)
+            start = log_start(self._disk, self._paths.log)
+        except OperatingError as error:
+            return Fetched(request.after, (), trouble=str(error))
+        if position <= request.after or position + 1 < start:
+            return Fetched(request.after, (), trouble=_NO_CHECKPOINT)
+        return Fetched(request.after, (), checkpoint=position)
+
     async def serve_checkpoint_chunk(self, name: str, request: FetchCheckpoint) -> None:
         """Sends a chunk of a checkpoint to another node."""
         try:
+            if self._sent_checkpoints.pop(node_of(name), None) == request.position:
+                # The node may have rejected the previous transfer, because the file is damaged.
+                path = checkpoint_path(self._paths.checkpoints, request.position)
+                with suppress(FileNotFoundError):
+                    await self._tasks.run_blocking(verify_or_quarantine, self._disk, path)
             chunk = await self._tasks.run_blocking(
                 read_checkpoint_chunk, self._disk, self._paths.checkpoints, request
             )
         except OperatingError as error:
             _logger.error("cannot read the checkpoint that another node requested: %s", error)  # noqa: TRY400
         else:
+            if chunk.offset + len(chunk.data) == chunk.size_bytes:
+                self._sent_checkpoints[node_of(name)] = chunk.position
             self._host.send(name, chunk)
 
 
-def _read_chunk(tail: LogTail, request: Fetch, last: int) -> list[LogEntry]:
+def _hlc_at(disk: Disk, paths: SnapshotPaths, tail: LogTail, position: int) -> int:
+    """Returns the timestamp of a command. This call blocks.
+
+    If the WAL starts directly after a checkpoint, only that checkpoint has the timestamp.
+
+    Raises:
+        LogPositionLostError: Neither the WAL nor a checkpoint has the timestamp.
+    """
+    try:
+        return tail.read(position - 1, position, 1)[0].hlc
+    except LogPositionLostError:
+        for checkpoint in list_checkpoints(disk, paths.checkpoints):
+            if checkpoint.position == position:
+                return checkpoint.hlc
+        raise
+
+
+def _read_chunk(
+    disk: Disk, paths: SnapshotPaths, tail: LogTail, request: Fetch, last: int
+) -> list[LogEntry]:
     """Reads the next batch of commands after the requester's position, up to `last`.
 
     This call blocks.
@@ -270,14 +327,12 @@ def _read_chunk(tail: LogTail, request: Fetch, last: int) -> list[LogEntry]:
             "lost commands. Determine the cause before you change anything. Then "
             f"{BACKFILL_ADVICE}",
         )
-    if request.after:
-        (last_common,) = tail.read(request.after - 1, request.after, 1)
-        if last_common.hlc != request.hlc:
-            raise CorruptionError(
-                "this node's write-ahead log",
-                f"command {request.after} differs between this node and the rest of the cluster. "
-                f"To recover, {BACKFILL_ADVICE}",
-            )
+    if request.after and _hlc_at(disk, paths, tail, request.after) != request.hlc:
+        raise CorruptionError(
+            "this node's write-ahead log",
+            f"command {request.after} differs between this node and the rest of the cluster. "
+            f"To recover, {BACKFILL_ADVICE}",
+        )
     if request.after == last:
         return []
     return tail.read(request.after, last, CHUNK_SIZE_BYTES)

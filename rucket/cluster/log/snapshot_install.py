@@ -3,7 +3,8 @@
 1. The running node fetches the checkpoint in chunks, verifies it, renames the finished file, and
   exits.
 2. On the next start, the node finds that file and replaces all index rows with the rows in it. The
-  node then starts a new WAL after the checkpoint's position and removes the file.
+  node then starts a new WAL after the checkpoint's position, and keeps the file as its only
+  checkpoint. The checkpoint and the WAL together cover the whole history.
 
 A new node loads the rows in many transactions. A returning node needs a single transaction, because
 its other processes keep running and may be about to act on a read barrier or a commit. They must
@@ -15,6 +16,7 @@ If the process is killed at any point, the next start repeats the work.
 
 from __future__ import annotations
 
+import logging
 import posixpath
 from contextlib import closing, suppress
 from dataclasses import dataclass
@@ -22,9 +24,10 @@ from typing import TYPE_CHECKING, Final
 
 from rucket.cluster.consensus.messages import CheckpointPiece, FetchCheckpoint
 from rucket.cluster.log.consensus_state import RestartRequiredError
-from rucket.model.errors import OperatingError
+from rucket.model.errors import DeviceError, OperatingError
 from rucket.state.rows import applied_position
 from rucket.store.checkpoints.files import (
+    checkpoint_path,
     describe_checkpoint,
     list_checkpoints,
     read_checkpoint,
@@ -42,6 +45,8 @@ if TYPE_CHECKING:
 _CHUNK_SIZE_BYTES: Final = 2 * 1024 * 1024
 _NAME: Final = "checkpoint"
 _PARTIAL_NAME: Final = "checkpoint.new"
+
+_logger = logging.getLogger(__name__)
 
 
 class SnapshotFetchedError(RestartRequiredError):
@@ -61,6 +66,14 @@ def newest_checkpoint(disk: Disk, directory: str) -> int:
     """Returns the position of the newest checkpoint, or 0 if there is none. This call blocks."""
     checkpoints = list_checkpoints(disk, directory)
     return checkpoints[-1].position if checkpoints else 0
+
+
+def pending_snapshot_position(disk: Disk, paths: SnapshotPaths) -> int:
+    """Returns the position of the checkpoint that awaits installation, or 0. This call blocks."""
+    try:
+        return describe_checkpoint(disk, posixpath.join(paths.snapshot, _NAME)).position
+    except FileNotFoundError:
+        return 0
 
 
 def read_checkpoint_chunk(disk: Disk, directory: str, request: FetchCheckpoint) -> CheckpointPiece:
@@ -155,6 +168,12 @@ def install_snapshot(disk: Disk, paths: SnapshotPaths, index: Index, random: Ran
     disk.sync_directory(paths.log)
     number = max(map(segment_number_of, names), default=0) + 1
     create_empty_log(disk, paths.log, snapshot.position + 1, number, random)
-    disk.remove(path)
+    disk.make_directory(paths.checkpoints)
+    try:
+        disk.rename(path, checkpoint_path(paths.checkpoints, snapshot.position))
+    except DeviceError as error:  # The directory may be on another file system.
+        _logger.warning("cannot keep the installed checkpoint: %s. A new one will follow", error)
+        disk.remove(path)
+    disk.sync_directory(paths.checkpoints)
     disk.sync_directory(paths.snapshot)
     return snapshot.position

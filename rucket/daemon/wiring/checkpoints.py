@@ -12,7 +12,7 @@ from rucket.jobs.throttle import pause_s
 from rucket.model.errors import OperatingError
 from rucket.observe.job_metrics import CheckpointMetrics
 from rucket.store.checkpoints.retention import CheckpointManager
-from rucket.store.wal.reader import log_bytes_after
+from rucket.store.wal.reader import log_bytes_after, log_start
 
 if TYPE_CHECKING:
     from rucket.config.settings import Settings
@@ -85,4 +85,5 @@ def build_checkpoints(
         tasks,
         resources.host.clock,
         CheckpointMetrics(),
+        partial(log_start, disk, directory.log),
     ).job()

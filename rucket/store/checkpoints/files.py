@@ -65,6 +65,11 @@ def no_pace(size_bytes: int) -> None:
     """A pacing callback that does nothing, for callers that need no rate limit."""
 
 
+def checkpoint_path(directory: str, position: int) -> str:
+    """Returns the path of the checkpoint whose newest WAL record is `position`."""
+    return posixpath.join(directory, f"{position:020}{SUFFIX}")
+
+
 def write_checkpoint(
     disk: Disk, directory: str, snapshot: Snapshot, pace: Pace = no_pace
 ) -> CheckpointFile:
@@ -82,7 +87,7 @@ def write_checkpoint(
     """
     position, _ = applied_position(snapshot)
     disk.make_directory(directory)
-    return write_dump(disk, posixpath.join(directory, f"{position:020}{SUFFIX}"), snapshot, pace)
+    return write_dump(disk, checkpoint_path(directory, position), snapshot, pace)
 
 
 def write_dump(disk: Disk, path: str, snapshot: Snapshot, pace: Pace = no_pace) -> CheckpointFile:

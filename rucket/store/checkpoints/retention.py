@@ -118,19 +118,21 @@ class CheckpointManager:
         for checkpoint in reversed(list_checkpoints(self._disk, self._directory)):
             if len(intact) == RETAINED_COUNT:
                 self._disk.remove(checkpoint.path)
-            elif self._verify_or_quarantine(checkpoint.path):
+            elif verify_or_quarantine(self._disk, checkpoint.path, self._pace):
                 intact.append(checkpoint)
         for name in self._disk.list_directory(self._directory):
             if name.endswith(SUFFIX + TEMPORARY_SUFFIX):
                 with contextlib.suppress(FileNotFoundError):
                     self._disk.remove(posixpath.join(self._directory, name))
 
-    def _verify_or_quarantine(self, path: str) -> bool:
-        try:
-            verify_checkpoint(self._disk, path, self._pace)
-        except (CorruptionError, UnknownFormatError) as error:
-            _logger.error("a checkpoint is unusable: %s. The file is kept as *.damaged", error)  # noqa: TRY400 -- the message says it all
-            self._disk.rename(path, path + DAMAGED_SUFFIX)
-            self._disk.sync_directory(self._directory)
-            return False
-        return True
+
+def verify_or_quarantine(disk: Disk, path: str, pace: Pace = no_pace) -> bool:
+    """Returns whether a checkpoint is intact. A damaged checkpoint is durably set aside."""
+    try:
+        verify_checkpoint(disk, path, pace)
+    except (CorruptionError, UnknownFormatError) as error:
+        _logger.error("a checkpoint is unusable: %s. The file is kept as *.damaged", error)  # noqa: TRY400 -- the message says it all
+        disk.rename(path, path + DAMAGED_SUFFIX)
+        disk.sync_directory(posixpath.dirname(path))
+        return False
+    return True

@@ -250,6 +250,17 @@ def read_entries(disk: Disk, directory: str, after: int) -> Iterator[Sequence[Lo
                 yield wanted
 
 
+def log_start(disk: Disk, directory: str) -> int:
+    """Returns the sequence number at which the WAL starts, or 1 if there are no segments.
+
+    This function is safe to call while the WAL is being written.
+    """
+    for name in segment_names(disk, directory):
+        with suppress(FileNotFoundError):  # The node has just removed the segment.
+            return _header(disk, posixpath.join(directory, name))[1].first_sequence_number
+    return 1
+
+
 def log_bytes_after(disk: Disk, directory: str, sequence_number: int) -> int:
     """Returns the total size of the segments that contain records after `sequence_number`.
 

@@ -1,0 +1,151 @@
+"""A node whose log starts at a checkpoint can backfill another node."""
+
+import asyncio
+from contextlib import closing
+from functools import partial
+from types import SimpleNamespace
+
+import pytest
+
+from rucket.cluster.consensus.messages import Fetch, FetchCheckpoint
+from rucket.cluster.consensus.raft_log import RaftLog
+from rucket.cluster.log.catch_up import CatchUp
+from rucket.cluster.log.snapshot_install import (
+    SnapshotFetchedError,
+    SnapshotPaths,
+    install_snapshot,
+)
+from rucket.disk.os_disk import OsDisk
+from rucket.jobs.checkpoints import CheckpointJob
+from rucket.runtime.asyncio_tasks import AsyncioTasks
+from rucket.state.rows import applied_position
+from rucket.store.checkpoints.retention import CheckpointManager
+from rucket.store.wal.reader import log_start
+from rucket.store.wal.repair import create_empty_log
+from tests.unit.fakes import FakeClock, FakeCommits, FakeIndex, FakeRandom
+from tests.unit.state.applied_log import AppliedLog, dump
+
+DISK = OsDisk()
+
+
+class Node:
+    def __init__(self, root, tasks, index):
+        self.paths = SnapshotPaths(*(str(root / name) for name in ("seed", "checkpoints", "wal")))
+        self.index, self.sent, clock = index, [], FakeClock()
+        self.catch_up = CatchUp(self, self, DISK, self.paths, tasks, clock)
+        self.checkpoints = CheckpointManager(DISK, self.paths.checkpoints, index)
+        self.job = CheckpointJob(
+            log_bytes_min=1 << 30,
+            keeper=self.checkpoints,
+            index=index,
+            log_bytes_after=lambda _: 0,
+            index_size_bytes=lambda: 0,
+            commits=FakeCommits(index, clock),
+            tasks=tasks,
+            clock=clock,
+            observer=SimpleNamespace(taken=lambda *_: None),
+            log_start=partial(log_start, DISK, self.paths.log),
+        )
+        create_empty_log(DISK, self.paths.log, self.last + 1, 1, FakeRandom())
+
+    @property
+    def last(self):
+        return self.index.read(applied_position)[0]
+
+    @property
+    def last_hlc(self):
+        return self.index.read(applied_position)[1]
+
+    def send(self, _name, message):
+        self.sent.append(message)
+
+    def applied_state(self):
+        return RaftLog(), 0
+
+    async def mark_raft_log_behind(self):
+        pass
+
+    async def fetch_from(self, source):
+        """Returns whether this node has installed a checkpoint."""
+        self.send("source", Fetch(self.last, self.last_hlc))
+        while self.sent:
+            request = self.sent.pop()
+            if isinstance(request, FetchCheckpoint):
+                await source.catch_up.serve_checkpoint_chunk("new", request)
+            else:
+                await source.catch_up.serve_fetch("new", request)
+            self.catch_up.on_response("source", source.sent.pop())
+            try:
+                await self.catch_up.step()
+            except SnapshotFetchedError:
+                return bool(install_snapshot(DISK, self.paths, self.index, FakeRandom()))
+        return False
+
+
+@pytest.fixture
+def run(tmp_path):
+    """Runs a scenario with two empty nodes and a source that has only an index."""
+
+    async def main(scenario):
+        log = AppliedLog()
+        log.make_bucket()
+        with closing(AsyncioTasks(1)) as tasks:
+            indexes = {"source": log.index, "second": FakeIndex(), "third": FakeIndex()}
+            await scenario(*(Node(tmp_path / name, tasks, each) for name, each in indexes.items()))
+
+    return lambda scenario: asyncio.run(main(scenario))
+
+
+def test_a_node_passes_on_the_checkpoint_that_it_installed(run):
+    async def scenario(source, second, third):
+        source.checkpoints.take()
+        assert await second.fetch_from(source)
+
+        assert await third.fetch_from(second)
+
+        assert third.index.read(dump) == source.index.read(dump)
+        assert not await third.fetch_from(second), "the same checkpoint was installed again"
+        assert not third.catch_up.problem
+        assert await third.job.step() == 0
+
+    run(scenario)
+
+
+def test_a_different_history_is_detected_at_the_checkpoint(run):
+    async def scenario(source, *_):
+        source.checkpoints.take()
+
+        await source.catch_up.serve_fetch("other", Fetch(source.last, source.last_hlc + 1))
+
+        assert "differs" in source.sent.pop().trouble
+
+    run(scenario)
+
+
+def test_a_node_without_a_checkpoint_reports_that_and_creates_one(run):
+    async def scenario(source, second, _):
+        assert not await second.fetch_from(source)
+        assert "no usable checkpoint" in second.catch_up.problem
+
+        assert [await source.job.step(), await source.job.step()] == [1, 0]
+
+        assert await second.fetch_from(source)
+        assert not second.catch_up.problem
+
+    run(scenario)
+
+
+def test_a_damaged_checkpoint_is_replaced(run):
+    async def scenario(source, second, _):
+        checkpoint = source.checkpoints.take()
+        with closing(DISK.open(checkpoint.path, writable=True)) as file:
+            file.write_at(checkpoint.size_bytes // 2, [b"damage"])
+
+        assert not await second.fetch_from(source)
+        assert "is damaged" in second.catch_up.problem
+        assert not await second.fetch_from(source)
+
+        assert await source.job.step() == 1
+        assert await second.fetch_from(source)
+
+    run(scenario)

@@ -9,16 +9,23 @@ Source: Ceph's ``osd ok-to-stop`` and ``osd safe-to-destroy``.
 from __future__ import annotations
 
 import enum
+from functools import partial
 from typing import TYPE_CHECKING, Final
 
 import msgspec
 
-from rucket.model.errors import NoSuchNode, OperatingError
+from rucket.model.errors import LogPositionLostError, NoSuchNode, OperatingError
 from rucket.model.health import Health
 from rucket.model.records import NodeState
 from rucket.ports.cluster import UNREACHABLE
-from rucket.service.admin.redundancy_survey import AffectedObject, affected_objects, survey
-from rucket.state.rows import agreed_placement, cluster_nodes
+from rucket.service.admin.redundancy_survey import (
+    AffectedObject,
+    Survey,
+    affected_objects,
+    survey,
+    survey_new_blobs,
+)
+from rucket.state.rows import agreed_placement, applied_position, cluster_nodes
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Mapping
@@ -64,20 +71,21 @@ async def check_nodes(context: ServiceContext, names: Collection[str], check: Ch
     Raises:
         NoSuchNode: one of the nodes has never been a member of the cluster.
     """
-    assert context.cluster is not None, "only the nodes of clusters are checked"
     names = tuple(sorted(set(names)))
-    try:
-        await context.tasks.within(_BARRIER_S_MAX, context.cluster.read_barrier())
-    except (OperatingError, TimeoutError) as error:
-        detail = str(error) or f"no response within {_BARRIER_S_MAX:g} s"
-        reason = f"This node cannot reach a quorum ({detail}). See `rucket cluster status`."
-        return Verdict(names, is_safe=False, reasons=(reason,))
-    _require_known(context, names)
-    if reasons := await _missing_quorum(context, names):
+    if reasons := await _catch_up(context):
         return Verdict(names, is_safe=False, reasons=reasons)
-    found = await survey(context, lambda blob: is_at_risk(blob, check), 1, excluded=names)
-    # A node may have failed during the survey.
-    reasons = await _missing_quorum(context, names)
+    _require_known(context, names)
+    writable = await _writable_nodes(context)
+    if reasons := await _missing_quorum(context, names, writable):
+        return Verdict(names, is_safe=False, reasons=reasons)
+    available = _available_nodes(context)
+    found, reasons = await _survey_all(context, names, check)
+    # A node may have failed during the survey, after its replicas and fragments were counted.
+    still_writable = await _writable_nodes(context)
+    reasons = reasons or await _missing_quorum(context, names, still_writable)
+    failed = (available - _available_nodes(context)) | ((available & writable) - still_writable)
+    if not reasons and (others := sorted(failed - set(names))):
+        reasons = (f"{', '.join(others)} became unavailable during the check. Check again.",)
     objects = await affected_objects(context, found.findings[:EXAMPLE_COUNT_MAX])
     if found.findings:
         down = sorted({name for blob in found.findings for name in blob.unreachable} - set(names))
@@ -89,6 +97,54 @@ async def check_nodes(context: ServiceContext, names: Collection[str], check: Ch
         reasons += (reason,)
     examples = tuple(objects[:EXAMPLE_COUNT_MAX])
     return Verdict(names, not reasons, reasons, found.checked_count, examples)
+
+
+async def _catch_up(context: ServiceContext) -> tuple[str, ...]:
+    """Waits for a read barrier. Returns the reason if that fails, and an empty tuple otherwise."""
+    assert context.cluster is not None, "only the nodes of clusters are checked"
+    try:
+        await context.tasks.within(_BARRIER_S_MAX, context.cluster.read_barrier())
+    except (OperatingError, TimeoutError) as error:
+        detail = str(error) or f"no response within {_BARRIER_S_MAX:g} s"
+        return (f"This node cannot reach a quorum ({detail}). See `rucket cluster status`.",)
+    return ()
+
+
+async def _survey_all(
+    context: ServiceContext, names: Collection[str], check: Check
+) -> tuple[Survey, tuple[str, ...]]:
+    """Searches for a blob at risk, first in the index and then among the blobs added meanwhile.
+
+    Also returns the reason if the search is inconclusive.
+    """
+    is_finding = partial(is_at_risk, check=check)
+    position, _ = context.index.read(applied_position)
+    scanned = await survey(context, is_finding, 1, excluded=names)
+    if scanned.findings:
+        return scanned, ()
+    if reasons := await _catch_up(context):
+        return scanned, reasons
+    try:
+        added = await survey_new_blobs(context, is_finding, names, position)
+    except LogPositionLostError:
+        return scanned, ("The log no longer has all writes since the check began. Check again.",)
+    return Survey(added.findings, scanned.checked_count + added.checked_count, None), ()
+
+
+async def _writable_nodes(context: ServiceContext) -> set[str]:
+    """Queries every node, which also updates the health of a node that has only just frozen."""
+    assert context.repair_backlog is not None, "only the nodes of clusters are checked"
+    return await context.tasks.run_blocking(context.repair_backlog.writable_nodes)
+
+
+def _available_nodes(context: ServiceContext) -> set[str]:
+    assert context.repair_backlog is not None, "only the nodes of clusters are checked"
+    health = context.repair_backlog.health()
+    return {
+        node.name
+        for node in context.index.read(cluster_nodes)
+        if node.state is not NodeState.GONE and health.get(node.name) != Health.FAILED.value
+    }
 
 
 def is_at_risk(blob: BlobRedundancy, check: Check) -> bool:
@@ -108,8 +164,7 @@ def is_at_risk(blob: BlobRedundancy, check: Check) -> bool:
 
 async def has_replica_quorum(context: ServiceContext) -> bool:
     """Returns whether enough nodes accept replicas for a write to succeed."""
-    assert context.repair_backlog is not None, "only the nodes of clusters are checked"
-    writable = await context.tasks.run_blocking(context.repair_backlog.writable_nodes)
+    writable = await _writable_nodes(context)
     storage_nodes, majority = context.index.read(_replica_quorum)
     return len(storage_nodes & writable) >= majority
 
@@ -136,15 +191,15 @@ def _require_known(context: ServiceContext, names: Collection[str]) -> None:
         )
 
 
-async def _missing_quorum(context: ServiceContext, names: Collection[str]) -> tuple[str, ...]:
+async def _missing_quorum(
+    context: ServiceContext, names: Collection[str], writable: set[str]
+) -> tuple[str, ...]:
     """Checks whether Raft and replica writes would still have a quorum without the named nodes.
 
     Returns the reason if they would not, and an empty tuple otherwise.
     """
     assert context.cluster is not None, "only the nodes of clusters are checked"
     assert context.repair_backlog is not None, "only the nodes of clusters are checked"
-    # This asks every node, so the health below also shows a node that has only just frozen.
-    writable = await context.tasks.run_blocking(context.repair_backlog.writable_nodes)
     view = _mark_failed_nodes(await context.cluster.view(), context.repair_backlog.health())
     with context.index.snapshot() as snapshot:
         storage_nodes, majority = _replica_quorum(snapshot)

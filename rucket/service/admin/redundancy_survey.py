@@ -7,6 +7,7 @@ problem with a blob, the survey queries all nodes about that blob.
 
 from __future__ import annotations
 
+from contextlib import closing
 from typing import TYPE_CHECKING, Final
 
 import msgspec
@@ -14,13 +15,17 @@ import msgspec
 from rucket.model.names import BlobId
 from rucket.model.records import NodeState
 from rucket.ports.index import Table
+from rucket.state.commands import MoveExtent, decode_command
 from rucket.state.inspection.blob_users import BlobUser, BlobUserSearch
-from rucket.state.rows import cluster_nodes, reference_count
+from rucket.state.rows import applied_position, cluster_nodes, reference_count
+from rucket.state.rules.abandoned_blobs import COMMANDS_WITH_NEW_BLOBS
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Collection, Sequence
 
+    from rucket.model.records import Extent
     from rucket.ports.cluster import BlobRedundancy
+    from rucket.ports.log import LogEntry
     from rucket.service.context import ServiceContext
 
 LOST_BLOBS_PER_PAGE: Final = 1000
@@ -31,6 +36,7 @@ A new blob may not reach all of its nodes until shortly after it is committed.
 """
 
 _BLOBS_PER_BATCH: Final = 200
+_LOG_READ_BYTES: Final = 256 * 1024
 
 
 class Survey(msgspec.Struct, frozen=True):
@@ -103,15 +109,65 @@ async def survey(
             rows = snapshot.scan(Table.BLOB_REFERENCES, position, None, _BLOBS_PER_BATCH)
         if not rows:
             return Survey(tuple(findings), checked_count, None)
-        found = await _examine(context, [key for key, _ in rows], is_finding, excluded)
-        for delay_s in RECHECK_DELAYS_S:
-            if found:
-                await context.tasks.sleep(delay_s)
-                blob_ids = [each.blob_id for each in found]
-                found = await _examine(context, blob_ids, is_finding, excluded)
-        findings += found
+        findings += await _lasting_findings(context, [key for key, _ in rows], is_finding, excluded)
         checked_count, position = checked_count + len(rows), rows[-1][0] + b"\0"
     return Survey(tuple(findings), checked_count, position)
+
+
+async def survey_new_blobs(
+    context: ServiceContext,
+    is_finding: Callable[[BlobRedundancy], bool],
+    excluded: Collection[str],
+    after: int,
+) -> Survey:
+    """Examines the blobs that commands have added since log position `after`, until some match.
+
+    `survey` misses a blob that is added behind its cursor. Such a blob can belong to an old object,
+    because re-encoding and lifecycle transitions give the data a new ID. The caller must wait for
+    a read barrier first.
+
+    Raises:
+        LogPositionLostError: the log no longer has those commands.
+    """
+    last, _ = context.index.read(applied_position)
+    if last <= after:
+        return Survey((), 0, None)
+    assert context.open_log is not None, "every gateway process can open the log"
+    checked_count = 0
+    with closing(context.open_log()) as log:
+        while after < last:
+            entries = await context.tasks.run_blocking(log.read, after, last, _LOG_READ_BYTES)
+            after = entries[-1].sequence_number
+            added = sorted({each.blob_id for entry in entries for each in _new_extents(entry)})
+            with context.index.snapshot() as snapshot:
+                blob_ids = [each for each in added if reference_count(snapshot, each)]
+            for start in range(0, len(blob_ids), _BLOBS_PER_BATCH):
+                batch = blob_ids[start : start + _BLOBS_PER_BATCH]
+                checked_count += len(batch)
+                if found := await _lasting_findings(context, batch, is_finding, excluded):
+                    return Survey(tuple(found), checked_count, None)
+    return Survey((), checked_count, None)
+
+
+def _new_extents(entry: LogEntry) -> Sequence[Extent]:
+    command = decode_command(entry.payload)
+    if not isinstance(command, COMMANDS_WITH_NEW_BLOBS):
+        return ()
+    return (command.moved,) if isinstance(command, MoveExtent) else command.content.extents
+
+
+async def _lasting_findings(
+    context: ServiceContext,
+    blob_ids: Sequence[bytes],
+    is_finding: Callable[[BlobRedundancy], bool],
+    excluded: Collection[str],
+) -> list[BlobRedundancy]:
+    found = await _examine(context, blob_ids, is_finding, excluded)
+    for delay_s in RECHECK_DELAYS_S:
+        if found:
+            await context.tasks.sleep(delay_s)
+            found = await _examine(context, [each.blob_id for each in found], is_finding, excluded)
+    return found
 
 
 async def _examine(

@@ -9,17 +9,19 @@ from typing import TYPE_CHECKING
 import pytest
 from typing_extensions import override
 
-from rucket.model.errors import RegionNeedsNode
+from rucket.model.errors import LogPositionLostError, RegionNeedsNode
 from rucket.model.names import ID_SIZE_BYTES
 from rucket.model.records import NodeState
 from rucket.ports.cluster import BlobRedundancy, ClusterView, MemberView
+from rucket.ports.log import LogEntry
 from rucket.service.admin import node_safety
 from rucket.service.admin.cluster_administration import remove_node
 from rucket.service.admin.node_safety import Check, check_nodes
 from rucket.service.admin.redundancy_survey import Survey
-from rucket.state.commands import ChangeClusterNode
+from rucket.state.commands import ChangeClusterNode, CreateBucket, PutObject, encode_command
 from rucket.state.rows import cluster_nodes
 from tests.unit.cluster_fakes import FakeCluster, FakeRepairBacklog, gateway_of
+from tests.unit.state.applied_log import an_id, in_blobs, metadata
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -63,9 +65,34 @@ class _Backlog(FakeRepairBacklog):
         return set(self._names) - set(self._diskless) - self.frozen
 
 
+class _Log:
+    """Commits commands, and keeps them for readers of the log."""
+
+    def __init__(self, commits) -> None:
+        self._commits = commits
+        self._entries: list[LogEntry] = []
+        self.is_truncated = False
+
+    async def commit(self, command):
+        self._entries.append(LogEntry(len(self._entries) + 1, 0, encode_command(command)))
+        return await self._commits.commit(command)
+
+    def read(self, after, last, _size_bytes_max):
+        if self.is_truncated:
+            raise LogPositionLostError(after, last)
+        return self._entries[after : after + 1]
+
+    def close(self) -> None:
+        pass
+
+
 async def _gateway(cluster: _Cluster, diskless: Sequence[str] = ()) -> ServiceContext:
     names = list(cluster.roles)
-    gateway = replace(gateway_of(cluster), repair_backlog=_Backlog(names, diskless))
+    gateway = gateway_of(cluster)
+    log = _Log(gateway.commits)
+    gateway = replace(
+        gateway, commits=log, open_log=lambda: log, repair_backlog=_Backlog(names, diskless)
+    )
     for number, name in enumerate(names, 1):
         await _change(gateway, name, address=f"10.0.0.{number}:9002")
     return gateway
@@ -195,3 +222,72 @@ def test_a_forced_removal_does_not_rely_on_a_leaving_node(monkeypatch) -> None:
         assert (_states(gateway)["e"], _states(gateway)["f"]) == (NodeState.GONE, NodeState.MEMBER)
 
     asyncio.run(scenario())
+
+
+def _verdict_after(monkeypatch, event, check=Check.DESTROY):
+    """Checks node f. `event` happens after the scan has passed the last row."""
+    scan = node_safety.survey
+
+    async def survey(gateway, *arguments, **options):
+        found = await scan(gateway, *arguments, **options)
+        await event(gateway)
+        return found
+
+    async def scenario():
+        return await check_nodes(await _gateway(_Cluster(SIX)), ["f"], check)
+
+    monkeypatch.setattr(node_safety, "survey", survey)
+    monkeypatch.setattr("rucket.service.admin.redundancy_survey.RECHECK_DELAYS_S", ())
+    return asyncio.run(scenario())
+
+
+@pytest.mark.parametrize("check", Check)
+@pytest.mark.parametrize("remaining_count", [0, 3])
+def test_a_blob_that_is_added_behind_the_scan_is_checked(monkeypatch, check, remaining_count):
+    def redundancy(blob_ids, *_):
+        counts = 1, 3, remaining_count + 1, remaining_count
+        return [BlobRedundancy(each, *counts, is_affected=True) for each in blob_ids]
+
+    async def write(gateway):
+        backlog = gateway.repair_backlog
+        backlog.redundancy = backlog.redundancy_on_holders = redundancy
+        await gateway.commits.commit(CreateBucket(an_id(1), "bucket", "owner", ""))
+        await gateway.commits.commit(PutObject(an_id(2), 1, "new", metadata(), in_blobs(7)))
+
+    verdict = _verdict_after(monkeypatch, write, check)
+
+    assert (verdict.is_safe, verdict.checked_blobs) == (bool(remaining_count), 1)
+    assert [each.key for each in verdict.objects] == ([] if remaining_count else ["new"])
+
+
+async def _freeze_learner(gateway):
+    gateway.repair_backlog.frozen = {"e"}
+
+
+async def _remove_learner(gateway):
+    await _change(gateway, "e", state=NodeState.GONE)
+
+
+async def _truncate_log(gateway):
+    await _change(gateway, "e", weight=2.0)
+    gateway.commits.is_truncated = True
+
+
+async def _lose_quorum(gateway):
+    gateway.cluster.lost = "no leader"
+
+
+@pytest.mark.parametrize(
+    ("event", "reason"),
+    [
+        (_freeze_learner, "e became unavailable"),
+        (_remove_learner, "e became unavailable"),
+        (_truncate_log, "The log no longer has"),
+        (_lose_quorum, "cannot reach a quorum"),
+    ],
+)
+def test_a_check_fails_if_its_counts_may_be_outdated(monkeypatch, event, reason):
+    verdict = _verdict_after(monkeypatch, event)
+
+    assert not verdict.is_safe
+    assert reason in verdict.reasons[0]

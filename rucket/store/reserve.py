@@ -64,6 +64,7 @@ class Reserve:
         self._disk = disk
         self._directory = directory
         self._path = posixpath.join(directory, RESERVE_NAME)
+        self._is_allocated = False
         self.has_free_space = True
 
     def check(self) -> None:
@@ -92,8 +93,21 @@ class Reserve:
             if free_bytes < 2 * size_bytes:
                 return False
             self._create_file(size_bytes)
+            self._is_allocated = True
             free_bytes -= size_bytes
+        elif not self._is_allocated and free_bytes >= size_bytes:
+            self._allocate_existing_file(size_bytes)
+            self._is_allocated = True
+            free_bytes = self._disk.free_bytes(self._directory)
         return free_bytes >= size_bytes
+
+    def _allocate_existing_file(self, size_bytes: int) -> None:
+        """Fills any holes, which tools such as `rsync --sparse` leave in a copy of the file."""
+        try:
+            with closing(self._disk.open(self._path, writable=True)) as file:
+                file.allocate(size_bytes)
+        except DeviceError:
+            self._disk.remove(self._path)  # The next check creates a new file.
 
     def _file_exists(self) -> bool:
         try:

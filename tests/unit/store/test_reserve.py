@@ -55,6 +55,23 @@ def test_a_command_that_stores_something_needs_more_room_than_the_reserve(tmp_pa
     assert not (tmp_path / RESERVE_NAME).exists()
 
 
+def test_a_sparse_copy_of_the_reserve_is_allocated_once_there_is_space(tmp_path: Path) -> None:
+    path = tmp_path / RESERVE_NAME
+    with path.open("wb") as file:
+        file.truncate(64 * _MIB)
+    disk = _disk(63, tmp_path)
+    reserve = Reserve(disk, str(tmp_path))
+
+    reserve.check()
+    assert not reserve.has_free_space
+    assert path.stat().st_blocks * 512 < _MIB
+
+    disk.free[str(tmp_path)] = 200 * _MIB
+    reserve.check()
+    assert reserve.has_free_space
+    assert path.stat().st_blocks * 512 >= 64 * _MIB
+
+
 def test_a_start_takes_the_reserve_only_where_it_may_need_it(tmp_path: Path) -> None:
     """Processes make files when they start."""
     disk = _disk(200, tmp_path)

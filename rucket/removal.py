@@ -256,6 +256,15 @@ def free_mirror_records(mirror: File, start: int, end: int) -> bool:
     return mirror.punch_hole(start, end)
 
 
+def free_mirror_zeros(mirror: File, start: int, end: int) -> bool:
+    """Turns zeros in a mirror file into a hole. Returns False if holes are not supported.
+
+    This is safe because the caller holds the lock on the range and has read only zeros under that
+    lock. A hole also reads as zeros.
+    """
+    return mirror.punch_hole(start, end)
+
+
 def remove_empty_mirror(disk: Disk, path: str) -> None:
     """Deletes a mirror file that contains no replicas.
 

@@ -537,6 +537,10 @@ class DeviceUnavailableError(DeviceError):
     """A blob device is lost, or no device accepts blobs. Other requests are unaffected."""
 
 
+class ClusterRequiredError(DeviceUnavailableError):
+    """A blob is erasure-coded, so it cannot be read without the other nodes of its cluster."""
+
+
 class DeviceHungError(DeviceUnavailableError):
     """A device has been unresponsive for a long time, so the operation was not attempted."""
 

@@ -157,6 +157,7 @@ class DeviceDrain:
         return 0 if self._passes.is_complete else size_bytes
 
     def _pass(self) -> Iterator[int]:
+        self._node_blobs.require_present(self._number)
         self._skipped_count = moved_count = 0
         after: BlobId | None = None
         while found := self._files.list_ids(after, _IDS_PER_LIST):
@@ -175,6 +176,7 @@ class DeviceDrain:
         for segment_id in list(self._directory.segment_ids()):
             moved_count += 1
             yield from self._move_segment(segment_id)
+        self._node_blobs.require_present(self._number)
         self._observer.passed(self._skipped_count)
         # The next pass finds blobs that return from quarantine or were still being written.
         self.is_empty = not moved_count

@@ -29,6 +29,7 @@ from typing import TYPE_CHECKING, Final, Protocol, TypeVar
 from typing_extensions import override
 
 from rucket.model.errors import (
+    ClusterRequiredError,
     CorruptionError,
     DeviceError,
     DeviceHungError,
@@ -167,6 +168,8 @@ class NodeBlobs(Blobs):
         stalled_s: Returns how long a device has made no progress on this process's pending I/O.
         has_replicas: Whether the node may store replicas, which can be on any device.
         cluster_version: Returns the active cluster version without blocking.
+        opens_fragments: Whether `open` returns this node's fragment of an erasure-coded blob. This
+            must be False if the caller would treat those bytes as the whole blob.
     """
 
     def __init__(
@@ -181,7 +184,9 @@ class NodeBlobs(Blobs):
         stalled_s: Callable[[int], float] = lambda _: 0.0,
         has_replicas: bool = False,
         cluster_version: Callable[[], int] = lambda: 0,
+        opens_fragments: bool = True,
     ) -> None:
+        self._opens_fragments = opens_fragments
         self._has_replicas = has_replicas
         self._cluster_version = cluster_version
         self._is_spread = has_replicas and len(devices) > 1
@@ -208,6 +213,11 @@ class NodeBlobs(Blobs):
         self._full_devices: set[int] = set()
         self._flagged: frozenset[int] = frozenset()
         self._pager = Pager(self._walk_ids)
+
+    @property
+    def has_replicas(self) -> bool:
+        """Whether this node belongs to a cluster, whose other nodes also store blobs."""
+        return self._has_replicas
 
     @override
     def is_placed_for(self, blob_id: BlobId, storage_class: str) -> bool:
@@ -402,6 +412,26 @@ class NodeBlobs(Blobs):
         """Returns whether any device other than the given one has the blob. This call blocks."""
         return any(number != holder for number in self._holders(blob_id))
 
+    def open_on_remaining_device(self, blob_id: BlobId, holder: int) -> BlobReader | None:
+        """Like `open_on_other_device`, but ignores the devices that are draining or lost."""
+        for number in self._search_order(blob_id):
+            device = self._devices[number]
+            is_leaving = device.is_draining or self._flags.has(number, DeviceFlag.LOST)
+            if number != holder and not is_leaving:
+                with contextlib.suppress(FileNotFoundError, OperatingError):
+                    return device.blobs.open(blob_id)
+        return None
+
+    def require_present(self, number: int) -> None:
+        """Checks that a device is mounted, because an unmounted device appears to be empty.
+
+        Raises:
+            DeviceUnavailableError: The device is missing, and has been flagged as lost.
+        """
+        cause = FileNotFoundError("the device's identity file is missing")
+        if error := self._missing_blob_error(number, cause):
+            raise error
+
     def open_on_other_device(self, blob_id: BlobId, holder: int) -> BlobReader | None:
         """Opens a copy of a blob on any device except the given one, or returns None."""
         for number in self._search_order(blob_id):
@@ -566,9 +596,12 @@ class NodeBlobs(Blobs):
         """Removes the copies of a blob from all devices except the given one.
 
         A copy on a read-only device becomes an orphan and is removed once the device is writable.
+        A copy on a draining device is kept. The drain of that device would otherwise conclude that
+        the blob has been deleted, and remove the remaining copies.
         """
         for number, device in self._devices.items():
-            if number != holder and not self._flags.has(number, DeviceFlag.LOST):
+            is_source = number == holder or device.is_draining
+            if not is_source and not self._flags.has(number, DeviceFlag.LOST):
                 try:
                     device.blobs.delete(blob_id)
                 except DeviceError as error:
@@ -684,6 +717,11 @@ class NodeBlobs(Blobs):
 
     @override
     def open(self, blob_id: BlobId) -> BlobReader:
+        if not self._opens_fragments and coding_of(blob_id) is not None:
+            raise ClusterRequiredError(
+                f"blob {blob_id.hex()} is erasure-coded, and this server holds at most one of its "
+                "fragments. Only a cluster that includes the other fragments can read the blob"
+            )
         reader = self._open(blob_id, self._search_order(blob_id))
         # The blob may have moved to a device that was already searched.
         if reader is None and self._has_relocated_blobs:
@@ -723,6 +761,8 @@ class NodeBlobs(Blobs):
 
     @override
     def open_cached(self, blob_id: BlobId) -> BlobReader | None:
+        if not self._opens_fragments and coding_of(blob_id) is not None:
+            return None
         number = self.device_of(blob_id)
         device = self._devices.get(number)
         reader = None if device is None else device.blobs.open_cached(blob_id)

@@ -2,19 +2,24 @@
 
 For each referenced blob that the device should have:
 
-1. Skip the blob if another device has an intact copy.
+1. Skip the blob if a device that stays in use has an intact copy.
 2. Copy the blob, verifying each block, then link and sync the copy. Log and skip unreadable blobs.
 3. Remove the copy if the blob is no longer referenced.
 
 Nothing is deleted from the source device, which may refuse deletes, and clients continue to read
 from it. Because the device's contents do not change, each blob needs to be checked only once per
 server run. Deleted blobs are not copied, even if the device still has them. A crash at any step is
-safe.
+safe. A skipped blob stops counting once it has been deleted or repaired.
+
+On a cluster node, the index does not show which blobs the device should have. The index also
+references the blobs of other nodes, and it may lag behind the cluster. A cluster node therefore
+copies every blob that is on the device, and leaves unreferenced copies to orphan collection.
 """
 
 from __future__ import annotations
 
 import logging
+from functools import partial
 from typing import TYPE_CHECKING, Final
 
 from rucket import removal
@@ -35,7 +40,11 @@ if TYPE_CHECKING:
     BlobsByPrefix = Callable[[bytes], Iterator[bytes]]
     """Returns the referenced blob IDs that start with a prefix."""
 
+    _Work = Callable[[], Iterator[int]]
+    """Starts or restarts the work on one blob. The iterator yields the cost of each step."""
+
 _CHECK_COST_BYTES: Final = 64 * 1024
+_LOOKUP_COST_BYTES: Final = 4096
 
 _logger = logging.getLogger(__name__)
 
@@ -65,9 +74,10 @@ class DeviceRescue:
         self._node_blobs = node_blobs
         self._referenced_blobs = referenced_blobs
         self._observer = observer
-        self._skipped_count = 0
-        self._blob_ids = self._list()
-        self._blob_id: BlobId | None = None
+        self._skipped: dict[BlobId, None] = {}
+        self._has_listing_failed = False
+        self._work = self._plan()
+        self._current: _Work | None = None
         self._running: Iterator[int] = iter(())
 
     def step(self) -> int:
@@ -83,53 +93,78 @@ class DeviceRescue:
         """
         cost_bytes = 0
         while cost_bytes < BYTES_PER_STEP:
-            if self._blob_id is None and not self._start_next():
-                self._observer.passed(self._skipped_count)
-                self.is_complete = not self._skipped_count
+            if self._current is None and not self._start_next():
+                self._finish_pass()
                 return 0
             try:
                 cost_bytes += next(self._running)
             except StopIteration:
-                self._blob_id = None
+                self._current = None
             except BaseException:
-                assert self._blob_id is not None
-                self._running = self._rescue(self._blob_id)
+                assert self._current is not None
+                self._running = self._current()
                 raise
         return cost_bytes
 
     def _start_next(self) -> bool:
         try:
-            self._blob_id = next(self._blob_ids, None)
+            self._current = next(self._work, None)
+            if self._current is None and not self.is_complete:
+                self._node_blobs.require_present(self._number)
         except BaseException:
-            self._blob_ids, self._skipped_count = self._list(), 0
+            self._work, self._skipped, self._has_listing_failed = self._plan(), {}, False
             raise
-        if self._blob_id is None:
+        if self._current is None:
             return False
-        self._running = self._rescue(self._blob_id)
+        self._running = self._current()
         return True
 
-    def _list(self) -> Iterator[BlobId]:
-        """Yields the referenced blobs that the device should have.
+    def _finish_pass(self) -> None:
+        skipped_count = len(self._skipped) + self._has_listing_failed
+        self._observer.passed(skipped_count)
+        self.is_complete = not skipped_count
+        self._work = (partial(self._review, blob_id) for blob_id in list(self._skipped))
 
-        These are the blobs that were first written to the device, plus any replicas that it stores
-        and any blobs that were moved to it from drained devices.
-        """
+    def _plan(self) -> Iterator[_Work]:
+        """Yields the work for each blob that the device has or should have."""
+        is_cluster_node = self._node_blobs.has_replicas
         prefixes = tuple(bytes([kind, self._number]) for kind in BlobKind)
+        handle = self._rescue_if_stored if is_cluster_node else self._rescue
+        # The index also finds the blobs that a listing omits because their headers are unreadable.
         for prefix in prefixes:
-            yield from map(BlobId, self._referenced_blobs(prefix))
+            yield from (partial(handle, BlobId(each)) for each in self._referenced_blobs(prefix))
+        source = self._source
         try:
-            for store in (self._source.files, self._source.mirrors):
+            for store in (source,) if is_cluster_node else (source.files, source.mirrors):
                 for blob_id, _ in store.walk_ids(None):
-                    if not blob_id.startswith(prefixes) and self._is_referenced(blob_id):
-                        yield blob_id
+                    if is_cluster_node or (
+                        not blob_id.startswith(prefixes) and self._is_referenced(blob_id)
+                    ):
+                        yield partial(handle, blob_id)
         except (DeviceError, FileNotFoundError) as error:
-            self._skip("the replicas and relocated blobs", error)
+            self._has_listing_failed = True
+            self._log_failure("the replicas and relocated blobs", error)
+
+    def _rescue_if_stored(self, blob_id: BlobId) -> Iterator[int]:
+        yield _LOOKUP_COST_BYTES
+        try:
+            self._source.open(blob_id).close()
+        except FileNotFoundError:
+            return  # If this node should hold the blob, repair fetches it from another node.
+        except (CorruptionError, DeviceError):
+            pass  # `_rescue` reports the error, unless another device has a copy.
+        if blob_id not in self._skipped:
+            yield from self._rescue(blob_id)
+
+    def _review(self, blob_id: BlobId) -> Iterator[int]:
+        yield _LOOKUP_COST_BYTES
+        if not self._is_referenced(blob_id) or (yield from self._has_intact_copy(blob_id)):
+            del self._skipped[blob_id]
 
     def _is_referenced(self, blob_id: BlobId) -> bool:
         return any(True for _ in self._referenced_blobs(blob_id))
 
-    def _skip(self, description: str, error: Exception) -> None:
-        self._skipped_count += 1
+    def _log_failure(self, description: str, error: Exception) -> None:
         _logger.error(
             "failed device %d: cannot copy %s to other devices: %s",
             self._number,
@@ -139,7 +174,8 @@ class DeviceRescue:
 
     def _skip_blob(self, blob_id: BlobId, error: Exception) -> None:
         if self._is_referenced(blob_id):  # Otherwise, the blob was deleted in the meantime.
-            self._skip(f"blob {blob_id.hex()}", error)
+            self._skipped[blob_id] = None
+            self._log_failure(f"blob {blob_id.hex()}", error)
 
     def _rescue(self, blob_id: BlobId) -> Iterator[int]:
         yield _CHECK_COST_BYTES
@@ -158,17 +194,17 @@ class DeviceRescue:
             return
         finally:
             reader.close()
-        if self._is_referenced(blob_id):
+        if self._node_blobs.has_replicas or self._is_referenced(blob_id):
             self._observer.moved(reader.size_bytes)
         else:  # The blob was deleted during the copy, possibly before the copy was linked.
             removal.remove_device_copies(self._node_blobs, self._number, blob_id)
 
     def _has_intact_copy(self, blob_id: BlobId) -> Generator[int, None, bool]:
-        """Returns whether another device has an intact copy of the blob.
+        """Returns whether a device that stays in use has an intact copy of the blob.
 
         The copy is read in full, because a crash may have left it incomplete.
         """
-        copy = self._node_blobs.open_on_other_device(blob_id, self._number)
+        copy = self._node_blobs.open_on_remaining_device(blob_id, self._number)
         if copy is None:
             return False
         try:

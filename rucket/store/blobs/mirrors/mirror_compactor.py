@@ -7,6 +7,8 @@ A pass scans each mirror that has changed since the previous pass:
 - A deleted record becomes a hole. Its tombstone is synced first, because a power failure could
   otherwise leave a sealed record without its data.
 - A pending record without a writer is sealed if it is intact. Otherwise it becomes a hole.
+- Zeros between records become holes in the first pass after a start. Tools such as `tar` fill the
+  holes with zeros when they copy a mirror.
 - A mirror without records is removed, unless it has a bad sector or contains unreadable data that
   belongs to a referenced blob.
 
@@ -42,6 +44,7 @@ if TYPE_CHECKING:
 
 _OPEN_COST_BYTES: Final = 64 * 1024
 _HEADER_COST_BYTES: Final = 4096
+_ZEROS_PER_HOLE_BYTES_MAX: Final = 1024 * 1024
 _RECORDS_PER_HOLE_MAX: Final = 256
 _MTIME_STABLE_AFTER_MS: Final = 2000
 """Once a mirror's mtime is this old, any new write is guaranteed to change it."""
@@ -54,11 +57,13 @@ class MirrorUsage:
     Attributes:
         scanned_mtime_ms: The mtime at the last scan. The mirror is skipped until its mtime changes.
             None if the mirror must be scanned again.
+        is_sparse: Whether the gaps between the records have been checked for allocated zeros.
     """
 
     live_bytes: int = 0
     dead_bytes: int = 0
     scanned_mtime_ms: int | None = None
+    is_sparse: bool = False
 
 
 class MirrorCompactor:
@@ -120,12 +125,17 @@ class MirrorCompactor:
         is_mtime_stable = self._clock.wall_ms() - modified_ms > _MTIME_STABLE_AFTER_MS
         usage = MirrorUsage()
         runs: list[list[MirrorRecord]] = []
+        gaps: list[tuple[int, int]] = []
+        gap_start = RECORD_ALIGNMENT_BYTES
         yield _OPEN_COST_BYTES
         scanned = BadSectorTolerantFile(file, path)
         for record in walk_mirror(scanned, prefix, path):
             yield _HEADER_COST_BYTES
             if record.header is None:
                 continue
+            if gap_start < record.offset_bytes:
+                gaps.append((gap_start, record.offset_bytes))
+            gap_start = _end_of(record)
             if record.state == SEALED and not record.is_deleted:
                 usage.live_bytes += record.header.record_size_bytes
             elif runs and _extends_run(runs[-1], record):
@@ -137,14 +147,35 @@ class MirrorCompactor:
         for run in runs:
             self._seal_or_free(file, prefix, path, run, usage)
             yield _HEADER_COST_BYTES * len(run)
+        usage.is_sparse = True
+        if not (scanned.bad_count or self.usage.get(prefix, MirrorUsage()).is_sparse):
+            for gap in (*gaps, (gap_start, MIRROR_SIZE_BYTES_MAX)):
+                for start, end in file.data_ranges(*gap):
+                    yield from self._free_zeros(file, start, end, usage)
         may_be_empty = not (usage.live_bytes or scanned.bad_count)
         if may_be_empty and self._remove_if_empty(file, prefix, path):
             return None
         used = file.data_ranges(RECORD_ALIGNMENT_BYTES, MIRROR_SIZE_BYTES_MAX)
         usage.dead_bytes = max(0, sum(end - start for start, end in used) - usage.live_bytes)
-        if is_mtime_stable and usage.live_bytes and not runs:
+        if is_mtime_stable and usage.live_bytes and usage.is_sparse and not runs:
             usage.scanned_mtime_ms = modified_ms
         return usage
+
+    def _free_zeros(self, file: File, start: int, end: int, usage: MirrorUsage) -> Iterator[int]:
+        """Frees the zeros in an allocated range that contains no readable record."""
+        for first in range(start, end, _ZEROS_PER_HOLE_BYTES_MAX):
+            last = min(end, first + _ZEROS_PER_HOLE_BYTES_MAX)
+            if not file.try_lock_range(first, last):
+                usage.is_sparse = False
+                continue
+            try:
+                # Zeros that are followed by other data may be the erased header of a record.
+                data = file.read_at(first, min(end, last + RECORD_ALIGNMENT_BYTES) - first)
+                if data == bytes(len(data)) and removal.free_mirror_zeros(file, first, last):
+                    self._freed_bytes += last - first
+            finally:
+                file.unlock_range(first, last)
+            yield last - first
 
     def _seal_or_free(
         self, file: File, prefix: bytes, path: str, run: list[MirrorRecord], usage: MirrorUsage

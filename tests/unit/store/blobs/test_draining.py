@@ -265,9 +265,12 @@ class _Deleting:
         self._blobs = blobs
         self._node = node
         self._victim = victim
+        self.has_replicas = blobs.has_replicas
+        self.require_present = blobs.require_present
+        self.open_on_remaining_device = blobs.open_on_remaining_device
         self.is_done = False
         self.is_elsewhere = blobs.is_on_other_device
-        self.open_on_other_device = blobs.open_on_other_device
+        self.open_on_other_device = blobs.open_on_remaining_device
         self.adopt = blobs.adopt
         self.record_error = blobs.record_error
 

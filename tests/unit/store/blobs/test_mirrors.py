@@ -351,7 +351,7 @@ def test_draining_moves_the_replicas_and_removes_the_mirror(start: Start) -> Non
     assert start({1: 1}).contents() == copies
 
 
-def test_a_rescue_copies_the_referenced_replicas_of_a_failed_device(start: Start) -> None:
+def test_a_rescue_also_copies_the_replicas_that_a_lagging_index_lacks(start: Start) -> None:
     copies = segment_of([9000] * 3, device=7)
     start().blobs.store_replicas(copies)
     node = start({0: 1, 1: 1}, draining=[0])
@@ -367,4 +367,26 @@ def test_a_rescue_copies_the_referenced_replicas_of_a_failed_device(start: Start
         pass
 
     assert rescue.is_complete
-    assert start({1: 1}).contents() == copies[:2]
+    assert start({1: 1}).contents() == copies
+
+
+@pytest.mark.parametrize("seed", range(5))
+def test_compaction_restores_the_holes_of_a_copied_mirror(start: Start, seed: int) -> None:
+    rng = random.Random(seed)
+    copies = segment_of([rng.randrange(1, 600_000) for _ in range(16)])
+    stored = [copies.pop(), *rng.sample(copies, 3)]
+    stored[0] = (stored[0][0], bytes(len(stored[0][1])))
+    node = start()
+    node.blobs.store_replicas(stored)
+    (path,) = node.mirrors()
+    sparse_bytes, content = _used_bytes(path), path.read_bytes()
+    path.write_bytes(content)
+
+    node = start()
+    node.compact()
+
+    assert _used_bytes(path) <= sparse_bytes + 16 * 1024  # Allows for file system metadata.
+    assert path.read_bytes() == content
+    assert node.contents() == sorted(stored)
+    node.blobs.store_replicas([each for each in copies if each not in stored])
+    assert node.files() == []

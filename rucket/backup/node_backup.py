@@ -58,6 +58,7 @@ from rucket.store.backup_manifest import (
 )
 from rucket.store.backups.directory_target import DirectoryTarget
 from rucket.store.backups.removal import References, remove_from_target
+from rucket.store.blobs.blob_ids import coding_of
 from rucket.store.blobs.file_blobs import FileBlobs, FileBlobWriter
 from rucket.store.checkpoints.files import read_checkpoint, write_checkpoint
 from rucket.store.index.sqlite_index import SqliteIndexReader
@@ -291,6 +292,8 @@ class _BlobCopier:
 
         An existing blob is synced unless it is known to be durable.
         """
+        if coding_of(blob_id) is not None:
+            return None  # Earlier releases copied a fragment in place of the blob.
         try:
             reader = self.target.open(blob_id)
         except (FileNotFoundError, CorruptionError):
@@ -315,7 +318,7 @@ class _BlobCopier:
         try:
             reader = self.source.blobs.open(blob_id)
         except (FileNotFoundError, DeviceUnavailableError) as error:
-            if self.source.is_forgotten(blob_id):
+            if self.source.is_forgotten(blob_id) and coding_of(blob_id) is None:
                 self.missing.append(blob_id.hex())
             else:
                 is_lost = isinstance(error, DeviceUnavailableError)

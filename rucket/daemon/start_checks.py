@@ -30,7 +30,9 @@ from rucket.datadir.access import (
     is_in_use,
     refuse_minio_data,
 )
+from rucket.datadir.cluster_membership import check_standalone
 from rucket.devices.node_devices import check_node_devices
+from rucket.disk.os_disk import OsDisk
 
 if TYPE_CHECKING:
     from rucket.config.settings import Settings
@@ -67,6 +69,8 @@ def check_data(settings: Settings) -> None:
     """
     check_ownership(settings.storage.data_dir)
     check_node_devices(settings.storage)
+    if not settings.cluster.is_enabled:
+        check_standalone(settings.storage.directory, OsDisk())
     check_encryption_keys(settings)
     for issuer in settings.auth.issuers:
         issuer.to_issuer()

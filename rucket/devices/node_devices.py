@@ -331,6 +331,7 @@ def open_node_devices(
     has_peers: bool = False,
     cluster_version: Callable[[], int] = lambda: 0,
     host: Host = SYSTEM_HOST,
+    opens_fragments: bool = False,
 ) -> NodeDevices:
     """Opens the devices registered in the data directory.
 
@@ -341,6 +342,7 @@ def open_node_devices(
         has_peers: whether peers hold replicas. If so, the blobs of a device that was declared lost
             count as missing and are fetched from peers. Otherwise they are lost.
         cluster_version: see `NodeBlobs`. Only a process that stores replicas needs it.
+        opens_fragments: see `NodeBlobs`. `has_peers` implies this option.
 
     Raises:
         CorruptionError, UnknownFormatError: the device registry cannot be read.
@@ -419,6 +421,7 @@ def open_node_devices(
         stalled_s=stalled_s,
         has_replicas=has_peers,
         cluster_version=cluster_version,
+        opens_fragments=has_peers or opens_fragments,
     )
     quarantines = {
         number: FileQuarantine(disk, by_number[number], path)

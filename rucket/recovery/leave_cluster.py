@@ -16,11 +16,17 @@ from typing import TYPE_CHECKING
 
 from rucket.cluster.consensus.raft_log import RaftLog
 from rucket.cluster.log.committed_commands import CommittedCommands
-from rucket.cluster.log.consensus_state import forget_cluster
+from rucket.cluster.log.consensus_state import forget_cluster, has_consensus_state
+from rucket.cluster.log.snapshot_install import (
+    SnapshotPaths,
+    install_snapshot,
+    pending_snapshot_position,
+)
 from rucket.cluster.placement import nodes_hold_subset
+from rucket.datadir.cluster_membership import ARCHIVE_PREFIX
 from rucket.datadir.data_directory import DataDirectory
 from rucket.disk.os_disk import OsDisk
-from rucket.model.errors import ConfigurationError
+from rucket.model.errors import ConfigurationError, CorruptionError
 from rucket.model.names import ID_SIZE_BYTES
 from rucket.model.records import NodeState
 from rucket.ports.log import LogEntry
@@ -73,23 +79,27 @@ def leave_cluster(data_dir: Path, *, is_confirmed: bool) -> LeaveResult:
 async def _leave(data_dir: Path, *, is_confirmed: bool) -> LeaveResult:
     disk, clock, random = OsDisk(), SystemClock(), SystemRandom()
     directory = DataDirectory(str(data_dir), disk)
-    if not segment_names(disk, directory.raft_log):
+    if not (
+        segment_names(disk, directory.raft_log) or has_consensus_state(disk, directory.raft_log)
+    ):
         raise ConfigurationError(f"{data_dir} is not the data directory of a cluster node")
     tasks = AsyncioTasks(1)
     storage = Wal(disk, directory.raft_log, tasks, clock, random)
     commands = CommittedCommands(Wal(disk, directory.log, tasks, clock, random))
     index = SqliteIndex(directory.index, disk)
     try:
-        storage.open()
-        journal = RaftLog()
-        records = storage.replay(storage.first_sequence_number() - 1)
-        journal.load(record for batch in records for record in batch)
+        journal = _load_raft_log(storage, directory.raft_log)
+        paths = SnapshotPaths(directory.incoming_snapshot, directory.checkpoints, directory.log)
+        snapshot_position = pending_snapshot_position(disk, paths)
+        if is_confirmed and snapshot_position:
+            # Otherwise the checkpoint would replace all newer writes when a cluster is next formed.
+            install_snapshot(disk, paths, index, random)
         with index.snapshot() as snapshot:
             position = applied_position(snapshot)
             nodes = [each for each in cluster_nodes(snapshot) if each.state is not NodeState.GONE]
             is_partial = nodes_hold_subset(len(nodes), agreed_placement(snapshot).choice)
         commands.open(*position)
-        last_committed = max(position[0], commands.last)
+        last_committed = max(position[0], commands.last, snapshot_position)
         # Entries recently fetched from peers supersede the node's uncommitted entries.
         end = journal.commit_index if journal.is_behind_wal else journal.last_index
         last = max(last_committed, journal.sequence_number_at(end))
@@ -113,6 +123,21 @@ async def _leave(data_dir: Path, *, is_confirmed: bool) -> LeaveResult:
     return result
 
 
+def _load_raft_log(storage: Wal, path: str) -> RaftLog:
+    raft_log = RaftLog()
+    try:
+        storage.open()
+        records = storage.replay(storage.first_sequence_number() - 1)
+        raft_log.load(record for batch in records for record in batch)
+    except CorruptionError as error:
+        raise CorruptionError(
+            error.subject,
+            f"{error.detail}. Recover from another node if you can. Otherwise, move {path} "
+            "elsewhere and repeat this command, which may lose the most recent writes",
+        ) from error
+    return raft_log
+
+
 def keep_only_blobs(data_dir: Path, *, is_confirmed: bool) -> str:
     """Prepares a surviving node to join a cluster that was recovered from another node.
 
@@ -130,7 +155,9 @@ def keep_only_blobs(data_dir: Path, *, is_confirmed: bool) -> str:
     with offline(data_dir):
         if not segment_names(disk, directory.raft_log):
             raise ConfigurationError(f"{data_dir} is not the data directory of a cluster node")
-        destination = posixpath.join(directory.root, f"forgotten-{random.token_bytes(4).hex()}")
+        destination = posixpath.join(
+            directory.root, f"{ARCHIVE_PREFIX}{random.token_bytes(4).hex()}"
+        )
         if not is_confirmed:
             return destination
         disk.make_directory(destination)

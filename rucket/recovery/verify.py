@@ -14,6 +14,7 @@ from contextlib import closing
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
+from rucket.datadir.cluster_membership import is_cluster_node
 from rucket.datadir.data_directory import SEALING_KEY_SIZE_BYTES, DataDirectory
 from rucket.datadir.key_registry import KeyRegistry
 from rucket.datadir.member_registry import MemberRegistry
@@ -110,7 +111,10 @@ def _verify(data_dir: Path, sealing_key: bytes | None, progress: Progress) -> Ve
     if devices is not None:
         for quarantine in devices.quarantine_directories.values():
             _report_quarantine(Path(quarantine), report)
-    _describe_repairs(report, is_rebuildable=is_rebuildable)
+    is_member = is_cluster_node(directory, disk)
+    _describe_repairs(report, is_rebuildable=is_rebuildable, is_member=is_member)
+    if not is_member:
+        _report_fragments(index, report)
     return report
 
 
@@ -140,7 +144,7 @@ def _open_devices(directory: DataDirectory, disk: Disk, report: VerifyReport) ->
             report.add(
                 Area.DIRECTORY, f"device {known.number}", f"the wrong disk is mounted at {path}"
             )
-    return open_node_devices(directory)
+    return open_node_devices(directory, opens_fragments=True)
 
 
 def _check_small_files(
@@ -257,10 +261,38 @@ _REPAIRS: Final = {
     ),
 }
 
+_CLUSTER_REPAIRS: Final = _REPAIRS | {
+    Area.LOG: (
+        "Log: start the node. It replaces a damaged log with data from the other nodes. Run "
+        "`rucket repair log` only if the logs of a majority of the nodes are damaged."
+    ),
+    Area.BLOBS: (
+        "Blobs: start the node. The cluster repairs missing blobs from the other nodes, and "
+        "replaces damaged blobs when the scrubber finds them. `rucket cluster lost-objects` lists "
+        "the objects that cannot be repaired."
+    ),
+}
 
-def _describe_repairs(report: VerifyReport, *, is_rebuildable: bool) -> None:
+
+def _report_fragments(index: IndexCheck, report: VerifyReport) -> None:
+    """Reports the erasure-coded blobs that a single server cannot read."""
+    count = sum(coding_of(blob_id) is not None for blob_id in index.references)
+    if count:
+        report.add(Area.BLOBS, f"{count} erasure-coded blobs", "a single server cannot read them")
+        report.repairs.append(
+            "Erasure-coded blobs: run `rucket cluster keep-blobs` on the other surviving nodes, "
+            "and then start all nodes as a cluster."
+        )
+
+
+def _describe_repairs(report: VerifyReport, *, is_rebuildable: bool, is_member: bool) -> None:
     areas = {problem.area for problem in report.problems}
-    if Area.INDEX in areas:
+    if Area.INDEX in areas and is_member and not is_rebuildable:
+        report.repairs.append(
+            "Index: the log and checkpoints are not sufficient to rebuild the index. Replace the "
+            "node, so that the other nodes backfill it. Keep the old data directory until then."
+        )
+    elif Area.INDEX in areas:
         report.repairs.append(
             f"Index: run `rucket rebuild-index -d {report.data_dir}` to rebuild the index "
             "without data loss."
@@ -270,7 +302,8 @@ def _describe_repairs(report: VerifyReport, *, is_rebuildable: bool) -> None:
                 "Restore the data directory from a backup."
             )
         )
-    report.repairs += [repair for area, repair in _REPAIRS.items() if area in areas]
+    repairs = _CLUSTER_REPAIRS if is_member else _REPAIRS
+    report.repairs += [repair for area, repair in repairs.items() if area in areas]
 
 
 def check_checkpoints(

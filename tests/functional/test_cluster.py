@@ -377,6 +377,9 @@ def test_a_server_with_data_becomes_the_first_of_a_cluster_and_goes_on_alone(
             cluster.await_stored("one", "old", key)
 
     left = cluster.servers["one"]
+    refused = run_rucket("serve", "-d", str(left.data_dir), "--check")
+    assert refused.returncode
+    assert "rucket cluster recover" in refused.stderr
     _run_offline("recover", "-d", str(left.data_dir), "--yes")
     left.config["cluster"] = {}
     with left:

@@ -56,7 +56,7 @@ def _find(blob: str, data_dir: Path | None) -> tuple[dict[str, object], bool]:
     if len(blob_id) != ID_SIZE_BYTES:
         raise ConfigurationError(f"{blob} is neither a file nor a blob ID (32 hexadecimal digits)")
     directory = load_settings(None, {"storage": {"data_dir": data_dir}}).storage.directory
-    devices = open_node_devices(directory)
+    devices = open_node_devices(directory, opens_fragments=True)
     number = devices.blobs.holder_of(blob_id)
     if number not in devices.by_number:
         raise ConfigurationError(f"there is no device {number} in {directory.root}")

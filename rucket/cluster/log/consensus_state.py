@@ -118,6 +118,15 @@ def _state_path(raft_log_directory: str) -> str:
     return f"{raft_log_directory}.json"
 
 
+def has_consensus_state(disk: Disk, raft_log_directory: str) -> bool:
+    """Returns whether the file exists, which shows that this node has held cluster data."""
+    try:
+        disk.modified_ms(_state_path(raft_log_directory))
+    except FileNotFoundError:
+        return False
+    return True
+
+
 def forget_cluster(disk: Disk, raft_log_directory: str) -> None:
     """Durably removes the file, so that a node that leaves its cluster looks like a new node.
 

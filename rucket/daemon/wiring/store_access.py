@@ -11,6 +11,8 @@ from rucket.daemon.membership.cluster_nodes import follow_nodes
 from rucket.daemon.membership.discovery import with_members
 from rucket.daemon.wiring.build import build_maintenance
 from rucket.datadir.access import LOCK_NAME, is_in_use
+from rucket.datadir.cluster_membership import is_cluster_node
+from rucket.disk.os_disk import OsDisk
 from rucket.model.errors import ConfigurationError
 from rucket.runtime.system import SystemClock
 
@@ -29,7 +31,8 @@ async def access_store(settings: Settings) -> AsyncIterator[tuple[Settings, Serv
     settings and a `ServiceContext` for its store.
 
     Raises:
-        ConfigurationError: no server is running on the directory, or it runs as another user.
+        ConfigurationError: no server is running on the directory, or it runs as another user,
+            or it is a cluster node and the settings describe a single server.
     """
     data_dir = settings.storage.data_dir
     if not is_in_use(data_dir):
@@ -43,6 +46,11 @@ async def access_store(settings: Settings) -> AsyncIterator[tuple[Settings, Serv
             f"the server on {data_dir} runs as a different user and would be unable to delete "
             "the files that this command creates. Run the command as the server's user (sudo -u "
             f"'#{owner_id}')"
+        )
+    if not settings.cluster.is_enabled and is_cluster_node(settings.storage.directory, OsDisk()):
+        raise ConfigurationError(
+            f"the server on {data_dir} is a cluster node, but the settings have no [cluster] "
+            "section. Pass the node's configuration file with -c"
         )
     settings = with_members(settings.with_encryption_keys(), SystemClock(), time.sleep)
     parts = build_maintenance(settings, None, _THREAD_COUNT)

@@ -16,7 +16,7 @@ from dataclasses import dataclass, field, replace
 from itertools import islice
 from typing import TYPE_CHECKING, Any, Final
 
-from rucket.model.errors import BackupTargetError, CorruptionError
+from rucket.model.errors import BackupTargetError, ClusterRequiredError, CorruptionError
 from rucket.ports.tasks import for_each_concurrently
 from rucket.store.backups.blob_pieces import probe_blob, put_blob
 from rucket.store.backups.blob_table import BlobTable
@@ -256,7 +256,7 @@ class _Transfer:
         ports, run = self.ports, self.ports.tasks.run_blocking
         try:
             reader = await run(ports.blobs.open, blob_id)
-        except (FileNotFoundError, CorruptionError) as error:
+        except (FileNotFoundError, CorruptionError, ClusterRequiredError) as error:
             is_missing = isinstance(error, FileNotFoundError)
             return await self._handle_unreadable(
                 blob_id, "the blob is missing" if is_missing else str(error)

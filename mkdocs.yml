@@ -64,6 +64,7 @@ nav:
       - Deploy:
           - operations/cluster.md
           - operations/regions.md
+          - operations/region-comparison.md
           - operations/deploy.md
           - operations/stack-changes.md
           - operations/stack-identities.md

@@ -4,6 +4,7 @@ from typing import Final
 
 import msgspec
 
+from rucket.service.geo.comparison.reports import ResolveRequest
 from rucket.wire.admin import api, geo, quotas, sessions
 from rucket.wire.admin.account_policies import PolicyCheck
 from rucket.wire.admin.policy_simulation import Simulation
@@ -365,6 +366,25 @@ SECTIONS: Final[dict[str, list[tuple[str, str, type[msgspec.Struct] | None]]]] =
     ],
     "Regions": [
         ("GET /_geo/status", "Returns the state of replication to each other region.", None),
+        (
+            "POST /_geo/verify",
+            "Starts a [comparison](region-comparison.md) with all regions and returns a `token`.",
+            None,
+        ),
+        (
+            "GET /_geo/verify?token=",
+            (
+                "Returns the `result` of the last comparison, and the details for each of the "
+                "`regions`. With a token, the result is `running` until a comparison that began "
+                "after your request has finished or failed. Only `equal` means success."
+            ),
+            None,
+        ),
+        (
+            "POST /_geo/resolve",
+            "Starts a comparison to `keep` or `delete` undecided versions. Returns a `token`.",
+            ResolveRequest,
+        ),
         (
             "POST /_geo/join",
             "Merges this region with the other regions, or previews the merge.",

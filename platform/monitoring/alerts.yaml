@@ -278,6 +278,22 @@ groups:
           summary: Replication from region {{ $labels.region }} to {{ $labels.exported_region }} is lagging
           description: If region {{ $labels.region }} failed permanently, the last {{ $value | humanizeDuration }} of changes would be lost. Run `rucket geo status` in that region to find the cause.
           runbook: docs/operations/regions.md#replicating-regions
+      - alert: RucketRegionsDiffer
+        expr: max by (region, exported_region, kind) (rucket_region_comparison_differences) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: Regions {{ $labels.region }} and {{ $labels.exported_region }} have {{ $labels.kind }} differences
+          description: The last comparison left {{ $value }} differences. Run `rucket geo verify` for details.
+          runbook: docs/operations/region-comparison.md#results
+      - alert: RucketRegionComparisonOverdue
+        expr: time() - max by (region, exported_region) (rucket_region_comparison_timestamp_seconds) > 172800
+        for: 1h
+        labels: {severity: warning}
+        annotations:
+          summary: Region {{ $labels.region }} has no recent comparison with {{ $labels.exported_region }}
+          description: Differences go unnoticed, and tombstones accumulate. Run `rucket geo status` to find the cause.
+          runbook: docs/operations/region-comparison.md#results
       - alert: RucketRegionClockWrong
         expr: rucket_hlc_ahead_seconds > 0.5 and increase(rucket_hlc_waits_total[10m]) > 0
         for: 5m

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from datetime import UTC, datetime
 from typing import Annotated, Any
 
 import typer
@@ -21,13 +20,19 @@ from rucket.cli.admin.options import (
     without_none,
 )
 from rucket.cli.command_group import command_group
+from rucket.cli.geo_comparison import (
+    PREFIX,
+    RESOLVE_EPILOG,
+    VERIFY_EPILOG,
+    format_time,
+    resolve,
+    verify,
+)
 from rucket.cli.server_options import ConfirmedOption
-
-PREFIX = "/_geo"
 
 app = command_group(
     "geo",
-    "Show replication status, add this region to a deployment, and resolve conflicts.",
+    "Show replication status, compare regions, join a deployment, and resolve conflicts.",
     has_completion=True,
 )
 
@@ -89,11 +94,24 @@ def status(
             "changes waiting": lambda peer: f"{peer['waiting_records']:,}",
             "bytes": lambda peer: f"{peer['waiting_bytes']:,}",
             "sent": lambda peer: f"{peer['sent_objects']:,}",
+            "last comparison": _last_comparison,
         }
         print_table(response["regions"], columns)
     for region in response["regions"]:
         if region["reason"]:
             typer.echo(f"\n{region['name']}: {region['reason']}")
+        elif reason := region.get("comparison", {}).get("reason"):
+            typer.echo(f"\ncomparison with {region['name']}: {reason}")
+
+
+def _last_comparison(peer: dict[str, Any]) -> str:
+    comparison = peer.get("comparison", {})  # Earlier releases do not report comparisons.
+    result, time_ms = comparison.get("result", "unknown"), comparison.get("compared_ms")
+    return f"{result} ({format_time(time_ms)})" if time_ms else str(result)
+
+
+app.command(epilog=VERIFY_EPILOG)(verify)
+app.command(epilog=RESOLVE_EPILOG)(resolve)
 
 
 @app.command(epilog=_JOIN_EPILOG)
@@ -169,7 +187,7 @@ def conflicts(
         "bucket": "bucket",
         "key": "key",
         "written in": "region",
-        "at": lambda version: _written_at(version["written_ms"]),
+        "at": lambda version: format_time(version["written_ms"]),
         "bytes": lambda version: f"{version['size_bytes']:,}",
         "kept as": lambda version: "hidden" if version["is_hidden"] else "a version",
         "id": "id",
@@ -227,7 +245,3 @@ def bucket(
     exit_if_json(response, output)
     names = ("bucket", "home region", "consistency", "reads")
     print_fields({name: response[name.replace(" ", "_")] for name in names})
-
-
-def _written_at(written_ms: int) -> str:
-    return datetime.fromtimestamp(written_ms / 1000, UTC).isoformat(timespec="seconds")

@@ -45,6 +45,7 @@ class GeoSettings(Section):
             ``cluster.peer_keys``.
         max_bytes_per_s: maximum transfer rate to each other region.
         conflict_days: retention time for the losing version of a conflict in an unversioned bucket.
+        compare_interval_s: time between two comparisons with each other region.
     """
 
     regions: tuple[Annotated[str, AfterValidator(_region)], ...] = ()
@@ -53,6 +54,7 @@ class GeoSettings(Section):
     peer_keys: PeerKeys = NO_PEER_KEYS
     max_bytes_per_s: int = Field(default=128 * 1024 * 1024, ge=1024, le=1 << 40)
     conflict_days: float = Field(default=30.0, gt=0, le=3650)
+    compare_interval_s: float = Field(default=6 * 60 * 60.0, ge=1, le=24 * 60 * 60)
 
     @model_validator(mode="after")
     def _check_regions(self) -> Self:

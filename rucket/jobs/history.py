@@ -8,7 +8,9 @@ from rucket.jobs.runner import Job, every
 from rucket.ports.index import Table
 from rucket.ports.jobs import JobName
 from rucket.service.commits import new_commit_id
+from rucket.service.geo.comparison.notes import confirmed_by_all, record_purge
 from rucket.service.geo.watermarks import replicated_by_all
+from rucket.state.causality import deletion_hlc
 from rucket.state.commands import AbortMultipartUpload, ForgetHistory, ForgottenRow
 from rucket.state.rows import (
     CONFLICT,
@@ -63,7 +65,7 @@ def history_job(context: ServiceContext, conflict_ms: int, interval_s: float = _
 
 async def expire_history(context: ServiceContext, conflict_ms: int) -> int:
     """Removes expired conflicts and obsolete tombstones. A tombstone is obsolete once no region can
-    still send the deleted version.
+    still send the deleted version, and a later comparison with every region has been clean.
 
     Returns the number of rows removed.
 
@@ -73,8 +75,9 @@ async def expire_history(context: ServiceContext, conflict_ms: int) -> int:
     now_ms = context.clock.wall_ms()
     with context.index.snapshot() as snapshot:
         replicated_hlc = replicated_by_all(snapshot, context.settings.other_regions)
+        confirmed_hlc = confirmed_by_all(snapshot, context.settings.other_regions)
     conflict_cutoff_hlc = (now_ms - conflict_ms) << 16
-    tombstone_cutoff_hlc = (now_ms - TOMBSTONE_MS_MIN) << 16
+    tombstone_cutoff_hlc = min((now_ms - TOMBSTONE_MS_MIN) << 16, confirmed_hlc + 1)
 
     def expired_conflict_hlc(value: bytes) -> int | None:
         noted_hlc = CONFLICT.decode(value).noted_hlc
@@ -82,8 +85,8 @@ async def expire_history(context: ServiceContext, conflict_ms: int) -> int:
 
     def expired_tombstone_hlc(value: bytes) -> int | None:
         tombstone = TOMBSTONE.decode(value)
-        is_old = tombstone.noted_hlc < tombstone_cutoff_hlc and tombstone.hlc <= replicated_hlc
-        return tombstone.noted_hlc if is_old else None
+        is_old = tombstone.noted_hlc < tombstone_cutoff_hlc
+        return tombstone.noted_hlc if is_old and deletion_hlc(tombstone) <= replicated_hlc else None
 
     return await _expire_rows(context, Table.CONFLICTS, expired_conflict_hlc) + await _expire_rows(
         context, Table.TOMBSTONES, expired_tombstone_hlc
@@ -104,6 +107,10 @@ async def _expire_rows(
             rows = snapshot.scan(table, start, None, _ROWS_PER_STEP)
         candidates = [(key, expired_hlc_of(value)) for key, value in rows]
         old = tuple(ForgottenRow(key, hlc) for key, hlc in candidates if hlc is not None)
+        if old and table is Table.TOMBSTONES:
+            values = dict(rows)
+            purged = (TOMBSTONE.decode(values[each.key]) for each in old)
+            await record_purge(context, max(map(deletion_hlc, purged)))
         if old:
             commit_id = new_commit_id(context)
             field = "conflicts" if table is Table.CONFLICTS else "tombstones"

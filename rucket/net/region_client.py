@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING, Final, TypeVar
 
 from typing_extensions import override
 
+from rucket.model.comparison_messages import CompareReply
 from rucket.model.errors import RegionRejectedError, RegionUnreachableError
 from rucket.model.key_messages import KeyReply, WriteDecision
 from rucket.model.region_messages import (
@@ -37,6 +38,7 @@ from rucket.ports.spans import begin_span
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
 
+    from rucket.model.comparison_messages import CompareRequest
     from rucket.model.key_messages import ConditionalWrite, KeyRequest
     from rucket.model.records import Record
     from rucket.model.region_messages import Batch, UploadRequest
@@ -108,6 +110,10 @@ class RegionClient(PeerRegion):
     def commit_write(self, write: ConditionalWrite) -> WriteDecision | None:
         # A repeated write has the same commit ID, so the region commits it only once.
         return self._request_if_supported("/writes", write, WriteDecision)
+
+    @override
+    def compare(self, request: CompareRequest) -> CompareReply | None:
+        return self._request_if_supported("/compare", request, CompareReply)
 
     @override
     def forward(self, request: ForwardedRequest) -> ForwardedResponse:

@@ -113,6 +113,12 @@ def _backup_is_overdue(context: EvaluationContext) -> Iterable[Series]:
     return combined("rucket_backup_interval_seconds", completed, age_s)(context)
 
 
+def _comparison_is_overdue(context: EvaluationContext) -> Iterable[Series]:
+    since_s = context.now_ms / 1000 - 48 * _HOUR
+    metric = "rucket_region_comparison_timestamp_seconds"
+    return where(metric, lambda compared_s: compared_s < since_s)(context)
+
+
 RULES: Final = (
     Rule(
         PROCESS_MISSING,
@@ -328,6 +334,22 @@ RULES: Final = (
         above("rucket_replication_lag_seconds", 300),
         "Replication to region {region} is lagging",
         "If the local region failed permanently, the last {duration} of changes would be lost.",
+    ),
+    Rule(
+        "RucketRegionsDiffer",
+        _WARNING,
+        15 * _MINUTE,
+        above("rucket_region_comparison_differences", 0),
+        "The comparison with region {region} left {kind} differences",
+        "Clients may see different data in the two regions. The number of differences is {count}.",
+    ),
+    Rule(
+        "RucketRegionComparisonOverdue",
+        _WARNING,
+        _HOUR,
+        _comparison_is_overdue,
+        "There is no recent comparison with region {region}",
+        "Differences go unnoticed, and tombstones accumulate.",
     ),
     Rule(
         "RucketRegionClockWrong",

@@ -216,6 +216,18 @@ RUNBOOKS: Final = {
         "`region-replication` job is not paused.",
         "Replication catches up automatically. Do not remove this region until the lag is zero.",
     ),
+    "RucketRegionsDiffer": _runbook(
+        "region-comparison.md#results",
+        "Run `rucket geo verify` to repeat the comparison and see the differences.",
+        "Keep or delete undecided versions with `rucket geo resolve`.",
+        "Do not remove a region until the result is `equal`.",
+    ),
+    "RucketRegionComparisonOverdue": _runbook(
+        "region-comparison.md#results",
+        "Run `rucket geo status` to see why the comparison has not finished.",
+        "Check that the other region is reachable and upgraded, and that the `region-comparison` "
+        "job is not paused in either region.",
+    ),
     "RucketRegionClockWrong": _runbook(
         "regions.md#what-regions-promise",
         "Run `rucket geo status` to see the difference between the clocks.",

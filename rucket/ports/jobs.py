@@ -30,6 +30,7 @@ class JobName(enum.StrEnum):
     BUCKET_REPLICATION = "bucket-replication"
     REPLICATION_TARGETS = "replication-targets"
     REGION_REPLICATION = "region-replication"
+    REGION_COMPARISON = "region-comparison"
     REPAIR = "repair"
     SURPLUS = "surplus"
     ABSENT_REPLICAS = "absent-replicas"

@@ -9,6 +9,7 @@ import msgspec
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
 
+    from rucket.model.comparison_messages import CompareReply, CompareRequest
     from rucket.model.key_messages import ConditionalWrite, KeyReply, KeyRequest, WriteDecision
     from rucket.model.region_messages import (
         Batch,
@@ -124,6 +125,13 @@ class PeerRegion(Protocol):
 
     def commit_write(self, write: ConditionalWrite) -> WriteDecision | None:
         """Commits a conditional write.
+
+        Returns None if the peer region's release does not support this request.
+        """
+        ...
+
+    def compare(self, request: CompareRequest) -> CompareReply | None:
+        """Sends one query of a comparison.
 
         Returns None if the peer region's release does not support this request.
         """

@@ -18,6 +18,7 @@ from tests.benchmarks import (
     long_removals,
     many_versions,
     power_cut_replay,
+    region_comparison,
     request_path,
     small_objects_store,
 )
@@ -150,3 +151,15 @@ def test_the_identity_benchmark_measures_requests_decisions_and_pages(tmp_path: 
 
     assert {figure.limit for figure in figures} == {1.1, 2.0, 50.0}
     assert all(figure.value > 0 for figure in figures)
+
+
+def test_comparing_equal_regions_needs_few_bytes_and_constant_memory(tmp_path_factory) -> None:
+    small, large = (
+        asyncio.run(
+            region_comparison.measure(tmp_path_factory.mktemp("regions"), count, traces_memory=True)
+        )
+        for count in (4000, 12_000)
+    )
+
+    assert large.sent_bytes < 12_000  # This is 1 MB for a million versions.
+    assert large.peak_bytes < 1.2 * small.peak_bytes

@@ -5,6 +5,7 @@ from __future__ import annotations
 from contextlib import suppress
 from typing import TYPE_CHECKING
 
+from rucket.model import comparison_messages as comparison
 from rucket.model.records import BucketState, Tombstone, VersionName
 from rucket.model.region_messages import (
     Batch,
@@ -46,12 +47,22 @@ BATCH = Batch(
         SentBucket(1),
     ),
 )
+_RANGE = comparison.KeyRange(comparison.Section.VERSIONS, "bucket", b"a", b"b")
+_TRIGGER = comparison.Trigger(
+    ID, comparison.Resolution(keeps=True, bucket="b", key="k", version_id="", expires_ms=1)
+)
+_GAP = comparison.Gap("bucket", "key", "null", HLC, 1, is_delete_marker=False)
+_REPORT = comparison.PassReport(HLC, HLC, ID, (ID, ID), gaps=(_GAP,))
 MESSAGES: dict[str, Record] = {
     "greeting": RegionHandshake(1, "eu", "eu", 1_790_000_000_000),
     "batch": BATCH,
     "answer": BatchResponse((Result.TAKEN, Result.WANTED), 7),
     "upload-request": UploadRequest("name", METADATA),
     "upload-state": UploadState(ID, (1, 2, 60_000)),
+    "compare-request": comparison.CompareRequest("eu", comparison.RangeDigest(_RANGE, ID)),
+    "compare-reply": comparison.CompareReply(
+        "eu", ID, comparison.PeerStatus(1, HLC, _TRIGGER, HLC, _REPORT)
+    ),
 }
 
 

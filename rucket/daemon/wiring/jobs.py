@@ -150,6 +150,7 @@ def build_jobs(settings: Settings, ports: JobPorts) -> NodeJobs:
     if streams:
         jobs.append(history_job(context, round(settings.geo.conflict_days * _DAY_MS)))
     jobs += [each.stream.job() for each in streams]
+    jobs += [each.comparison.job() for each in streams]
     return NodeJobs(jobs, monitors, streams, freshness, index_repair)
 
 

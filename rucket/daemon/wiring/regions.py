@@ -11,14 +11,17 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from rucket.daemon.wiring.listeners import serve_nodes
+from rucket.jobs.region_comparison import RegionComparison
 from rucket.jobs.region_replication import RegionStream, StreamPorts
 from rucket.jobs.stream_backlog import BacklogWatch
 from rucket.jobs.throttle import Throttle
 from rucket.net.cluster.member_identity import MemberIdentity, server_name
 from rucket.net.http_client import HttpClient
 from rucket.net.region_client import CONNECT_TIMEOUT_S, RegionClient
+from rucket.observe.comparison_metrics import ComparisonMetrics
 from rucket.runtime.system import SystemClock
 from rucket.runtime.system_threads import SystemThreads
+from rucket.service.geo.comparison.passes import ComparisonPorts
 from rucket.service.geo.outgoing import OutgoingChanges
 from rucket.service.geo.peers import Peer
 from rucket.service.geo.sending import CONCURRENT_TRANSFERS_MAX
@@ -32,6 +35,7 @@ if TYPE_CHECKING:
     from rucket.daemon.wiring.job_ports import JobPorts
     from rucket.net.http.server import HttpServer
     from rucket.ports.asgi import Application
+    from rucket.ports.regions import PeerRegion
     from rucket.service.context import ServiceContext
 
 _SEND_TIMEOUT_S: Final = 60.0
@@ -120,6 +124,7 @@ class StreamParts(NamedTuple):
     region: str
     stream: RegionStream
     backlog: BacklogWatch
+    comparison: RegionComparison
 
 
 def build_streams(settings: Settings, job_ports: JobPorts) -> list[StreamParts]:
@@ -131,6 +136,7 @@ def build_streams(settings: Settings, job_ports: JobPorts) -> list[StreamParts]:
     if not clients:
         return []
     observer, local_region = job_ports.observers.regions(), settings.server.region
+    comparison_metrics = ComparisonMetrics()
     streams = []
     for name, client in clients.items():
         logs = resources.open_log(), resources.open_log()
@@ -142,5 +148,21 @@ def build_streams(settings: Settings, job_ports: JobPorts) -> list[StreamParts]:
         )
         ports = StreamPorts(context, tasks, indexes[1], logs[0], outgoing, client, observer)
         stream = RegionStream(ports)
-        streams.append(StreamParts(name, stream, BacklogWatch(context, tasks, stream, logs[1])))
+        backlog = BacklogWatch(context, tasks, stream, logs[1])
+        comparison = RegionComparison(
+            _comparison_ports(job_ports, client),
+            comparison_metrics,
+            settings.geo.compare_interval_s,
+        )
+        streams.append(StreamParts(name, stream, backlog, comparison))
     return streams
+
+
+def _comparison_ports(job_ports: JobPorts, client: PeerRegion) -> ComparisonPorts:
+    """Builds the ports of a comparison, which shares the stream's client and bandwidth limit."""
+    context, resources = job_ports.context, job_ports.resources
+    index, settings = resources.open_index(), context.settings
+    outgoing = OutgoingChanges(
+        settings.region, index, context.blobs, context.encryption, settings.sealing_key
+    )
+    return ComparisonPorts(context, resources.create_tasks(1), index, outgoing, client)

@@ -18,6 +18,7 @@ from typing import TYPE_CHECKING, Any, Final, TypeVar
 from rucket.model.errors import OperatingError
 from rucket.model.hlc import LOGICAL_BITS, physical_ms_of
 from rucket.model.region_messages import BARRIER, Batch
+from rucket.service.geo.comparison.notes import awaited_regions
 from rucket.service.geo.incoming import RECEIVED_PREFIX
 from rucket.service.geo.restoring import is_restoring
 from rucket.service.geo.watermarks import replicated_from_region
@@ -123,6 +124,11 @@ class CatchUp:
             if self._regions and not joined_region_name(snapshot):
                 raise IncompleteStateError(
                     "this region has not joined the other regions. Run `rucket geo join`"
+                )
+            if awaited := awaited_regions(snapshot, context.settings.other_regions):
+                raise IncompleteStateError(
+                    f"region {awaited[0]} may have changes from a lost region that have not "
+                    "arrived yet. Run `rucket geo verify`"
                 )
 
     async def _pass_barriers(self, after_hlc: int) -> Confirmation:

@@ -11,6 +11,7 @@ import msgspec
 from rucket.model.errors import LogPositionLostError
 from rucket.model.hlc import physical_ms_of
 from rucket.ports.index import Table
+from rucket.service.geo.comparison.reports import PeerComparison, view_peer
 from rucket.service.geo.full_sync import FullSync
 from rucket.service.geo.pending import COUNTED_MAX, PendingBacklog, pending_backlog
 from rucket.service.geo.stream_notes import (
@@ -28,12 +29,10 @@ from rucket.state.rules.bucket_merging import joined_region_name
 from rucket.state.rules.stream_rules import stream_note, stream_position
 
 if TYPE_CHECKING:
-    from collections.abc import Sequence
-
     from rucket.model.records import StreamPosition
     from rucket.ports.index import ReadSnapshot
     from rucket.ports.log import LogReader
-    from rucket.service.context import ServiceContext
+    from rucket.service.context import ServiceContext, ServiceSettings
 
 _COUNTED_MAX: Final = 10_000
 _READ_SIZE_BYTES_MAX: Final = 4 * 1024 * 1024
@@ -55,6 +54,7 @@ class OtherRegionView(msgspec.Struct, frozen=True):
         clock_ahead_ms: How far the local clock is ahead of the other region's clock.
         pending_versions: The number of versions that could not be delivered and are being retried.
             The lag and the waiting changes include these versions.
+        comparison: The last comparison with the region.
     """
 
     name: str
@@ -66,6 +66,7 @@ class OtherRegionView(msgspec.Struct, frozen=True):
     sent_objects: int
     clock_ahead_ms: int
     pending_versions: int = 0
+    comparison: PeerComparison | None = None
 
 
 class GeoView(msgspec.Struct, frozen=True):
@@ -91,7 +92,7 @@ def _view(context: ServiceContext) -> GeoView:
         "every gateway process has an offloading index reader"
     )
     assert context.open_log is not None, "every gateway process can open the log"
-    index_state = context.offloading_index.read(partial(_poll, context.settings.other_regions))
+    index_state = context.offloading_index.read(partial(_poll, context.settings))
     with closing(context.open_log()) as log:
         return _describe(context, index_state, log)
 
@@ -107,11 +108,14 @@ class _IndexState(NamedTuple):
     is_joined: bool
     conflict_count: int
     streams: dict[str, tuple[StreamPosition | None, StreamState, int, PendingBacklog]]
+    comparisons: dict[str, PeerComparison]
 
 
-def _poll(names: Sequence[str], snapshot: ReadSnapshot) -> _IndexState:
-    streams = {}
-    for name in names:
+def _poll(settings: ServiceSettings, snapshot: ReadSnapshot) -> _IndexState:
+    streams, comparisons = {}, {}
+    for name in settings.other_regions:
+        # The status requires a different permission, so it does not list the undecided versions.
+        comparisons[name] = msgspec.structs.replace(view_peer(snapshot, settings, name), gaps=())
         note = stream_note(snapshot, STREAM_PREFIX + name, STATE_KEY)
         state = StreamState("starting") if note is None else decode_state(note)
         full_sync = stream_note(snapshot, STREAM_PREFIX + name, FULL_SYNC_KEY)
@@ -123,7 +127,9 @@ def _poll(names: Sequence[str], snapshot: ReadSnapshot) -> _IndexState:
         streams[name] = stream_position(snapshot, STREAM_PREFIX + name), state, since_hlc, pending
     conflicts = snapshot.scan(Table.CONFLICTS, b"", None, _CONFLICTS_COUNTED_MAX)
     applied, _ = applied_position(snapshot)
-    return _IndexState(applied, bool(joined_region_name(snapshot)), len(conflicts), streams)
+    return _IndexState(
+        applied, bool(joined_region_name(snapshot)), len(conflicts), streams, comparisons
+    )
 
 
 def _describe_pending(pending: PendingBacklog) -> str:
@@ -156,6 +162,7 @@ def _describe(context: ServiceContext, index_state: _IndexState, log: LogReader)
                 state.sent_count,
                 state.ahead_ms,
                 pending_versions=pending.version_count,
+                comparison=index_state.comparisons[name],
             )
         )
     return GeoView(

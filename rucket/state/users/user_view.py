@@ -93,12 +93,12 @@ def merge_facts(facts: Iterable[Entity], transaction: Transaction) -> list[Entit
     return [
         fact
         for fact in facts
-        if not _is_obsolete(transaction, fact)
+        if not is_obsolete_fact(transaction, fact)
         and USER_KINDS[fact.key.kind].merge(transaction, fact)
     ]
 
 
-def _is_obsolete(snapshot: Snapshot, fact: Entity) -> bool:
+def is_obsolete_fact(snapshot: Snapshot, fact: Entity) -> bool:
     """Returns whether an attribute is permanently superseded, so that it need not be stored."""
     user_id = fact.key.owner
     if fact.key.kind == DELETION.number:
@@ -139,7 +139,7 @@ def refresh_user(user_id: str, transaction: Transaction) -> None:
         user = None
     facts = []
     for fact in stored_facts(transaction, user_id):
-        if _is_obsolete(transaction, fact):
+        if is_obsolete_fact(transaction, fact):
             purge_entity(transaction, fact.key)
         else:
             facts.append(fact)

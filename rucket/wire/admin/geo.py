@@ -8,6 +8,7 @@ import msgspec
 from starlette.routing import Route
 
 from rucket.service.geo import bucket_placement, conflicts, joining, status
+from rucket.service.geo.comparison import reports
 from rucket.wire.admin.documents import decode_document, json_response
 
 if TYPE_CHECKING:
@@ -37,6 +38,9 @@ class GeoAdmin:
         """Returns the ``/_geo`` routes."""
         return [
             Route("/_geo/status", self._status, methods=["GET"]),
+            Route("/_geo/verify", self._comparison, methods=["GET"]),
+            Route("/_geo/verify", self._verify, methods=["POST"]),
+            Route("/_geo/resolve", self._resolve, methods=["POST"]),
             Route("/_geo/join", self._join, methods=["POST"]),
             Route("/_geo/conflicts", self._conflicts, methods=["GET"]),
             Route("/_geo/conflicts/restore", self._restore, methods=["POST"]),
@@ -45,6 +49,17 @@ class GeoAdmin:
 
     async def _status(self, _request: Request) -> Response:
         return json_response(await status.view_regions(self._context))
+
+    async def _comparison(self, request: Request) -> Response:
+        token = request.query_params.get("token")
+        return json_response(reports.view_comparison(self._context, token))
+
+    async def _verify(self, _request: Request) -> Response:
+        return json_response({"token": await reports.request_comparison(self._context)})
+
+    async def _resolve(self, request: Request) -> Response:
+        payload = decode_document(await request.body(), reports.ResolveRequest)
+        return json_response({"token": await reports.request_resolution(self._context, payload)})
 
     async def _join(self, request: Request) -> Response:
         payload = decode_document(await request.body() or b"{}", _Join)

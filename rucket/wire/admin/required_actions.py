@@ -74,6 +74,9 @@ _TABLE: Final = """
     GET     /_cluster/safe-to-destroy                             CheckSafeToDestroy
     GET     /_cluster/lost-objects                                ListLostObjects
     GET     /_geo/status                                          GetRegionStatus
+    GET     /_geo/verify                                          GetRegionComparison
+    POST    /_geo/verify                                          CompareRegions
+    POST    /_geo/resolve                                         ResolveRegionGaps
     POST    /_geo/join                                            JoinRegions
     GET     /_geo/conflicts                                       ListConflicts
     POST    /_geo/conflicts/restore                               RestoreConflict

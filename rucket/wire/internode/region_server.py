@@ -12,6 +12,7 @@ from http import HTTPStatus
 from typing import TYPE_CHECKING, Final
 from urllib.parse import unquote
 
+from rucket.model.comparison_messages import CompareRequest
 from rucket.model.errors import (
     CommitUnknownError,
     CorruptionError,
@@ -41,6 +42,7 @@ from rucket.model.region_messages import (
 )
 from rucket.ports.asgi import FORWARDED_BUCKET, IS_FORWARDED, IS_OVER_CONNECTION_LIMIT, TLS_VERSION
 from rucket.service.bucket_replication.status import replication_watermarks
+from rucket.service.geo.comparison.responder import respond_to_comparison
 from rucket.service.geo.coordination import coordinator_of
 from rucket.service.geo.incoming import RECEIVED_PREFIX, IncomingChanges
 from rucket.service.geo.uploads import open_upload, store_piece
@@ -146,6 +148,9 @@ class RegionsApp:
                 write = decode_message(await self._read(scope, receive), ConditionalWrite)
                 self._check_joined()
                 return encode_message(await self._coordinator.decisions.respond(write))
+            case "POST", "/compare":
+                query = decode_message(await self._read(scope, receive), CompareRequest)
+                return encode_message(await respond_to_comparison(self._context, query))
             case "PUT", _ if found := _CHUNK_PATH.fullmatch(path):
                 data = decode_piece(await self._read(scope, receive))
                 name, upload_id, number = found.groups()

@@ -41,6 +41,7 @@ CASES: Final[dict[str, Callable[[Server], Awaitable[None]]]] = {
     JobName.BACKUP: node_cases.backup,
     JobName.BUCKET_REPLICATION: stream_cases.bucket_replication,
     JobName.REPLICATION_TARGETS: stream_cases.replication_targets,
+    JobName.REGION_COMPARISON: stream_cases.region_comparison,
     JobName.REGION_REPLICATION: stream_cases.region_replication,
     JobName.REPAIR: cluster_cases.refill,
     JobName.SURPLUS: cluster_cases.surplus,

@@ -54,6 +54,7 @@ from rucket.state.rows import find_object
 from rucket.state.tombstones import put_tombstone
 from rucket.store.access_log_spool import AccessLogSpool, AccessLogWriter, SpoolLimits
 from tests.benchmarks.growth.server import OWNER_ID, Ignored, key_of
+from tests.benchmarks.region_comparison import equal_regions
 from tests.unit.jobs.test_access_logs import POLICY as DELIVERY_POLICY
 from tests.unit.jobs.test_access_logs import Counts
 
@@ -230,3 +231,10 @@ async def history(server: Server) -> None:
             put_tombstone(transaction, "bucket", key_of(number), NULL_VERSION, Tombstone(0, "a"))
     with server.measured():
         assert await expire_history(server.later, 0) == server.count
+
+
+async def region_comparison(server: Server) -> None:
+    """Compares two equal regions in both directions."""
+    deployment = await equal_regions(server.root, server.count, server.stack)
+    with server.measured():
+        assert (await deployment.regions["eu"].verify()).result == "equal"

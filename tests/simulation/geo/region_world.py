@@ -90,6 +90,7 @@ class RegionMixin:
             "regions": [f"{name}=10.1.0.{number}:9004" for number, name in enumerate(names, 1)],
             "secret": "secret-that-the-simulated-regions-share",
             "conflict_days": CONFLICT_MS / _DAY_MS,
+            "compare_interval_s": 20.0,
         }
         return merged(
             super()._config_values(), {"server": {"region": self.region_name}, "geo": geo}

@@ -69,6 +69,15 @@ def _told_from_here_alone(snapshot: Snapshot, others: Sequence[str]) -> int:
 
 
 @contextmanager
+def _early_purges() -> Iterator[None]:
+    """Purges tombstones without waiting for incoming streams or for a comparison."""
+    with ExitStack() as stack:
+        for name in ("replicated_by_all", "confirmed_by_all"):
+            stack.enter_context(replaced(history, name, _told_from_here_alone))
+        yield
+
+
+@contextmanager
 def _whole_users() -> Iterator[None]:
     """Stores and merges users by the rules of cluster version 3: the last whole record wins."""
     with ExitStack() as stack:
@@ -95,7 +104,7 @@ PLANTED_BUGS: dict[str, tuple[Sabotage, type[SimulationError]]] = {
         PositionAheadError,
     ),
     "deletions are forgotten once others have heard of them": (
-        Sabotage(partial(replaced, history, "replicated_by_all", _told_from_here_alone)),
+        Sabotage(_early_purges),
         PositionAheadError,
     ),
     "deletions are forgotten": (

@@ -15,6 +15,7 @@ from contextlib import suppress
 from inspect import iscoroutinefunction
 from typing import TYPE_CHECKING, Any
 
+from rucket.model.comparison_messages import CompareReply, CompareRequest
 from rucket.model.errors import OperatingError, RegionRejectedError, RegionUnreachableError
 from rucket.model.region_messages import (
     PATH,
@@ -115,6 +116,11 @@ class Way:
         """See `PeerRegion.open_upload`."""
         data = await self._send_request("POST", "/uploads", encode_message(request))
         return decode_message(data, UploadState)
+
+    async def compare(self, request: CompareRequest) -> CompareReply:
+        """See `PeerRegion.compare`."""
+        data = await self._send_request("POST", "/compare", encode_message(request))
+        return decode_message(data, CompareReply)
 
     async def send_piece(self, name: str, upload_id: bytes, number: int, data: bytes) -> None:
         """See `PeerRegion.send_piece`."""

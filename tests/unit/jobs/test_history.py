@@ -9,7 +9,9 @@ import msgspec
 import pytest
 
 from rucket.jobs.history import TOMBSTONE_MS_MIN, expire_history
+from rucket.model.comparison_messages import PassReport
 from rucket.model.records import NULL_VERSION, StreamPosition, Tombstone
+from rucket.service.geo.comparison.notes import PairState, commit_notes, pair_note
 from rucket.service.geo.stream_notes import SENT_KEY, STREAM_PREFIX
 from rucket.state.commands import NoteStream, StreamNote
 from rucket.state.tombstones import find_tombstone, put_tombstone
@@ -46,6 +48,8 @@ def test_a_deletion_is_known_until_no_region_can_tell_of_what_was_there(told, is
         stone = Tombstone(DELETED_HLC, "us", noted_hlc=DELETED_HLC)
         put_tombstone(node.index, "bucket", "key", NULL_VERSION, stone)
         for number, name in enumerate(gateway.settings.other_regions):
+            clean = PassReport(NOW_HLC, NOW_HLC, b"", (b"", b""))
+            await commit_notes(gateway, pair_note(name, PairState(outbound=clean, inbound=clean)))
             note = msgspec.msgpack.encode(told.get(name, {}))
             position = StreamPosition(1, NOW_HLC)
             await gateway.commits.commit(

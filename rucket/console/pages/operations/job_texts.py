@@ -86,6 +86,10 @@ JOB_TEXTS: Final = {
         "While the job is paused, changes are queued. After a long pause, the regions need a "
         "full sync.",
     ),
+    "region-comparison": JobText(
+        "Compares this region with the other regions, and repairs the differences.",
+        "While the job is paused, differences go unnoticed and deletion records accumulate.",
+    ),
     "history": JobText(
         "Removes obsolete deletion records. Also removes old object versions that lost a write "
         "conflict.",

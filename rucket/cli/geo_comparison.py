@@ -1,0 +1,183 @@
+"""``rucket geo verify`` and ``rucket geo resolve``."""
+
+from __future__ import annotations
+
+import enum
+import time
+from datetime import UTC, datetime
+from typing import TYPE_CHECKING, Annotated, Any, Final
+
+import typer
+
+from rucket.cli.admin.options import (
+    Column,
+    ConfigOption,
+    EndpointOption,
+    Format,
+    FormatOption,
+    connect,
+    print_json,
+    print_table,
+)
+from rucket.cli.server_options import ConfirmedOption
+from rucket.runtime.system import SystemClock
+
+if TYPE_CHECKING:
+    from rucket.cli.admin.client import AdminClient
+
+PREFIX: Final = "/_geo"
+
+VERIFY_EPILOG: Final = """\b
+  rucket geo verify
+  rucket geo verify --timeout 7200 -f json
+"""
+
+RESOLVE_EPILOG: Final = """\b
+  rucket geo resolve keep photos                  show what would change
+  rucket geo resolve keep photos --yes
+  rucket geo resolve delete photos cat.jpg --yes
+"""
+
+_POLL_INTERVAL_S: Final = 0.5
+_TIMEOUT_S: Final = 600
+_EXIT_CODES: Final = {"equal": 0, "different": 1, "undecided": 1}
+_EXIT_UNKNOWN: Final = 3
+
+TimeoutOption = Annotated[
+    int,
+    typer.Option("--timeout", metavar="SECONDS", min=0, help="How long to wait for the result."),
+]
+
+
+class Action(enum.StrEnum):
+    """What to do with undecided versions."""
+
+    KEEP = "keep"
+    DELETE = "delete"
+
+
+def verify(
+    timeout_s: TimeoutOption = _TIMEOUT_S,
+    endpoint: EndpointOption = None,
+    config: ConfigOption = None,
+    output: FormatOption = Format.TEXT,
+) -> None:
+    """Compare this region with all other regions, and repair the differences.
+
+    Exits with 0 if the regions are equal afterwards, and with 1 if differences remain. Exits with 3
+    if the result is unknown, for example because a region is unreachable or runs an older release.
+    """
+    _report(_compare(connect(endpoint, config), "verify", {}, timeout_s), output)
+
+
+def resolve(
+    action: Annotated[
+        Action,
+        typer.Argument(
+            metavar="keep|delete",
+            help="Copy the versions to the regions that lack them, or delete them permanently.",
+        ),
+    ],
+    bucket: Annotated[str, typer.Argument(metavar="BUCKET", help="Name of the bucket.")],
+    key: Annotated[
+        str | None, typer.Argument(metavar="[KEY]", help="Object key. The default is all keys.")
+    ] = None,
+    *,
+    version_id: Annotated[
+        str | None, typer.Option("--version-id", metavar="ID", help="Resolve only this version.")
+    ] = None,
+    is_confirmed: ConfirmedOption = False,
+    timeout_s: TimeoutOption = _TIMEOUT_S,
+    endpoint: EndpointOption = None,
+    config: ConfigOption = None,
+    output: FormatOption = Format.TEXT,
+) -> None:
+    """Keep or delete the versions that `rucket geo verify` reports as undecided.
+
+    Other versions are not affected. The regions are then compared again, with the same output and
+    exit codes as for `rucket geo verify`.
+    """
+    named = {"bucket": bucket, "key": key, "version_id": version_id}
+    scope = {field: value for field, value in named.items() if value is not None}
+    if not all(scope.values()):
+        raise typer.BadParameter("the bucket, key and version ID must not be empty")
+    client = connect(endpoint, config)
+    if not is_confirmed:
+        peers = client.request("GET", "verify", prefix=PREFIX)["regions"]
+        gaps = [gap for peer in peers for gap in peer["gaps"] if scope.items() <= gap.items()]
+        if output is Format.JSON:
+            print_json({"gaps": gaps, "unlisted": _unlisted_count(peers)})
+        else:
+            _print_gaps(gaps, _unlisted_count(peers))
+            typer.echo(f"nothing was changed: pass --yes to {action} all matching versions")
+        raise typer.Exit(1)
+    view = _compare(client, "resolve", {"action": action.value, **scope}, timeout_s)
+    if view["result"] == "undecided":
+        # A pass in the other direction may have finished before the decision took effect.
+        view = _compare(client, "verify", {}, timeout_s)
+    _report(view, output)
+
+
+def format_time(time_ms: int) -> str:
+    """Formats a Unix time in milliseconds."""
+    return datetime.fromtimestamp(time_ms / 1000, UTC).isoformat(timespec="seconds")
+
+
+def _compare(client: AdminClient, route: str, body: dict[str, Any], timeout_s: int) -> Any:
+    query = client.request("POST", route, body=body, prefix=PREFIX)
+    clock = SystemClock()
+    deadline_s = clock.monotonic_s() + timeout_s
+    while True:
+        view = client.request("GET", "verify", prefix=PREFIX, query={"token": query["token"]})
+        if view["result"] != "running" or clock.monotonic_s() >= deadline_s:
+            return view
+        time.sleep(_POLL_INTERVAL_S)
+
+
+def _report(view: Any, output: Format) -> None:
+    peers = view["regions"]
+    if output is Format.JSON:
+        print_json(view)
+    else:
+        columns: dict[str, Column] = {
+            "compared with": "name",
+            "result": "result",
+            "rows": lambda peer: f"{peer['compared']:,}",
+            "repaired": lambda peer: f"{peer['repaired']:,}",
+            "not repaired": lambda peer: f"{peer['unrepaired']:,}",
+            "undecided": lambda peer: f"{peer['undecided']:,}",
+        }
+        print_table(peers, columns)
+        if gaps := [gap for peer in peers for gap in peer["gaps"]]:
+            typer.echo()
+            _print_gaps(gaps, _unlisted_count(peers))
+        for peer in peers:
+            if peer["reason"]:
+                typer.echo(f"\n{peer['name']}: {peer['reason']}")
+        if view["result"] == "running":
+            typer.echo(
+                "\nThe result is unknown, because the comparison is still running. Run the command "
+                "again with a longer --timeout."
+            )
+    raise typer.Exit(_EXIT_CODES.get(view["result"], _EXIT_UNKNOWN))
+
+
+def _unlisted_count(peers: list[Any]) -> int:
+    return sum(int(peer["undecided"]) - len(peer["gaps"]) for peer in peers)
+
+
+def _print_gaps(gaps: list[Any], unlisted_count: int) -> None:
+    columns: dict[str, Column] = {
+        "bucket": "bucket",
+        "key": "key",
+        "version": "version_id",
+        "written": lambda gap: format_time(gap["written_ms"]),
+        "bytes": lambda gap: (
+            "delete marker" if gap["is_delete_marker"] else f"{gap['size_bytes']:,}"
+        ),
+        "present in": "present_in",
+        "absent from": "absent_from",
+    }
+    print_table(gaps, columns)
+    if unlisted_count:
+        typer.echo(f"{unlisted_count:,} more are not listed. The server logs name every version.")

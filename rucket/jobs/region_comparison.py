@@ -1,0 +1,263 @@
+"""Schedules the comparison with another region (`rucket.service.geo.comparison`).
+
+A comparison consists of two passes, one in each direction. Each region runs its own pass, and polls
+the peer for the peer's requests and results. A pass begins:
+
+- if there has been none, as in a new or newly upgraded region,
+- when the interval has passed, or sooner if the last pass left differences,
+- when an operator in either region requests it,
+- when any region has been removed or has lost data. That region may have sent its last changes to
+  only some of its peers.
+"""
+
+from __future__ import annotations
+
+import logging
+import math
+from typing import TYPE_CHECKING, Any, Final, NamedTuple
+
+import msgspec
+
+from rucket.jobs.runner import Job, StepResult
+from rucket.model.comparison_messages import PassReport, PeerStatus, StatusQuery
+from rucket.model.errors import OperatingError, RegionRejectedError, RegionUnreachableError
+from rucket.ports.jobs import JobName
+from rucket.service.commits import new_commit_id
+from rucket.service.geo.comparison import notes
+from rucket.service.geo.comparison.passes import ComparisonPass, ReplicationBehindError
+from rucket.service.geo.comparison.reports import view_peer
+from rucket.service.geo.comparison.responder import unavailability
+from rucket.service.geo.stream_notes import FULL_SYNC_KEY, STREAM_PREFIX
+from rucket.state.rows import applied_position
+from rucket.state.rules.stream_rules import stream_note
+
+if TYPE_CHECKING:
+    from rucket.model.comparison_messages import Trigger
+    from rucket.observe.comparison_metrics import ComparisonMetrics
+    from rucket.service.geo.comparison.passes import ComparisonPorts
+    from rucket.state.commands import StreamNote
+
+_POLL_INTERVAL_S: Final = 1.0
+_OBSTACLE_GRACE_S: Final = 5.0
+"""How long an obstacle must last before it is reported, which allows for a leader election."""
+
+_REPEAT_S_MIN: Final = 5.0
+_REPEAT_FACTOR: Final = 4
+_MS_PER_S: Final = 1000
+
+_logger = logging.getLogger(__name__)
+
+
+class _Local(NamedTuple):
+    """This region's state in one snapshot."""
+
+    pair: notes.PairState
+    trigger: Trigger
+    applied_hlc: int
+    is_filling: bool
+    is_available: bool
+
+
+class RegionComparison:
+    """Compares this region with one peer."""
+
+    def __init__(
+        self, ports: ComparisonPorts, observer: ComparisonMetrics, interval_s: float
+    ) -> None:
+        self._ports = ports
+        self._context = ports.context
+        self._clock = ports.context.clock
+        self._name = ports.peer.name
+        self._observer = observer
+        self._interval_s = interval_s
+        self._repeat_s = _REPEAT_S_MIN
+        self._pass: ComparisonPass | None = None
+        self._peer: PeerStatus | None = None
+        self._polled_at_s = -math.inf
+        self._blocked: tuple[bytes, float] | None = None
+        self._is_requested = False
+
+    def job(self) -> Job:
+        """Returns the comparison job."""
+        return Job(
+            name=JobName.REGION_COMPARISON,
+            part=self._name,
+            step=self.step,
+            unit="rows",
+            leader_only=True,
+            yields=True,
+            retry_s=_POLL_INTERVAL_S,
+            corruption_retry_s=_REPEAT_S_MIN,
+            stand_by=self._stand_by,
+            run_now=self._request,
+        )
+
+    async def step(self) -> StepResult:
+        """Polls the peer, and compares the next range if a pass is due.
+
+        Raises:
+            OperatingError: The local region cannot be read or written at the moment.
+        """
+        self._report_metrics()
+        await notes.record_baseline(self._context)
+        if not self._read().is_available:
+            return StepResult(_POLL_INTERVAL_S)
+        await self._record_triggers()
+        try:
+            result = await self._compare()
+        except (ReplicationBehindError, RegionUnreachableError, RegionRejectedError) as error:
+            await self._record_obstacle(error)
+            return StepResult(_POLL_INTERVAL_S)
+        except OperatingError as error:
+            await self._record_obstacle(error)
+            raise
+        self._blocked = None
+        await self._update(obstacle=None)
+        return result
+
+    def _request(self) -> None:
+        self._is_requested = True
+
+    def _stand_by(self) -> None:
+        self._pass = self._blocked = None
+        self._report_metrics()
+
+    def _report_metrics(self) -> None:
+        with self._context.index.snapshot() as snapshot:
+            view = view_peer(snapshot, self._context.settings, self._name)
+        differences = {"unrepaired": view.unrepaired, "undecided": view.undecided}
+        self._observer.compared(self._name, view.result, view.compared_ms, differences)
+
+    def _read(self) -> _Local:
+        with self._context.index.snapshot() as snapshot:
+            return _Local(
+                notes.pair_state(snapshot, self._name),
+                notes.latest_trigger(snapshot),
+                applied_position(snapshot)[1],
+                stream_note(snapshot, STREAM_PREFIX + self._name, FULL_SYNC_KEY) is not None,
+                not unavailability(snapshot, self._context.settings.region),
+            )
+
+    async def _update(self, *other_notes: StreamNote, **fields: Any) -> None:
+        """Commits changed fields of the pair's state, together with other notes."""
+        stored = self._read().pair
+        changed = msgspec.structs.replace(stored, **fields)
+        if changed != stored or other_notes:
+            note = notes.pair_note(self._name, changed)
+            await notes.commit_notes(self._context, note, *other_notes)
+
+    # --- Reasons to compare
+
+    async def _record_triggers(self) -> None:
+        pair, regions = self._read().pair, self._context.settings.other_regions
+        if removed := sorted(set(pair.regions) - set(regions)):
+            await self._record_loss(f"{', '.join(removed)} left the deployment", regions=regions)
+        incarnation = pair.incarnation or new_commit_id(self._context)
+        requests = [notes.trigger_note(self._context)] if self._is_requested else []
+        await self._update(*requests, incarnation=incarnation, regions=regions)
+        self._is_requested = False
+
+    async def _record_loss(self, reason: str, **fields: Any) -> None:
+        _logger.info("comparing with all other regions, because %s", reason)
+        self._pass = None
+        loss = notes.loss_note(self._read().applied_hlc + 1)
+        await self._update(loss, notes.trigger_note(self._context), **fields)
+
+    async def _poll_peer(self) -> PeerStatus:
+        pair = self._read().pair
+        known_hlc = 0 if pair.inbound is None else pair.inbound.sender_hlc
+        incarnation, status = await self._ports.query(StatusQuery(known_hlc), PeerStatus)
+        is_emptied = pair.peer_incarnation not in (b"", incarnation)
+        is_restored = status.report_hlc < known_hlc or (
+            self._peer is not None and status.applied_number < self._peer.applied_number
+        )
+        if is_emptied or is_restored:
+            await self._record_loss(
+                f"region {self._name} has lost data",
+                peer_incarnation=incarnation,
+                inbound=None,
+            )
+        else:
+            # The peer's report may describe data that this region has since lost.
+            report = status.report
+            is_valid = report is not None and report.receiver_incarnation == pair.incarnation
+            inbound = report if is_valid else pair.inbound
+            await self._update(peer_incarnation=incarnation, inbound=inbound)
+        self._peer, self._polled_at_s = status, self._clock.monotonic_s()
+        return status
+
+    def _is_due(self, local: _Local, peer: PeerStatus) -> bool:
+        last = local.pair.outbound
+        if last is None or last.trigger_ids != (local.trigger.id, peer.trigger.id):
+            return True
+        pause_s = self._interval_s if last.is_clean else min(self._repeat_s, self._interval_s)
+        return abs(self._clock.wall_ms() - last.finished_ms) >= pause_s * _MS_PER_S
+
+    # --- Passes
+
+    async def _compare(self) -> StepResult:
+        if self._pass is None:
+            peer = await self._poll_peer()
+            if not self._is_due(self._read(), peer):
+                return StepResult(_POLL_INTERVAL_S)
+            self._pass = self._begin(self._read(), peer)
+        elif self._clock.monotonic_s() - self._polled_at_s >= _POLL_INTERVAL_S:
+            await self._poll_peer()
+        if (current := self._pass) is None or self._read().is_filling:
+            self._pass = None
+            raise ReplicationBehindError(f"waiting for the full sync of region {self._name}")
+        count = 0 if current.is_finished else await current.advance()
+        if current.is_finished:
+            await self._finish(current)
+        return StepResult(0.0, count)
+
+    def _begin(self, local: _Local, peer: PeerStatus) -> ComparisonPass:
+        last, now_ms = local.pair.outbound, self._clock.wall_ms()
+        # A decision applies once, and only where the operator was shown undecided versions.
+        resolutions = [
+            trigger.resolution
+            for trigger in (local.trigger, peer.trigger)
+            if last is not None and last.undecided_count and trigger.id not in last.trigger_ids
+            if trigger.resolution is not None and now_ms < trigger.resolution.expires_ms
+        ]
+        trigger_ids = local.trigger.id, peer.trigger.id
+        is_requested = last is None or last.trigger_ids != trigger_ids
+        if is_requested:
+            self._repeat_s = _REPEAT_S_MIN
+        report = PassReport(
+            local.applied_hlc, peer.applied_hlc, local.pair.peer_incarnation, trigger_ids
+        )
+        return ComparisonPass(self._ports, report, resolutions, logs_gaps=is_requested)
+
+    async def _finish(self, finished: ComparisonPass) -> None:
+        report = msgspec.structs.replace(finished.report, finished_ms=self._clock.wall_ms())
+        # Further regions may have the deleted versions. The new request retains a local decision,
+        # which some peers may not have read yet.
+        again = notes.trigger_note(self._context, self._read().trigger.resolution)
+        requests = [again] if finished.has_deleted else []
+        await self._update(*requests, outbound=report, obstacle=None)
+        self._pass = None
+        longer_s = min(_REPEAT_FACTOR * self._repeat_s, self._interval_s)
+        self._repeat_s = _REPEAT_S_MIN if report.is_clean else longer_s
+        self._observer.repaired(self._name, report.repaired_count)
+        _logger.log(
+            logging.INFO if report.is_clean else logging.WARNING,
+            "compared %d rows with region %s: %d repaired, %d not repaired, %d undecided",
+            report.compared_count,
+            self._name,
+            report.repaired_count,
+            report.unrepaired_count,
+            report.undecided_count,
+        )
+
+    async def _record_obstacle(self, error: Exception) -> None:
+        local, now_s = self._read(), self._clock.monotonic_s()
+        self._polled_at_s = -math.inf
+        if self._blocked is None or self._blocked[0] != local.trigger.id:
+            self._blocked = local.trigger.id, now_s
+        if now_s - self._blocked[1] < _OBSTACLE_GRACE_S:
+            return
+        stored, cause = local.pair.obstacle, (str(error), local.trigger.id)
+        if stored is None or (stored.reason, stored.trigger_id) != cause:
+            is_failure = isinstance(error, OperatingError)
+            await self._update(obstacle=notes.Obstacle(*cause, is_failure, local.applied_hlc))

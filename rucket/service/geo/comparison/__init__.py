@@ -1,0 +1,1 @@
+"""Compares the replicated state of two regions, and repairs the differences."""

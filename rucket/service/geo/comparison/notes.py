@@ -1,0 +1,196 @@
+"""The durable state of comparisons, stored as notes of a stream that has no log position.
+
+::
+
+    STREAMS   ordered("comparison"), "trigger"       Trigger
+                                     "loss"          when a region was last removed or emptied
+                                     "baseline"      the horizon that earlier releases left
+                                     "purged"        the newest tombstone purged since then
+                                     "peer/" name    PairState
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final
+
+from rucket.model.comparison_messages import PassReport, Trigger
+from rucket.model.hlc import LOGICAL_BITS
+from rucket.model.records import Hlc, Record
+from rucket.service.commits import committed, new_commit_id
+from rucket.state.cluster_version import cluster_version
+from rucket.state.commands import NoteStream, StreamNote
+from rucket.state.rows import Codec, next_bucket_id
+from rucket.state.rules.stream_rules import stream_note
+
+if TYPE_CHECKING:
+    from collections.abc import Sequence
+
+    from rucket.model.comparison_messages import Resolution
+    from rucket.ports.index import Snapshot
+    from rucket.service.context import ServiceContext
+
+STREAM: Final = "comparison"
+
+_TRIGGER_KEY: Final = b"trigger"
+_LOSS_KEY: Final = b"loss"
+_BASELINE_KEY: Final = b"baseline"
+_PURGED_KEY: Final = b"purged"
+_PEER_PREFIX: Final = b"peer/"
+
+_RECORDS_PURGES_FROM_VERSION: Final = 6
+_UNRECORDED_PURGE_AGE_MS: Final = 24 * 60 * 60 * 1000
+"""The age at which earlier releases purge a tombstone, without recording that they did."""
+
+
+class Obstacle(Record, frozen=True):
+    """The reason why a comparison is not making progress.
+
+    Attributes:
+        is_failure: False if the comparison is only waiting for replication to catch up.
+        trigger_id, hlc: the local trigger and timestamp when the obstacle was recorded.
+    """
+
+    reason: str
+    trigger_id: bytes
+    is_failure: bool
+    hlc: Hlc
+
+
+class PairState(Record, frozen=True):
+    """The state of the comparison with one peer.
+
+    Attributes:
+        incarnation, peer_incarnation: see `CompareReply`. Empty if not yet known.
+        regions: the other regions that were configured when the job last ran.
+        outbound: the last pass from this region to the peer.
+        inbound: the last pass from the peer to this region.
+    """
+
+    incarnation: bytes = b""
+    peer_incarnation: bytes = b""
+    regions: tuple[str, ...] = ()
+    outbound: PassReport | None = None
+    inbound: PassReport | None = None
+    obstacle: Obstacle | None = None
+
+    @property
+    def compared_hlc(self) -> int:
+        """The local timestamp that both passes cover, or 0 if a pass is missing."""
+        if self.outbound is None or self.inbound is None:
+            return 0
+        return min(self.outbound.sender_hlc, self.inbound.receiver_hlc)
+
+    @property
+    def reports(self) -> list[PassReport]:
+        """The passes that have finished."""
+        return [each for each in (self.outbound, self.inbound) if each is not None]
+
+
+_PAIR: Final = Codec(PairState)
+_TRIGGER: Final = Codec(Trigger)
+_TIMESTAMP: Final = Codec(int)
+
+
+async def commit_notes(context: ServiceContext, *notes: StreamNote) -> int:
+    """Stores notes atomically, and returns the timestamp of the commit."""
+    command = NoteStream(new_commit_id(context), STREAM, None, notes)
+    return committed(await context.commits.commit(command)).hlc
+
+
+def pair_state(snapshot: Snapshot, region: str) -> PairState:
+    """Returns the state of the comparison with a region."""
+    note = stream_note(snapshot, STREAM, _PEER_PREFIX + region.encode())
+    return PairState() if note is None else _PAIR.decode(note)
+
+
+def pair_note(region: str, state: PairState) -> StreamNote:
+    """Builds the note that `pair_state` reads."""
+    return StreamNote(_PEER_PREFIX + region.encode(), _PAIR.encode(state))
+
+
+def latest_trigger(snapshot: Snapshot) -> Trigger:
+    """Returns this region's latest request for a comparison."""
+    note = stream_note(snapshot, STREAM, _TRIGGER_KEY)
+    return Trigger() if note is None else _TRIGGER.decode(note)
+
+
+def trigger_note(context: ServiceContext, resolution: Resolution | None = None) -> StreamNote:
+    """Builds a note that starts a comparison with every peer, in both directions."""
+    return StreamNote(_TRIGGER_KEY, _TRIGGER.encode(Trigger(new_commit_id(context), resolution)))
+
+
+def loss_note(hlc: int) -> StreamNote:
+    """Builds the note that outdates all passes that began before `hlc`."""
+    return StreamNote(_LOSS_KEY, _TIMESTAMP.encode(hlc))
+
+
+def is_outdated(
+    snapshot: Snapshot, state: PairState, began_hlc: int, other_regions: Sequence[str]
+) -> bool:
+    """Returns whether a region has been removed or emptied since a local timestamp."""
+    is_removal_new = not set(state.regions) <= set(other_regions)
+    return is_removal_new or began_hlc < (_timestamp(snapshot, _LOSS_KEY) or 0)
+
+
+def awaited_regions(snapshot: Snapshot, other_regions: Sequence[str]) -> list[str]:
+    """Returns the peers that may hold changes from a lost region that this region still lacks.
+
+    A peer that has never responded to a comparison is omitted, because its release may be too old.
+    """
+    awaited = []
+    for name in other_regions:
+        state = pair_state(snapshot, name)
+        began_hlc = 0 if state.inbound is None else state.inbound.receiver_hlc
+        if state.peer_incarnation and is_outdated(snapshot, state, began_hlc, other_regions):
+            awaited.append(name)
+    return awaited
+
+
+def confirmed_by_all(snapshot: Snapshot, other_regions: Sequence[str]) -> int:
+    """Returns the local timestamp that a clean comparison with every peer covers, or 0."""
+    states = [pair_state(snapshot, name) for name in other_regions]
+    for state in states:
+        is_clean = all(report.is_clean for report in state.reports)
+        if not is_clean or is_outdated(snapshot, state, state.compared_hlc, other_regions):
+            return 0
+    return min((state.compared_hlc for state in states), default=0)
+
+
+def purge_horizon(snapshot: Snapshot, now_ms: int) -> int:
+    """Returns the timestamp up to which this region may have purged tombstones.
+
+    If a newer version is absent and has no tombstone, this region has never deleted that version.
+    """
+    baseline = _timestamp(snapshot, _BASELINE_KEY)
+    if baseline is None:
+        baseline = _unrecorded_horizon(snapshot, now_ms)
+    return max(baseline, _timestamp(snapshot, _PURGED_KEY) or 0)
+
+
+async def record_baseline(context: ServiceContext) -> None:
+    """Fixes the horizon of earlier releases, once no such release can run in this region again."""
+    with context.index.snapshot() as snapshot:
+        is_recorded = _timestamp(snapshot, _BASELINE_KEY) is not None
+        if is_recorded or cluster_version(snapshot) < _RECORDS_PURGES_FROM_VERSION:
+            return
+        horizon = _unrecorded_horizon(snapshot, context.clock.wall_ms())
+    await commit_notes(context, StreamNote(_BASELINE_KEY, _TIMESTAMP.encode(horizon)))
+
+
+async def record_purge(context: ServiceContext, hlc: int) -> None:
+    """Advances the horizon. Call this before purging a tombstone with the timestamp `hlc`."""
+    with context.index.snapshot() as snapshot:
+        recorded = _timestamp(snapshot, _PURGED_KEY) or 0
+    if hlc > recorded:
+        await commit_notes(context, StreamNote(_PURGED_KEY, _TIMESTAMP.encode(hlc)))
+
+
+def _unrecorded_horizon(snapshot: Snapshot, now_ms: int) -> int:
+    if next_bucket_id(snapshot) == 1:
+        return 0  # The region has never had a bucket.
+    return max(0, now_ms - _UNRECORDED_PURGE_AGE_MS) << LOGICAL_BITS
+
+
+def _timestamp(snapshot: Snapshot, key: bytes) -> int | None:
+    note = stream_note(snapshot, STREAM, key)
+    return None if note is None else _TIMESTAMP.decode(note)

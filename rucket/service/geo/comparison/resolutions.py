@@ -1,0 +1,83 @@
+"""Applies an operator's decision about versions that only some regions have."""
+
+from __future__ import annotations
+
+import logging
+from typing import TYPE_CHECKING
+
+from rucket.model.comparison_messages import Gap
+from rucket.model.records import NULL_VERSION, Tombstone
+from rucket.model.version_ids import version_id_of
+from rucket.service.commits import new_commit_id
+from rucket.state.causality import version_vector_of
+from rucket.state.commands import MergeRemoval
+from rucket.state.object_lock import removal_refusal
+from rucket.state.object_versions import find_version, name_of
+from rucket.state.outcomes import Committed
+from rucket.state.rows import find_bucket
+
+if TYPE_CHECKING:
+    from collections.abc import Sequence
+
+    from rucket.model.comparison_messages import Resolution
+    from rucket.model.region_messages import SentVersion
+    from rucket.service.context import ServiceContext
+
+_logger = logging.getLogger(__name__)
+
+
+def gap_of(bucket_name: str, sent: SentVersion) -> Gap:
+    """Describes an undecided version."""
+    metadata = sent.metadata
+    return Gap(
+        bucket_name,
+        sent.key,
+        version_id_of(metadata),
+        metadata.hlc,
+        metadata.size_bytes,
+        metadata.is_delete_marker,
+    )
+
+
+def resolution_for(gap: Gap, resolutions: Sequence[Resolution]) -> Resolution | None:
+    """Returns the decision that covers a gap. If decisions disagree, the version is kept."""
+    matching = [
+        each
+        for each in resolutions
+        if each.bucket == gap.bucket
+        and each.key in ("", gap.key)
+        and each.version_id in ("", gap.version_id)
+    ]
+    return max(matching, key=lambda each: each.keeps, default=None)
+
+
+async def delete_version(context: ServiceContext, gap: Gap, sent: SentVersion) -> bool:
+    """Deletes an undecided version unless Object Lock protects it. Returns whether it is gone.
+
+    The tombstone has the version's own timestamp, so it cannot affect a later write. The next
+    comparison carries the tombstone to any other region that has the version.
+    """
+    name = name_of(sent.metadata)
+    with context.index.snapshot() as snapshot:
+        bucket = find_bucket(snapshot, gap.bucket)
+        found = None if bucket is None else find_version(snapshot, bucket.bucket_id, gap.key, name)
+    if bucket is None or found is None:
+        return True
+    metadata, subject = found[0], (gap.version_id, gap.key, gap.bucket)
+    if removal_refusal(metadata, context.clock.wall_ms(), bypasses_governance=False) is not None:
+        _logger.warning("Object Lock prevents deleting version %s of %r in bucket %s", *subject)
+        return False
+    seen = version_vector_of(metadata)
+    command = MergeRemoval(
+        new_commit_id(context),
+        bucket.bucket_id,
+        bucket.name,
+        gap.key,
+        NULL_VERSION if metadata.is_null_version else name,
+        Tombstone(metadata.hlc, metadata.home_region, seen, owner_id=bucket.owner_id),
+    )
+    outcome = await context.commits.commit(command)
+    if not isinstance(outcome, Committed):
+        return False
+    _logger.info("deleted undecided version %s of %r in bucket %s on request", *subject)
+    return True

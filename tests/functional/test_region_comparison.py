@@ -1,0 +1,62 @@
+"""Real servers compare their regions, and `rucket geo verify` reports the result."""
+
+from __future__ import annotations
+
+import os
+from contextlib import ExitStack
+
+import pytest
+
+from tests.forked_rucket import run_rucket
+from tests.functional.test_cluster import await_that
+from tests.functional.test_joined_regions import SECRET, client_of
+from tests.server_process import RucketProcess, free_ports
+
+NAMES = ("us-east-1", "eu-central-1", "ap-south-1")
+
+
+def _geo(server, *arguments):
+    return run_rucket("geo", *arguments, "-e", server.endpoint)
+
+
+def _keys(client):
+    return [each["Key"] for each in client.list_objects_v2(Bucket="bucket").get("Contents", ())]
+
+
+@pytest.mark.slow
+def test_the_survivors_of_a_removed_region_converge(tmp_path):
+    entries = [f"{name}=127.0.0.1:{port}" for name, port in zip(NAMES, free_ports(3), strict=True)]
+    large = os.urandom(2 * 1024 * 1024)
+
+    def start(name, regions):
+        geo = {"regions": regions, "secret": SECRET}
+        server = RucketProcess(
+            tmp_path / name, {"server": {"region": name, "workers": 1}, "geo": geo}
+        )
+        stack.callback(server.kill)
+        server.start()
+        return server, client_of(server, name)
+
+    with ExitStack() as stack:
+        (us, us_s3), (eu, eu_s3), (ap, ap_s3) = (start(name, entries) for name in NAMES)
+        us_s3.create_bucket(Bucket="bucket")
+        us_s3.put_object(Bucket="bucket", Key="deleted", Body=b"x")
+        await_that(lambda: _geo(us, "verify").returncode == 0, "the regions are equal")
+        assert _keys(ap_s3) == ["deleted"]
+
+        ap.stop()
+        us_s3.put_object(Bucket="bucket", Key="large", Body=large)
+        us_s3.delete_object(Bucket="bucket", Key="deleted")
+        await_that(lambda: _keys(eu_s3) == ["large"], "one survivor has the changes")
+        unknown = _geo(us, "verify")
+        assert unknown.returncode == 3
+        assert "region ap-south-1 is not responding" in unknown.stdout
+
+        us.kill()
+        eu.stop()
+        (eu, _), (ap, ap_s3) = (start(name, entries[1:]) for name in NAMES[1:])
+        await_that(lambda: _keys(ap_s3) == ["large"], "the other survivor has the changes")
+        assert ap_s3.get_object(Bucket="bucket", Key="large")["Body"].read() == large
+        await_that(lambda: "equal (" in _geo(ap, "status").stdout, "the status shows the result")
+        metric = 'rucket_region_comparison_result{region="ap-south-1",result="equal"} 1'
+        await_that(lambda: metric in eu.metrics(), "the metrics show the result")

@@ -454,3 +454,38 @@ def test_a_region_of_several_nodes_goes_on_telling_when_its_leader_dies(tmp_path
         other.put_object(Bucket="shared", Key="back", Body=body)
         _await(lambda: arrived(other, "after"), "it is there though the leader died")
         _await(lambda: arrived(left, "back"), "and the other way")
+
+
+@pytest.mark.slow
+def test_versions_on_an_unmounted_device_arrive_after_a_restart(tmp_path: Path) -> None:
+    cold, unmounted = tmp_path / "cold", tmp_path / "unmounted"
+    devices = [
+        {"path": str(tmp_path / "hot")},
+        {"path": str(cold), "storage_classes": ["STANDARD_IA"]},
+    ]
+    regions = Regions(tmp_path, {NAMES[0]: {"storage": {"devices": devices}}})
+    sender, receiver = regions.servers.values()
+
+    def peer() -> Any:
+        return regions.geo_command(NAMES[0], "status")["regions"][0]
+
+    with ExitStack() as stack:
+        eu, us = regions.start(stack)
+        eu.create_bucket(Bucket="bucket")
+        _await(lambda: us.list_buckets()["Buckets"], "the bucket")
+        receiver.kill()
+        for key, size_bytes in (("small", 50_000), ("large", 2_000_000)):
+            body = os.urandom(size_bytes)
+            eu.put_object(Bucket="bucket", Key=key, Body=body, StorageClass="STANDARD_IA")
+        sender.kill()
+        cold.rename(unmounted)
+        eu, _ = regions.start(stack)
+        _await(lambda: peer()["pending_versions"] == 2, "two pending versions")
+        assert eu.head_object(Bucket="bucket", Key="large")["ReplicationStatus"] == "PENDING"
+
+        sender.kill()
+        unmounted.rename(cold)
+        sender.spawn()
+        sender.wait_ready()
+        regions.await_same("bucket")
+        _await(lambda: not peer()["waiting_records"], "an empty backlog")

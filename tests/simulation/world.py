@@ -49,6 +49,7 @@ from rucket.store.log_cursors import CursorLogRetention, LogCursors, StreamLogRe
 from rucket.store.reserve import Reserve, watch_reserve
 from rucket.store.store import Store
 from rucket.store.sync_strategy import ALWAYS
+from rucket.store.wal.tail import LogTail
 from rucket.store.wal.wal import Wal
 from rucket.store.watermark_files import WatermarkFile
 from rucket.wire.sigv4.signer import SigningCredentials
@@ -302,6 +303,15 @@ class World:
             views = DeviceWatch(_DATA_DIR, self._disk(self.clients))()
         return {view.path: view.state for view in views}
 
+    def start_drain(self, path: str) -> None:
+        """Marks a device as draining in the settings and restarts the server."""
+        devices = [
+            each.model_dump() | {"draining": each.draining or str(each.path) == path}
+            for each in self.config.storage.devices
+        ]
+        self.configure({"storage": {"devices": devices}})
+        self.kill_all()
+
     def destroy_device(self, path: str) -> None:
         """Pulls out a device, removes it from the settings and restarts the server."""
         devices = self.config.storage.devices
@@ -542,6 +552,7 @@ class World:
             settings=self._service_settings(),
             encryption=self._encryption(),
             readers=self.settings.make_readers(),
+            open_log=partial(LogTail, self._disk(process), LOG_DIRECTORY),
         )
 
     def _recording(self, commits: Commits, process: Process) -> Commits:

@@ -188,7 +188,7 @@ class Cluster:
         return WorldSettings(
             make_app=make_app,
             gateway_count=1,
-            log_segment_size_bytes=16 * 1024,
+            log_segment_size_bytes=32 * 1024,
             garbage_interval_s=0.5,
             inline_size_bytes_max=self.plan.inline_size_bytes_max,
             packed_size_bytes_max=self.plan.packed_size_bytes_max,

@@ -1,7 +1,8 @@
 """Faults of a cluster: partitions, paused processes, clock steps, and lost or full disks.
 
 Crashes of single nodes come from `tests.simulation.nemesis`. A fault that destroys data is only
-injected if every blob survives it, so an unreadable blob is always a bug.
+injected if every blob survives it, so an unreadable blob is always a bug. Planned maintenance
+relies on Rucket's own checks instead (`claims`).
 """
 
 from __future__ import annotations
@@ -11,6 +12,7 @@ from functools import partial
 from typing import TYPE_CHECKING
 
 from rucket.store.blobs.blob_ids import coding_of
+from tests.simulation.cluster import claims
 from tests.simulation.cluster.limits import OUT_AFTER_S
 from tests.simulation.cluster.situations import Situation
 from tests.simulation.world import DEVICES
@@ -250,3 +252,37 @@ class RandomFaults:
             source, target = self._random.sample(list(checker.numbers(blob_id)), 2)
             duplicate_fragment(self._cluster, blob_id, source, target)
         return bool(blob_ids) and self._note(Situation.DUPLICATE_FRAGMENTS)
+
+    # --- planned maintenance
+
+    async def maintain(self, name: str) -> None:
+        """Attempts an action from `plan.MAINTENANCE` until it is done or the faults have ended."""
+        cluster = self._cluster
+        await cluster.sleep(self._random.random() * cluster.plan.faults_s * 0.6)
+        while cluster.has_faults and not await getattr(self, name)():
+            await cluster.sleep(self._random.random())
+
+    async def stop_node(self) -> bool:
+        """Stops a node for a while if `ok-to-stop` approves."""
+        node = self._some_node()
+        if not await claims.stop_if_approved(self._cluster, node):
+            return False
+        if self._cluster.has_faults:
+            self._end_later(node.resume)
+        else:
+            node.resume()
+        return True
+
+    async def replace_disk(self) -> bool:
+        """Replaces a node's disk if `safe-to-destroy` approves."""
+        if not await claims.destroy_if_approved(self._cluster, self._some_node()):
+            return False
+        self._disk_lost_s = self._cluster.scheduler.now_s
+        return True
+
+    async def drain_device(self) -> bool:
+        """Drains and destroys a device. It replaces `lose_device`, so that each node keeps one."""
+        if not self._has_lost_device:
+            self._has_lost_device = True
+            await claims.drain_device(self._cluster, self._some_node(), DEVICES[1])
+        return True

@@ -20,6 +20,8 @@ from rucket.store.blobs.mirrors.mirrored_blobs import locate
 from rucket.store.blobs.packed.segment_walk import walk_segment
 
 if TYPE_CHECKING:
+    from collections.abc import Iterable
+
     from tests.simulator.disk import Inode, SimulatedDevice
 
 _BLOB_FILE = re.compile(r".*/(?:files|foreign/[0-9a-f]{4})/[0-9a-f]{2}/([0-9a-f]{32})")
@@ -47,6 +49,9 @@ class Listener(Protocol):
 
     def destroyed(self, blob_id: BlobId) -> None:
         """An injected fault destroyed a copy."""
+
+    def lost_in_power_cut(self, node: str, blob_id: BlobId) -> None:
+        """A power cut destroyed a copy that the node had acknowledged to a peer."""
 
 
 class _RawFile:
@@ -76,8 +81,26 @@ class Inventory:
         self._listener = listener
         self._by_path: dict[str, dict[BlobId, Copy]] = {}
         self._lost_prefixes: tuple[str, ...] = ()
+        self._acknowledged: set[BlobId] = set()
         device.on_change = self._file_changed
-        device.on_power_cut = self.rescan
+        device.on_power_cut = self._power_was_cut
+
+    def acknowledged(self, blob_ids: Iterable[BlobId]) -> None:
+        """Records that the node has reported copies as durable."""
+        self._acknowledged.update(each for each in blob_ids if each in self.copies)
+
+    def _power_was_cut(self) -> None:
+        acknowledged = set(self._acknowledged)
+        self.rescan()
+        for blob_id in sorted(acknowledged - self.copies.keys()):
+            self._listener.lost_in_power_cut(self._node, blob_id)
+
+    def discard(self, prefix: str) -> None:
+        """Like `lose`, for files that Rucket has reported as unneeded. It counts as a removal."""
+        self._lost_prefixes += (prefix,)
+        for path in sorted(self._by_path):
+            if path.startswith(prefix):
+                self._file_changed(path)
 
     def lose(self, prefix: str) -> None:
         """Records that a fault has permanently destroyed all files whose paths have the prefix."""
@@ -126,6 +149,7 @@ class Inventory:
             self.copies.setdefault(blob_id, {})[path] = copy
         if after:
             self._by_path[path] = after
+        self._acknowledged.difference_update(each for each in before if each not in self.copies)
         return before, after
 
     def _find(self, path: str) -> Inode | None:

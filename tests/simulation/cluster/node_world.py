@@ -165,7 +165,11 @@ class NodeWorld(World):
             "fragments_from_bytes": plan.fragments_from_bytes,
             "out_after_s": OUT_AFTER_S,
         }
-        storage = {"garbage": {"reader_lease_s": plan.reader_lease_s}}
+        storage = {
+            "garbage": {"reader_lease_s": plan.reader_lease_s},
+            "scrub": {"enabled": plan.scrubs},
+            "wal": {"checkpoint_log_bytes": plan.checkpoint_log_bytes},
+        }
         return merged(super()._config_values(), {"cluster": section, "storage": storage})
 
     def _disk(self, process: Process) -> BreakableDisk:

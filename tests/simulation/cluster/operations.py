@@ -5,14 +5,18 @@ from __future__ import annotations
 from functools import partial
 from typing import TYPE_CHECKING
 
+from rucket.jobs.runner import SWITCHES_POLL_S
+from rucket.model.names import ID_SIZE_BYTES
 from rucket.model.records import NodeState
 from rucket.service.admin.cluster_administration import add_node, pause_rebalance, remove_node
+from rucket.state.job_controls import pause_job
 from tests.simulation.cluster.node_world import address_of
 from tests.simulation.cluster.plan import NAMES
 from tests.simulation.cluster.situations import Situation
 
 if TYPE_CHECKING:
     from rucket.model.records import PlacementChoice
+    from rucket.ports.jobs import JobName
     from tests.simulation.cluster.cluster import Cluster
     from tests.simulation.cluster.node import Node
 
@@ -77,3 +81,10 @@ async def change_placement(cluster: Cluster, placement: PlacementChoice) -> None
 async def set_rebalancing(cluster: Cluster, *, is_paused: bool) -> None:
     """Runs `rebalance --pause` or `rebalance --resume`."""
     await cluster.administer(partial(pause_rebalance, is_paused=is_paused), lambda: True)
+
+
+async def set_job(cluster: Cluster, name: JobName, *, is_paused: bool) -> None:
+    """Pauses or resumes a job, and waits until the nodes have noticed."""
+    command = pause_job(cluster.random.randbytes(ID_SIZE_BYTES), name, is_paused=is_paused)
+    await cluster.administer(lambda gateway: gateway.commits.commit(command), lambda: True)
+    await cluster.sleep(1.5 * SWITCHES_POLL_S)

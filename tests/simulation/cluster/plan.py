@@ -26,6 +26,9 @@ FAULTS: Final = (
 )
 """The names of the methods of `RandomFaults` that inject a fault."""
 
+MAINTENANCE: Final = ("stop_node", "replace_disk", "drain_device")
+"""The names of the methods of `RandomFaults` that act on a claim by Rucket."""
+
 NO_CRASHES_S: Final = 1000.0
 _NODE_COUNTS = (3, 3, 3, 3, 4, 4, 4, 4, 5, 5, 5, 6, 6, 6, 6, 7, 7, 8, 9, 10, 11, 12, 13)
 _LARGE_NODE_COUNT = 8
@@ -33,7 +36,7 @@ _LARGE_NODE_COUNT = 8
 
 @dataclass(frozen=True, slots=True)
 class Plan:
-    """The defaults describe a cluster without faults that erasure-codes every object it can.
+    """The defaults describe a cluster without faults that erasure-codes or packs all it can.
 
     Attributes:
         node_count: the number of nodes at the start.
@@ -45,6 +48,9 @@ class Plan:
         new_placement: the rule and the replica count that a rolling restart switches to.
         lasting_fault: "dead", "stuck" or "full": the state in which one node stays at the end.
         reader_lease_s: how long garbage collection may wait for an unresponsive reader.
+        maintenance: a subset of `MAINTENANCE`.
+        scrubs: whether the scrubber runs.
+        checkpoint_log_bytes: the growth of the log that makes a checkpoint due.
     """
 
     node_count: int
@@ -53,7 +59,7 @@ class Plan:
     client_count: int = 0
     request_count: int = 0
     inline_size_bytes_max: int = 0
-    packed_size_bytes_max: int = 0
+    packed_size_bytes_max: int = 16 * 1024
     fragments: Profile = DEFAULT_PROFILE
     fragments_from_bytes: int = 1
     has_short_journals: bool = False
@@ -66,6 +72,9 @@ class Plan:
     pauses_rebalancing: bool = False
     lasting_fault: str = ""
     reader_lease_s: float = 10.0
+    maintenance: tuple[str, ...] = ()
+    scrubs: bool = False
+    checkpoint_log_bytes: int = 64 * 1024
 
     @classmethod
     def of(cls, seed: int) -> Plan:
@@ -102,4 +111,7 @@ class Plan:
             fragments=source.choice(
                 (DEFAULT_PROFILE, DEFAULT_PROFILE, Profile(4, 2), Profile(2, 2))
             ),
+            maintenance=tuple(source.sample(MAINTENANCE, source.randint(0, 2))),
+            scrubs=source.random() < 0.3,
+            checkpoint_log_bytes=source.choice((32, 64, 192)) * 1024,
         )

@@ -9,15 +9,18 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 
 from rucket.cluster import gc_watermark
 from rucket.cluster.blobs import census, replica_repair
+from rucket.cluster.blobs.group_census import GroupDigestVerifier
 from rucket.cluster.blobs.replica_repair import ReplicaRepairer
 from rucket.cluster.blobs.replicated_blobs import ReplicatedBlobs
 from rucket.cluster.blobs.surplus_removal import SurplusRemoval
 from rucket.cluster.blobs.widening import WideningPolicy
 from rucket.cluster.down_nodes import DownNodeTracker
+from rucket.cluster.log import snapshot_install
 from rucket.cluster.members import Members
 from rucket.cluster.placement import ClusterMap
 from rucket.cluster.stripe_layout import StripeLayoutCheck
 from rucket.daemon.membership import failure_detection
+from rucket.daemon.wiring import checkpoints
 from rucket.jobs import garbage
 from rucket.model.errors import DeviceError
 from rucket.net import remote_commits
@@ -25,10 +28,14 @@ from rucket.service.gc_watermark import StallDetector
 from rucket.service.s3 import objects
 from rucket.state.commands import PutObject
 from rucket.store.blobs import file_blobs
+from rucket.store.blobs.draining import DeviceDrain
+from rucket.store.blobs.mirrors import open_mirrors
 from rucket.store.blobs.node_blobs import NodeBlobs
+from rucket.store.blobs.packed.group_sync import GroupSync
 from rucket.wire import app
 from rucket.wire.s3.protocol.put_guard import PutGuard
 from rucket_platform.histories.linearizability import ConsistencyError
+from tests.simulation.cluster.claims import FalseClaimError
 from tests.simulation.cluster.cluster import (
     GarbageRemainsError,
     NotRepairedError,
@@ -37,11 +44,12 @@ from tests.simulation.cluster.cluster import (
 )
 from tests.simulation.cluster.revocations import RevokedKeyWroteError, ValidKeyRefusedError
 from tests.simulation.cluster.safety import (
+    NotDurableError,
     OverwrittenError,
     RedundancyLoweredError,
     TooFewCopiesError,
 )
-from tests.simulation.cluster.scenarios import NotReportedError, WronglyOutError
+from tests.simulation.cluster.scenarios import NotBackfilledError, NotReportedError, WronglyOutError
 from tests.simulation.consensus.cluster import replaced
 from tests.simulation.s3_client import UnexpectedAnswerError
 
@@ -123,6 +131,21 @@ def _keep_first_members(self: Members, nodes: Any, policy: Any = None) -> list[A
 
 async def _do_nothing(*_: object) -> None:
     return
+
+
+class _SkippedSync(GroupSync):
+    def sync(self) -> None:
+        return
+
+
+def _confirm_absent_replicas(self: GroupDigestVerifier, blob_ids: Sequence[Any]) -> list[int]:
+    numbers = [census.stored_fragment_number(self._local, each) for each in blob_ids]
+    return [census.REPLICA if number is None else number for number in numbers]
+
+
+def _finish_after_one_step(self: DeviceDrain) -> int:
+    self.is_empty = True
+    return self._passes.step()
 
 
 PLANTED_BUGS: dict[str, PlantedBug] = {
@@ -228,6 +251,25 @@ PLANTED_BUGS: dict[str, PlantedBug] = {
         "key-changes-on-a-lagging-node",
         ValidKeyRefusedError,
         [(app, "PutGuard", partial(PutGuard, is_accepted=True))],
+    ),
+    "mirror writes are not synced": PlantedBug(
+        "power-cut", NotDurableError, [(open_mirrors, "GroupSync", _SkippedSync)]
+    ),
+    "digests confirm absent replicas": PlantedBug(
+        "replacement-before-repair",
+        FalseClaimError,
+        [(GroupDigestVerifier, "fragment_numbers_of", _confirm_absent_replicas)],
+    ),
+    "a node that joined from a checkpoint has no checkpoint": PlantedBug(
+        "rolling-replacement",
+        NotBackfilledError,
+        [
+            (snapshot_install, "checkpoint_path", lambda directory, _: f"{directory}/discarded"),
+            (checkpoints, "log_start", lambda *_: 1),
+        ],
+    ),
+    "a device is reported as drained too early": PlantedBug(
+        "drained-device", RedundancyLoweredError, [(DeviceDrain, "step", _finish_after_one_step)]
     ),
     "reads skip the read barrier": PlantedBug(
         None,

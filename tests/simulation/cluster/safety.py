@@ -5,6 +5,7 @@
 3. A blob has a write quorum of copies when it becomes live, less the copies that faults destroyed.
    A blob that becomes live while a node leaves still has that quorum when the node is retired.
 4. Re-encoding replaces a blob only with a blob that is complete or has as many spare copies.
+5. A copy that a node has acknowledged to a peer survives a power cut.
 
 Together these imply that every live blob is readable unless faults exceeded its tolerance. A blob
 is live while the most advanced index of any node references it. Copies are counted on the simulated
@@ -55,6 +56,10 @@ class TooFewCopiesError(SimulationError):
     """The index references a blob that has too few copies, and no fault explains it."""
 
 
+class NotDurableError(SimulationError):
+    """A node acknowledged a copy before the copy was durable."""
+
+
 def needed_to_read(blob_id: BlobId) -> int:
     """The number of distinct copies that a read of the blob needs."""
     coding = coding_of(blob_id)
@@ -72,6 +77,7 @@ class SafetyChecker:
         nodes, placement: the node rows and the agreed placement in the newest index.
         ever_out: the nodes that have been marked out at any time.
         cluster_map: the placement that follows from these rows.
+        loss_count: how many copies and disks have been destroyed.
     """
 
     def __init__(self, observer: Process) -> None:
@@ -83,6 +89,7 @@ class SafetyChecker:
         self.cluster_map = ClusterMap(())
         self._observer = observer
         self._scheduler = observer.scheduler
+        self.loss_count = 0
         self._position = 0
         self._ever_live: set[BlobId] = set()
         self._live_when_leaving: dict[str, set[BlobId]] = {}
@@ -95,6 +102,7 @@ class SafetyChecker:
         """Starts to observe a node's machine. The copies on its previous machine are destroyed."""
         if node in self.inventories:
             self.inventories[node].lose("/")
+            self.loss_count += 1
         self.inventories[node] = Inventory(node, machine.device, self)
         machine.index_file.on_commit = partial(self._index_changed, machine.index_file)
 
@@ -134,7 +142,7 @@ class SafetyChecker:
             }
         )
 
-    def _target(self, blob_id: BlobId) -> int:
+    def target(self, blob_id: BlobId) -> int:
         """A node may follow any replica count that has been agreed, so the lowest one applies."""
         coding = coding_of(blob_id)
         return self._copy_count_min if coding is None else sum(coding)
@@ -179,6 +187,15 @@ class SafetyChecker:
     def destroyed(self, blob_id: BlobId) -> None:
         """See `Listener.destroyed`."""
         self._destroyed_s[blob_id].append(self._scheduler.now_s)
+        self.loss_count += 1
+
+    def lost_in_power_cut(self, node: str, blob_id: BlobId) -> None:
+        """See `Listener.lost_in_power_cut`."""
+        if blob_id in self.live:
+            raise NotDurableError(
+                f"a power cut destroyed the copy of {self.describe(blob_id)} that node {node} "
+                "had acknowledged"
+            )
 
     def overwritten(self, node: str, blob_id: BlobId, old: Copy, new: Copy | None) -> None:
         """See `Listener.overwritten`."""
@@ -192,7 +209,7 @@ class SafetyChecker:
         """See `Listener.removed`."""
         if blob_id not in self.live:
             return
-        target, numbers = self._target(blob_id), self.numbers(blob_id)
+        target, numbers = self.target(blob_id), self.numbers(blob_id)
         if coding_of(blob_id) is None:
             is_duplicate = node in numbers
         else:
@@ -253,7 +270,7 @@ class SafetyChecker:
         spare_counts = self._spare_counts_at_birth.pop(blob_id, {})
         if (old := self._replaced.get(blob_id)) in spare_counts:
             spare_count = min(spare_counts[old], self._spare_count(old))
-            wanted = min(self._target(blob_id), needed_to_read(blob_id) + spare_count)
+            wanted = min(self.target(blob_id), needed_to_read(blob_id) + spare_count)
             if count + destroyed_count < wanted:
                 raise RedundancyLoweredError(
                     f"re-encoding replaced {self.describe(old)} with the less redundant "

@@ -8,14 +8,16 @@ from __future__ import annotations
 
 from collections import Counter
 from contextlib import suppress
+from functools import partial
 from typing import TYPE_CHECKING, NamedTuple
 
 from rucket.cluster.erasure import Profile
 from rucket.cluster.placement import DEFAULT_REPLICA_COUNT, Rule
 from rucket.model.records import PlacementChoice
+from rucket.ports.jobs import JobName
 from rucket.ports.transport import ConnectionLostError
 from rucket.store.blobs.blob_ids import coding_of
-from tests.simulation.cluster import convergence, faults, operations
+from tests.simulation.cluster import claims, convergence, faults, operations
 from tests.simulation.cluster.cluster import Cluster, NotRepairedError
 from tests.simulation.cluster.limits import OUT_AFTER_S
 from tests.simulation.cluster.plan import Plan
@@ -23,6 +25,7 @@ from tests.simulation.cluster.revocations import Revocations
 from tests.simulation.cluster.situations import Situation
 from tests.simulation.workload import ALL_KEYS, KEYS
 from tests.simulation.world import DEVICES
+from tests.simulator.breakable_disk import Fault
 from tests.simulator.errors import SimulationError
 
 if TYPE_CHECKING:
@@ -33,6 +36,10 @@ if TYPE_CHECKING:
     from tests.simulator.trace import Trace
 
 _KEYS = ALL_KEYS[:10]
+_SMALL_KEYS = ALL_KEYS[10:14]
+_SMALL_SIZE_BYTES = 1500
+"""Objects of this size are packed and replicated, even in a cluster that can erasure-code."""
+
 _TIMEOUT_S = 45.0
 """Shorter than in seeded runs, so that a planted bug fails sooner."""
 
@@ -45,6 +52,10 @@ class WronglyOutError(SimulationError):
 
 class NotReportedError(SimulationError):
     """Copies are missing, but the nodes report a missing count of 0."""
+
+
+class NotBackfilledError(SimulationError):
+    """A node with an empty disk does not receive the cluster's metadata."""
 
 
 class Scenario(NamedTuple):
@@ -71,6 +82,7 @@ class DirectedRun(Cluster):
         await upgrade
         await self.until(self._all_use_placement, "use of the placement by all gateways")
         await self.write_all(_KEYS)
+        await self.write_all(_SMALL_KEYS, _SMALL_SIZE_BYTES)
         await self.until_repaired()
         await self.until(self.has_all_voters, "complete set of voters")
         await self._steps(self)
@@ -155,7 +167,7 @@ async def _paused_growth(cluster: Cluster) -> None:
 @_scenario(Plan(5))
 async def _duplicate_fragments(cluster: Cluster) -> None:
     """Every blob has a duplicate fragment from an older release, and the nodes restart."""
-    for blob_id in sorted(cluster.checker.live):
+    for blob_id in sorted(filter(coding_of, cluster.checker.live)):
         holders = list(cluster.checker.numbers(blob_id))
         faults.duplicate_fragment(cluster, blob_id, *cluster.random.sample(holders, 2))
     cluster.note(Situation.DUPLICATE_FRAGMENTS)
@@ -166,7 +178,7 @@ async def _duplicate_fragments(cluster: Cluster) -> None:
 @_scenario(Plan(5, fragments=Profile(2, 2)))
 async def _removal_with_duplicates(cluster: Cluster) -> None:
     """A node leaves while two full nodes hold duplicates, so its fragments are still needed."""
-    for blob_id in sorted(cluster.checker.live):
+    for blob_id in sorted(filter(coding_of, cluster.checker.live)):
         if cluster.checker.numbers(blob_id).keys() >= {"a", "b"}:
             faults.duplicate_fragment(cluster, blob_id, "a", "b")
     cluster.note(Situation.DUPLICATE_FRAGMENTS)
@@ -375,7 +387,7 @@ async def _lost_zone(cluster: Cluster) -> None:
 async def _returning_node(cluster: Cluster) -> None:
     """Blobs are re-encoded while a node is out, and must get their old profile back afterwards."""
     checker = cluster.checker
-    profiles = {coding_of(blob_id) for blob_id in checker.live}
+    profiles = {coding_of(blob_id) for blob_id in checker.live} - {None}
     node = _followers(cluster)[0]
     node.halt()
     await cluster.until_repaired(_TIMEOUT_S)
@@ -393,3 +405,88 @@ async def _leader_without_blob_port(cluster: Cluster) -> None:
     await cluster.sleep(OUT_AFTER_S + 4.0)
     _check_never_out(cluster, others, "only the leader could not reach them")
     cluster.blocked_blob_ports.clear()
+
+
+@_scenario(Plan(3))
+async def _power_cut(cluster: Cluster) -> None:
+    """All nodes lose power directly after small objects have been acknowledged."""
+    await cluster.write_all(_SMALL_KEYS, _SMALL_SIZE_BYTES)
+    for node in cluster.nodes.values():
+        node.cut_power()
+    cluster.note(Situation.CRASH)
+
+
+# --- planned maintenance
+
+
+@_scenario(
+    Plan(3, inline_size_bytes_max=1000, has_short_journals=True, checkpoint_log_bytes=256 * 1024)
+)
+async def _rolling_replacement(cluster: Cluster) -> None:
+    """Every disk is replaced after the logs have been truncated.
+
+    The last node must get its metadata from a leader that has itself joined from a checkpoint.
+    """
+    while any(node.log.first_sequence_number() == 1 for node in cluster.nodes.values()):
+        await cluster.write_all(_KEYS[:5], size_bytes=1000)
+        await cluster.sleep(0.3)
+    position = cluster.leader.applied_count
+    for node in [*_followers(cluster), cluster.leader]:
+        await cluster.until_answered(partial(claims.destroy_if_approved, cluster, node))
+
+    def find_unfilled() -> str:
+        behind = [name for name, it in cluster.nodes.items() if it.applied_count < position]
+        return f"the nodes {behind} have not reached record {position}" if behind else ""
+
+    await cluster.until_solved(find_unfilled, NotBackfilledError, _TIMEOUT_S)
+
+
+@_scenario(Plan(4))
+async def _rolling_restart(cluster: Cluster) -> None:
+    """Each node stops as soon as `ok-to-stop` allows it, while clients keep reading and writing."""
+    for node in cluster.nodes.values():
+        await cluster.until_answered(partial(claims.stop_if_approved, cluster, node))
+        await cluster.write_all(_KEYS[:2])
+        await cluster.read_all()
+        node.resume()
+
+
+@_scenario(Plan(3))
+async def _replacement_before_repair(cluster: Cluster) -> None:
+    """A node has missed some replicas, so `safe-to-destroy` must refuse its peers until repair."""
+    behind, replaced = _followers(cluster)
+    await operations.set_job(cluster, JobName.REPAIR, is_paused=True)
+    behind.halt()
+    await cluster.write_all(_SMALL_KEYS, _SMALL_SIZE_BYTES)
+    await cluster.sleep(3.0)  # Replicas that are still in flight fail.
+    behind.resume()
+    await cluster.until(cluster.has_all_voters, "complete set of voters")
+    for _ in range(6):
+        await claims.destroy_if_approved(cluster, replaced)
+        await cluster.sleep(0.3)
+    await operations.set_job(cluster, JobName.REPAIR, is_paused=False)
+    await cluster.until_answered(partial(claims.destroy_if_approved, cluster, replaced))
+
+
+def _node_with_most_on(cluster: Cluster, path: str) -> Node:
+    def count(name: str) -> int:
+        copies = cluster.checker.inventories[name].copies.values()
+        return sum(each.startswith(path) for paths in copies for each in paths)
+
+    return cluster.nodes[max(cluster.nodes, key=count)]
+
+
+@_scenario(Plan(4))
+async def _drained_device(cluster: Cluster) -> None:
+    """A device is destroyed as soon as its node reports it as drained."""
+    await claims.drain_device(cluster, _node_with_most_on(cluster, DEVICES[1]), DEVICES[1])
+
+
+@_scenario(Plan(4))
+async def _drained_failed_device(cluster: Cluster) -> None:
+    """A read-only device is drained, although other nodes' blobs have the same device number."""
+    await cluster.write_all(_KEYS[4:], _SMALL_SIZE_BYTES)
+    await cluster.until_repaired()
+    node = _node_with_most_on(cluster, DEVICES[1])
+    node.device_faults[DEVICES[1]] = Fault.READ_ONLY
+    await claims.drain_device(cluster, node, DEVICES[1])

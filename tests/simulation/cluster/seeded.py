@@ -61,6 +61,7 @@ class SeededRun(Cluster):
             upgrade,
             spawn(faults.run(), "faults"),
             spawn(faults.hit_membership_change(), "disk faults"),
+            *(spawn(faults.maintain(name), name) for name in self.plan.maintenance),
             spawn(revocations.run(), "revocations"),
             spawn(self._operate(), "operator"),
             *(spawn(self._send_requests(), "client") for _ in range(self.plan.client_count)),

@@ -183,6 +183,14 @@ class Way:
 
     # --- copies
 
+    def _has_stored(
+        self, blob_ids: Sequence[BlobId], work: Callable[[NodeWorld, Any], None]
+    ) -> bool:
+        if not self._has_done(work):
+            return False
+        self._ways.node.cluster.checker.inventories[self.name].acknowledged(blob_ids)
+        return True
+
     def send(
         self,
         blob_id: BlobId,
@@ -206,7 +214,7 @@ class Way:
                         writer.abort()
                     raise
 
-            return self._has_done(write)
+            return self._has_stored([blob_id], write)
 
         return _Upload(self._ways, take, on_done)
 
@@ -219,9 +227,13 @@ class Way:
         """See `BlobPeer.send_batch`."""
         del may_skip
         copies = decode_batch(batch)
-        self._ways.send(
-            Delivery(lambda: self._has_done(lambda _, own: own.store_replicas(copies)), on_done)
-        )
+
+        def store() -> bool:
+            return self._has_stored(
+                [each[0] for each in copies], lambda _, own: own.store_replicas(copies)
+            )
+
+        self._ways.send(Delivery(store, on_done))
 
     def queue_delete(self, blob_ids: Sequence[BlobId]) -> None:
         """See `BlobPeer.queue_delete`."""

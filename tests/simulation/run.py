@@ -17,8 +17,6 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
 from rucket.ports.transport import ConnectionLostError
-from rucket.service.encryption.key_ring import KeyRing, MasterKey
-from rucket.service.encryption.object_encryption import NO_ENCRYPTION, ObjectEncryption
 from rucket.store.sync_strategy import ALWAYS, SyncMode, SyncStrategy
 from rucket.wire.app import make_app
 from rucket_platform.histories.linearizability import check_key
@@ -61,11 +59,6 @@ _TRY_PAUSE_S = 0.1
 _TELL_PAUSE_S = 1.0
 _UPLOADS_END_AFTER_S = 10.0
 _ORPHANS_ARE_OLD_AFTER_MS = 2 * 60 * 60 * 1000
-
-
-def _new_encryption() -> ObjectEncryption:
-    """For a bucket that wants it; nothing else is encrypted."""
-    return ObjectEncryption(KeyRing(MasterKey(bytes(32))))
 
 
 class SimulationFailedError(Exception):
@@ -181,7 +174,7 @@ class _Run:
             packed_size_bytes_max=plan.packed_size_bytes_max,
             processes_may_fail=plan.disk_fails,
             data_sync=ALWAYS if plan.disk_fails else plan.data_sync,
-            encryption=_new_encryption() if plan.encrypts else NO_ENCRYPTION,
+            config={"storage": {"encryption": {"master_key": "01" * 32}}} if plan.encrypts else {},
         )
         self._world = World(seed, trace, sabotage.settings(settings))
         sabotage.prepare(self._world)

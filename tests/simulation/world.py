@@ -36,6 +36,7 @@ from rucket.model.errors import CorruptionError, DeviceError
 from rucket.net.commit_server import CommitServer
 from rucket.net.remote_commits import RemoteCommits
 from rucket.ports.jobs import JobName
+from rucket.service.active_key import with_active_key
 from rucket.service.audit.changes import AuditedCommits
 from rucket.service.context import ConfiguredUser, ServiceContext, ServiceSettings
 from rucket.service.encryption.object_encryption import ObjectEncryption
@@ -452,7 +453,7 @@ class World:
 
     async def _run_gateway(self, process: Process) -> None:
         devices = self._devices(process, self.settings.data_sync)
-        gateway = self._make_gateway(process, devices)
+        gateway = self._new_context(process, devices)
         for number, blobs in devices.by_number.items():
             if blobs.deferred_sync is not None:
                 syncing = run_sync_timer(gateway.tasks, number, blobs.deferred_sync)
@@ -483,7 +484,7 @@ class World:
 
     def _job_ports(self, process: Process) -> JobPorts:
         devices = self._devices(process)
-        context = self._make_gateway(process, devices)
+        context = self._new_context(process, devices)
         return JobPorts(
             context,
             self.machine.index_file.open(process),
@@ -534,6 +535,14 @@ class World:
         return replace(job, step=step)
 
     # --- service contexts
+
+    def _new_context(self, process: Process, devices: NodeDevices | None = None) -> ServiceContext:
+        context, directory = self._make_gateway(process, devices), self.directory(process)
+        if self.config.storage.encryption.master_key is None:
+            return context
+        with self.scheduler.blocking_allowed():
+            registered = KeyRegistry(directory.disk, directory.key_registry).key_ids()
+        return with_active_key(context, registered[0] if registered and context.cluster else b"")
 
     def _make_gateway(self, process: Process, devices: NodeDevices | None = None) -> ServiceContext:
         tasks = SimulatedTasks(process, hanging_devices=self.hanging_devices)
@@ -586,7 +595,7 @@ class World:
         """A gateway in a short-lived process that no crash affects, for commands and checks."""
         process = self._new_onlooker_process()
         try:
-            yield self._make_gateway(process)
+            yield self._new_context(process)
         finally:
             process.kill()
 
@@ -599,7 +608,7 @@ class World:
     def gateway_of_clients(self) -> ServiceContext:
         """A gateway in the clients' process: looks at the machine from outside, for checks."""
         self.prepare_disk()
-        return self._make_gateway(self.clients)
+        return self._new_context(self.clients)
 
     def _service_settings(self) -> ServiceSettings:
         root = ConfiguredUser(

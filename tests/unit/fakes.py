@@ -204,7 +204,7 @@ class FakeCommits:
 
     def __init__(self, index: FakeIndex, clock: FakeClock) -> None:
         self._index = index
-        self._recent = RecentOutcomes(index)
+        self._recent = index.read(RecentOutcomes)
         self._hlc = HlcClock(clock.wall_ms)
         self._sequence_number = 0
         self.failure: Exception | None = None

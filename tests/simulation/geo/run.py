@@ -18,6 +18,8 @@ from typing import TYPE_CHECKING
 from rucket.jobs import history, region_replication
 from rucket.ports.transport import ConnectionLostError
 from rucket.service.geo import full_sync, outgoing, sending
+from rucket.service.geo.comparison import ranges
+from rucket.service.geo.comparison.reports import request_comparison, view_comparison
 from rucket.state.inspection import recount
 from tests.simulation.consensus.cluster import replaced
 from tests.simulation.final_checks import check_rows, check_that_nothing_is_left_over
@@ -126,6 +128,7 @@ def small_limits(clocks_off_ms: int) -> Iterator[None]:
         (sending, "WAITING_MAX", 3),
         (full_sync, "_ROWS_PER_STEP", 3),
         (region_replication, "_READ_SIZE_BYTES_MAX", 5000),
+        (ranges, "ROWS_PER_RANGE", 12),
         (recount, "_ROWS_PER_SCAN", 2),
         (history, "_ROWS_PER_STEP", 2),
         (history, "TOMBSTONE_MS_MIN", 2 * clocks_off_ms + 1000 * _ARRIVES_WITHIN_S),
@@ -246,6 +249,7 @@ class _Run:
         self._heal()
         await self._until_agreed()
         await self._check()
+        await self._check_comparison()
 
     async def _make_buckets(self, region: RegionWorld) -> None:
         """Each region does, so that two have made the same one."""
@@ -314,6 +318,17 @@ class _Run:
             region.client_clock.leap(now_ms - region.client_clock.wall_ms())
 
     # --- the verdict
+
+    async def _check_comparison(self) -> None:
+        """Checks that a comparison finds no difference between regions that agree."""
+        context = self._gateways[0]
+        token = await request_comparison(context)
+        for _ in range(_LOOKS_MAX):
+            await self._tasks.sleep(_LOOK_PAUSE_S)
+            if (view := view_comparison(context, token)).result != "running":
+                break
+        if view.result != "equal":
+            raise RegionsDisagreeError(f"the regions agree, but the comparison reports {view}")
 
     async def _until_agreed(self) -> None:
         difference_before = "not looked yet"

@@ -16,7 +16,7 @@ from rucket_platform.errors import StackError
 from rucket_platform.invocation import command
 from rucket_platform.stacks.display import EngineDisplay, EngineLog
 from rucket_platform.stacks.recovery import break_stale_locks, drop_pending_operations
-from rucket_platform.stacks.stack_file import without_salt
+from rucket_platform.stacks.stack_file import engine_stack_file
 from rucket_platform.stacks.workspace import (
     Workspace,
     environment,
@@ -206,7 +206,11 @@ class Engine:
             f"{title} {self._workspace.stack}", typical_duration=typical_duration
         )
         # Ctrl-C also reaches the engine. Keep reading its output so that it can release its lock.
-        with step as show, without_salt(self._workspace, self._salt), interrupts_deferred():
+        with (
+            step as show,
+            engine_stack_file(self._workspace, self._salt) as config_file,
+            interrupts_deferred(),
+        ):
             display = EngineDisplay(self._progress, show, is_preview=is_preview)
             try:
                 result = operate(
@@ -215,6 +219,7 @@ class Engine:
                     on_output=log.write,
                     on_error=log.write,
                     color="never",
+                    config_file=config_file,
                     parallel=_PARALLEL,
                 )
             except automation.CommandError as error:

@@ -9,7 +9,9 @@ from __future__ import annotations
 
 import json
 import re
+import tempfile
 from contextlib import contextmanager
+from pathlib import Path
 from typing import TYPE_CHECKING
 
 from rucket_platform.settings_file.text_file import check_stack_file_encoding, read_text
@@ -24,10 +26,13 @@ _ENCRYPTED_VALUE = re.compile(r"\bsecure:")
 
 
 @contextmanager
-def without_salt(
+def engine_stack_file(
     workspace: Workspace, fetch_salt: Callable[[], str | None] | None = None
-) -> Iterator[None]:
-    """Restore the stack file after the block, omitting the encryption salt if the state has it.
+) -> Iterator[str | None]:
+    """Yield the path of a temporary copy of the stack file, which the engine may rewrite.
+
+    Yields None if the engine must use the original. A salt that plain `pulumi` has left in the
+    original is removed if the state has the same salt.
 
     Args:
         workspace: The workspace that owns the stack file.
@@ -36,22 +41,21 @@ def without_salt(
     Raises:
         UnreadableFile: The stack file has an encoding that the engine cannot read.
     """
-    if workspace.stack_file.exists():
-        check_stack_file_encoding(workspace.stack_file)
-    if workspace.uses_login:  # plain `pulumi` needs the salt in the stack file
-        yield
-        return
     file = workspace.stack_file
-    content, text = file.read_bytes(), read_text(file)
-    try:
-        yield
-    finally:
+    if file.exists():
+        check_stack_file_encoding(file)
+    if workspace.uses_login:  # plain `pulumi` needs the salt in the stack file
+        yield None
+        return
+    if _SALT_LINE.search(read_text(file)):
         salt = _state_salt(workspace) or (fetch_salt() if fetch_salt is not None else None)
-        stripped = remove_salt(text, salt)
-        if stripped != text:
-            content = stripped.encode()
-        if file.read_bytes() != content:
-            file.write_bytes(content)
+        text = read_text(file)  # The user may have saved the file while the salt was fetched.
+        if (stripped := remove_salt(text, salt)) != text:
+            file.write_bytes(stripped.encode())
+    with tempfile.TemporaryDirectory(prefix="rucket-stack-") as directory:
+        copy = Path(directory) / f"Pulumi.{workspace.stack}.yaml"
+        copy.write_bytes(file.read_bytes())
+        yield str(copy)
 
 
 def remove_salt(text: str, state_salt: str | None) -> str:

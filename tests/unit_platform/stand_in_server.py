@@ -80,6 +80,8 @@ def main() -> None:
     settings = tomllib.loads(Path(sys.argv[sys.argv.index("-c") + 1]).read_text())
     Health.settings = settings
     wishes = settings.get("stand_in", {})
+    if "--check" in sys.argv:
+        sys.exit("stand_in.invalid: unknown key" if wishes.get("invalid") else 0)
     sys.stdout.write("starting\n")
     sys.stdout.flush()
     if wishes.get("fail"):

@@ -304,3 +304,32 @@ def test_a_long_log_is_put_aside_at_the_next_start(plan: PlanMaker) -> None:
 
     assert log.stat().st_size < 1024
     assert log.with_name("node.log.1").stat().st_size == 20 * 1024 * 1024
+
+
+def test_invalid_settings_leave_the_running_node_untouched(plan: PlanMaker) -> None:
+    running = LocalProcesses().ensure(plan())
+
+    with pytest.raises(SubstrateError, match=r"keeps running.*unknown key"):
+        LocalProcesses().ensure(plan(invalid=True))
+
+    assert LocalProcesses().observe(plan()) == running
+
+
+def test_a_new_port_that_is_taken_leaves_the_running_node_untouched(plan: PlanMaker) -> None:
+    running = LocalProcesses().ensure(plan())
+
+    with socket.create_server((LOOPBACK, 0)) as holder:
+        settings = replace(plan().settings, metrics_port=holder.getsockname()[1])
+        with pytest.raises(PortInUse):
+            LocalProcesses().ensure(replace(plan(), settings=settings))
+
+    assert LocalProcesses().observe(plan()) == running
+
+
+def test_new_code_restarts_the_node_once(plan: PlanMaker) -> None:
+    old, upgraded = LocalProcesses().ensure(plan()), replace(plan(), release="new")
+
+    new = LocalProcesses().ensure(upgraded)
+
+    assert new.pid != old.pid
+    assert LocalProcesses().ensure(upgraded) == new

@@ -30,6 +30,7 @@ from rucket_platform.settings_file.cluster_section import CLUSTER, member_settin
 from rucket_platform.settings_file.geo_section import GEO, geo_address, region_addresses
 from rucket_platform.settings_file.proxy_networks import SERVER
 from rucket_platform.settings_file.server_config import CONSOLE, console_settings
+from rucket_platform.substrates.local_process import code_fingerprint
 from rucket_platform.topology import CanonicalIdOf
 
 if TYPE_CHECKING:
@@ -182,6 +183,7 @@ class Region(pulumi.ComponentResource):
                 # A container's image determines its command.
                 command=list(args.command) if args.image is None else [],
                 image=args.image,
+                release=code_fingerprint(args.command) if args.image is None else None,
                 bind=args.bind,
                 port=node.port,
                 metrics_port=node.metrics_port,

@@ -52,7 +52,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
 
 _REPLACING = ("directory", "region", "node")
-_RESTARTING = node_properties(ChangeClass.ROLLING, without=("release",))
+_RESTARTING = node_properties(ChangeClass.ROLLING, without=())
 CERTIFICATE = ("certificate", "certificate_key", "authority")
 """The TLS inputs. The server reloads a changed certificate without a restart."""
 _IN_PLACE = node_properties(ChangeClass.IN_PLACE, without=("hosts", "root_disk_paths"))
@@ -73,6 +73,7 @@ class NodeKind:
         **dict.fromkeys((*_REPLACING, *_RESTARTING, *_IN_PLACE), True),
         "sections": False,
         "image": False,
+        "release": False,
         **dict.fromkeys(CERTIFICATE, False),
     }
     desired: Mapping[str, str] = _DESIRED
@@ -171,6 +172,7 @@ def _plan(inputs: Properties) -> NodePlan:
         ),
         start_timeout_s=float(inputs["start_timeout_s"]),
         image=inputs.get("image"),
+        release=inputs.get("release"),
         certificate=certificate_of(inputs),
     )
 

@@ -53,6 +53,7 @@ class NodeArgs:
     certificate: pulumi.Input[str] | None = None
     certificate_key: pulumi.Input[str] | None = None
     authority: pulumi.Input[str | None] | None = None
+    release: str | None = None
 
 
 class Node(_Resource[NodeArgs]):

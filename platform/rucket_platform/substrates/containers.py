@@ -45,6 +45,12 @@ from rucket_platform.substrates.container_files import (
 from rucket_platform.substrates.node_files import NodeFiles, digest, write_private
 from rucket_platform.substrates.ports import require_free, require_free_peer_ports
 from rucket_platform.substrates.rolling_restarts import ensure_rolling
+from rucket_platform.substrates.start_check import (
+    CHECK_TIMEOUT_S,
+    is_conclusive,
+    refusal,
+    require_new_ports_free,
+)
 from rucket_platform.substrates.substrate import (
     ConfigStatus,
     NodePlan,
@@ -105,7 +111,30 @@ class Containers:
             ContainerFiles(directory).record.unlink(missing_ok=True)
             files.clean_up(data_dir, delete_data=delete_data)
 
+    def check(self, plan: NodePlan) -> None:
+        """Verify that a container could start as planned, without stopping the running node.
+
+        Raises:
+            SubstrateError: The image is missing, the server rejects the settings, or a new port is
+                in use.
+        """
+        text = render(_container_settings(plan.settings))
+        with NodeFiles(plan.directory).staged_config(text) as staged, _engine() as engine:
+            if os.getuid() == 0:
+                chown_recursive(staged, _user())
+            container = _create(engine, plan, _user(), checked_config=staged)
+            try:
+                container.start()
+                if is_conclusive(plan, container.wait(timeout=CHECK_TIMEOUT_S)["StatusCode"]):
+                    raise refusal(plan, container.logs().decode("utf-8", "replace"))
+            finally:
+                container.remove(force=True, v=True)
+        require_new_ports_free(plan)
+
     def _restart(self, engine: DockerClient, plan: NodePlan, files: NodeFiles) -> None:
+        container = _find(engine, plan.directory)
+        if container is not None and container.status == "running":
+            self.check(plan)
         _remove_container(engine, plan.directory)
         self._start(engine, plan, files)
 
@@ -210,7 +239,10 @@ def _matches_plan(engine: DockerClient, container: Container | None, plan: NodeP
     )
 
 
-def _create(engine: DockerClient, plan: NodePlan, user: int) -> Container:
+def _create(
+    engine: DockerClient, plan: NodePlan, user: int, checked_config: Path | None = None
+) -> Container:
+    """Create the node's container, or a container that only validates `checked_config`."""
     settings = plan.settings
     data_dir = settings.data_dir
     options: dict[str, Any] = {
@@ -220,7 +252,10 @@ def _create(engine: DockerClient, plan: NodePlan, user: int) -> Container:
         "user": f"{user}:{user if user == _UNPRIVILEGED_UID else os.getgid()}",
         "mounts": [
             Mount(
-                _CONFIG_IN_CONTAINER, str(NodeFiles(plan.directory).config), "bind", read_only=True
+                _CONFIG_IN_CONTAINER,
+                str(checked_config or NodeFiles(plan.directory).config),
+                "bind",
+                read_only=True,
             ),
             Mount(data_dir, data_dir, "bind"),
         ],
@@ -232,6 +267,10 @@ def _create(engine: DockerClient, plan: NodePlan, user: int) -> Container:
         "log_config": LogConfig(type="json-file", config=_LOG_OPTIONS),
         **_network(settings),
     }
+    if checked_config is not None:
+        options |= {"name": None, "ports": None, "command": [*options["command"], "--check"]}
+        if not Path(data_dir).is_dir():
+            options["mounts"].pop()
     try:
         return engine.containers.create(plan.image, **options)
     except ImageNotFound:

@@ -1,23 +1,42 @@
 """Inspects, retires and erases the data directories of a node.
 
 A retired directory holds data that the cluster no longer needs. A disk change erases only retired
-directories. The host agent runs this module too, so it imports only the standard library.
+directories. Only entries that Rucket creates are ever deleted. The host agent runs this module too,
+so it imports only the standard library.
 """
 
 from __future__ import annotations
 
 import contextlib
+from fnmatch import fnmatchcase
 from pathlib import Path
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
-    from collections.abc import Sequence
+    from collections.abc import Iterator, Sequence
 
 EMPTY, USED, RETIRED, UNREADABLE = "empty", "used", "retired", "unreadable"
 
+CLAIM = "rucket-deployment.json"
+"""The file that names the deployment that owns a directory."""
+
 _IDENTITY = "rucket.json"
+_DEVICE_IDENTITY = "device.json"
 _MARKER = "RETIRED-BY-RUCKET"
 _MARKER_TEXT = "The node that used this directory keeps its data elsewhere now.\n"
+# These patterns follow the directory layout in docs/on_disk_format.md. An identity file comes last,
+# so that an interrupted deletion can be repeated.
+_DEVICE_ENTRIES = ("files", "foreign", "packed", "quarantine", "probe", "restoring", "device.json")
+_DATA_ENTRIES = (
+    *("LOCK", "reserve", "devices.json", "quarantine", "run", "state"),
+    *("wal", "wal-repaired", "wal-replaced", "damaged-*", "forgotten-*"),
+    *("consensus", "consensus.json", "consensus-damaged-*", "consensus-left-*"),
+    *("keys/sealing.key", "keys/encryption.json", "seed/checkpoint", "seed/*.new"),
+    *(f"index/{name}.db*" for name in ("index", "rebuilding", "rebuilt", "replaced")),
+    *("checkpoints/*.ckpt", "checkpoints/*.new", "checkpoints/*.damaged"),
+    *(f"blobs/{name}" for name in _DEVICE_ENTRIES),
+    *(CLAIM, _IDENTITY),
+)
 
 
 def content_of(path: str) -> str:
@@ -26,7 +45,7 @@ def content_of(path: str) -> str:
     A directory that does not exist counts as EMPTY.
     """
     try:
-        names = {entry.name for entry in Path(path).iterdir()} - {"lost+found"}
+        names = {entry.name for entry in Path(path).iterdir()} - {"lost+found", CLAIM}
     except FileNotFoundError:
         return EMPTY
     except OSError:
@@ -34,6 +53,25 @@ def content_of(path: str) -> str:
     if _MARKER in names:
         return RETIRED
     return USED if names else EMPTY
+
+
+def holds_store(path: str) -> bool:
+    """Whether a server has initialized this data directory, and the directory is not retired."""
+    return content_of(path) == USED and (Path(path) / _IDENTITY).exists()
+
+
+def files_outside_stores(directory: Path) -> Iterator[Path]:
+    """Yield the files below `directory`, except those in a node's data directory or device."""
+    with contextlib.suppress(OSError):
+        if any((directory / name).exists() for name in (_IDENTITY, _DEVICE_IDENTITY, _MARKER)):
+            return
+        for entry in directory.iterdir():
+            if entry.name in ("lost+found", CLAIM):
+                continue
+            if entry.is_dir() and not entry.is_symlink():
+                yield from files_outside_stores(entry)
+            else:
+                yield entry
 
 
 def retire(path: str) -> None:
@@ -46,7 +84,7 @@ def retire(path: str) -> None:
 
 
 def erase(path: str, keep: Sequence[str]) -> None:
-    """Delete the contents of a retired directory, unless it contains a path listed in `keep`.
+    """Delete Rucket's files in a retired directory, unless it contains a path listed in `keep`.
 
     The directory itself stays, because it may be a mount point.
     """
@@ -55,22 +93,44 @@ def erase(path: str, keep: Sequence[str]) -> None:
         directory in Path(kept_path).resolve().parents for kept_path in keep
     ):
         return
-    for entry in directory.iterdir():
-        if entry.name not in (_MARKER, "lost+found"):
-            _remove(entry)
+    remove_entries(directory, _own_entries(directory))
     # The marker is removed last, so that an interrupted erasure can be repeated.
     (directory / _MARKER).unlink()
 
 
 def delete(directory: Path) -> None:
-    """Delete as much of a removed node's directory as possible. A symbolic link is not followed."""
-    if directory.is_symlink():
-        return
-    with contextlib.suppress(OSError):
-        for entry in directory.iterdir():
-            with contextlib.suppress(OSError):
+    """Delete Rucket's files in a data directory or device, and the directory if it is then empty.
+
+    Raises:
+        OSError: A file could not be deleted.
+    """
+    if directory.is_dir():
+        remove_entries(directory, (*_own_entries(directory), _MARKER))
+        with contextlib.suppress(OSError):  # It may be a mount point, or hold other files.
+            directory.rmdir()
+
+
+def remove_entries(directory: Path, patterns: Sequence[str]) -> None:
+    """Delete the entries that match the patterns, and their temporary `.new` files.
+
+    A pattern may name one subdirectory, which is removed once it is empty. Symbolic links in
+    `directory` are not followed.
+    """
+    for pattern in patterns:
+        subdirectory, _, name = pattern.rpartition("/")
+        parent = directory / subdirectory
+        if not parent.is_dir() or (subdirectory and parent.is_symlink()):
+            continue
+        for entry in parent.iterdir():
+            if fnmatchcase(entry.name, name) or fnmatchcase(entry.name, f"{name}.new"):
                 _remove(entry)
-        directory.rmdir()
+        if subdirectory:
+            with contextlib.suppress(OSError):
+                parent.rmdir()
+
+
+def _own_entries(directory: Path) -> tuple[str, ...]:
+    return _DEVICE_ENTRIES if (directory / _DEVICE_IDENTITY).exists() else _DATA_ENTRIES
 
 
 def _remove(entry: Path) -> bool:

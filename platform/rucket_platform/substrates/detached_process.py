@@ -63,6 +63,7 @@ class DetachedProcess:
         is_ready: Callable[[], bool],
         timeout_s: float,
         stop_timeout_s: float,
+        release: str | None = None,
     ) -> None:
         """Start the process and wait until it is ready. If the wait times out, stop the process.
 
@@ -72,6 +73,7 @@ class DetachedProcess:
             is_ready: The readiness check to poll.
             timeout_s: The maximum time to wait for readiness.
             stop_timeout_s: The timeout for `stop`.
+            release: The fingerprint of the process's code, which is recorded.
 
         Raises:
             SubstrateError: The command could not be run.
@@ -88,7 +90,7 @@ class DetachedProcess:
                     stdout=log,
                     stderr=log,
                     cwd=self.files.directory,
-                    env=_environment(),
+                    env=process_environment(),
                     start_new_session=True,
                 )
             except OSError as error:
@@ -98,7 +100,9 @@ class DetachedProcess:
             threading.Thread(target=process.wait, name=f"reap-{process.pid}", daemon=True).start()
             identity = identify(process.pid)
             if identity is not None:
-                self.files.write_record(NodeRecord(identity, tuple(command), config_digest))
+                self.files.write_record(
+                    NodeRecord(identity, tuple(command), config_digest, release)
+                )
         reason, exit_code = f"not ready within {timeout_s:g} s", None
         if not poll(lambda: process.poll() is not None or is_ready(), timeout_s=timeout_s):
             self.stop(timeout_s=stop_timeout_s)
@@ -132,8 +136,8 @@ class DetachedProcess:
             _wait_for_exit(tree, timeout_s=_KILL_TIMEOUT_S)
 
 
-def _environment() -> dict[str, str]:
-    # Keep the environment from overriding the settings or leaking Pulumi and AWS secrets.
+def process_environment() -> dict[str, str]:
+    """Return the environment without setting overrides and without Pulumi and AWS secrets."""
     return {
         key: value
         for key, value in os.environ.items()

@@ -2,16 +2,21 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+import hashlib
+import shutil
+import subprocess
+from pathlib import Path
 
 from rucket_platform.clients.health import Health, probe
+from rucket_platform.image.packages import server_files
+from rucket_platform.installation import scripts_directory
 from rucket_platform.settings_file.server_config import render
 from rucket_platform.substrates.certificate_files import (
     read_certificate,
     remove_certificate,
     write_certificate,
 )
-from rucket_platform.substrates.detached_process import DetachedProcess
+from rucket_platform.substrates.detached_process import DetachedProcess, process_environment
 from rucket_platform.substrates.node_files import (
     NodeFiles,
     NodeRecord,
@@ -21,6 +26,12 @@ from rucket_platform.substrates.node_files import (
 from rucket_platform.substrates.ports import require_free, require_free_peer_ports
 from rucket_platform.substrates.process_identity import live_process
 from rucket_platform.substrates.rolling_restarts import ensure_rolling
+from rucket_platform.substrates.start_check import (
+    CHECK_TIMEOUT_S,
+    is_conclusive,
+    refusal,
+    require_new_ports_free,
+)
 from rucket_platform.substrates.substrate import (
     ConfigStatus,
     NodePlan,
@@ -28,9 +39,6 @@ from rucket_platform.substrates.substrate import (
     Observation,
 )
 from rucket_platform.wait import poll
-
-if TYPE_CHECKING:
-    from pathlib import Path
 
 # The server is killed only if it outlasts its shutdown timeout (15 s by default) by this long.
 _STOP_GRACE_S = 10.0
@@ -98,8 +106,36 @@ class LocalProcesses:
             _process(files).stop(timeout_s=_stop_timeout_s(files))
             files.clean_up(data_dir, delete_data=delete_data)
 
+    def check(self, plan: NodePlan) -> None:
+        """Verify that a process could start as planned, without stopping the running node.
+
+        Raises:
+            SubstrateError: The server rejects the settings, or a new port is in use.
+        """
+        if plan.certificate is not None:
+            write_certificate(plan.directory, plan.certificate)
+        with NodeFiles(plan.directory).staged_config(render(plan.settings)) as staged:
+            try:
+                result = subprocess.run(
+                    [*plan.command, "serve", "--check", "-c", str(staged)],
+                    cwd=plan.directory,
+                    env=process_environment(),
+                    stdin=subprocess.DEVNULL,
+                    capture_output=True,
+                    text=True,
+                    timeout=CHECK_TIMEOUT_S,
+                    check=False,
+                )
+            except (OSError, subprocess.TimeoutExpired) as error:
+                raise refusal(plan, str(error)) from error
+        if is_conclusive(plan, result.returncode):
+            raise refusal(plan, result.stderr or result.stdout)
+        require_new_ports_free(plan)
+
     def _restart(self, plan: NodePlan, files: NodeFiles) -> None:
         settings, process = plan.settings, _process(files)
+        if process.running() is not None:
+            self.check(plan)
         process.stop(timeout_s=_stop_timeout_s(files))
         write_private(files.config, render(settings))
         require_free(settings.bind, *settings.client_ports)
@@ -110,7 +146,24 @@ class LocalProcesses:
             is_ready=lambda: probe(settings.endpoint, timeout_s=_PROBE_TIMEOUT_S) is Health.READY,
             timeout_s=plan.start_timeout_s,
             stop_timeout_s=_stop_timeout_s(files),
+            release=plan.release,
         )
+
+
+def code_fingerprint(command: tuple[str, ...]) -> str:
+    """Return a value that changes when the server that `command` starts is upgraded.
+
+    The version number is not enough, because a checkout keeps its version between releases.
+    """
+    program = shutil.which(command[0]) if command else None
+    content = hashlib.sha256()
+    if program is None or Path(program).resolve() == (scripts_directory() / "rucket").resolve():
+        for name, path in sorted(server_files().items()):
+            content.update(name.encode() + hashlib.sha256(path.read_bytes()).digest())
+    else:
+        # The code of another installation cannot be found, but pip rewrites its launcher.
+        content.update(str(Path(program).stat().st_mtime_ns).encode())
+    return content.hexdigest()[:16]
 
 
 def _process(files: NodeFiles) -> DetachedProcess:
@@ -135,4 +188,5 @@ def _has_loaded(plan: NodePlan, record: NodeRecord | None) -> bool:
         and live_process(record.process) is not None
         and record.config_digest == digest(render(plan.settings))
         and record.command == plan.command
+        and plan.release in (None, record.release)
     )

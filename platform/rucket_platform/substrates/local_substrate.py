@@ -37,6 +37,11 @@ class LocalSubstrate:
         """Start or restart the node as planned. See `Substrate`."""
         peers = LocalPeers(plan.directory)
         disks = _LocalDisks(self, plan, self._run)
+        # These changes stop the node before the restart, which normally validates the settings.
+        data_dir = peers.settings(plan.name).get("storage", {}).get("data_dir")
+        is_switching = _in_container(plan.directory) != (plan.image is not None)
+        if data_dir and (is_switching or data_dir != plan.settings.data_dir) and disks.is_running():
+            (self._processes if plan.image is None else self._containers).check(plan)
         change_disks(plan, disks, peers)
         observation = self._run(plan)
         finish_disk_change(plan, disks, peers)

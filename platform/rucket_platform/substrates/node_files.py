@@ -13,9 +13,10 @@ from __future__ import annotations
 import fcntl
 import hashlib
 import json
+import logging
 import os
 import tomllib
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
@@ -31,6 +32,9 @@ _FORMAT_VERSION = 1
 _DEFAULT_SHUTDOWN_TIMEOUT_S = 15.0
 _LOG_SIZE_BYTES_MAX = 16 * 1024 * 1024
 _TAIL_SIZE_BYTES_MAX = 64 * 1024
+_NODE_ENTRIES = ("log/node.log*", "tls", "next.toml", "node.json", "node.lock", "rucket.toml")
+
+_logger = logging.getLogger(__name__)
 
 
 @dataclass(frozen=True, slots=True)
@@ -40,11 +44,13 @@ class NodeRecord:
     Attributes:
         command: The executable and leading arguments from the plan.
         config_digest: The hexadecimal SHA-256 of the `rucket.toml` that the process read.
+        release: The fingerprint of the code that the process runs, if it is known.
     """
 
     process: ProcessIdentity
     command: tuple[str, ...]
     config_digest: str
+    release: str | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -125,6 +131,7 @@ class NodeFiles:
             process=ProcessIdentity(int(body["pid"]), float(body["started_at"])),
             command=tuple(body["command"]),
             config_digest=str(body["config_digest"]),
+            release=body.get("release"),
         )
 
     def write_record(self, record: NodeRecord) -> None:
@@ -135,6 +142,7 @@ class NodeFiles:
             "started_at": record.process.started_at,
             "command": list(record.command),
             "config_digest": record.config_digest,
+            "release": record.release,
         }
         write_private(self.record, json.dumps(body, indent=2) + "\n")
 
@@ -167,8 +175,36 @@ class NodeFiles:
                     "not node data. Set `data: keep` to skip the automatic deletion, and then "
                     "delete the node's files manually."
                 )
-            data_directories.delete(data_dir)
-            data_directories.delete(self.directory)
+            try:
+                self._delete(data_dir)
+            except OSError as error:
+                _logger.warning("Some of the node's files were not deleted: %s", error)
+
+    def _delete(self, data_dir: Path) -> None:
+        retired = [
+            entry
+            for entry in self.directory.iterdir()
+            if data_directories.content_of(str(entry)) == data_directories.RETIRED
+        ]
+        for directory in (data_dir, *retired):
+            if not directory.is_symlink():
+                data_directories.delete(directory)
+        data_directories.remove_entries(self.directory, _NODE_ENTRIES)
+        # The data directory may have been several levels below the node's directory.
+        for directory in (*data_dir.parents, self.directory):
+            if directory.is_relative_to(self.directory):
+                with suppress(OSError):
+                    directory.rmdir()
+
+    @contextmanager
+    def staged_config(self, text: str) -> Iterator[Path]:
+        """Yield a temporary file with settings that the node does not use yet."""
+        staged = self.directory / "next.toml"
+        write_private(staged, text)
+        try:
+            yield staged
+        finally:
+            staged.unlink(missing_ok=True)
 
 
 def digest(config_text: str) -> str:

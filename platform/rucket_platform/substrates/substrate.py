@@ -50,6 +50,7 @@ class NodePlan:
         may_start_empty: Whether the node may abandon data that no other node can restore.
         former_directories: The node's data directories at the last successful deployment.
         deletes_data: Whether directories that the node no longer uses are erased.
+        release: The fingerprint of the code that a local process must run, or None for any code.
     """
 
     region: str
@@ -63,6 +64,7 @@ class NodePlan:
     may_start_empty: bool = False
     former_directories: tuple[str, ...] = ()
     deletes_data: bool = False
+    release: str | None = None
 
 
 @dataclass(frozen=True, slots=True)

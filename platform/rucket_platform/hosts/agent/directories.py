@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING
 
 from rucket_platform.hosts.agent import layout, system
 from rucket_platform.hosts.agent.messages import Directory, Refused
+from rucket_platform.substrates import data_directories
 
 if TYPE_CHECKING:
     import pwd
@@ -54,7 +55,7 @@ def free_bytes(path: Path) -> int:
 
 
 def delete(paths: list[Path]) -> None:
-    """Delete a node's directories.
+    """Delete Rucket's files in a node's directories.
 
     Raises:
         Refused: A directory holds another user's files. Nothing was deleted.
@@ -68,14 +69,8 @@ def delete(paths: list[Path]) -> None:
             raise Refused(
                 f"refusing to delete {path}, because it does not belong to the user {layout.USER}"
             )
-    for path in owned:
-        for entry in path.iterdir() if path.exists() else ():
-            if entry.is_dir() and not entry.is_symlink():
-                shutil.rmtree(entry)
-            else:
-                entry.unlink()
-        with contextlib.suppress(OSError):  # it may be a mount point
-            path.rmdir()
+    for path in sorted(owned, reverse=True):  # A device may be inside another directory.
+        data_directories.delete(path)
 
 
 def _adopt_if_empty(path: Path, account: pwd.struct_passwd) -> bool:

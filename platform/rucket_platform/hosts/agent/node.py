@@ -145,7 +145,7 @@ def remove(request: RemoveRequest) -> Empty:
     releases.mark_unapplied()
     if not request["delete_data"]:
         return {}
-    directories.delete(_outermost(request["data_dir"], *request.get("devices", ())))
+    directories.delete([Path(path) for path in (request["data_dir"], *request.get("devices", ()))])
     releases.remove_all()
     shutil.rmtree(layout.SETTINGS / "tls", ignore_errors=True)
     # node.json is deleted last, so that an interrupted removal can be repeated.

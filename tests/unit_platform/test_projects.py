@@ -13,8 +13,8 @@ from pulumi import automation
 from rucket_platform.ctl.__main__ import main
 from rucket_platform.errors import StackError
 from rucket_platform.provider.discovery import install_launcher
+from rucket_platform.provider.engine.login import without_secrets
 from rucket_platform.settings_file.stack_config import read_topology
-from rucket_platform.stacks.login import without_secrets
 from rucket_platform.stacks.recovery import drop_pending_operations
 from rucket_platform.stacks.workspace import (
     Workspace,

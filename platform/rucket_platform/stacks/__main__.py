@@ -22,11 +22,11 @@ from rucket_platform.invocation import (
     uses_make,
 )
 from rucket_platform.provider.endpoint import LoadBalancers
+from rucket_platform.provider.engine.login import without_secrets
 from rucket_platform.provider.hosts.host_node import HostNodeKind, host_plan
 from rucket_platform.provider.monitoring import MonitoringServices
 from rucket_platform.stacks.automation import Engine
 from rucket_platform.stacks.example_commands import deployment_lines, exports_for, region_lines
-from rucket_platform.stacks.login import without_secrets
 from rucket_platform.stacks.outputs import as_json, find_region, read_outputs, write_ca_file
 from rucket_platform.stacks.replication import join_hints, query_regions, replication_table
 from rucket_platform.stacks.replication_shutdown import (

@@ -35,8 +35,8 @@ from rucket_platform.installation import (
     is_checkout_project,
     scripts_directory,
 )
+from rucket_platform.provider.engine.login import credentials_directory, has_login, selected_backend
 from rucket_platform.stacks.location import PROJECT_VARIABLE, locate_stack, stack_files
-from rucket_platform.stacks.login import credentials_directory, has_login, selected_backend
 from rucket_platform.stacks.standalone import write_project
 from rucket_platform.substrates.node_files import write_private
 

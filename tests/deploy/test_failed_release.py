@@ -19,7 +19,7 @@ esac
 
 def test_down_removes_a_release_that_never_was_ready(tmp_path: Path) -> None:
     """Its pods stay until then, to say why; the state has its secrets encrypted."""
-    for name, text in (("helm", _HELM), ("kubectl", "#!/bin/sh\nexit 1\n")):
+    for name, text in (("helm", _HELM), ("kubectl", "#!/bin/sh\ncat >/dev/null\n")):
         (tmp_path / name).write_text(text)
         (tmp_path / name).chmod(0o755)
     programs = {"PATH": f"{tmp_path}{os.pathsep}{os.environ['PATH']}"}

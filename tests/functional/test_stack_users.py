@@ -1,14 +1,18 @@
-"""The provider's IAM users, against a real server."""
+"""The provider's users and access keys, against a real server."""
 
 import secrets
+from dataclasses import asdict
 
 import pytest
 
+from rucket_platform.clients.admin import AdminClient
 from rucket_platform.clients.connection import Connection
 from rucket_platform.clients.iam import IamClient
 from rucket_platform.errors import ResourceRefused
+from rucket_platform.provider.access_key import AccessKeyKind, derive_key
 from rucket_platform.provider.iam.user import IamUserKind
 from rucket_platform.provider.resource_kind import Effect
+from rucket_platform.provider.user_keys import UserKeysKind
 
 
 def policy(action):
@@ -77,3 +81,53 @@ def test_a_user_that_no_stack_created_is_left_alone(connection, iam, inputs):
         IamUserKind(connection).create(inputs)
 
     assert iam.find_user(inputs["user"]).access_key_ids == (key.access_key_id,)
+
+
+@pytest.fixture
+def account(connection):
+    name = f"account-{secrets.token_hex(4)}"
+    AdminClient(connection).create_user(name, display_name=None, email=None)
+    yield {"user": name, "key_count": 1}
+    AdminClient(connection).delete_user(name)
+
+
+def test_the_keys_of_an_account_rotate_oldest_first(connection, account):
+    kind = UserKeysKind(connection, lambda _: [], set())
+    name, first = kind.create(account)
+
+    second = kind.update(name, first, account | {"key_count": 2})
+    third = kind.update(name, second, account)
+
+    old, new = second["access_keys"]
+    assert (first["access_keys"], third["access_keys"]) == ([old], [new])
+    assert AdminClient(connection).find_user(name).access_key_ids == (new["access_key_id"],)
+
+
+def test_a_revoked_key_is_never_restored(connection, account):
+    admin, released = AdminClient(connection), derive_key(connection, account["user"], 1)
+    admin.create_access_key(account["user"], released)
+    account["inherited"] = [asdict(released)]
+    kind = UserKeysKind(connection, lambda _: [asdict(released)], set())
+    name, state = kind.create(account)
+    assert state["access_keys"] == [asdict(released)]
+
+    admin.delete_access_key(name, released.access_key_id)
+    refreshed = kind.read(name, state, account).state
+    assert kind.diff(refreshed, account) == {"key_count": Effect.UPDATE}
+    kind.update(name, refreshed, account)
+    kind.create(account)
+    AccessKeyKind(connection).create({"user": name, "number": 1})
+
+    assert released.access_key_id not in admin.find_user(name).access_key_ids
+
+
+def test_a_rotation_that_an_earlier_release_began_keeps_the_new_key(connection, account):
+    admin, name, managed = AdminClient(connection), account["user"], set()
+    old, new = (derive_key(connection, name, number) for number in (1, 2))
+    for key in (old, new):
+        admin.create_access_key(name, key)
+
+    UserKeysKind(connection, lambda _: [], managed).create(account | {"inherited": [asdict(old)]})
+    AccessKeyKind(connection, managed).delete(f"{name}/{new.access_key_id}", {})
+
+    assert admin.find_user(name).access_key_ids == (new.access_key_id,)

@@ -31,4 +31,5 @@ def test_only_the_internal_guards_are_hidden():
 
     hidden = {token for token in schema["resources"] if _preview_update(token)[0] == 0}
 
-    assert hidden == {"rucket:platform:ChangeCheck", "rucket:platform:RemovalGuard"}
+    internal = ("AccessKey", "ChangeCheck", "Identity", "KeyBackup", "RemovalGuard")
+    assert hidden == {f"rucket:platform:{name}" for name in internal}

@@ -450,7 +450,7 @@ def test_the_schema_names_every_resource_and_its_secrets() -> None:
         "Node",
         "Replication",
     )
-    here += ("ChangeCheck", "RemovalGuard")
+    here += ("ChangeCheck", "RemovalGuard", "Identity", "KeyBackup", "UserKeys")
     here += ("IamGroup", "IamPolicy", "IamRole", "OidcProvider")
     on_hosts = ("HostCheck", "HostNode", "HostSecrets")
     names = sorted(("AccessKey", "Bucket", "HelmRelease", "IamUser", "User", *here, *on_hosts))
@@ -458,8 +458,8 @@ def test_the_schema_names_every_resource_and_its_secrets() -> None:
     assert resources[NODE_TYPE]["properties"]["secret_access_key"]["secret"] is True
 
 
-def test_a_resource_that_is_gone_is_answered_without_an_id(tmp_path: Path) -> None:
-    """That is how a provider says that something vanished."""
+def test_a_refresh_remembers_the_last_node_of_a_region(tmp_path: Path) -> None:
+    """Otherwise, the next `up` would recreate the region without its data."""
     substrate = FakeSubstrate()
     substrate.seen = Observation(NodeStatus.ABSENT, ConfigStatus.MISSING, None)
     gone = {**state(), "data_dir": str(tmp_path / "none")}
@@ -469,4 +469,4 @@ def test_a_resource_that_is_gone_is_answered_without_an_id(tmp_path: Path) -> No
 
     answer = asyncio.run(RucketProvider(substrate).read(request))
 
-    assert not answer.resource_id
+    assert answer.properties["status"].value == "absent"

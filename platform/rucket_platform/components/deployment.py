@@ -20,6 +20,8 @@ from rucket_platform.components.host_region import (
     create_check,
     create_shared_secrets,
 )
+from rucket_platform.components.identity import DEPLOYMENT_TYPE, declare_identity, stable_name
+from rucket_platform.components.interrupts import exit_quietly_when_interrupted
 from rucket_platform.components.kubernetes_locations import kubernetes_locations
 from rucket_platform.components.kubernetes_region import KubernetesRegion, KubernetesRegionArgs
 from rucket_platform.components.region import Region, RegionArgs, SharedArgs
@@ -89,13 +91,19 @@ class Deployment(pulumi.ComponentResource):
     def __init__(
         self, name: str, args: DeploymentArgs, opts: pulumi.ResourceOptions | None = None
     ) -> None:
-        super().__init__("rucket:platform:Deployment", name, None, opts)
+        exit_quietly_when_interrupted()
+        owner, opts = declare_identity(name, opts)
+        super().__init__(DEPLOYMENT_TYPE, name, None, opts)
+        self._owner = owner
         self._name = name
         self._args = args
         topology = args.topology
         layouts = region_layouts(name, topology, args.directory, args.addresses)
+        self._layouts = layouts
         self._check = ChangeCheck(
-            f"{name}-changes", ChangeCheckArgs(layouts), pulumi.ResourceOptions(parent=self)
+            stable_name(name, "changes"),
+            ChangeCheckArgs(layouts, owner),
+            pulumi.ResourceOptions(parent=self, aliases=[pulumi.Alias(name=f"{name}-changes")]),
         )
         self._guarded: list[pulumi.Resource] = []
         self._certificates = (
@@ -177,6 +185,8 @@ class Deployment(pulumi.ComponentResource):
             "certificates": self._certificates,
             "regions": [one.name for one in declared.regions],
             "proxies": self._proxies_of(region),
+            "owner": self._owner,
+            "layouts": self._layouts,
         }
 
     def _proxies_of(self, region: topology.Region) -> pulumi.Input[dict[str, Any]] | None:
@@ -251,6 +261,7 @@ class Deployment(pulumi.ComponentResource):
             regions=[_region_argument(name, outputs) for name, outputs in self.regions.items()],
             start_timeout_s=topology.start_timeout_s,
             proxy_protocol=proxied or None,
+            owner=self._owner,
         )
         if not topology.hosts:
             return [Endpoint(f"{self._name}-endpoint", args, self._child_options())]
@@ -300,6 +311,7 @@ class Deployment(pulumi.ComponentResource):
                 data=self._args.topology.data.value,
                 host=None if host is None else properties_of(host, self._args.addresses),
                 start_timeout_s=self._args.topology.start_timeout_s,
+                owner=self._owner,
             ),
             self._child_options(),
         )

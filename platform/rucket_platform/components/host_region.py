@@ -146,6 +146,7 @@ class HostRegion(Region):
                 data=args.data.value,
                 start_timeout_s=args.start_timeout_s,
                 root_disk_paths=_root_disk_paths(node) or None,
+                owner=args.owner,
                 **self._certificate(node),
             ),
             self._options_after_check(),

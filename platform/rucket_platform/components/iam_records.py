@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 import pulumi
 
@@ -34,8 +34,14 @@ class IamRecords:
         role_arns: The ARN of each role, by name.
     """
 
-    def __init__(self, prefix: str, region: topology.Region, opts: pulumi.ResourceOptions) -> None:
-        self._prefix, self._opts = prefix, opts
+    def __init__(
+        self,
+        prefix: str,
+        region: topology.Region,
+        opts: pulumi.ResourceOptions,
+        layouts: list[dict[str, Any]] | None = None,
+    ) -> None:
+        self._prefix, self._opts, self._layouts = prefix, opts, layouts
         self.resources: dict[str, pulumi.Resource] = {}
         self.users: dict[str, IamUser] = {}
         self.role_arns: dict[str, pulumi.Output[str]] = {}
@@ -66,7 +72,13 @@ class IamRecords:
     def _add_user(self, user: topology.User) -> None:
         policies = None if user.policies is None else sorted(user.policies)
         args = IamUserArgs(
-            user.name, user.policy, user.access_keys, policies, user.boundary, user.tags
+            user.name,
+            user.policy,
+            user.access_keys,
+            policies,
+            user.boundary,
+            user.tags,
+            self._layouts,
         )
         opts = self._options_depending_on([*(policies or ()), user.boundary])
         resource = IamUser(f"{self._prefix}-{user.name}", args, opts)

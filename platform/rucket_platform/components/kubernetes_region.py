@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Any, Final
 import pulumi
 
 from rucket_platform.components.region import Region, RegionArgs
+from rucket_platform.provider.guards.region_layout import volume_values
 from rucket_platform.provider.resources import (
     Credentials,
     CredentialsArgs,
@@ -57,7 +58,16 @@ class KubernetesRegion(Region):
         pods = self._pods
         names = [f"{self._name}-{number}" for number in range(pods.replicas)]
         members = names if pods.replicas > 1 else None
-        return replace(super()._credentials_args(), members=members, in_kubernetes=True)
+        release = self._args.region.name
+        secret = {
+            "release": release,
+            "namespace": pods.namespace,
+            "context": pods.context,
+            "secret": volume_values(release, pods.values)["name"],
+        }
+        return replace(
+            super()._credentials_args(), members=members, in_kubernetes=True, chart_secret=secret
+        )
 
     def _create_nodes(self) -> Sequence[HelmRelease]:
         args, pods = self._args, self._pods
@@ -70,6 +80,7 @@ class KubernetesRegion(Region):
             start_timeout_s=args.start_timeout_s,
             stack=None if args.hosts is None else args.hosts.stack,
             image=args.image,
+            owner=args.owner,
         )
         return [HelmRelease(f"{self._name}-pods", release, self._child_options())]
 

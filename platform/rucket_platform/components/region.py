@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING, Any
 
 import pulumi
@@ -18,6 +18,8 @@ from rucket_platform.provider.resources import (
     HelmRelease,
     HostNode,
     HostSecrets,
+    KeyBackup,
+    KeyBackupArgs,
     Node,
     NodeArgs,
     RegionProvider,
@@ -25,6 +27,8 @@ from rucket_platform.provider.resources import (
     Replication,
     User,
     UserArgs,
+    UserKeys,
+    UserKeysArgs,
 )
 from rucket_platform.settings_file.cluster_section import CLUSTER, member_settings
 from rucket_platform.settings_file.geo_section import GEO, geo_address, region_addresses
@@ -47,10 +51,12 @@ class SharedArgs:
     Attributes:
         replication: The replication secret, and the root credentials for new regions.
         topology: The topology that contains all the regions.
+        user_keys: The keys of each user, from the first region that declares the user.
     """
 
     replication: Replication | HostSecrets
     topology: topology.Topology
+    user_keys: dict[str, UserKeys] = field(default_factory=dict)
 
 
 @dataclass(frozen=True, slots=True)
@@ -69,6 +75,8 @@ class RegionArgs:
         certificates: The nodes' TLS certificates, or None for plain HTTP.
         regions: The names of all regions in the deployment, including this region.
         proxies: The derived proxy settings to merge into each node's `[server]` section.
+        owner: The identity with which the deployment claims the nodes.
+        layouts: The layouts of all regions, which locate the saved access keys.
     """
 
     region: topology.Region
@@ -82,6 +90,8 @@ class RegionArgs:
     certificates: Certificates | None = None
     regions: Sequence[str] = ()
     proxies: pulumi.Input[dict[str, Any]] | None = None
+    owner: Mapping[str, Any] | None = None
+    layouts: Sequence[dict[str, Any]] = ()
 
 
 class Region(pulumi.ComponentResource):
@@ -194,6 +204,7 @@ class Region(pulumi.ComponentResource):
                 sections=self._sections(node),
                 data=args.data.value,
                 start_timeout_s=args.start_timeout_s,
+                owner=args.owner,
                 **self._certificate(node),
             ),
             self._child_options(),
@@ -262,9 +273,15 @@ class Region(pulumi.ComponentResource):
             self._child_options(),
         )
         opts = self._content_options(provider)
-        iam = IamRecords(self._name, region, opts)
+        layouts = self._key_locations([region.name])
+        self._keys: dict[str, pulumi.Output[list[dict[str, str]]]] = {}
+        iam = IamRecords(self._name, region, opts, layouts)
         self.guarded += iam.resources.values()
         users = {user.name: self._create_user(user, iam, opts) for user in region.users}
+        if users and layouts:
+            KeyBackup(
+                f"{self._name}-keys", KeyBackupArgs(layouts, self._keys), self._child_options()
+            )
         canonical_ids = {name: user["canonical_id"] for name, user in users.items()}
         for bucket in region.buckets:
             settings = _resolve_user_references(bucket.settings, canonical_ids)
@@ -284,6 +301,7 @@ class Region(pulumi.ComponentResource):
         name = f"{self._name}-{user.name}"
         if user.is_iam:
             iam = records.users[user.name]
+            self._keys[user.name] = iam.access_keys
             return {
                 "canonical_id": iam.user_id,
                 "access_keys": pulumi.Output.secret(iam.access_keys),
@@ -294,26 +312,50 @@ class Region(pulumi.ComponentResource):
         with_user = pulumi.ResourceOptions(
             depends_on=[resource], deleted_with=resource if is_shared else None
         )
-        keys = [
-            AccessKey(
-                f"{name}-{number}",
-                user.name,
-                number,
-                pulumi.ResourceOptions.merge(opts, with_user),
-            )
-            for number in range(1, user.access_keys + 1)
-        ]
-        self.guarded += [resource, *keys]
+        keys = self._create_keys(user, pulumi.ResourceOptions.merge(opts, with_user))
+        self.guarded += [resource, keys]
+        self._keys[user.name] = keys.access_keys
         return {
             "canonical_id": resource.canonical_id,
-            "access_keys": [
-                {
-                    "access_key_id": key.access_key_id,
-                    "secret_access_key": pulumi.Output.secret(key.secret_access_key),
-                }
-                for key in keys
-            ],
+            "access_keys": [_key_outputs(keys, index) for index in range(user.access_keys)],
         }
+
+    def _create_keys(self, user: topology.User, opts: pulumi.ResourceOptions) -> UserKeys:
+        """Declare a user's keys. Replicating regions that declare the same user share them."""
+        name, shared = f"{self._name}-{user.name}", self._args.deployment
+        counts = {
+            region.name: other.access_keys
+            for region in (shared.topology.regions if shared else [self._args.region])
+            for other in region.users
+            if other.name == user.name
+        }
+        declared = shared.user_keys if shared else {}
+        first, count = declared.get(user.name), max(counts.values())
+        records = [
+            AccessKey(f"{name}-{number}", user.name, number, _retained(opts), is_record=True)
+            for number in range(1, user.access_keys + 1)
+        ]
+        args = UserKeysArgs(
+            user.name,
+            count,
+            inherited=[
+                {"access_key_id": key.access_key_id, "secret_access_key": key.secret_access_key}
+                for key in records
+            ],
+            shared=None if first is None else first.access_keys,
+            layouts=self._key_locations(list(counts)),
+        )
+        keys = UserKeys(name, args, opts)
+        declared.setdefault(user.name, keys)
+        return keys
+
+    def _key_locations(self, regions: Sequence[str]) -> list[dict[str, Any]]:
+        """Return the regions' layouts without their contents, which every user would repeat."""
+        return [
+            {**layout, "buckets": {}, "identities": []}
+            for layout in self._args.layouts
+            if layout["name"] in regions
+        ]
 
     def _is_declared_elsewhere(self, declared: topology.Bucket | topology.User) -> bool:
         shared = self._args.deployment
@@ -337,6 +379,17 @@ class Region(pulumi.ComponentResource):
 
     def _child_options(self) -> pulumi.ResourceOptions:
         return pulumi.ResourceOptions(parent=self)
+
+
+def _key_outputs(keys: UserKeys, index: int) -> dict[str, pulumi.Output[Any]]:
+    key = keys.access_keys.apply(lambda found: found[index] if index < len(found or ()) else {})
+    return {
+        "access_key_id": pulumi.Output.unsecret(key.apply(lambda one: one.get("access_key_id"))),
+        # An imported key has no secret.
+        "secret_access_key": pulumi.Output.secret(
+            key.apply(lambda one: one.get("secret_access_key"))
+        ),
+    }
 
 
 def _retained(opts: pulumi.ResourceOptions) -> pulumi.ResourceOptions:

@@ -1,9 +1,11 @@
 """`rucket:platform:AccessKey`: a user's access key. The resource ID is `USER/ACCESS_KEY_ID`.
 
-The key ID and the secret are derived from the region's root secret, the user name and the key's
-number. Recreating the key therefore yields the same pair and leaves no orphaned key behind. This
-matters after an interrupted run, or when data is retained from an earlier deployment. To rotate a
-key, use a different number.
+A new key is random. Releases before 0.3.0 derived each key from the root secret and the key's
+number, and such a key is adopted as long as the server has it.
+
+A region manages its users' keys with `UserKeys`, and declares this resource with `is_record`. The
+resource then creates nothing. It only passes on a key that was imported, or that an earlier release
+recorded in the state.
 """
 
 from __future__ import annotations
@@ -14,12 +16,13 @@ import hmac
 from typing import TYPE_CHECKING
 
 from rucket_platform.clients.admin import AccessKeyPair, AdminClient
-from rucket_platform.errors import AdminApiError, ResourceRefused, ServerUnreachable
+from rucket_platform.errors import ResourceRefused, ServerUnreachable
+from rucket_platform.provider.credentials import generated_pair
 from rucket_platform.provider.properties import UNKNOWN, Properties
 from rucket_platform.provider.resource_kind import Effect, ReadResult, changed, require_connection
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping
+    from collections.abc import Container, Mapping
 
     from rucket_platform.clients.connection import Connection
 
@@ -28,15 +31,19 @@ _SECRET_LENGTH = 40
 
 
 class AccessKeyKind:
-    """Access keys in the region that the provider instance is bound to."""
+    """Access keys in the region that the provider instance is bound to.
+
+    Args:
+        managed_ids: The IDs of the keys that a `UserKeys` resource has taken over.
+    """
 
     token = "rucket:platform:AccessKey"
     secrets = frozenset({"secret_access_key"})
-    inputs: Mapping[str, bool] = {"user": True, "number": True}
+    inputs: Mapping[str, bool] = {"user": True, "number": True, "is_record": False}
     desired: Mapping[str, object] = {}
 
-    def __init__(self, connection: Connection | None) -> None:
-        self._connection = connection
+    def __init__(self, connection: Connection | None, managed_ids: Container[str] = ()) -> None:
+        self._connection, self._managed_ids = connection, managed_ids
 
     def check(self, inputs: Properties) -> dict[str, str]:
         """Accept all inputs. Missing inputs are detected elsewhere."""
@@ -57,15 +64,18 @@ class AccessKeyKind:
 
     def create(self, inputs: Properties) -> tuple[str, Properties]:
         """Add the key to the user unless it already exists."""
+        if inputs.get("is_record"):
+            return f"{inputs['user']}/{inputs['number']}", dict(inputs)
         connection = require_connection(self._connection)
         admin = AdminClient(connection)
         user = inputs["user"]
-        key = _derive_key(connection, user, inputs["number"])
+        key = derive_key(connection, user, inputs["number"])
         record = admin.find_user(user)
         if record is None:
             raise ResourceRefused(f"cannot create an access key, because there is no user {user}")
         if key.access_key_id not in record.access_key_ids:
-            _add_key(admin, user, key)
+            key = AccessKeyPair(**generated_pair())
+            admin.create_access_key(user, key)
         return f"{user}/{key.access_key_id}", {
             **inputs,
             "access_key_id": key.access_key_id,
@@ -77,6 +87,8 @@ class AccessKeyKind:
 
         The server reveals a secret only at creation, so an imported key has no secret.
         """
+        if inputs.get("is_record"):
+            return ReadResult(state, inputs)
         user, access_key_id = _split(resource_id)
         try:
             record = AdminClient(require_connection(self._connection)).find_user(user)
@@ -99,21 +111,13 @@ class AccessKeyKind:
         """Delete the key."""
         del state
         user, access_key_id = _split(resource_id)
+        if access_key_id in self._managed_ids:
+            return
         admin = AdminClient(require_connection(self._connection))
         admin.delete_access_key(user, access_key_id)
 
 
-def _add_key(admin: AdminClient, user: str, key: AccessKeyPair) -> None:
-    try:
-        admin.create_access_key(user, key)
-    except AdminApiError:
-        # The same key may have just been replicated from another region.
-        record = admin.find_user(user)
-        if record is None or key.access_key_id not in record.access_key_ids:
-            raise
-
-
-def _derive_key(connection: Connection, user: str, number: int) -> AccessKeyPair:
+def derive_key(connection: Connection, user: str, number: int) -> AccessKeyPair:
     """Derive a key pair, skipping secrets that start with `-` and would be parsed as options.
 
     When a secret is skipped, its key ID is skipped too, because an earlier release may already have

@@ -30,7 +30,7 @@ from rucket_platform.substrates.node_files import NodeFiles, write_private
 from rucket_platform.topology import MEMBER_COUNT_MIN, DataRemoval
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping
+    from collections.abc import Callable, Mapping
 
 _ID_ALPHABET = string.ascii_uppercase + "234567"
 _ID_LENGTH = 20
@@ -43,7 +43,11 @@ _PAIR = ("access_key_id", "secret_access_key")
 
 
 class CredentialsKind:
-    """Manages the root credentials of a region."""
+    """Manages the root credentials of a region.
+
+    Args:
+        read_chart_secret: Returns the credentials in the Secret that `chart_secret` locates.
+    """
 
     token = "rucket:platform:Credentials"
     secrets = frozenset(
@@ -57,9 +61,16 @@ class CredentialsKind:
     inputs: Mapping[str, bool] = {
         "directory": True,
         "data": True,
-        **dict.fromkeys((*_GIVEN, *_SHARED, "members", "in_kubernetes", REGIONS), False),
+        **dict.fromkeys(
+            (*_GIVEN, *_SHARED, "members", "in_kubernetes", "chart_secret", REGIONS), False
+        ),
     }
     desired: Mapping[str, object] = {"stored": True}
+
+    def __init__(
+        self, read_chart_secret: Callable[[Properties], dict[str, str]] = lambda _: {}
+    ) -> None:
+        self._read_chart_secret = read_chart_secret
 
     def check(self, inputs: Properties) -> dict[str, str]:
         """Require the access key ID and the secret to be given together."""
@@ -92,7 +103,10 @@ class CredentialsKind:
 
         If there are none, generate a new key pair.
         """
-        return inputs["directory"], self._ensure({}, inputs)
+        # Volumes that another checkout kept cannot be read with a new cluster secret.
+        location = inputs.get("chart_secret")
+        kept = self._read_chart_secret(location) if location else {}
+        return inputs["directory"], self._ensure(kept, inputs)
 
     def read(self, resource_id: str, state: Properties, inputs: Properties) -> ReadResult | None:
         """Check whether the credentials file still matches the state."""
@@ -112,10 +126,10 @@ class CredentialsKind:
         return self._ensure(state, inputs)
 
     def delete(self, resource_id: str, state: Properties) -> None:
-        """Delete the credentials file unless the data is kept."""
+        """Delete the credentials file unless the data is kept, or a node still needs the file."""
         del resource_id
-        if state["data"] == DataRemoval.DELETE:
-            directory = Path(state["directory"])
+        directory = Path(state["directory"])
+        if state["data"] == DataRemoval.DELETE and not _nodes_with_data(directory):
             _file(directory).unlink(missing_ok=True)
             if directory.exists() and not any(directory.iterdir()):
                 directory.rmdir()

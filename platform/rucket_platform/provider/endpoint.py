@@ -27,7 +27,7 @@ class EndpointKind(ServiceKind[LoadBalancerPlan, _Observation]):
     compared = ("bind", "port", "regions", "release", "proxy_protocol")
     inputs: Mapping[str, bool] = {
         **dict.fromkeys(("directory", "bind", "port", "regions", "start_timeout_s"), True),
-        **dict.fromkeys(("stack", "host", "release", "proxy_protocol"), False),
+        **dict.fromkeys(("stack", "host", "release", "proxy_protocol", "owner"), False),
     }
 
     def preview(self, state: Properties, inputs: Properties) -> Properties:

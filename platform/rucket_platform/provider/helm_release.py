@@ -37,7 +37,7 @@ class HelmReleaseKind:
     secrets = frozenset({"secretKey", "clusterSecret", "secret"})
     inputs: Mapping[str, bool] = {
         **dict.fromkeys((*_REPLACING, *_IN_PLACE), True),
-        **dict.fromkeys(("context", "stack", "image"), False),
+        **dict.fromkeys(("context", "stack", "image", "owner"), False),
     }
     desired: Mapping[str, str] = {"status": NodeStatus.RUNNING.value}
 

@@ -26,6 +26,7 @@ class MonitoringKind(ServiceKind[MonitoringPlan, MonitoringView]):
     inputs: Mapping[str, bool] = {
         **dict.fromkeys(("stack", "directory", *compared, "start_timeout_s"), True),
         "host": False,
+        "owner": False,
         "alertmanagers": False,
     }
 

@@ -73,6 +73,7 @@ class NodeKind:
         **dict.fromkeys((*_REPLACING, *_RESTARTING, *_IN_PLACE), True),
         "sections": False,
         "image": False,
+        "owner": False,
         "release": False,
         **dict.fromkeys(CERTIFICATE, False),
     }

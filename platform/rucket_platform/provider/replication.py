@@ -113,10 +113,11 @@ class ReplicationKind:
         return self._ensure(state, inputs)
 
     def delete(self, resource_id: str, state: Properties) -> None:
-        """Delete the secrets file unless the data is kept."""
+        """Delete the secrets file unless the data is kept, or a node still needs the file."""
         del resource_id
-        if state["data"] == DataRemoval.DELETE:
-            _file(Path(state["directory"])).unlink(missing_ok=True)
+        directory = Path(state["directory"])
+        if state["data"] == DataRemoval.DELETE and not any(directory.glob("*/*/rucket.toml")):
+            _file(directory).unlink(missing_ok=True)
 
     def _removed_region(
         self, name: str, directory: Path, state: Properties, inputs: Properties

@@ -54,6 +54,7 @@ class NodeArgs:
     certificate_key: pulumi.Input[str] | None = None
     authority: pulumi.Input[str | None] | None = None
     release: str | None = None
+    owner: Mapping[str, Any] | None = None
 
 
 class Node(_Resource[NodeArgs]):
@@ -74,6 +75,8 @@ class CredentialsArgs:
         in_kubernetes: Whether the nodes run in Kubernetes. If so, `directory` holds only the
             credentials.
         regions_of_deployment: The names of all regions. See `provider/replication_shutdown.py`.
+        chart_secret: The `release`, `namespace`, `context` and name (`secret`) of the Kubernetes
+            Secret from which a new resource recovers existing credentials.
     """
 
     directory: str
@@ -85,6 +88,7 @@ class CredentialsArgs:
     shared_secret_access_key: pulumi.Input[str] | None = None
     in_kubernetes: bool | None = None
     regions_of_deployment: list[str] | None = None
+    chart_secret: Mapping[str, str | None] | None = None
 
 
 class Credentials(_Resource[CredentialsArgs]):
@@ -161,6 +165,7 @@ class HelmReleaseArgs:
     start_timeout_s: float
     stack: str | None = None
     image: str | None = None
+    owner: Mapping[str, Any] | None = None
 
 
 class HelmRelease(_Resource[HelmReleaseArgs]):
@@ -171,10 +176,27 @@ class HelmRelease(_Resource[HelmReleaseArgs]):
 
 
 @dataclass(frozen=True, slots=True)
+class IdentityArgs:
+    """The inputs of an `Identity`. See `provider/guards/identity.py`."""
+
+    stack: str
+    parent_types: pulumi.Input[str]
+
+
+class Identity(_Resource[IdentityArgs]):
+    """The random ID with which a deployment claims its hosts, directories and releases."""
+
+    deployment_id: pulumi.Output[str]
+    state_id: pulumi.Output[str]
+    former_parent_types: pulumi.Output[str]
+
+
+@dataclass(frozen=True, slots=True)
 class ChangeCheckArgs:
     """The data layout of each region. See `provider/guards/change_check.py`."""
 
     layouts: list[dict[str, Any]]
+    owner: Mapping[str, Any] | None = None
 
 
 class ChangeCheck(_Resource[ChangeCheckArgs]):
@@ -263,6 +285,7 @@ class HostNodeArgs:
     certificate_key: pulumi.Input[str] | None = None
     authority: pulumi.Input[str | None] | None = None
     root_disk_paths: list[str] | None = None
+    owner: Mapping[str, Any] | None = None
 
 
 class HostNode(_Resource[HostNodeArgs]):
@@ -293,6 +316,7 @@ class EndpointArgs:
     host: Mapping[str, Any] | None = None
     release: str | None = None
     proxy_protocol: list[str] | None = None
+    owner: Mapping[str, Any] | None = None
 
 
 class Endpoint(_Resource[EndpointArgs]):
@@ -320,6 +344,7 @@ class MonitoringArgs:
     start_timeout_s: float
     host: Mapping[str, Any] | None = None
     alertmanagers: list[str] | None = None
+    owner: Mapping[str, Any] | None = None
 
 
 class Monitoring(_Resource[MonitoringArgs]):
@@ -400,6 +425,7 @@ class IamUserArgs:
     policies: list[str] | None = None
     boundary: str | None = None
     tags: Mapping[str, str] | None = None
+    layouts: list[dict[str, Any]] | None = None
 
 
 class IamUser(_Resource[IamUserArgs]):
@@ -476,13 +502,50 @@ class OidcProvider(_Resource[OidcProviderArgs]):
     arn: pulumi.Output[str]
 
 
+@dataclass(frozen=True, slots=True)
+class UserKeysArgs:
+    """The inputs of `UserKeys`. See `provider/user_keys.py`."""
+
+    user: str
+    key_count: int
+    inherited: list[dict[str, Any]]
+    shared: pulumi.Input[list[dict[str, str]]] | None
+    layouts: list[dict[str, Any]]
+
+
+class UserKeys(_Resource[UserKeysArgs]):
+    """The access keys of a user with a separate account, oldest first."""
+
+    access_keys: pulumi.Output[list[dict[str, str]]]
+
+
+@dataclass(frozen=True, slots=True)
+class KeyBackupArgs:
+    """The inputs of a `KeyBackup`. See `provider/guards/key_backup.py`."""
+
+    layouts: list[dict[str, Any]]
+    users: Mapping[str, Any]
+
+
+class KeyBackup(_Resource[KeyBackupArgs]):
+    """The copy of a region's access keys that survives `down` with `data: keep`."""
+
+
 class AccessKey(pulumi.CustomResource):
     """A user's access key."""
 
     access_key_id: pulumi.Output[str]
     secret_access_key: pulumi.Output[str]
 
-    def __init__(self, name: str, user: str, number: int, opts: pulumi.ResourceOptions) -> None:
+    def __init__(
+        self,
+        name: str,
+        user: str,
+        number: int,
+        opts: pulumi.ResourceOptions,
+        *,
+        is_record: bool = False,
+    ) -> None:
         computed = dict.fromkeys(("access_key_id", "secret_access_key"))
-        properties = {"user": user, "number": number, **computed}
+        properties = {"user": user, "number": number, "is_record": is_record or None, **computed}
         super().__init__("rucket:platform:AccessKey", name, properties, opts)

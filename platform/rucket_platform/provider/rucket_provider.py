@@ -8,6 +8,8 @@ buckets, users and access keys.
 from __future__ import annotations
 
 import asyncio
+from contextlib import suppress
+from functools import partial
 from typing import TYPE_CHECKING
 
 from pulumi.provider.experimental.provider import (
@@ -32,8 +34,10 @@ from pulumi.provider.experimental.provider import (
     UpdateResponse,
 )
 
+from rucket_platform.clients.admin import AdminClient
 from rucket_platform.clients.connection import Connection
-from rucket_platform.errors import ResourceRefused
+from rucket_platform.errors import AdminApiError, ResourceRefused, ServerUnreachable
+from rucket_platform.hosts.agent import layout
 from rucket_platform.hosts.nodes import HostNodes
 from rucket_platform.hosts.restart_lock import RestartLock
 from rucket_platform.provider.access_key import AccessKeyKind
@@ -41,13 +45,18 @@ from rucket_platform.provider.bucket import BucketKind
 from rucket_platform.provider.certificates import CertificatesKind
 from rucket_platform.provider.credentials import CredentialsKind
 from rucket_platform.provider.endpoint import EndpointKind, LoadBalancers
+from rucket_platform.provider.guards import ownership
 from rucket_platform.provider.guards.change_check import (
     ChangeCheckKind,
     RemovalGuardKind,
     layouts_of,
 )
 from rucket_platform.provider.guards.data_guard import DataGuard
+from rucket_platform.provider.guards.identity import IdentityKind
+from rucket_platform.provider.guards.key_backup import KeyBackupKind, SavedKeys
+from rucket_platform.provider.guards.ownership import OWNER, Placement
 from rucket_platform.provider.guards.region_layout import RegionLayout
+from rucket_platform.provider.guards.sites import credentials_in_kubernetes
 from rucket_platform.provider.helm_release import HelmReleaseKind
 from rucket_platform.provider.hosts.host_check import HostCheckKind
 from rucket_platform.provider.hosts.host_node import HostNodeKind
@@ -59,18 +68,30 @@ from rucket_platform.provider.iam.role import IamRoleKind
 from rucket_platform.provider.iam.user import IamUserKind
 from rucket_platform.provider.monitoring import MonitoringKind, MonitoringServices
 from rucket_platform.provider.node import NodeKind
-from rucket_platform.provider.properties import UNKNOWN, from_engine, is_unknown, to_engine
+from rucket_platform.provider.properties import (
+    UNKNOWN,
+    Properties,
+    from_engine,
+    is_unknown,
+    to_engine,
+)
+from rucket_platform.provider.region_removal import lost_regions
 from rucket_platform.provider.replication import ReplicationKind
 from rucket_platform.provider.replication_shutdown import check_replication_shutdown
 from rucket_platform.provider.resource_kind import (
     Effect,
     PartialCreateError,
+    ReadResult,
     ResourceKind,
     check_input_keys,
+    require_connection,
 )
 from rucket_platform.provider.schema import schema
 from rucket_platform.provider.user import UserKind
+from rucket_platform.provider.user_keys import UserKeysKind
+from rucket_platform.settings_file.cluster_section import CLUSTER
 from rucket_platform.substrates.helm_releases import HelmReleases
+from rucket_platform.substrates.substrate import NodeStatus
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
@@ -83,6 +104,10 @@ _LAYOUTS = {
     NodeKind.token: RegionLayout.from_node,
     HostNodeKind.token: RegionLayout.from_node,
     HelmReleaseKind.token: RegionLayout.from_release,
+}
+_SERVICE_DIRECTORIES = {
+    EndpointKind.token: layout.LOAD_BALANCER,
+    MonitoringKind.token: layout.MONITORING,
 }
 _DIFF_KINDS = {
     (Effect.UPDATE, True, True): PropertyDiffKind.UPDATE,
@@ -99,14 +124,20 @@ class RucketProvider(Provider):
 
     def __init__(self, substrate: Substrate) -> None:
         self._substrate = substrate
+        self._connection: Connection | None = None
         self._guard = DataGuard(HelmReleases())
         self._kinds = _by_token(_kinds(substrate, self._guard, None))
-        # The URNs and IDs that the program still declares. `pulumi up --replace` creates first,
+        # The resources that the program still declares. `pulumi up --replace` creates first,
         # which adopts the existing resource. It then deletes the old record with the same ID, in
         # this run or a later one, and that deletion must leave the resource alone.
+        # The same applies to a second record under another parent.
         self._in_use: set[tuple[str, str]] = set()
         # A refresh also diffs the resources that are about to be removed, but does not check them.
         self._declared: set[str] = set()
+        # The URNs of the resources whose claims are missing or out of date.
+        self._unclaimed: set[str] = set()
+        # The URNs of the resources that disappeared with their region's data.
+        self._lost: set[str] = set()
 
     async def get_schema(self, request: GetSchemaRequest) -> GetSchemaResponse:
         """Return the schema, which commands such as `pulumi import` need."""
@@ -126,6 +157,7 @@ class RucketProvider(Provider):
                 other_endpoints=tuple(str(args.get("other_endpoints") or "").split()),
                 authority=args.get("authority"),
             )
+            self._connection = connection
             self._kinds = _by_token(_kinds(self._substrate, self._guard, connection))
         return ConfigureResponse(accept_secrets=True, supports_preview=True)
 
@@ -139,9 +171,10 @@ class RucketProvider(Provider):
             or kind.check(inputs)
             or check_replication_shutdown(from_engine(request.old_inputs), inputs)
         )
-        if not errors and kind.token == ChangeCheckKind.token:
-            before = layouts_of(from_engine(request.old_inputs))
-            await asyncio.to_thread(self._guard.check_deployment, before, layouts_of(inputs))
+        if not errors:
+            await asyncio.to_thread(
+                self._check_safety, request.urn, kind, from_engine(request.old_inputs), inputs
+            )
         return CheckResponse(
             inputs=to_engine(inputs, kind.secrets),
             failures=[CheckFailure(key, reason) for key, reason in errors.items()],
@@ -157,15 +190,27 @@ class RucketProvider(Provider):
             # An input that a preview does not know yet is checked by `up`.
             known = inputs | {key: state.get(key) for key in inputs if inputs[key] == UNKNOWN}
             await asyncio.to_thread(self._guard.check_resource, layout_of(state), layout_of(known))
+        if request.urn in self._declared and await asyncio.to_thread(
+            self._was_lost, kind, request.resource_id, state
+        ):
+            self._lost.add(request.urn)
         effects = {
             key: effect
             for key, effect in kind.diff(state, inputs).items()
             if key not in request.ignore_changes
         }
+        if (
+            OWNER in inputs
+            and _placement(kind, inputs)
+            and (request.urn in self._unclaimed or state.get(OWNER) != inputs[OWNER])
+        ):
+            effects[OWNER] = Effect.UPDATE
+        if request.urn in self._lost:
+            effects.setdefault(next(iter(kind.inputs)), Effect.UPDATE)
         if Effect.REPLACE in effects.values():
-            self._in_use.discard((request.urn, request.resource_id))
+            self._in_use.discard(_key(request.urn, request.resource_id))
         elif request.urn in self._declared:
-            self._in_use.add((request.urn, request.resource_id))
+            self._in_use.add(_key(request.urn, request.resource_id))
         return DiffResponse(
             changes=bool(effects),
             diffs=sorted(effects),
@@ -187,18 +232,18 @@ class RucketProvider(Provider):
         if request.preview:
             return CreateResponse("", to_engine(kind.preview({}, inputs), kind.secrets))
         try:
-            resource_id, state = await asyncio.to_thread(kind.create, inputs)
+            resource_id, state = await asyncio.to_thread(_create, kind, inputs)
         except PartialCreateError as error:
             error.state = to_engine(error.state, kind.secrets)  # The servicer sends this state.
             raise
-        self._in_use.add((request.urn, resource_id))
+        self._in_use.add(_key(request.urn, resource_id))
         return CreateResponse(resource_id, to_engine(state, kind.secrets))
 
     async def read(self, request: ReadRequest) -> ReadResponse:
         """Read a resource for a refresh or an import."""
         kind = self._kind(request.type)
         state, inputs = from_engine(request.properties), from_engine(request.inputs)
-        found = await asyncio.to_thread(kind.read, request.resource_id, state, inputs)
+        found = await asyncio.to_thread(_read, kind, request.resource_id, state, inputs)
         if found is None:
             # An empty ID reports that the resource no longer exists.
             return ReadResponse("")
@@ -214,19 +259,60 @@ class RucketProvider(Provider):
         state, inputs = from_engine(request.olds), from_engine(request.news)
         if request.preview:
             new_state = kind.preview(state, inputs)
+        elif request.urn in self._lost:
+            _, new_state = await asyncio.to_thread(kind.create, inputs)
         else:
-            new_state = await asyncio.to_thread(kind.update, request.resource_id, state, inputs)
+            new_state = await asyncio.to_thread(_update, kind, request.resource_id, state, inputs)
         return UpdateResponse(to_engine(new_state, kind.secrets))
 
     async def delete(self, request: DeleteRequest) -> None:
         """Remove a resource, unless its replacement has adopted it."""
-        if (request.urn, request.resource_id) in self._in_use:
+        if _key(request.urn, request.resource_id) in self._in_use:
             return
         kind = self._kind(request.type)
         state, layout_of = from_engine(request.properties), _LAYOUTS.get(kind.token)
         if layout_of is not None:
             await asyncio.to_thread(self._guard.check_deletion, layout_of(state), state.get("node"))
-        await asyncio.to_thread(kind.delete, request.resource_id, state)
+        delete, placement = (
+            partial(kind.delete, request.resource_id, state),
+            _placement(kind, state),
+        )
+        if placement is None:
+            await asyncio.to_thread(delete)
+        else:
+            stack, project = request.urn.removeprefix("urn:pulumi:").split("::")[:2]
+            await asyncio.to_thread(
+                ownership.delete_if_owned, placement, f"{project}/{stack}", delete
+            )
+
+    def _check_safety(
+        self, urn: str, kind: ResourceKind, old: Properties, inputs: Properties
+    ) -> None:
+        if kind.token == ChangeCheckKind.token:
+            before, after = layouts_of(old), layouts_of(inputs)
+            if OWNER in inputs:
+                ownership.check_claims(before, after, inputs[OWNER])
+            self._guard.check_deployment(before, after)
+        elif kind.token == HostSecretsKind.token and inputs["section"] == CLUSTER and not old:
+            ownership.check_new_region(RegionLayout.from_host_secrets(inputs))
+        elif (new := _placement(kind, inputs)) and ownership.check_placement(
+            _placement(kind, old), new
+        ):
+            self._unclaimed.add(urn)
+
+    def _was_lost(self, kind: ResourceKind, resource_id: str, state: Properties) -> bool:
+        """Whether a bucket, user or key is missing from a region that this run has recreated.
+
+        The refresh could not detect this, because the region was down.
+        """
+        if self._connection is None or not lost_regions() or kind.token == AccessKeyKind.token:
+            return False
+        with suppress(AdminApiError, ServerUnreachable):
+            status = AdminClient(require_connection(self._connection)).geo_status()
+            if status.is_joined and len(lost_regions()) <= len(status.peers):
+                return False  # A surviving region restores the resource.
+        found = kind.read(resource_id, state, state)
+        return found is None or (bool(state.get("access_keys")) and not found.state["access_keys"])
 
     def _kind(self, types: str) -> ResourceKind:
         # A URN lists the types of all parents, followed by the resource's own type.
@@ -237,14 +323,58 @@ class RucketProvider(Provider):
             raise ResourceRefused(f"this provider has no resource type {token}") from None
 
 
+def _key(urn: str, resource_id: str) -> tuple[str, str]:
+    """Identify a resource by its type, name and ID, regardless of its parents."""
+    _, _, types, name = urn.split("::", 3)
+    return f"{types.rpartition('$')[2]}::{name}", resource_id
+
+
+def _placement(kind: ResourceKind, values: Properties) -> Placement | None:
+    # A preview does not know a release's chart values until its credentials exist.
+    if not values or values.get("values") == UNKNOWN:
+        return None
+    if kind.token in _LAYOUTS:
+        return Placement.of_node(_LAYOUTS[kind.token](values), values)
+    if kind.token in _SERVICE_DIRECTORIES:
+        return Placement.of_service(str(_SERVICE_DIRECTORIES[kind.token]), values)
+    return None
+
+
+def _create(kind: ResourceKind, inputs: Properties) -> tuple[str, Properties]:
+    with ownership.claimed(None, _placement(kind, inputs)):
+        return kind.create(inputs)
+
+
+def _read(
+    kind: ResourceKind, resource_id: str, state: Properties, inputs: Properties
+) -> ReadResult | None:
+    found, layout_of = kind.read(resource_id, state, inputs), _LAYOUTS.get(kind.token)
+    if found is None and state and layout_of and not ownership.has_data_anywhere(layout_of(state)):
+        # If the state forgot the region, the next `up` would recreate the region without its data.
+        return ReadResult({**state, "status": NodeStatus.ABSENT.value}, inputs)
+    return found
+
+
+def _update(
+    kind: ResourceKind, resource_id: str, state: Properties, inputs: Properties
+) -> Properties:
+    placement = _placement(kind, inputs)
+    with ownership.claimed(_placement(kind, state), placement):
+        if placement is None or placement.owner is None or kind.diff(state, inputs):
+            return kind.update(resource_id, state, inputs)
+        return {**state, OWNER: placement.owner}
+
+
 def _kinds(
     substrate: Substrate, guard: DataGuard, connection: Connection | None
 ) -> tuple[ResourceKind, ...]:
     nodes, releases = NodeKind(substrate, guard.may_start_empty), HelmReleases()
     restarts = RestartLock()
+    saved_keys = SavedKeys()
+    managed_key_ids: set[str] = set()
     return (
         nodes,
-        CredentialsKind(),
+        CredentialsKind(credentials_in_kubernetes),
         CertificatesKind(),
         ReplicationKind(nodes, releases),
         EndpointKind(LoadBalancers()),
@@ -253,16 +383,19 @@ def _kinds(
         HostCheckKind(),
         HostSecretsKind(releases),
         HostNodeKind(HostNodes(restarts), guard.may_start_empty),
+        IdentityKind(),
         ChangeCheckKind(),
         RemovalGuardKind(),
         BucketKind(connection),
         UserKind(connection),
-        IamUserKind(connection),
+        IamUserKind(connection, saved_keys.of),
         IamGroupKind(connection),
         IamPolicyKind(connection),
         IamRoleKind(connection),
         OidcProviderKind(connection),
-        AccessKeyKind(connection),
+        AccessKeyKind(connection, managed_key_ids),
+        UserKeysKind(connection, saved_keys.of, managed_key_ids),
+        KeyBackupKind(),
     )
 
 

@@ -21,6 +21,7 @@ _TEXT = {"type": "string"}
 _TYPES: dict[str, dict[str, object]] = {
     **dict.fromkeys(BUCKET_SETTINGS, _ANY),
     "alertmanagers": {"type": "array", "items": _TEXT},
+    "chart_secret": {"type": "object", "additionalProperties": _TEXT},
     "client_ids": {"type": "array", "items": _TEXT},
     "command": {"type": "array", "items": _TEXT},
     "document": _ANY,
@@ -29,6 +30,8 @@ _TYPES: dict[str, dict[str, object]] = {
     "host": {"type": "object", "additionalProperties": _ANY},
     "hosts": {"type": "object", "additionalProperties": _ANY},
     "in_kubernetes": {"type": "boolean"},
+    "inherited": {"type": "array", "items": _ANY},
+    "is_record": {"type": "boolean"},
     "key_count": {"type": "integer"},
     "layouts": {"type": "array", "items": _ANY},
     "max_session_s": {"type": "integer"},
@@ -38,6 +41,7 @@ _TYPES: dict[str, dict[str, object]] = {
     "names": {"type": "object", "additionalProperties": _ANY},
     "nodes": {"type": "array", "items": _ANY},
     "number": {"type": "integer"},
+    "owner": {"type": "object", "additionalProperties": _TEXT},
     "policies": {"type": "array", "items": _TEXT},
     "port": {"type": "integer"},
     "proxy_protocol": {"type": "array", "items": _TEXT},
@@ -45,9 +49,11 @@ _TYPES: dict[str, dict[str, object]] = {
     "root_disk_paths": {"type": "array", "items": _TEXT},
     "scraped": {"type": "array", "items": _TEXT},
     "sections": {"type": "object", "additionalProperties": _ANY},
+    "shared": {"type": "array", "items": _ANY},
     "start_timeout_s": {"type": "number"},
     "thumbprints": {"type": "array", "items": _TEXT},
     "trust_policy": _ANY,
+    "users": {"type": "object", "additionalProperties": _ANY},
     "values": {"type": "object", "additionalProperties": _ANY},
 }
 

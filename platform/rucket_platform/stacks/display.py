@@ -42,7 +42,7 @@ _KINDS = {
     "rucket:platform:Monitoring": "monitoring",
     "rucket:platform:Bucket": "bucket",
     "rucket:platform:User": "user",
-    "rucket:platform:AccessKey": "access key",
+    "rucket:platform:UserKeys": "access keys of",
     "rucket:platform:IamUser": "IAM user",
     "rucket:platform:IamGroup": "IAM group",
     "rucket:platform:IamRole": "IAM role",

@@ -91,7 +91,6 @@ def _declare(
     names: Sequence[pulumi.Input[str]],
     opts: pulumi.ResourceOptions | None,
 ) -> Deployment:
-    # Hosts record this name as their owner, so two stacks cannot take over each other's nodes.
     return Deployment(
         pulumi.get_stack(),
         DeploymentArgs(

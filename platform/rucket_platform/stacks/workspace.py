@@ -231,8 +231,8 @@ def prepare(workspace: Workspace) -> None:
         raise StackError(
             f"{workspace.passphrase_file} is missing, so the stack's secrets can't be read. "
             "Restore the file. If the file is lost, stop the running nodes, delete the Pulumi "
-            f"state directory {workspace.backend}, and run `up`. The nodes keep their data and "
-            "credentials."
+            f"state directory {workspace.backend}, and run `up` with the regions listed in "
+            "RUCKET_ADOPT_REGIONS. The nodes keep their data and credentials."
         )
     write_private(workspace.passphrase_file, secrets.token_urlsafe(_PASSPHRASE_BYTES) + "\n")
 

@@ -8,6 +8,8 @@
 /etc/rucket/                 mode 0750
 ├── rucket.toml              the server's settings, mode 0600
 ├── node.json                the stack, region and node that own this host
+├── rucket-deployment.json   the ID of the deployment that owns this host
+├── access-keys.json         the keys of the declared users, mode 0600
 ├── mounts.json              the mount point of each directory that the node writes to
 ├── check-mounts             checks these mount points before each start
 ├── volumes, data_dir        the directories to mount into the container

@@ -11,6 +11,7 @@ from rucket_platform.hosts.agent import (
     releases,
     server,
     services,
+    sites,
 )
 from rucket_platform.hosts.agent.dispatch import Route, serve
 
@@ -28,6 +29,10 @@ ROUTES = (
     Route(messages.INSPECT_DISKS, disks.inspect),
     Route(messages.RETIRE_DISKS, disks.retire),
     Route(messages.ERASE_DISKS, disks.erase),
+    Route(messages.INSPECT_SITE, sites.inspect_site),
+    Route(messages.WRITE_CLAIM, sites.write_claim),
+    Route(messages.READ_KEYS, sites.read_keys),
+    Route(messages.WRITE_KEYS, sites.write_keys),
     Route(messages.PROXY_REQUEST, server.proxy_request),
     Route(messages.INSTALL_CERTIFICATE, certificates.install_certificate),
     Route(messages.START_SERVICES, services.start),

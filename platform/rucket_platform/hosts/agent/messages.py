@@ -8,6 +8,8 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, Generic, Literal, NotRequired, TypedDict, TypeVar
 
+from rucket_platform.substrates.site_files import Claim, Finding
+
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
@@ -249,6 +251,27 @@ class DiskContents(TypedDict):
     contents: dict[str, str]
 
 
+class SiteRequest(TypedDict):
+    """The directories of a node, or of a service if `owner` is None."""
+
+    owner: Owner | None
+    directory: str
+    data_dir: str | None
+
+
+class ClaimRequest(SiteRequest):
+    """A request to replace the claims `expected` with `claim`, or with no claim."""
+
+    claim: Claim | None
+    expected: list[Claim]
+
+
+class KeysRequest(SiteRequest):
+    """A request to save the access keys of the declared users."""
+
+    document: dict[str, Any]
+
+
 class ListenRequest(TypedDict):
     """The ports to listen on."""
 
@@ -338,6 +361,10 @@ REMOVE = Operation[RemoveRequest, Empty]("remove")
 INSPECT_DISKS = Operation[DisksRequest, DiskContents]("inspect_disks", is_read_only=True)
 RETIRE_DISKS = Operation[DisksRequest, Empty]("retire_disks")
 ERASE_DISKS = Operation[EraseDisksRequest, Empty]("erase_disks")
+INSPECT_SITE = Operation[SiteRequest, Finding]("inspect_site", is_read_only=True)
+WRITE_CLAIM = Operation[ClaimRequest, Empty]("write_claim")
+READ_KEYS = Operation[SiteRequest, dict[str, Any]]("read_keys", is_read_only=True)
+WRITE_KEYS = Operation[KeysRequest, Empty]("write_keys")
 START_SERVICES = Operation[StartServicesRequest, ServiceStates]("start_services")
 OBSERVE_SERVICES = Operation[ObserveServicesRequest, ServiceStates](
     "observe_services", is_read_only=True

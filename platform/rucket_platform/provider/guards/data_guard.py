@@ -64,7 +64,9 @@ class DataGuard:
         for old in before:
             deployed = DeployedRegion(old, self._releases)
             try:
-                if old.name in declared:
+                if after and old.stack != after[0].stack and deployed.exists:
+                    refusals.append(_rename_refusal(old))
+                elif old.name in declared:
                     self._check_region(old, declared[old.name], deployed)
                     _check_membership(old, declared[old.name], deployed)
                     _check_buckets(old, declared[old.name], after)
@@ -227,6 +229,13 @@ def _check_identities(old: RegionLayout, regions: Sequence[RegionLayout]) -> Non
                 f"The change would move these IAM resources to region {region.name}: "
                 f"{', '.join(moved)}.",
             )
+
+
+def _rename_refusal(old: RegionLayout) -> str:
+    return (
+        f"Region {old.name} was deployed under the stack name {old.stack}, which determines where "
+        f"its files are. Restore the name with `pulumi stack rename {old.stack}`."
+    )
 
 
 def _refusal(region: RegionLayout, row: Change, advice: str) -> ResourceRefused:

@@ -88,6 +88,14 @@ class RegionLayout:
             volumes=volume_values(values["region"], chart),
         )
 
+    @classmethod
+    def from_host_secrets(cls, values: Mapping[str, Any]) -> RegionLayout:
+        """Build a layout with only the hosts, from the inputs of a region's `HostSecrets`."""
+        hosts = {node["node"]: node["host"] for node in values["nodes"]}
+        return cls(
+            values["nodes"][0]["region"], "", values["stack"], nodes=list(hosts), hosts=hosts
+        )
+
     @property
     def release(self) -> ReleasePlan:
         """The region's Helm release, without chart values."""

@@ -58,6 +58,7 @@ class HostNodeKind:
     inputs: Mapping[str, bool] = {
         **dict.fromkeys(("stack", *_REPLACING, *_RESTARTING, *_IN_PLACE), True),
         "sections": False,
+        "owner": False,
         "root_disk_paths": False,
         **dict.fromkeys(CERTIFICATE, False),
     }

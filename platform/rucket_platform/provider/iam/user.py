@@ -1,8 +1,9 @@
 """`rucket:platform:IamUser`: a user in the root account, with a policy and access keys.
 
 The resource's ID is the user's name. The server generates the keys and reveals each secret only
-once, so the stack's state is the only record of them. The resource owns all of the user's keys and
-deletes any key that is not recorded in the state, such as one left by an interrupted update.
+once, so the stack's state and its `KeyBackup` are the only records of them. The resource owns all
+of the user's keys and deletes any key that is not recorded, such as one left by an interrupted
+update.
 
 Attachments, the boundary and tags are managed only if they are declared, or were declared at the
 last update. Otherwise, any values that were set manually are left unchanged.
@@ -22,7 +23,7 @@ from rucket_platform.provider.resource_kind import Effect, ReadResult, changed, 
 from rucket_platform.topology import IAM_PATH
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping
+    from collections.abc import Callable, Mapping
 
     from rucket_platform.clients.connection import Connection
     from rucket_platform.clients.iam import IamUserRecord
@@ -39,12 +40,17 @@ class IamUserKind:
         "user": True,
         "policy": False,
         "key_count": True,
+        "layouts": False,
         **dict.fromkeys(_OPTIONAL, False),
     }
     desired: Mapping[str, object] = {}
 
-    def __init__(self, connection: Connection | None) -> None:
-        self._connection = connection
+    def __init__(
+        self,
+        connection: Connection | None,
+        saved_keys: Callable[[Properties], list[dict[str, str]]] = lambda _: [],
+    ) -> None:
+        self._connection, self._saved_keys = connection, saved_keys
 
     def check(self, inputs: Properties) -> dict[str, str]:
         """Accept all inputs, because they were already validated as part of the topology."""
@@ -105,6 +111,8 @@ class IamUserKind:
                 "IAM user", resource_id, stored_name, is_managed=record.path == IAM_PATH
             )
             _apply(iam, record, inputs, _declared(state) | _declared(inputs))
+            if record.access_key_ids and not state:
+                state = {"access_keys": self._saved_keys(inputs)}
             keys = _known_keys(state, record)[-count:] if count else []
             for access_key_id in {*record.access_key_ids} - {key["access_key_id"] for key in keys}:
                 iam.delete_access_key(resource_id, access_key_id)

@@ -1,0 +1,48 @@
+"""Declares a deployment's identity, and keeps its resources when it gets another parent."""
+
+from __future__ import annotations
+
+from typing import Any
+
+import pulumi
+
+from rucket_platform.provider.resources import Identity, IdentityArgs
+
+DEPLOYMENT_TYPE = "rucket:platform:Deployment"
+_ROOT_TYPE = "pulumi:pulumi:Stack"
+
+
+def stable_name(deployment: str, role: str) -> str:
+    """Return a resource name that stays the same after `pulumi stack rename`."""
+    return role if deployment == pulumi.get_stack() else f"{deployment}-{role}"
+
+
+def declare_identity(
+    name: str, opts: pulumi.ResourceOptions | None
+) -> tuple[dict[str, Any], pulumi.ResourceOptions]:
+    """Return the `owner` input for a deployment's resources, and the component's options.
+
+    The options include an alias for the URN that the component had before its parent changed.
+    """
+    project, stack = pulumi.get_project(), pulumi.get_stack()
+    parent = None if opts is None else opts.parent
+    parent_types: pulumi.Input[str] = "" if parent is None else parent.urn.apply(_type_prefix)
+    identity = Identity(
+        stable_name(name, "identity"),
+        IdentityArgs(f"{pulumi.get_organization()}/{project}/{stack}", parent_types),
+        pulumi.ResourceOptions(),
+    )
+    former_urn = identity.former_parent_types.apply(
+        lambda types: f"urn:pulumi:{stack}::{project}::{types or ''}{DEPLOYMENT_TYPE}::{name}"
+    )
+    owner = {
+        "deployment": identity.deployment_id,
+        "state": identity.state_id,
+        "title": f"{project}/{stack}",
+    }
+    return owner, pulumi.ResourceOptions.merge(opts, pulumi.ResourceOptions(aliases=[former_urn]))
+
+
+def _type_prefix(parent_urn: str) -> str:
+    types = parent_urn.split("::")[2]
+    return "" if types == _ROOT_TYPE else f"{types}$"

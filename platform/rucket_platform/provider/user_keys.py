@@ -1,0 +1,145 @@
+"""`rucket:platform:UserKeys`: the access keys of a user with a separate account.
+
+New keys are random, and surplus keys are deleted oldest first. A key that the server no longer has
+is replaced with a new key. Keys that the stack did not create are left unchanged.
+"""
+
+from __future__ import annotations
+
+import logging
+from dataclasses import asdict
+from typing import TYPE_CHECKING
+
+from rucket_platform.clients.admin import AccessKeyPair, AdminClient
+from rucket_platform.errors import ResourceRefused, ServerUnreachable
+from rucket_platform.provider.access_key import derive_key
+from rucket_platform.provider.credentials import generated_pair
+from rucket_platform.provider.properties import UNKNOWN, Properties
+from rucket_platform.provider.resource_kind import Effect, ReadResult, changed, require_connection
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Iterable, Mapping
+
+    from rucket_platform.clients.connection import Connection
+
+_Key = dict[str, str]
+
+_logger = logging.getLogger(__name__)
+
+
+class UserKeysKind:
+    """Keeps `key_count` access keys for a user. The output `access_keys` lists them oldest first.
+
+    `inherited` lists the keys that were imported, or that an earlier release created. `shared`
+    lists the keys of another replicating region that declares the same user.
+
+    Args:
+        saved_keys: Returns the keys that an earlier deployment saved.
+        managed_ids: Receives the IDs of the keys that these resources manage.
+    """
+
+    token = "rucket:platform:UserKeys"
+    secrets = frozenset({"secret_access_key"})
+    inputs: Mapping[str, bool] = {
+        "user": True,
+        "key_count": True,
+        **dict.fromkeys(("inherited", "shared", "layouts"), False),
+    }
+    desired: Mapping[str, object] = {}
+
+    def __init__(
+        self,
+        connection: Connection | None,
+        saved_keys: Callable[[Properties], list[_Key]],
+        managed_ids: set[str],
+    ) -> None:
+        self._connection, self._saved_keys, self._managed_ids = connection, saved_keys, managed_ids
+
+    def check(self, inputs: Properties) -> dict[str, str]:
+        """Accept all inputs, because they were already validated as part of the topology."""
+        del inputs
+        return {}
+
+    def diff(self, state: Properties, inputs: Properties) -> dict[str, Effect]:
+        """Replace the keys if the user changes, and update everything else in place."""
+        self._managed_ids.update(_ids(state["access_keys"]))
+        effects = dict.fromkeys(changed(("key_count", "shared"), state, inputs), Effect.UPDATE)
+        return effects | dict.fromkeys(changed(("user",), state, inputs), Effect.REPLACE)
+
+    def preview(self, state: Properties, inputs: Properties) -> Properties:
+        """Predict the state. The keys are unknown until the server has been queried."""
+        del state
+        return {**inputs, "access_keys": UNKNOWN}
+
+    def create(self, inputs: Properties) -> tuple[str, Properties]:
+        """Recover the keys of an earlier deployment that are still valid, and create the rest."""
+        return inputs["user"], self.update(inputs["user"], {}, inputs)
+
+    def read(self, resource_id: str, state: Properties, inputs: Properties) -> ReadResult | None:
+        """Forget the keys that were revoked. If the region is down, keep the recorded state."""
+        if not state:
+            raise ResourceRefused("Import each key as a rucket:platform:AccessKey instead.")
+        try:
+            record = AdminClient(require_connection(self._connection)).find_user(resource_id)
+        except ServerUnreachable:
+            return ReadResult(state, inputs)
+        if record is None:
+            return None
+        keys = _existing(state["access_keys"], record.access_key_ids)
+        return ReadResult({**state, "access_keys": keys, "key_count": len(keys)}, inputs)
+
+    def update(self, resource_id: str, state: Properties, inputs: Properties) -> Properties:
+        """Create or delete keys until the user has the declared number."""
+        connection, count = require_connection(self._connection), inputs["key_count"]
+        admin = AdminClient(connection)
+        record = admin.find_user(resource_id)
+        if record is None:
+            raise ResourceRefused(
+                f"cannot create an access key, because there is no user {resource_id}"
+            )
+        existing, shared = record.access_key_ids, inputs.get("shared")
+        known = [*state.get("access_keys", ()), *inputs.get("inherited", ())]
+        if existing and not state:
+            numbers = range(1, count + len(existing) + 1)
+            derived = [asdict(derive_key(connection, resource_id, number)) for number in numbers]
+            known = [*self._saved_keys(inputs), *known, *derived]
+        keys = _existing(known, existing)
+        # A key that the other region has just deleted may still exist here.
+        own_ids = _ids(keys) - _ids([*(shared or ()), *state.get("shared", ())])
+        if shared is not None and not own_ids and admin.geo_status().is_joined:
+            keys = shared[:count]
+        else:
+            unknown = sorted(set(existing) - _ids(keys))
+            if unknown and len(keys) < count:
+                _logger.warning(
+                    "User %s also has access keys that the stack does not manage: %s. Delete any "
+                    "that you no longer need with `rucket admin access-key delete`.",
+                    resource_id,
+                    ", ".join(unknown),
+                )
+            while len(keys) > count:
+                admin.delete_access_key(resource_id, keys.pop(0)["access_key_id"])
+            while len(keys) < count:
+                keys.append(generated_pair())
+                admin.create_access_key(resource_id, AccessKeyPair(**keys[-1]))
+        self._managed_ids.update(_ids(keys))
+        return {**inputs, "access_keys": keys}
+
+    def delete(self, resource_id: str, state: Properties) -> None:
+        """Delete the keys."""
+        admin = AdminClient(require_connection(self._connection))
+        for access_key_id in _ids(state["access_keys"]):
+            admin.delete_access_key(resource_id, access_key_id)
+
+
+def _ids(keys: Iterable[_Key]) -> set[str]:
+    return {key["access_key_id"] for key in keys}
+
+
+def _existing(keys: Iterable[_Key], access_key_ids: tuple[str, ...]) -> list[_Key]:
+    """Return the keys that the server has, in order and without duplicates."""
+    found: dict[str, _Key] = {}
+    for key in keys:
+        if key.get("access_key_id") in access_key_ids:
+            found.setdefault(key["access_key_id"], key)
+    return list(found.values())

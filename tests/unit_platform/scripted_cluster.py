@@ -95,9 +95,9 @@ class ScriptedCluster:
         for path in map(Path, self._layout().directories):
             is_draining = self._layout().blob_devices.get(str(path), {}).get("draining")
             words.append(path.name + (":draining" if is_draining else ""))
-            words[-1] += "" if (path / "data").exists() else ":empty"
+            words[-1] += "" if (path / "reserve").exists() else ":empty"
             path.mkdir(exist_ok=True)
-            (path / "data").touch()
+            (path / "reserve").touch()
         index = Path(plan.settings.data_dir, "index")
         index.mkdir(exist_ok=True)
         (index / "index.db").touch()

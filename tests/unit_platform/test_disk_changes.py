@@ -31,7 +31,7 @@ def test_a_node_is_rebuilt_between_two_checks_and_its_backfill(tmp_path: Path) -
         *("run new:empty b:empty", "safe-to-destroy eu-2: True"),
     ]
     assert cluster.missing == [0]
-    assert (tmp_path / "a" / "data").exists()
+    assert (tmp_path / "a" / "reserve").exists()
 
 
 def test_a_node_that_is_not_safe_to_destroy_keeps_running(tmp_path: Path) -> None:
@@ -89,12 +89,12 @@ def test_old_disks_are_erased_after_the_backfill_and_only_with_data_delete(
     cluster.verdicts = [False]
     with pytest.raises(SubstrateError, match="has not regained full redundancy"):
         finish_disk_change(plan, cluster, cluster)
-    assert (tmp_path / "a" / "data").exists()
+    assert (tmp_path / "a" / "reserve").exists()
 
     cluster.verdicts = [True]
     finish_disk_change(plan, cluster, cluster)
 
-    assert (tmp_path / "a" / "data").exists() != deletes_data
+    assert (tmp_path / "a" / "reserve").exists() != deletes_data
 
 
 def test_a_node_returns_to_a_former_disk_without_its_outdated_data(tmp_path: Path) -> None:
@@ -195,7 +195,7 @@ def test_a_single_server_is_not_rebuilt_on_a_retired_directory(tmp_path: Path) -
     _change(cluster, "a")
 
     assert cluster.events == []
-    assert (tmp_path / "a" / "data").exists()
+    assert (tmp_path / "a" / "reserve").exists()
 
 
 def test_erasing_spares_the_data_directory_of_another_node(tmp_path: Path) -> None:

@@ -130,7 +130,9 @@ def remove_entries(directory: Path, patterns: Sequence[str]) -> None:
 
 
 def _own_entries(directory: Path) -> tuple[str, ...]:
-    return _DEVICE_ENTRIES if (directory / _DEVICE_IDENTITY).exists() else _DATA_ENTRIES
+    if not (directory / _DEVICE_IDENTITY).exists():
+        return _DATA_ENTRIES
+    return _DEVICE_ENTRIES + (_DATA_ENTRIES if (directory / _IDENTITY).exists() else ())
 
 
 def _remove(entry: Path) -> bool:

@@ -36,16 +36,29 @@ def status(*others: dict[str, Any], is_joined: bool = True) -> dict[str, Any]:
     }
 
 
+def compared(geo_status: dict[str, Any], result: str | None) -> dict[str, Any]:
+    """Return a response of `GET /_geo/verify` with the same result for every peer."""
+    return {"regions": [{"name": peer["name"], "result": result} for peer in geo_status["regions"]]}
+
+
 @contextmanager
-def answering(*answers: dict[str, Any], buckets: tuple[str, ...] = ()) -> Iterator[str]:
+def answering(
+    *answers: dict[str, Any], buckets: tuple[str, ...] = (), comparison: str | None = "equal"
+) -> Iterator[str]:
     """The endpoint of a region that gives `answers` in turn, the last one again and again.
 
-    It had `buckets` before it knew of others.
+    It had `buckets` before it knew of others. `comparison` is the result of comparing it with each
+    peer, or None for a release that cannot compare regions.
     """
     left = list(answers)
 
     class Region(BaseHTTPRequestHandler):
         def do_GET(self) -> None:
+            if self.path == "/_geo/verify?token=1":
+                self.send_response(200)
+                self.end_headers()
+                self.wfile.write(json.dumps(compared(left[-1], comparison)).encode())
+                return
             is_known = self.path == "/_geo/status"
             self.send_response(200 if is_known or "health" in self.path else 404)
             self.end_headers()
@@ -54,9 +67,11 @@ def answering(*answers: dict[str, Any], buckets: tuple[str, ...] = ()) -> Iterat
                 self.wfile.write(json.dumps(answer).encode())
 
         def do_POST(self) -> None:
-            self.send_response(200 if self.path == "/_geo/join" else 404)
+            self.rfile.read(int(self.headers.get("Content-Length", 0)))
+            is_known = self.path == "/_geo/join" or (comparison and self.path == "/_geo/verify")
+            self.send_response(200 if is_known else 404)
             self.end_headers()
-            self.wfile.write(json.dumps({"buckets": buckets, "users": []}).encode())
+            self.wfile.write(json.dumps({"buckets": buckets, "users": [], "token": "1"}).encode())
 
         def log_message(self, *_: object) -> None:
             return

@@ -20,7 +20,7 @@ from rucket_platform.provider.resource_kind import Effect
 from rucket_platform.settings_file.stack_config import read_topology
 from rucket_platform.substrates.helm_releases import HelmReleases, ReleasePlan
 from rucket_platform.substrates.substrate import NodeStatus
-from tests.unit_platform.fake_region import answering, other, status
+from tests.unit_platform.fake_region import answering, compared, other, status
 from tests.unit_platform.test_deployment import given
 from tests.unit_platform.test_host_kinds import bring_up
 from tests.unit_platform.test_provider_kinds import FakeSubstrate
@@ -294,13 +294,13 @@ def test_a_region_in_kubernetes_leaves_when_others_have_what_it_has(
     lacking, equal = (
         status(other(name="eu", waiting_records=count, state="following")) for count in (7, 0)
     )
-    _answer_in_turn(helm, lacking, equal, equal)
+    _answer_in_turn(helm, lacking, equal, compared(equal, "equal"), equal)
     (helm / "answer").write_text("exit 0\n")
 
     after = leaving()
 
     assert after["regions"] == ["eu=eu"]
-    assert (helm / "asked").read_text().splitlines() == ["1", "2", "3"]
+    assert (helm / "asked").read_text().splitlines() == ["1", "2", "3", "4"]
     asked = (helm / "kubectl_arguments").read_text()
     assert "--namespace store --context prod exec statefulset/us" in asked
     assert "upgrade us" in (helm / "arguments").read_text()

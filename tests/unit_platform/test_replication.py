@@ -287,3 +287,16 @@ def test_status_tells_how_far_each_region_is() -> None:
 def _node_at(endpoint: str, directory: Path) -> dict[str, Any]:
     port = int(endpoint.rpartition(":")[2])
     return inputs(directory=str(directory), port=port, sections=GEO, start_timeout_s=20)
+
+
+@pytest.mark.parametrize("result", ["different", "undecided", "unknown", "running", None])
+def test_a_region_keeps_serving_unless_the_comparison_is_clean(tmp_path, result):
+    substrate = FakeSubstrate()
+    with answering(status(other()), comparison=result) as endpoint:
+        write_settings(tmp_path / "eu", endpoint, **GEO)
+        leaving = RemovedLocalRegion(tmp_path / "eu", NodeKind(substrate))
+
+        with pytest.raises(ResourceRefused, match=f"us-east-1: {result or 'unknown'}"):
+            decommission_region(leaving, STAYING, timeout_s=0)
+
+    assert not substrate.plans

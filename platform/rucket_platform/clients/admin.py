@@ -6,6 +6,7 @@ This JSON API is served on the S3 port. The client authenticates with the root c
 from __future__ import annotations
 
 import json
+import time
 from dataclasses import dataclass, field
 from enum import StrEnum
 from typing import TYPE_CHECKING, Any
@@ -26,6 +27,7 @@ if TYPE_CHECKING:
     from rucket_platform.clients.connection import Connection
 
 _TIMEOUT_S = 30.0
+_COMPARISON_POLL_INTERVAL_S = 1.0
 _FAILURE_DETECTION_S = 15.0
 # A safety check examines every blob, so its duration grows with the number of objects.
 _SAFETY_CHECK_TIMEOUT_S = 1800.0
@@ -159,6 +161,18 @@ class GeoStatus:
     is_joined: bool
     conflict_count: int
     peers: tuple[PeerRegionStatus, ...]
+
+
+@dataclass(frozen=True, slots=True)
+class PeerComparison:
+    """The result of comparing a region with a peer region.
+
+    Attributes:
+        result: `running`, `equal`, `different`, `undecided` or `unknown`.
+    """
+
+    result: str
+    reason: str = ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -373,6 +387,24 @@ class AdminClient:
         """Return the replication status. Fails if replication is not configured."""
         return parse_geo_status(self._request("GET", "/_geo/status", base=""))
 
+    def compare_regions(self, *, timeout_s: float) -> dict[str, PeerComparison]:
+        """Compare the region with its peers, and return the results by S3 region name.
+
+        A comparison that has not finished after `timeout_s` has the result `running`.
+        """
+        token = self._request("POST", "/_geo/verify", {}, base="").get("token", "")
+        path, deadline_s = (
+            f"/_geo/verify?{urlencode({'token': token})}",
+            time.monotonic() + timeout_s,
+        )
+        while True:
+            results = parse_comparison(self._request("GET", path, base=""))
+            if time.monotonic() >= deadline_s or all(
+                peer.result != "running" for peer in results.values()
+            ):
+                return results
+            time.sleep(_COMPARISON_POLL_INTERVAL_S)
+
     def is_about_to_join(self) -> bool:
         """Return whether the region is empty and is about to join replication automatically."""
         if self.geo_status().is_joined:
@@ -478,6 +510,21 @@ def parse_geo_status(body: Mapping[str, Any]) -> GeoStatus:
             peers=tuple(_parse_peer_region(other) for other in body["regions"]),
         )
     except (KeyError, TypeError, ValueError) as error:
+        raise AdminApiError(httpx.codes.OK, "UnexpectedAnswer", str(body)[:200]) from error
+
+
+def parse_comparison(body: Mapping[str, Any]) -> dict[str, PeerComparison]:
+    """Parse the results of a region comparison.
+
+    Raises:
+        AdminApiError: The response has an unexpected format.
+    """
+    try:
+        return {
+            str(peer["name"]): PeerComparison(str(peer["result"]), str(peer.get("reason") or ""))
+            for peer in body["regions"]
+        }
+    except (KeyError, TypeError) as error:
         raise AdminApiError(httpx.codes.OK, "UnexpectedAnswer", str(body)[:200]) from error
 
 

@@ -6,6 +6,7 @@ import os
 import time
 from typing import TYPE_CHECKING, Protocol
 
+from rucket_platform.clients.admin import PeerComparison
 from rucket_platform.errors import PlatformError, ResourceRefused
 from rucket_platform.invocation import command
 from rucket_platform.provider.engine.messages import report_progress
@@ -55,6 +56,14 @@ class RemovedRegion(Protocol):
         """
         ...
 
+    def compare(self, timeout_s: float) -> dict[str, PeerComparison]:
+        """Compare the region with its peers, and return the results by S3 region name.
+
+        Raises:
+            PlatformError: The region did not respond, or its release cannot compare regions.
+        """
+        ...
+
     def refuse_clients(self) -> None:
         """Stop the region from serving clients, but keep its replication running.
 
@@ -69,9 +78,10 @@ def decommission_region(
 ) -> None:
     """Wait until the remaining regions have received all data from `region`.
 
-    The region keeps serving clients until the backlog is empty, then refuses clients and drains the
-    backlog again, so that no acknowledged write is lost. Returns immediately if the region never
-    joined replication or the operator has accepted the loss of its data.
+    The region keeps serving clients until the backlog is empty and a comparison has found the
+    regions equal. It then refuses clients and drains the backlog again, so that no acknowledged
+    write is lost. Returns immediately if the region never joined replication or the operator has
+    accepted the loss of its data.
 
     Args:
         remaining: The S3 names of the remaining regions, excluding any that are being added.
@@ -79,7 +89,7 @@ def decommission_region(
 
     Raises:
         ResourceRefused: The region did not respond, no other region remains, replication is
-            blocked, or the wait timed out.
+            blocked, the regions are not known to be equal, or the wait timed out.
     """
     if region.name in lost_regions():
         return
@@ -94,6 +104,7 @@ def decommission_region(
             region.name, "the stack has no other region that replicates this region's data"
         )
     _wait_for_peers(region, remaining, timeout_s)
+    _require_equal(region, remaining, timeout_s)
     report_progress(
         f"region {region.name}: all data has been replicated, and the region now refuses client "
         "requests"
@@ -105,6 +116,29 @@ def decommission_region(
             region.name, f"the region is still accepting client requests ({error})"
         ) from error
     _wait_for_peers(region, remaining, timeout_s)
+
+
+def _require_equal(region: RemovedRegion, remaining: frozenset[str], timeout_s: float) -> None:
+    """Compare the regions, because an empty backlog does not prove that nothing was missed."""
+    report_progress(f"region {region.name} is leaving: comparing it with the remaining regions")
+    try:
+        results = region.compare(timeout_s)
+    except PlatformError as error:
+        results = dict.fromkeys(remaining, PeerComparison("unknown", str(error)))
+    problems = []
+    for name in sorted(remaining):
+        peer = results.get(name, PeerComparison("unknown", "the region is not a configured peer"))
+        if peer.result != "equal":
+            problems.append(f"{name}: {peer.result}" + (f", {peer.reason}" if peer.reason else ""))
+    if problems:
+        raise ResourceRefused(
+            f"region {region.name} was not removed, because a comparison did not confirm that the "
+            f"remaining regions have all of its data ({'; '.join(problems)}). Run `rucket geo "
+            "verify` in that region, resolve what it reports, and run `up` again. If a region "
+            "runs a release before 0.3.0, first restore the stack file, and complete the upgrade. "
+            f"To discard any missing data instead, run: {LOST_REGIONS}={region.name} "
+            f"{command('up')}"
+        )
 
 
 def _wait_for_peers(region: RemovedRegion, remaining: frozenset[str], timeout_s: float) -> None:

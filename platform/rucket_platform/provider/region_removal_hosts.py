@@ -5,7 +5,7 @@ from __future__ import annotations
 from concurrent.futures import ThreadPoolExecutor
 from typing import TYPE_CHECKING, Any
 
-from rucket_platform.clients.admin import AdminClient, GeoStatus
+from rucket_platform.clients.admin import AdminClient, GeoStatus, PeerComparison
 from rucket_platform.clients.connection import Connection
 from rucket_platform.errors import ResourceRefused, SubstrateError
 from rucket_platform.hosts.agent import messages
@@ -46,12 +46,21 @@ class RemovedHostRegion:
             SubstrateError: No node is ready.
             ServerUnreachable: The selected node stopped responding.
         """
+        client = self._connect()
+        return None if client is None else client.geo_status()
+
+    def compare(self, timeout_s: float) -> dict[str, PeerComparison]:
+        """Compare the region with its peers, and return the results by S3 region name."""
+        client = self._connect()
+        return {} if client is None else client.compare_regions(timeout_s=timeout_s)
+
+    def _connect(self) -> AdminClient | None:
         found = _settings_of(self._nodes, self._stack)
         if all(response is not None and not response["settings"] for response in found):
             return None
         for node, response in zip(self._nodes, found, strict=True):
             if response is not None and response["is_ready"]:
-                return self._fetch_geo_status(node, response["settings"])
+                return self._admin(node, response["settings"])
         raise SubstrateError("none of the region's nodes is ready")
 
     def refuse_clients(self) -> None:
@@ -75,7 +84,7 @@ class RemovedHostRegion:
         if unresponsive:
             raise SubstrateError(f"node {', '.join(unresponsive)} can't be restarted")
 
-    def _fetch_geo_status(self, node: Properties, settings: Mapping[str, Any]) -> GeoStatus | None:
+    def _admin(self, node: Properties, settings: Mapping[str, Any]) -> AdminClient | None:
         if not settings.get(GEO):
             return None
         auth = settings["auth"]
@@ -86,7 +95,7 @@ class RemovedHostRegion:
             auth["secret_key"],
         )
         transport = HostTransport(host_of(node["host"]), _owner(node, self._stack))
-        return AdminClient(connection, transport).geo_status()
+        return AdminClient(connection, transport)
 
 
 def s3_regions(nodes: Sequence[Properties], stack: str) -> frozenset[str]:

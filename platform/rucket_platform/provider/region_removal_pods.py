@@ -11,7 +11,7 @@ from rucket_platform.substrates.substrate import NodeStatus
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
-    from rucket_platform.clients.admin import GeoStatus
+    from rucket_platform.clients.admin import GeoStatus, PeerComparison
 
 
 class RemovedKubernetesRegion:
@@ -37,6 +37,10 @@ class RemovedKubernetesRegion:
             if self._releases.status(self._plan) is NodeStatus.ABSENT:
                 return None
             raise
+
+    def compare(self, timeout_s: float) -> dict[str, PeerComparison]:
+        """Compare the region with its peers, and return the results by S3 region name."""
+        return self._plan.pods.compare_regions(timeout_s=timeout_s)
 
     def refuse_clients(self) -> None:
         """Detach the pods from the client Service and close the existing connections."""

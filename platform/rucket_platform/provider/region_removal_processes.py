@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from rucket_platform.clients.admin import AdminClient, GeoStatus
+from rucket_platform.clients.admin import AdminClient, GeoStatus, PeerComparison
 from rucket_platform.clients.connection import Connection
 from rucket_platform.clients.health import first_ready_endpoint, is_live
 from rucket_platform.errors import ServerUnreachable
@@ -48,6 +48,11 @@ class RemovedLocalRegion:
         if self._client is None:
             self._client = self._connect()
         return None if self._client is None else self._client.geo_status()
+
+    def compare(self, timeout_s: float) -> dict[str, PeerComparison]:
+        """Compare the region with its peers, and return the results by S3 region name."""
+        client = self._client or self._connect()
+        return {} if client is None else client.compare_regions(timeout_s=timeout_s)
 
     def refuse_clients(self) -> None:
         """Restart the nodes on ports that clients do not know."""

@@ -8,7 +8,12 @@ import subprocess
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, Final
 
-from rucket_platform.clients.admin import GeoStatus, parse_geo_status
+from rucket_platform.clients.admin import (
+    GeoStatus,
+    PeerComparison,
+    parse_comparison,
+    parse_geo_status,
+)
 from rucket_platform.errors import SubstrateError
 
 if TYPE_CHECKING:
@@ -52,8 +57,17 @@ class Pods:
         context = () if self.context is None else ("--context", self.context)
         return [kubectl, "--namespace", self.namespace, *context, *arguments]
 
-    def kubectl(self, *arguments: str, text: str = "") -> str:
-        """Run kubectl with `text` on stdin, and return its stdout."""
+    def kubectl(
+        self,
+        *arguments: str,
+        text: str = "",
+        timeout_s: float = _TIMEOUT_S,
+        reports_failure: bool = False,
+    ) -> str:
+        """Run kubectl with `text` on stdin, and return its stdout.
+
+        With `reports_failure`, a command that fails but prints a result does not raise an error.
+        """
         try:
             result = subprocess.run(
                 self.command(*arguments),
@@ -61,13 +75,13 @@ class Pods:
                 capture_output=True,
                 text=True,
                 check=False,
-                timeout=_TIMEOUT_S,
+                timeout=timeout_s,
             )
         except subprocess.TimeoutExpired as error:
             raise SubstrateError(
-                f"{self.title}: kubectl did not respond within {_TIMEOUT_S:.0f} s"
+                f"{self.title}: kubectl did not respond within {timeout_s:.0f} s"
             ) from error
-        if result.returncode != 0:
+        if result.returncode != 0 and not (reports_failure and result.stdout):
             raise SubstrateError(f"{self.title}: {result.stderr.strip()}")
         return result.stdout
 
@@ -112,6 +126,16 @@ class Pods:
         return parse_geo_status(
             self.request(None, ("rucket", "geo", "status", *SETTINGS, "-f", "json"))
         )
+
+    def compare_regions(self, *, timeout_s: float) -> dict[str, PeerComparison]:
+        """Run `rucket geo verify` in a ready pod, and return the results by S3 region name."""
+        output = self.kubectl(
+            *("exec", f"statefulset/{self.release}", "--container", CONTAINER, "--"),
+            *("rucket", "geo", "verify", *SETTINGS, "-f", "json", "--timeout", f"{timeout_s:.0f}"),
+            timeout_s=timeout_s + _TIMEOUT_S,
+            reports_failure=True,
+        )
+        return parse_comparison(self._parsed(output))
 
     def _parsed(self, text: str) -> dict[str, Any]:
         try:

@@ -190,6 +190,17 @@ def test_failures_say_what_to_do_and_leave_nothing(plan: PlanMaker, engine: Dock
     assert engine.containers.list(all=True, filters={"name": name}) == []
 
 
+def test_invalid_settings_and_a_missing_image_leave_the_container_running(plan: PlanMaker) -> None:
+    running = Containers().ensure(plan())
+
+    with pytest.raises(SubstrateError, match=r"(?s)keeps running.*no_such_key"):
+        Containers().ensure(plan(no_such_key=1))
+    with pytest.raises(SubstrateError, match="make image"):
+        Containers().ensure(replace(plan(), image="rucket:no-such-tag"))
+
+    assert Containers().observe(plan()) == running
+
+
 def test_a_process_becomes_a_container_with_its_data(plan: PlanMaker, engine: DockerClient) -> None:
     """And back, and again; one ends before the other takes its ports and its data."""
     substrate = LocalSubstrate()

@@ -26,7 +26,7 @@ def declare_identity(
     """
     project, stack = pulumi.get_project(), pulumi.get_stack()
     parent = None if opts is None else opts.parent
-    parent_types: pulumi.Input[str] = "" if parent is None else parent.urn.apply(_type_prefix)
+    parent_types: pulumi.Input[str] = "" if parent is None else _type_prefix(parent)
     identity = Identity(
         stable_name(name, "identity"),
         IdentityArgs(f"{pulumi.get_organization()}/{project}/{stack}", parent_types),
@@ -43,6 +43,7 @@ def declare_identity(
     return owner, pulumi.ResourceOptions.merge(opts, pulumi.ResourceOptions(aliases=[former_urn]))
 
 
-def _type_prefix(parent_urn: str) -> str:
-    types = parent_urn.split("::")[2]
+async def _type_prefix(parent: pulumi.Resource) -> str:
+    # An output would make the identity depend on the parent's children, which wait for it.
+    types = str(await parent.urn.future()).split("::")[2]
     return "" if types == _ROOT_TYPE else f"{types}$"

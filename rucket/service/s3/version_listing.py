@@ -107,9 +107,6 @@ class _Scan:
         self._prefix = query.prefix.encode()
         self._delimiter = query.delimiter.encode()
         self._last_key: bytes | None = None  # The last key whose newest version has been seen.
-        self._marker_row_key: bytes | None = (
-            None  # The row key of the previous page's last version.
-        )
         self.is_complete = False
         bucket = bucket_prefix(query.bucket_id)
         marker = query.key_marker.encode()
@@ -123,18 +120,14 @@ class _Scan:
                 self._current = max(self._current, bucket + marker + b"\0")
                 after = prefix_end(versions_prefix(query.bucket_id, query.key_marker))
                 self._noncurrent = max(self._noncurrent, after or b"")
-            else:
-                self._current = max(self._current, bucket + marker)
-                self._marker_row_key = version_row_key(
-                    query.bucket_id, query.key_marker, query.version_marker
-                )
-                self._noncurrent = max(self._noncurrent, self._marker_row_key + b"\0")
 
     def scan_next(self, snapshot: Snapshot) -> None:
         """Reads and merges the next slices of rows from OBJECTS and OBJECT_VERSIONS."""
-        if self._marker_row_key is not None:
-            self._resume_after(snapshot, self._marker_row_key)
-            self._marker_row_key = None
+        query, entries = self._query, self._page.entries
+        if entries and isinstance(entries[-1], ListedVersion):
+            self._resume_after(snapshot, entries[-1].key, name_of(entries[-1].metadata))
+        elif not entries and query.key_marker and query.version_marker is not None:
+            self._resume_after(snapshot, query.key_marker, query.version_marker)
         limit = _ROWS_PER_SLICE_WITH_DELIMITER if self._delimiter else _ROWS_PER_SLICE
         stop = prefix_end(bucket_prefix(self._query.bucket_id) + self._prefix)
         noncurrent_stop = prefix_end(bucket_prefix(self._query.bucket_id) + _escaped(self._prefix))
@@ -153,7 +146,7 @@ class _Scan:
             if is_full
         ]
         end = min(ends) if ends else None
-        for key, is_noncurrent, row_key, value in heapq.merge(
+        for key, _, _, value in heapq.merge(
             ((_key_bytes(row_key), False, row_key, value) for row_key, value in current),
             (
                 (_key_bytes_of_version(row_key), True, row_key, value)
@@ -162,26 +155,28 @@ class _Scan:
         ):
             if end is not None and key > end:
                 return
-            if not self._add_row(key, row_key, value, is_noncurrent=is_noncurrent):
+            if not self._add_row(key, value):
                 return
         self.is_complete = end is None
 
-    def _resume_after(self, snapshot: Snapshot, marker_row_key: bytes) -> None:
-        """Skips the current version of the marker's key if the previous page included it.
+    def _resume_after(self, snapshot: Snapshot, key: str, version: VersionName) -> None:
+        """Positions the scans of both tables after the last listed version.
 
-        If a client has since deleted that version, an older version is now current and must be
-        listed.
+        Versions move between the tables while the listing runs. If a client has deleted the listed
+        versions of the key, an older version is now current and must be listed.
         """
-        query = self._query
-        newest = find_version(snapshot, query.bucket_id, query.key_marker, None)
-        if newest is None:
-            return
-        if version_row_key(query.bucket_id, query.key_marker, name_of(newest[0])) <= marker_row_key:
-            self._last_key = query.key_marker.encode()
-            next_row_key = bucket_prefix(query.bucket_id) + self._last_key + b"\0"
-            self._current = max(self._current, next_row_key)
+        bucket_id = self._query.bucket_id
+        listed = version_row_key(bucket_id, key, version)
+        newest = find_version(snapshot, bucket_id, key, None)
+        is_passed = (
+            newest is not None and version_row_key(bucket_id, key, name_of(newest[0])) <= listed
+        )
+        self._last_key = key.encode() if is_passed else None
+        start = key.encode() + b"\0" if is_passed else key.encode()
+        self._current = bucket_prefix(bucket_id) + max(self._prefix, start)
+        self._noncurrent = max(self._noncurrent, listed + b"\0")
 
-    def _add_row(self, key: bytes, row_key: bytes, value: bytes, *, is_noncurrent: bool) -> bool:
+    def _add_row(self, key: bytes, value: bytes) -> bool:
         """Adds a row to the page. Returns whether to continue with the next row."""
         page = self._page
         if len(page.entries) == self._query.limit:
@@ -196,10 +191,6 @@ class _Scan:
             ListedVersion(key.decode(), OBJECT.decode(value), is_latest=key != self._last_key)
         )
         self._last_key = key
-        if is_noncurrent:
-            self._noncurrent = row_key + b"\0"
-        else:
-            self._current = row_key + b"\0"
         return True
 
     def _group(self, key: bytes) -> bytes | None:

@@ -209,7 +209,8 @@ class ReencodeJob:
             candidate = next(self._candidates)
         except StopIteration:
             self._candidates = None
-            self._is_widening = self._is_widening and self._has_skipped
+            # Rows can move behind a scan, so widening continues until a scan finds nothing.
+            self._is_widening = self._is_widening and (self._has_skipped or self._has_changed)
             if self._has_changed:  # More work may have appeared during the scan.
                 self._next_s = float("-inf")
             return 0.0

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import replace
+from types import SimpleNamespace
 from typing import TYPE_CHECKING
 
 import pytest
@@ -255,3 +256,24 @@ def test_who_has_nothing_to_do_hardly_looks(refitted: _Refitted) -> None:
     refitted.job.reset()
     world.run(idle(SCAN_INTERVAL_S_MIN / 2))
     assert len(refitted.left) == seen_count + 3, "nothing is left to it, and then it looks"
+
+
+def test_widening_finds_a_row_that_appears_behind_the_scan(refitted: _Refitted) -> None:
+    world = refitted.world
+    world.put_of_blobs("z", [content(5000)])
+    narrow = set(world.blobs.finished)
+    widening = SimpleNamespace(
+        stable_period=lambda: 1,
+        is_too_narrow=lambda extent: extent.blob_id in narrow,
+        has_capacity=lambda: True,
+    )
+    refitted.job = ReencodeJob(world.gateway, refitted, refitted, MIB, widening=widening)
+
+    def copy_once(_: Record) -> None:
+        world.commits.before = lambda _: None
+        _copy(world, "z", "a")
+
+    world.commits.before = copy_once
+    refitted.run()
+
+    assert not narrow & world.blobs.finished.keys()

@@ -11,10 +11,11 @@ from rucket.devices.node_devices import DeviceWatch, has_spread_replicas, open_n
 from rucket.disk.os_disk import OsDisk
 from rucket.model.errors import CorruptionError
 from rucket.model.names import BlobId
-from rucket.model.records import ObjectMetadata
+from rucket.model.records import Conflict, ObjectMetadata
 from rucket.model.version_ids import NULL_VERSION_ID, version_id_of
 from rucket.ports.devices import Devices, DeviceView, LostObject, LostObjectPage
 from rucket.ports.index import Table
+from rucket.state.inspection.blob_users import IN_CONFLICT, REFERENCING_TABLES, UNIDENTIFIED
 from rucket.state.inspection.recount import all_rows
 from rucket.state.inspection.row_contents import extents_of, read_full_row
 from rucket.state.rows import BUCKET
@@ -29,7 +30,7 @@ if TYPE_CHECKING:
     from rucket.datadir.data_directory import DataDirectory
     from rucket.state.inspection.row_contents import DecodedRow
 
-_TABLES: Final = (Table.OBJECTS, Table.OBJECT_VERSIONS, Table.PARTS)
+_TABLES: Final = (*REFERENCING_TABLES, Table.BLOB_REFERENCES)
 _ROWS_PER_SCAN: Final = 2000
 
 
@@ -59,9 +60,12 @@ class DeviceAdministration(Devices):
         """Returns a page of the objects that would be lost if a device failed permanently.
 
         Scans the tables in sequence. Includes blobs that were moved to the device from other
-        devices.
+        devices. Rows can move between pages, so the marker carries the number of references found.
+        If the reference counts add up to more, the last page reports unidentified objects.
         """
-        table_index, _, digits = after.partition(":")
+        cursor, _, carried = after.partition("/")
+        balance = int(carried or 0)
+        table_index, _, digits = cursor.partition(":")
         tables, position = _TABLES[int(table_index or 0) :], bytes.fromhex(digits)
         if not tables:
             raise ValueError(after)
@@ -83,17 +87,23 @@ class DeviceAdministration(Devices):
             rows = snapshot.scan(tables[0], position, None, self._rows_per_scan)
             buckets = (BUCKET.decode(value) for _, value in all_rows(snapshot, Table.BUCKETS))
             names = {bucket.bucket_id: bucket.name for bucket in buckets}
-            decoded = (read_full_row(snapshot, tables[0], key, value) for key, value in rows)
-            objects = tuple(
-                _lost_object(row, names)
-                for row in decoded
-                if any(is_lost(BlobId(extent.blob_id)) for extent in extents_of(row))
-            )
+            objects = []
+            for key, value in rows:
+                row = read_full_row(snapshot, tables[0], key, value)
+                if isinstance(row.value, int):
+                    balance -= row.value if is_lost(BlobId(key)) else 0
+                elif count := sum(is_lost(BlobId(each.blob_id)) for each in extents_of(row)):
+                    balance += count
+                    if tables[0] is not Table.LEFTOVERS:
+                        objects.append(_lost_object(row, names))
+        next_marker = ""
         if len(rows) == self._rows_per_scan:
-            next_marker = f"{_TABLES.index(tables[0])}:{(rows[-1][0] + bytes(1)).hex()}"
-        else:
-            next_marker = f"{_TABLES.index(tables[1])}:" if len(tables) > 1 else ""
-        return LostObjectPage(objects, next_marker)
+            next_marker = f"{_TABLES.index(tables[0])}:{(rows[-1][0] + bytes(1)).hex()}/{balance}"
+        elif len(tables) > 1:
+            next_marker = f"{_TABLES.index(tables[1])}:/{balance}"
+        elif balance < 0:
+            objects.append(LostObject(UNIDENTIFIED.bucket, UNIDENTIFIED.key))
+        return LostObjectPage(tuple(objects), next_marker)
 
     @override
     def forget(self, number: int) -> None:
@@ -101,6 +111,8 @@ class DeviceAdministration(Devices):
 
 
 def _lost_object(row: DecodedRow, names: Mapping[int, str]) -> LostObject:
+    if isinstance(row.value, Conflict):
+        return LostObject(str(row.key["bucket"]), str(row.key["key"]), IN_CONFLICT)
     upload_id = row.key.get("upload_id")
     if isinstance(upload_id, bytes):
         return LostObject(upload_id=upload_id.hex(), part_number=int(row.key["part_number"]))

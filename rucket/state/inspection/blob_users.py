@@ -1,18 +1,23 @@
-"""Finds the objects that reference given blobs, by scanning the object, version and part rows."""
+"""Finds the objects that reference given blobs.
+
+A row can move behind the cursor of a scan. The references that a pass finds are therefore compared
+with the blobs' reference counts, and the pass is repeated for blobs with missing references.
+"""
 
 from __future__ import annotations
 
+from collections import Counter
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
 from rucket.model.errors import CorruptionError, UnknownFormatError
 from rucket.model.names import BlobId
-from rucket.model.records import ObjectMetadata
+from rucket.model.records import Conflict, ObjectMetadata
 from rucket.model.version_ids import NULL_VERSION_ID, version_id_of
 from rucket.ports.index import Table
-from rucket.state.inspection.row_contents import TABLES_WITH_ATTACHMENT, extents_of, read_full_row
+from rucket.state.inspection.row_contents import extents_of, read_full_row
 from rucket.state.inspection.row_scan import read_rows
-from rucket.state.rows import BUCKET
+from rucket.state.rows import BUCKET, reference_count
 
 if TYPE_CHECKING:
     from collections.abc import Collection
@@ -21,7 +26,20 @@ if TYPE_CHECKING:
     from rucket.state.inspection.row_contents import DecodedRow
 
 _ROWS_PER_SNAPSHOT = 500
+_PASSES_MAX = 3
 USERS_PER_BLOB_MAX = 100
+
+REFERENCING_TABLES = (
+    Table.OBJECTS,
+    Table.OBJECT_VERSIONS,
+    Table.PARTS,
+    Table.CONFLICTS,
+    Table.LEFTOVERS,
+)
+"""The tables that hold blob references. The content in LEFTOVERS has already been deleted."""
+
+IN_CONFLICT = "in conflict"
+"""Shown in place of the version ID of a hidden version that lost a conflict between regions."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -43,6 +61,10 @@ class BlobUser:
             return f"part {self.part_number} of upload {self.upload_id}"
         version = f" (version {self.version_id})" if self.version_id else ""
         return f"{self.bucket}/{self.key}{version}"
+
+
+UNIDENTIFIED = BlobUser("(unknown)", "(objects that changed during the search or are unreadable)")
+"""Represents references that exist but that no scan has found."""
 
 
 class BlobUserSearch:
@@ -68,7 +90,9 @@ class BlobUserSearch:
         self._blob_ids = frozenset(blob_ids)
         self.users: dict[BlobId, list[BlobUser]] = {}
         self.has_unreadable_rows = False
-        self._tables = sorted(TABLES_WITH_ATTACHMENT)
+        self._tables = list(REFERENCING_TABLES)
+        self._found_counts: Counter[BlobId] = Counter()
+        self._pass_count = 0
         self._position = b""
 
     @property
@@ -87,6 +111,28 @@ class BlobUserSearch:
         self._position = read.position or b""
         if read.position is None:
             del self._tables[0]
+        if not self._tables:
+            self._finish_pass()
+
+    def _finish_pass(self) -> None:
+        self._pass_count += 1
+        with self._index.snapshot() as snapshot:
+            missed = sorted(each for each in self._blob_ids if self._was_missed(snapshot, each))
+        if self._pass_count == _PASSES_MAX or self.has_unreadable_rows:
+            for blob_id in missed:
+                self.users.setdefault(blob_id, []).append(UNIDENTIFIED)
+        elif missed:
+            self._blob_ids, self._tables = frozenset(missed), list(REFERENCING_TABLES)
+            self._found_counts.clear()
+            for blob_id in missed:
+                self.users.pop(blob_id, None)
+
+    def _was_missed(self, snapshot: Snapshot, blob_id: BlobId) -> bool:
+        try:
+            return self._found_counts[blob_id] < reference_count(snapshot, blob_id)
+        except CorruptionError:
+            self.has_unreadable_rows = True
+            return False
 
     def _examine(self, snapshot: Snapshot, table: Table, key: bytes, value: bytes) -> None:
         try:
@@ -95,9 +141,13 @@ class BlobUserSearch:
             self.has_unreadable_rows = True
             return
         user: BlobUser | None = None
-        for blob_id in dict.fromkeys(BlobId(extent.blob_id) for extent in extents_of(row)):
-            if blob_id not in self._blob_ids:
-                continue
+        found = [BlobId(each.blob_id) for each in extents_of(row) if each.blob_id in self._blob_ids]
+        if not found:
+            return
+        self._found_counts.update(found)
+        if table is Table.LEFTOVERS:
+            return
+        for blob_id in dict.fromkeys(found):
             users = self.users.setdefault(blob_id, [])
             if self._users_per_blob_max is None or len(users) < self._users_per_blob_max:
                 user = user or _user(snapshot, row)
@@ -105,6 +155,8 @@ class BlobUserSearch:
 
 
 def _user(snapshot: Snapshot, row: DecodedRow) -> BlobUser:
+    if isinstance(row.value, Conflict):
+        return BlobUser(str(row.key["bucket"]), str(row.key["key"]), version_id=IN_CONFLICT)
     upload_id = row.key.get("upload_id")
     if isinstance(upload_id, bytes):
         return BlobUser(upload_id=upload_id.hex(), part_number=int(row.key["part_number"]))

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from contextlib import closing
 from typing import TYPE_CHECKING
 
 import pytest
@@ -11,6 +12,7 @@ from rucket.devices.administration import DeviceAdministration
 from rucket.disk.os_disk import OsDisk
 from rucket.ports.index import Table
 from rucket.state.inspection.row_contents import decode_row, extents_of
+from rucket.store.index.sqlite_index import SqliteIndex
 from tests.storage.bitrot.image import Image, make_image
 
 if TYPE_CHECKING:
@@ -68,3 +70,21 @@ def test_a_place_that_was_never_given_is_refused(image: Image, tmp_path: Path, a
 
     with pytest.raises(ValueError, match=r"."):
         devices.lost_objects(0, after)
+
+
+def test_objects_that_move_behind_the_listing_are_not_omitted_silently(
+    image: Image, tmp_path: Path
+) -> None:
+    image.write(tmp_path)
+    directory = DataDirectory(str(tmp_path), OsDisk())
+    devices = DeviceAdministration(directory, 1)
+    pages = [devices.lost_objects(0, "")]
+    with closing(SqliteIndex(directory.index, OsDisk())) as index, index.transaction() as rows:
+        for key, *row in rows.scan_with_attachments(Table.OBJECTS, b"", 1000):
+            rows.delete(Table.OBJECTS, key)
+            rows.put(Table.OBJECTS, key[:8] + b"\1" + key[8:], *row)
+
+    while pages[-1].next:
+        pages.append(devices.lost_objects(0, pages[-1].next))
+
+    assert [each.bucket for each in pages[-1].objects] == ["(unknown)"]

@@ -14,6 +14,7 @@ import pytest
 from tests.simulation.run import SimulationFailedError, run_seed
 from tests.simulation.sabotage import PLANTED_BUGS, PLANTED_BUGS_BY_FINDING
 from tests.simulation.seeds import SEEDS_FOR_BUGS, seeds_to_run
+from tests.simulation.tiers import slow_except
 
 FOUND_SOON = {
     "one log sync in ten does nothing": 26,
@@ -56,8 +57,7 @@ def test_hash_seed_changes_nothing() -> None:
     assert reports[0].count("virtual seconds") == 3
 
 
-@pytest.mark.parametrize("bug", PLANTED_BUGS)
-@pytest.mark.slow
+@pytest.mark.parametrize("bug", slow_except(PLANTED_BUGS, "log syncs do nothing"))
 def test_planted_bug_is_found(bug: str) -> None:
     """A server with this bug fails for some seed among the default ones."""
 

@@ -345,11 +345,15 @@ def build_watermark_reader(settings: Settings, host: Host = SYSTEM_HOST) -> Wate
     )
 
 
-def build_bucket_logs(settings: Settings, context: ServiceContext) -> BucketAccessLogs:
+def build_bucket_logs(
+    settings: Settings, context: ServiceContext, host: Host = SYSTEM_HOST
+) -> BucketAccessLogs:
     """Builds the bucket access log writer for a gateway process."""
     directory, logs = settings.storage.directory, settings.storage.access_logs
     limits = SpoolLimits(logs.interval_s, logs.object_size_bytes, logs.backlog_bytes_max)
-    writer = AccessLogWriter(OsDisk(), directory.access_logs, context.clock, context.random, limits)
+    writer = AccessLogWriter(
+        host.open_disk(), directory.access_logs, context.clock, context.random, limits
+    )
     return BucketAccessLogs(ServerAccessLog(context), writer)
 
 

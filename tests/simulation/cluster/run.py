@@ -72,6 +72,17 @@ def _rare_collections() -> Iterator[None]:
         gc.set_threshold(*thresholds)
 
 
+@contextmanager
+def cluster_limits(plan: Plan) -> Iterator[None]:
+    """Applies the patches that a simulated cluster needs."""
+    with (
+        _rare_collections(),
+        replaced(consensus_cluster, "NODES", NAMES),
+        small_limits(has_short_journals=plan.has_short_journals),
+    ):
+        yield
+
+
 def run_seed(
     seed: int,
     scenario: str | None = None,
@@ -93,12 +104,7 @@ def run_seed(
     trace = Trace(listener)
     plan = replace(SCENARIOS[scenario].plan if scenario else Plan.of(seed), **plan_changes)
     try:
-        with (
-            _rare_collections(),
-            replaced(consensus_cluster, "NODES", NAMES),
-            small_limits(has_short_journals=plan.has_short_journals),
-            bug(),
-        ):
+        with cluster_limits(plan), bug():
             if scenario:
                 cluster = DirectedRun(seed, trace, SCENARIOS[scenario]._replace(plan=plan))
             else:

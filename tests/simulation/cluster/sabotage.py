@@ -143,9 +143,9 @@ def _confirm_absent_replicas(self: GroupDigestVerifier, blob_ids: Sequence[Any])
     return [census.REPLICA if number is None else number for number in numbers]
 
 
-def _finish_after_one_step(self: DeviceDrain) -> int:
+def _finish_without_moving(self: DeviceDrain) -> int:
     self.is_empty = True
-    return self._passes.step()
+    return 0
 
 
 PLANTED_BUGS: dict[str, PlantedBug] = {
@@ -269,7 +269,7 @@ PLANTED_BUGS: dict[str, PlantedBug] = {
         ],
     ),
     "a device is reported as drained too early": PlantedBug(
-        "drained-device", RedundancyLoweredError, [(DeviceDrain, "step", _finish_after_one_step)]
+        "drained-device", RedundancyLoweredError, [(DeviceDrain, "step", _finish_without_moving)]
     ),
     "reads skip the read barrier": PlantedBug(
         None,

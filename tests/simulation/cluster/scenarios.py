@@ -75,16 +75,20 @@ class DirectedRun(Cluster):
         super().__init__(seed, trace, scenario.plan)
         self._steps = scenario.steps
 
-    async def live(self) -> None:
-        """See `Cluster.live`."""
+    async def prepare(self) -> None:
+        """Starts the cluster and stores some objects."""
         upgrade = self.client_tasks.spawn(self.upgrade(), "upgrade")
         await self.start()
         await upgrade
         await self.until(self._all_use_placement, "use of the placement by all gateways")
         await self.write_all(_KEYS)
         await self.write_all(_SMALL_KEYS, _SMALL_SIZE_BYTES)
-        await self.until_repaired()
         await self.until(self.has_all_voters, "complete set of voters")
+
+    async def live(self) -> None:
+        """See `Cluster.live`."""
+        await self.prepare()
+        await self.until_repaired()
         await self._steps(self)
         await self.until_repaired(_TIMEOUT_S)
         await self.check_final_state(_TIMEOUT_S)

@@ -13,14 +13,19 @@ from tests.simulation.cluster.run import ClusterFailedError, run_seed
 from tests.simulation.cluster.sabotage import PLANTED_BUGS
 from tests.simulation.cluster.scenarios import SCENARIOS
 from tests.simulation.cluster.situations import Situation, size_of
+from tests.simulation.tiers import slow_except
 
 SEEDS = (0, 2, 6, 13)
+QUICK_BUGS = (
+    "mirror writes are not synced",
+    "digests confirm absent replicas",
+    "a node that joined from a checkpoint has no checkpoint",
+)
 SEEDS_FOR_BUGS = range(12)
 """Tests stop at the first seed that finds a bug, which is usually the first seed."""
 
 
-@pytest.mark.parametrize("seed", SEEDS)
-@pytest.mark.slow
+@pytest.mark.parametrize("seed", slow_except(SEEDS, 0, 2))
 def test_a_cluster_loses_nothing_and_heals(seed: int) -> None:
     """Random faults and operations violate no invariant, and full redundancy returns."""
     run_seed(seed)
@@ -56,8 +61,7 @@ def test_several_runs_print_a_total_for_each_situation(capsys: pytest.CaptureFix
     assert f"0  {Situation.NODE_LEFT} (never)\n" in printed
 
 
-@pytest.mark.parametrize("name", PLANTED_BUGS)
-@pytest.mark.slow
+@pytest.mark.parametrize("name", slow_except(PLANTED_BUGS, *QUICK_BUGS))
 def test_a_planted_bug_is_found_by_the_expected_check(name: str) -> None:
     """One of several seeds finds the bug, so the test survives a change of the schedule."""
     bug = PLANTED_BUGS[name]

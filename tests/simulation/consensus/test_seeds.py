@@ -15,6 +15,7 @@ from tests.simulation.consensus.cluster import (
     short_journals,
 )
 from tests.simulation.consensus.sabotage import PLANTED_BUGS
+from tests.simulation.tiers import slow_except
 
 SEEDS = range(8)
 SEEDS_WITH_SHORT_JOURNALS = (*range(4), 115)
@@ -44,14 +45,13 @@ def test_the_same_seed_takes_the_same_steps() -> None:
     assert run_seed(1) == run_seed(1)
 
 
-@pytest.mark.parametrize("planted", PLANTED_BUGS.values(), ids=PLANTED_BUGS.keys())
-@pytest.mark.slow
-def test_a_planted_bug_is_found(planted: Sabotage) -> None:
+@pytest.mark.parametrize("bug", slow_except(PLANTED_BUGS, "reads don't ask who leads"))
+def test_a_planted_bug_is_found(bug: str) -> None:
     """By some seed: the simulation would notice if this was so."""
 
     def is_found(seed: int) -> bool:
         try:
-            run_seed(seed, planted)
+            run_seed(seed, PLANTED_BUGS[bug])
         except ConsensusFailedError:
             return True
         return False

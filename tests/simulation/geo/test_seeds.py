@@ -9,6 +9,7 @@ import pytest
 
 from tests.simulation.geo.run import RegionsFailedError, run_seed
 from tests.simulation.geo.sabotage import PLANTED_BUGS
+from tests.simulation.tiers import slow_except
 
 SEEDS = (8, 13, 17)
 SEEDS_FOR_BUGS = range(40)
@@ -31,8 +32,9 @@ def test_the_same_seed_takes_the_same_steps() -> None:
     assert run_seed(8) == run_seed(8)
 
 
-@pytest.mark.parametrize("bug", PLANTED_BUGS)
-@pytest.mark.slow
+@pytest.mark.parametrize(
+    "bug", slow_except(PLANTED_BUGS, "versions from elsewhere have no references")
+)
 def test_a_planted_bug_is_found_for_what_it_is(bug: str) -> None:
     """By some seed: the simulation would notice if this was so."""
     planted, finding = PLANTED_BUGS[bug]

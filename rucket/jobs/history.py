@@ -77,6 +77,9 @@ async def expire_history(context: ServiceContext, conflict_ms: int) -> int:
         replicated_hlc = replicated_by_all(snapshot, context.settings.other_regions)
         confirmed_hlc = confirmed_by_all(snapshot, context.settings.other_regions)
     conflict_cutoff_hlc = (now_ms - conflict_ms) << 16
+    if not context.settings.other_regions:
+        # No region can confirm a deletion, but replication may be switched on again.
+        replicated_hlc = confirmed_hlc = conflict_cutoff_hlc
     tombstone_cutoff_hlc = min((now_ms - TOMBSTONE_MS_MIN) << 16, confirmed_hlc + 1)
 
     def expired_conflict_hlc(value: bytes) -> int | None:

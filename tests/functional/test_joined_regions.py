@@ -489,3 +489,29 @@ def test_versions_on_an_unmounted_device_arrive_after_a_restart(tmp_path: Path) 
         sender.wait_ready()
         regions.await_same("bucket")
         _await(lambda: not peer()["waiting_records"], "an empty backlog")
+
+
+@pytest.mark.slow
+def test_a_deletion_while_the_geo_settings_are_missing_is_replicated_later(tmp_path: Path) -> None:
+    regions = Regions(tmp_path)
+    server = regions.servers[NAMES[0]]
+
+    def restart(geo: dict[str, Any]) -> None:
+        server.kill()
+        server.config["geo"] = geo
+        server.spawn()
+        server.wait_ready()
+
+    with ExitStack() as stack:
+        eu, us = regions.start(stack)
+        eu.create_bucket(Bucket="photos")
+        for key in ("deleted", "kept"):
+            eu.put_object(Bucket="photos", Key=key, Body=b"body")
+        regions.await_same("photos")
+        restart({})
+        regions.client(NAMES[0]).delete_object(Bucket="photos", Key="deleted")
+
+        restart(regions.geo)
+
+        regions.await_same("photos")
+        assert _version_ids(us, "photos") == {("kept", "null")}

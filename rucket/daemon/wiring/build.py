@@ -67,6 +67,7 @@ from rucket.service.context import HostNames, ServiceContext, ServiceSettings
 from rucket.service.encryption.object_encryption import ObjectEncryption
 from rucket.service.geo.coordination import RegionCoordinator
 from rucket.service.geo.global_writes import GlobalWrites
+from rucket.service.geo.joining import stored_region_name
 from rucket.service.geo.outgoing import OutgoingChanges
 from rucket.service.geo.region_commits import RegionCommits
 from rucket.service.notifications.origins import AttributedCommits
@@ -443,6 +444,8 @@ def _build_client(
             global_writes = GlobalWrites(index_reader, outgoing, peers, tasks, service_settings)
             coordinate = partial(RegionCoordinator, outgoing=outgoing, peers=peers)
         local_commits = RegionCommits(local_commits, local_region, global_writes)
+    elif stored_region := index.read(stored_region_name):
+        local_commits = RegionCommits(local_commits, stored_region)
     node_name = (
         settings.cluster.node_id if settings.cluster.is_enabled else service_settings.node_id
     )

@@ -49,6 +49,7 @@ from rucket.jobs.stream_backlog import REPORT_TIMEOUT_S
 from rucket.jobs.throttle import Throttle
 from rucket.model.errors import OperatingError
 from rucket.observe.job_metrics import GarbageMetrics
+from rucket.service.geo.joining import stored_region_name
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Coroutine, Sequence
@@ -147,7 +148,8 @@ def build_jobs(settings: Settings, ports: JobPorts) -> NodeJobs:
     if cluster is not None and repair is not None:
         jobs += _cluster_jobs(settings, ports, cluster.members, repair, throttle, freshness)
         monitors += _cluster_monitors(settings, ports, cluster, repair, freshness)
-    if streams:
+    stored_region = context.index.read(stored_region_name)
+    if streams or stored_region:
         jobs.append(history_job(context, round(settings.geo.conflict_days * _DAY_MS)))
     jobs += [each.stream.job() for each in streams]
     jobs += [each.comparison.job() for each in streams]

@@ -13,6 +13,7 @@ import msgspec
 from rucket.model.errors import InvalidRequest
 from rucket.ports.index import Table
 from rucket.service.commits import committed, new_commit_id
+from rucket.service.geo import restoring
 from rucket.state.commands import JoinRegions
 from rucket.state.inspection.recount import all_rows
 from rucket.state.registers import RegisterKind, find_register
@@ -71,6 +72,16 @@ async def join(context: ServiceContext, *, is_planned: bool) -> JoinResult:
     if not is_planned:
         await _join(context)
     return JoinResult(context.settings.region, buckets, users, is_planned)
+
+
+def stored_region_name(snapshot: Snapshot) -> str:
+    """Returns the name under which this store has joined other regions, or an empty string.
+
+    Such a store must record its deletions even while `[geo]` is missing from its settings. The
+    other regions would otherwise restore the deleted data when replication resumes.
+    """
+    name = joined_region_name(snapshot)
+    return "" if name == restoring.JOINED_AS else name
 
 
 async def _join(context: ServiceContext) -> None:

@@ -67,7 +67,7 @@ STREAM: Final = "restore"
 """The name of the stream that records the progress of a restore."""
 
 _PROGRESS_KEY: Final = b"progress"
-_JOINED_AS: Final = "restoring"
+JOINED_AS: Final = "restoring"
 _REFUSED: Final = frozenset({Result.WANTED, Result.NOT_NOW, Result.CLASHES})
 _SETTLED: Final = frozenset({Result.TAKEN, Result.GONE})
 _SMALL_CONCURRENCY: Final = 10
@@ -215,7 +215,7 @@ class Restore:
             full_sync = FullSync()
             await self._save_progress(full_sync)
             commit_id = self._new_id()
-            committed(await self._context.commits.commit(JoinRegions(commit_id, _JOINED_AS)))
+            committed(await self._context.commits.commit(JoinRegions(commit_id, JOINED_AS)))
             return full_sync
         progress = msgspec.msgpack.decode(saved, type=RestoreProgress)
         if progress.backup != self._source.name:
@@ -225,7 +225,7 @@ class Restore:
             )
         if not joined:
             commit_id = self._new_id()
-            committed(await self._context.commits.commit(JoinRegions(commit_id, _JOINED_AS)))
+            committed(await self._context.commits.commit(JoinRegions(commit_id, JOINED_AS)))
         self._report = RestoreReport(*progress.counts, progress.left_out)
         return FullSync.decode(progress.filling)
 

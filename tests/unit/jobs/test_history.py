@@ -62,3 +62,16 @@ def test_a_deletion_is_known_until_no_region_can_tell_of_what_was_there(told, is
         return find_tombstone(node.index, "bucket", "key") is not None
 
     assert asyncio.run(is_known_afterwards()) is is_kept
+
+
+@pytest.mark.parametrize(("conflict_days", "is_kept"), [(11, True), (9, False)])
+def test_a_region_without_peers_keeps_tombstones_as_long_as_conflicts(conflict_days, is_kept):
+    async def has_tombstone_afterwards() -> bool:
+        node = Node()
+        tombstone = Tombstone(DELETED_HLC, "us", noted_hlc=DELETED_HLC)
+        put_tombstone(node.index, "bucket", "key", NULL_VERSION, tombstone)
+        await expire_history(node.gateway, conflict_days * TOMBSTONE_MS_MIN)
+        node.tasks.close()
+        return find_tombstone(node.index, "bucket", "key") is not None
+
+    assert asyncio.run(has_tombstone_afterwards()) is is_kept

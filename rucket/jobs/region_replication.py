@@ -43,6 +43,7 @@ from rucket.ports.jobs import JobName
 from rucket.service.commits import committed, new_commit_id
 from rucket.service.geo.full_sync import FullSync
 from rucket.service.geo.joining import join_if_new
+from rucket.service.geo.relayed_removals import relayed_removals
 from rucket.service.geo.stream_notes import (
     FULL_SYNC_KEY,
     SENT_KEY,
@@ -54,6 +55,7 @@ from rucket.service.geo.stream_notes import (
 )
 from rucket.service.region_support import LACKS_IAM_KEY
 from rucket.state.changes import (
+    BucketChange,
     EntityChange,
     changes_of,
     should_replicate,
@@ -447,6 +449,7 @@ class RegionStream:
             return 0.0
         self._report_current_lag(found.before, found.applied)
         if found.has_records:
+            await self._relay_removals(found.changes, found.before)
             await self._send_changes(found.changes, self._uploads, found.before)
             self._position = found.position
             self._has_moved |= found.needs_commit
@@ -461,6 +464,14 @@ class RegionStream:
         # A new position reveals if the region is later restored to a state before the retry.
         self._has_moved |= has_retried
         return 0.0 if found.has_records or has_synced or has_retried else _POLL_INTERVAL_S
+
+    async def _relay_removals(self, changes: Sequence[Change], position: StreamPosition) -> None:
+        """Sends the tombstones from third regions that bucket deletions in `changes` rely on."""
+        regions = self._ports.gateway.settings.other_regions
+        if len(regions) > 1 and any(isinstance(change, BucketChange) for change in changes):
+            pages = relayed_removals(self._ports.index, changes, self._ports.other.name, regions)
+            while (page := await self._tasks.run_blocking(lambda: next(pages, None))) is not None:
+                await self._send_changes(page, self._uploads, position)
 
     async def _send_access_changes(self) -> None:
         """Sends later changes to identities and bucket settings while the region refuses versions.

@@ -121,7 +121,10 @@ class RegionWitness(EventWitness):
         if isinstance(command, NoteStream):
             self._check_position(command)
         elif not noops_between(self._rows, place, place) and should_replicate(self._rows, command):
-            changes = [(place, entry.hlc, change) for change in changes_of(command, entry.hlc)]
+            hlc = entry.hlc
+            if isinstance(command, DeleteObject) and command.expiration is not None:
+                hlc = command.expiration.version.name.hlc  # Its tombstone may be backdated.
+            changes = [(place, hlc, change) for change in changes_of(command, entry.hlc)]
             for name in self.peers:
                 self._untold.setdefault(name, []).extend(changes)
 

@@ -11,6 +11,7 @@ import botocore.session
 import pytest
 from msgspec.structs import replace as replace_struct
 
+from rucket.jobs import notification_cleanup
 from rucket.jobs.lifecycle import LifecyclePass
 from rucket.jobs.log_follower import FollowerPorts
 from rucket.jobs.notification_cleanup import NotificationCleanup, UndefinedSink
@@ -395,6 +396,24 @@ async def test_an_undefined_target_without_rules_stops_retaining_the_log():
     await world.upkeep().step()
 
     assert target_positions(world.index) == {}
+
+
+@in_loop
+async def test_a_stale_leader_keeps_a_target_that_a_new_rule_uses(monkeypatch):
+    class Behind:
+        async def read_barrier(self):
+            await world.configure(rule())
+
+    monkeypatch.setattr(notification_cleanup, "END_AFTER_S", 0.0)
+    world = World()
+    await world.configure(rule())
+    await world.configure()
+    standalone, world.gateway = world.gateway, replace(world.gateway, cluster=Behind())
+    cleanup, world.gateway = world.upkeep(), standalone
+
+    await cleanup.step()
+
+    assert target_positions(world.index)
 
 
 @in_loop

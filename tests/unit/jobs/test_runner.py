@@ -159,6 +159,13 @@ def test_a_job_that_yields_leaves_saturated_processors_to_requests(
     assert world.runs_s[:3] == runs_s
 
 
+def test_a_blocked_job_reports_the_reason_and_no_success(world: World) -> None:
+    job = Job(name="any", step=world.step(2), retry_s=60, blocked_by=lambda: "a region is down")
+    world.run(job, world.tasks.sleep(1))
+    (status,) = world.runner.status()
+    assert (status.blocked_by, status.last_success_ms) == ("a region is down", None)
+
+
 def test_a_job_pauses_for_as_long_as_its_step_says(world: World) -> None:
     """And what it has done is counted."""
     job = Job(name="any", step=world.step(2, 0.5, 3), retry_s=60)

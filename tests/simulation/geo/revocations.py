@@ -93,6 +93,16 @@ class IdentityHistory:
                 if (owner_id, "user", "") in after:
                     self.depends_on[subject] = owner_id, after[owner_id, "user", ""]
 
+    def recreates_user_after(self, hlc: int, subject: Subject) -> bool:
+        """Returns whether this region made a change and later created the same user again.
+
+        The new user inherits nothing, even if the change is newer than the old user's deletion.
+        """
+        user = subject[0], "user", ""
+        return any(write[:2] == (hlc, subject) for write in self.writes) and any(
+            at > hlc and each == user and value is not None for at, each, value in self.writes
+        )
+
 
 def check_revocations(
     histories: Sequence[IdentityHistory], region: str, shown: Mapping[Subject, Any]
@@ -125,7 +135,11 @@ def check_revocations(
         if aspect in ("user", "key", "root"):
             # These may also be gone because their owner is.
             is_wrong = values == [None] and subject in shown
-        elif not has_owner or hlc <= user_deleted_hlc:
+        elif (
+            not has_owner
+            or hlc <= user_deleted_hlc
+            or any(each.recreates_user_after(hlc, subject) for each in histories)
+        ):
             continue
         else:
             is_wrong = shown.get(subject) not in values

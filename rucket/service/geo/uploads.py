@@ -19,6 +19,7 @@ from rucket.state.commands import CreateMultipartUpload, PutPart
 from rucket.state.inspection.recount import all_rows
 from rucket.state.outcomes import Committed
 from rucket.state.rows import TRANSFERS_ID, find_upload, part_number_of_row
+from rucket.state.rules.encryption_rules import INACTIVE_KEY
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -52,6 +53,11 @@ async def open_upload(context: ServiceContext, request: UploadRequest) -> Upload
     outcome = await context.commits.commit(
         CreateMultipartUpload(upload_id, TRANSFERS_ID, name, upload)
     )
+    if outcome == INACTIVE_KEY:
+        raise RegionRejectedError(
+            "the receiving region's master key is not active on all of its nodes. Run "
+            "`rucket admin master-key list` in that region"
+        )
     if not isinstance(outcome, Committed):
         raise RegionRejectedError(
             "the receiving region has not joined the other regions. Run `rucket geo join` in "

@@ -12,6 +12,7 @@ from rucket.service.encryption.key_ring import MasterKey
 from tests.forked_rucket import run_rucket
 from tests.functional.test_cluster import Cluster, await_that, client_of
 from tests.functional.test_joined_regions import Regions
+from tests.server_process import RucketProcess
 
 OLD, NEW, OTHER = "11" * 32, "22" * 32, "33" * 32
 OLD_ID, NEW_ID = (MasterKey(bytes.fromhex(key)).key_id.hex() for key in (OLD, NEW))
@@ -47,7 +48,7 @@ def _await_done(server):
 
 @pytest.mark.slow
 def test_every_node_serves_every_object_throughout_a_rotation(tmp_path):
-    cluster, objects = Cluster(tmp_path), {}
+    cluster, objects, backups = Cluster(tmp_path), {}, str(tmp_path / "backups")
     first, *others = servers = list(cluster.servers.values())
 
     def write_and_read():
@@ -67,6 +68,7 @@ def test_every_node_serves_every_object_throughout_a_rotation(tmp_path):
         client_of(first).create_bucket(Bucket="bucket")
         write_and_read()
         _await_keys(first, {OLD_ID: ("active", 3)})
+        assert run_rucket("backup", backups, "-c", str(first.config_path)).returncode == 0
 
         _restart(first, NEW, OLD)
         write_and_read()
@@ -89,6 +91,20 @@ def test_every_node_serves_every_object_throughout_a_rotation(tmp_path):
         assert not first.is_ready()
         _restart(first, NEW)
         write_and_read()
+
+    # The backup from before the rotation needs the old key, but only during the restore.
+    restored = RucketProcess(tmp_path / "restored")
+    _configure(restored, NEW)
+    with restored:
+        refused = run_rucket("restore", backups, "-c", str(restored.config_path))
+        assert refused.returncode != 0
+        assert OLD_ID in refused.stderr
+        _restart(restored, NEW, OLD)
+        assert run_rucket("restore", backups, "-c", str(restored.config_path)).returncode == 0
+        _await_keys(restored, {NEW_ID: ("active", 3), OLD_ID: ("unused", 0)})
+        _restart(restored, NEW)
+        body = client_of(restored).get_object(Bucket="bucket", Key="key-0")["Body"]
+        assert body.read() == objects["key-0"]
 
 
 def test_a_region_rotates_its_key_independently_and_rewraps_hidden_conflicts(tmp_path):

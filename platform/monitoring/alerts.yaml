@@ -119,6 +119,14 @@ groups:
           summary: Garbage collection in region {{ $labels.region }} is stalled
           description: Deleted data has been awaiting garbage collection for {{ $value | humanizeDuration }} and still uses disk space.
           runbook: docs/operations/garbage-collection.md#when-garbage-is-old
+      - alert: RucketMasterKeyMissing
+        expr: rucket_encryption_missing_master_keys > 0
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: Node {{ $labels.node }} lacks a master key
+          description: The node cannot decrypt some stored objects. The number of missing keys is {{ $value }}.
+          runbook: docs/operations/encryption.md#missing-keys
       - alert: RucketLifecycleWaiting
         expr: max by (region) (rucket_lifecycle_waiting_seconds) > 3600
         for: 5m

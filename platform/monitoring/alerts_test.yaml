@@ -101,6 +101,19 @@ tests:
       - expr: count by (alertname) (ALERTS{alertstate="firing"})
         eval_time: 4h29m
         exp_samples: []
+  - name: "One node lacks a master key for ten minutes"
+    interval: 1m
+    input_series:
+      - {series: 'rucket_encryption_missing_master_keys{region="eu", node="a"}', values: "1x10 0x10"}
+      - {series: 'rucket_encryption_missing_master_keys{region="eu", node="b"}', values: "0x21"}
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 8m
+        exp_samples:
+          - {labels: '{alertname="RucketMasterKeyMissing"}', value: 1}
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 15m
+        exp_samples: []
   - name: "Lifecycle rules wait for two hours in region eu, and briefly in region us"
     interval: 1m
     input_series:

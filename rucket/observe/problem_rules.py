@@ -188,6 +188,14 @@ RULES: Final = (
         "space.",
     ),
     Rule(
+        "RucketMasterKeyMissing",
+        _CRITICAL,
+        5 * _MINUTE,
+        above("rucket_encryption_missing_master_keys", 0),
+        "A master key is missing",
+        "This node cannot decrypt some stored objects. The number of missing keys is {count}.",
+    ),
+    Rule(
         "RucketLifecycleWaiting",
         _WARNING,
         5 * _MINUTE,

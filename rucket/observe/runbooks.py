@@ -123,6 +123,11 @@ RUNBOOKS: Final = {
         "Search the leader's log for `cannot free the space used by deleted blobs`. That log "
         "line identifies any unresponsive device.",
     ),
+    "RucketMasterKeyMissing": _runbook(
+        "encryption.md#missing-keys",
+        "Run `rucket admin master-key list` to find the missing key.",
+        "Add the key to `storage.encryption.previous_keys`, and restart the node.",
+    ),
     "RucketLifecycleWaiting": _runbook(
         "jobs.md#when-lifecycle-rules-wait",
         "Run `rucket admin job list`, which shows what the `lifecycle` job is waiting for.",

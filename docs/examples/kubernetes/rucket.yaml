@@ -1410,7 +1410,7 @@ metadata:
     app.kubernetes.io/version: 0.3.0
     helm.sh/chart: rucket-0.3.0
   annotations:
-    checksum/pod: 9f9ac69f8e74cca97e12fa702ce168d99158f1a4fe6828340d6e56058750b931
+    checksum/pod: 9bb5a1f3125999fa24f72c75704d6926950368a077e9859dc03b2bb7ab003f4a
     rucket/drains-on-rollback: "true"
 spec:
   replicas: 3

@@ -37,6 +37,11 @@ class StartupDeclarations:
         self._declarations = Declarations()
         self._state: mmap.mmap | bytearray = bytearray([_APPLIED])
 
+    @property
+    def declarations(self) -> Declarations:
+        """The declarations that the server was started with."""
+        return self._declarations
+
     def prepare(self, declarations: Declarations) -> None:
         """Sets the declarations. The supervisor calls this before it forks."""
         self._declarations = declarations

@@ -5,6 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, TypeVar, cast
 
+from rucket.model.declared_items import DeclaredItems
 from rucket.model.storage_classes import STORAGE_CLASSES
 from rucket.service.authorization_cache import AuthorizationCache
 from rucket.service.blob_batching import BlobBatcher
@@ -98,6 +99,7 @@ class ServiceSettings:
         region_rank: This region's rank in commit IDs, or None if there are no other regions.
         issuers: The trusted OpenID Connect issuers, by URL.
         admin_networks: The networks that may use the admin API. If empty, all networks may.
+        declared: The items that the server creates at each start if they are missing.
     """
 
     region: str
@@ -128,6 +130,7 @@ class ServiceSettings:
     replication_targets: Mapping[str, frozenset[str]] = field(default_factory=dict)
     notification_targets: tuple[NotificationTarget, ...] = ()
     issuers: Mapping[str, Issuer] = field(default_factory=dict)
+    declared: DeclaredItems = field(default_factory=DeclaredItems)
 
     def offers_storage_class(self, storage_class: str) -> bool:
         """Returns whether a storage class is available.

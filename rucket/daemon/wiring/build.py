@@ -501,6 +501,7 @@ def _service_settings(settings: Settings, directory: DataDirectory, now_ms: int)
         ),
         public_url=settings.server.public_url,
         users=settings.auth.configured_users(),
+        declared=DECLARATIONS.declarations.by_name(),
         issuers={
             issuer.url: issuer.to_issuer(settings.console.oidc.audience_for(issuer.url))
             for issuer in settings.auth.issuers

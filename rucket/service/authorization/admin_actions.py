@@ -22,6 +22,10 @@ if TYPE_CHECKING:
     from rucket.service.context import ServiceSettings
 
 GRANT_ADMIN_ACTIONS: Final = "admin:GrantAdminActions"
+IMPERSONATE_USER: Final = "admin:ImpersonateUser"
+"""The action that permits creating and changing service keys in other accounts."""
+
+PAUSE_AUDIT_LOG: Final = "admin:PauseAuditLog"
 ADMIN_RESOURCE: Final = "arn:aws:s3:::*"
 """The resource ARN of every admin action.
 

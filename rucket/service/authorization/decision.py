@@ -402,7 +402,7 @@ def apply_requester_policies(
         return refusal if refusal and not lacks_policy else Decision(False, implicit_deny_reason)  # noqa: FBT003
     if verdict.reach is PrincipalMatch.DIRECT:
         is_role_session = requester.session is not None and requester.session.kind in _ROLE_SESSIONS
-        refusal = None if is_role_session else outside_session
+        refusal = None if is_role_session and requester.has_stored_role else outside_session
     return refusal or verdict.grant
 
 

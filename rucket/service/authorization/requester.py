@@ -143,6 +143,14 @@ class Requester:
         """The ARN of the assumed role, or an empty string."""
         return self.arn if self.identity is not None and self.identity.is_role else ""
 
+    @property
+    def has_stored_role(self) -> bool:
+        """Whether the identity is an IAM role.
+
+        A single sign-on session without a role has a temporary role, whose name contains a colon.
+        """
+        return bool(self.role_arn) and ":" not in self.name
+
     @cached_property
     def caller_arn(self) -> str:
         """The ARN that GetCallerIdentity returns."""

@@ -5,6 +5,8 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
+from rucket.model.declared_items import DeclaredGrants, DeclaredItems
+
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Mapping
 
@@ -60,6 +62,20 @@ class Declarations:
     policies: tuple[DeclaredPolicy, ...] = ()
     groups: tuple[DeclaredGroup, ...] = ()
     users: tuple[DeclaredUser, ...] = ()
+
+    def by_name(self) -> DeclaredItems:
+        """Returns the declarations in the form that requests are checked against."""
+        return DeclaredItems(
+            {each.name: frozenset(each.documents) for each in self.buckets},
+            {each.name.lower(): each.document for each in self.policies},
+            {each.name.lower(): DeclaredGrants(each.policies) for each in self.groups},
+            {
+                each.name.lower(): DeclaredGrants(
+                    each.policies, each.groups, each.key.access_key_id if each.key else ""
+                )
+                for each in self.users
+            },
+        )
 
 
 @dataclass(frozen=True, slots=True)

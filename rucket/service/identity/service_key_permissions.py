@@ -16,6 +16,7 @@ from rucket.model.errors import AccessDenied
 from rucket.service.authorization.admin_actions import (
     ADMIN_RESOURCE,
     GRANT_ADMIN_ACTIONS,
+    IMPERSONATE_USER,
     authorize_admin_action,
     is_in_root_account,
 )
@@ -66,7 +67,8 @@ def authorize_key_action(
         return
     authorize_admin_action(settings, access)
     may_be_admin = owner is None or is_in_root_account(settings, owner)
-    if may_be_admin and not is_own and access.action in _GRANTING:
-        # Such a key could have admin actions that the requester lacks.
-        granting = msgspec.structs.replace(access, action=GRANT_ADMIN_ACTIONS)
+    if not is_own and access.action in _GRANTING:
+        # Such a key has its owner's permissions, which the requester may lack.
+        action = GRANT_ADMIN_ACTIONS if may_be_admin else IMPERSONATE_USER
+        granting = msgspec.structs.replace(access, action=action)
         authorize_admin_action(settings, granting)

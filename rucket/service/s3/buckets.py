@@ -30,6 +30,10 @@ from rucket.service.authorization.decision import (
 )
 from rucket.service.commits import committed, new_commit_id
 from rucket.service.identity.users import ACCOUNT_ID_LENGTH, account_id_of, is_user
+from rucket.service.s3.declared_buckets import (
+    check_bucket_removal,
+    check_configuration_removal,
+)
 from rucket.service.s3.new_objects import NO_ACL, configurations_of_new_bucket
 from rucket.service.s3.resource_account import resolve_owner_account
 from rucket.state.commands import (
@@ -213,6 +217,7 @@ async def delete_bucket(context: ServiceContext, access: Access, name: str) -> N
         NoSuchBucket, AccessDenied, BucketNotEmpty: Under the same conditions as in S3.
     """
     bucket = head_bucket(context, access, name)
+    check_bucket_removal(context.settings, bucket)
     command = DeleteBucket(
         commit_id=new_commit_id(context),
         bucket_id=bucket.bucket_id,
@@ -235,7 +240,10 @@ async def put_configuration(
 
     Raises:
         NoSuchBucket: The bucket has been deleted.
+        InvalidBucketState: The configuration cannot be deleted, because it is declared.
     """
+    if document is None:
+        check_configuration_removal(context.settings, bucket, configuration)
     command = PutBucketConfiguration(
         commit_id=new_commit_id(context),
         bucket_id=bucket.bucket_id,

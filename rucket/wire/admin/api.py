@@ -22,6 +22,7 @@ from starlette.routing import Route
 
 from rucket.model.client_address import is_within
 from rucket.model.errors import AccessDenied, InvalidArgument, MethodNotAllowed, NoSuchUser, S3Error
+from rucket.ports.jobs import JobName
 from rucket.service.admin import (
     bucket_administration,
     cluster_administration,
@@ -34,6 +35,7 @@ from rucket.service.admin.node_safety import Check, check_nodes
 from rucket.service.admin.object_location import locate_object
 from rucket.service.admin.redundancy_survey import find_lost_objects
 from rucket.service.admin.upgrades import finish_upgrade, get_upgrade
+from rucket.service.authorization.admin_actions import PAUSE_AUDIT_LOG, authorize_admin_action
 from rucket.service.bucket_replication.administration import (
     get_replication_status,
     retry_replication,
@@ -48,7 +50,7 @@ from rucket.wire.admin.monitoring import MonitoringAdmin
 from rucket.wire.admin.paging import page_query
 from rucket.wire.admin.policy_simulation import Simulation, simulate
 from rucket.wire.admin.quotas import QuotaAdmin
-from rucket.wire.admin.required_actions import authorize_route
+from rucket.wire.admin.required_actions import ACCESS, authorize_route
 from rucket.wire.admin.service_keys import ServiceKeyAdmin
 from rucket.wire.s3.protocol.error_document import message_of, status_of
 from rucket.wire.s3.protocol.operation import S3Response
@@ -338,6 +340,9 @@ class AdminApi:
     async def _job(self, request: Request) -> Response:
         payload = decode_document(await request.body(), _SetPaused)
         name = request.path_params["name"]
+        if payload.paused and name == JobName.AUDIT:
+            pausing = msgspec.structs.replace(request.scope[ACCESS], action=PAUSE_AUDIT_LOG)
+            authorize_admin_action(self._context.settings, pausing)
         return json_response(
             await job_administration.set_job_paused(self._context, name, is_paused=payload.paused)
         )

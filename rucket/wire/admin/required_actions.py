@@ -108,7 +108,7 @@ REQUEST: Final = "rucket.request"
 
 SERVICE_KEYS_PATH: Final = "/_admin/v1/service-keys"
 ACCESS: Final = "rucket.access"
-"""The ASGI scope key that holds the `Access` of a service key request. The route's handler
+"""The ASGI scope key that holds the `Access` of a request. For service keys, the route's handler
 authorizes the request, because only the handler knows who owns the key.
 """
 
@@ -131,7 +131,8 @@ def authorize_route(
     elif action is not None and is_signed and scope["path"].startswith(f"{ACCOUNT_PATH}/"):
         scope[REQUEST] = replace(request, bucket=None, key=None)
     elif action is not None and is_in_root_account(settings, request.requester):
-        authorize_admin_action(settings, access_of(request, action))
+        scope[ACCESS] = access_of(request, action)
+        authorize_admin_action(settings, scope[ACCESS])
     elif not request.requester.is_root:
         if request.trail is not None and action is not None:
             refusal = Decision(is_allowed=False, reason=Reason.NOT_IN_ROOT_ACCOUNT)

@@ -15,6 +15,7 @@ from rucket.wire.http.timestamps import format_iso8601
 from rucket.wire.iam import root_keys
 from rucket.wire.iam.admin_grants import authorize_grants_of
 from rucket.wire.iam.call import PAGING, Operation
+from rucket.wire.iam.declared import check_key_deletion
 from rucket.wire.iam.pages import page_of
 from rucket.wire.iam.subjects import authorize_for, subject_of_user
 from rucket.wire.iam.users import authorized_user
@@ -104,6 +105,8 @@ async def _update_access_key(call: Call) -> Value:
         await root_keys.set_key_status(call, is_active=is_active)
     else:
         user, _ = authorized_user(call)
+        if is_active and user.canonical_id != call.requester.user_id:
+            authorize_grants_of(call, subject_of_user(user))
         await iam.set_access_key_active(
             call.context, user, call.text("AccessKeyId"), is_active=is_active
         )
@@ -115,6 +118,7 @@ async def _delete_access_key(call: Call) -> Value:
         await root_keys.delete_key(call)
     else:
         user, _ = authorized_user(call)
+        check_key_deletion(call, subject_of_user(user), call.text("AccessKeyId"))
         await iam.remove_access_key(call.context, user, call.text("AccessKeyId"))
     return {}
 

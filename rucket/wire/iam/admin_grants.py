@@ -25,6 +25,7 @@ from rucket.service.identity.identities import (
 from rucket.state.iam.kinds import RecordType, values_of
 from rucket.state.iam.links import USER
 from rucket.state.iam.user_facts import MEMBERSHIP
+from rucket.wire.iam.declared import declared_documents
 from rucket.wire.s3.protocol.request_conditions import access_of
 
 if TYPE_CHECKING:
@@ -44,7 +45,7 @@ def authorize_grant(call: Call, documents: Iterable[bytes]) -> None:
 def authorize_grants_of(call: Call, subject: Subject) -> None:
     """Checks that the requester may grant the admin actions held by a user, group or role."""
     if is_in_root_account(call.context.settings, call.requester):
-        authorize_grant(call, documents_of(call, subject))
+        authorize_grant(call, documents_of(call, subject) + declared_documents(call, subject))
 
 
 def authorize_removal(call: Call, subject: Subject, documents: Iterable[bytes]) -> None:

@@ -16,6 +16,7 @@ from rucket.state.iam.user_facts import MEMBERSHIP
 from rucket.state.users.user_view import find_user_by_id
 from rucket.wire.iam.admin_grants import authorize_grants_of, authorize_removal, documents_of
 from rucket.wire.iam.call import PAGING, Operation, pagination_elements
+from rucket.wire.iam.declared import check_leaving, check_renaming
 from rucket.wire.iam.pages import page_of
 from rucket.wire.iam.records import delete_record, list_records, record_element
 from rucket.wire.iam.subjects import authorized_subject, find_subject, not_found, subject_of_record
@@ -66,6 +67,7 @@ async def _update_group(call: Call) -> Value:
     new_name = validate_parameter("NewGroupName", name or group.name, LONG_NAME)
     call.authorize(f"group{validate_parameter('NewPath', path or group.path, PATH)}{new_name}")
     authorize_grants_of(call, subject_of_record(group))  # Single sign-on selects groups by name.
+    check_renaming(call, subject_of_record(group), new_name)
     await iam_records.update_group(call.context, group, name, path)
     return {}
 
@@ -96,6 +98,7 @@ async def _remove_user(call: Call) -> Value:
     for group in groups:
         call.authorize(group.arn)
         authorize_removal(call, user, documents_of(call, subject_of_record(group)))
+    check_leaving(call, user, name)
     await commit_writes(
         call.context, *(MEMBERSHIP.write(user.id, None, g.record_id) for g in groups)
     )

@@ -23,6 +23,7 @@ from rucket.wire.iam.admin_grants import (
     documents_of,
 )
 from rucket.wire.iam.call import PAGING, Operation
+from rucket.wire.iam.declared import check_detachment
 from rucket.wire.iam.pages import page_of, path_prefix_of
 from rucket.wire.iam.subjects import (
     BOUNDARY_KEY,
@@ -173,6 +174,7 @@ async def _detach(subject_type: str, call: Call) -> Value:
         raise NoSuchEntity(f"Policy {policy.arn} is not attached to the specified {subject_type}.")
     for each in detached:
         authorize_removal(call, subject, documents_of(call, each))
+        check_detachment(call, subject, each)
     if subject_type == USER and is_built_in(policy_ids[0]):
         await iam.detach_policy(call.context, subject.user, policy_ids[0])
     else:

@@ -8,6 +8,7 @@ from rucket.model.hlc import physical_ms_of
 from rucket.service.identity import iam_records
 from rucket.wire.http.timestamps import format_iso8601
 from rucket.wire.iam.call import pagination_elements
+from rucket.wire.iam.declared import check_deletion
 from rucket.wire.iam.pages import path_prefix_of
 from rucket.wire.iam.subjects import TITLES, authorized_subject
 
@@ -39,7 +40,9 @@ def record_element(found: ResolvedRecord) -> dict[str, Value]:
 
 async def delete_record(record_type: RecordType, call: Call) -> Value:
     """Deletes the record specified in the request."""
-    await iam_records.delete_record(call.context, authorized_subject(call, record_type).record)
+    subject = authorized_subject(call, record_type)
+    check_deletion(call, subject)
+    await iam_records.delete_record(call.context, subject.record)
     return {}
 
 

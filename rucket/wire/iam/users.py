@@ -11,6 +11,7 @@ from rucket.state.iam.trust import arn_of_user
 from rucket.state.iam.user_facts import USER_BOUNDARY
 from rucket.wire.iam.admin_grants import authorize_grants_of
 from rucket.wire.iam.call import PAGING, Operation, pagination_elements
+from rucket.wire.iam.declared import check_deletion, check_renaming
 from rucket.wire.iam.pages import path_prefix_of
 from rucket.wire.iam.permissions import RequestedPolicy, boundary_element
 from rucket.wire.iam.records import date_of
@@ -109,6 +110,7 @@ async def _update_user(call: Call) -> Value:
     new_arn = call.arn(f"user{validate_parameter('NewPath', path or user.path, PATH)}{new_name}")
     authorize_for(call, user._replace(arn=new_arn))
     authorize_grants_of(call, user)
+    check_renaming(call, user, new_name)
     if new_name != user.name:
         await iam.rename_iam_user(call.context, user.user, new_name, path)
     elif path:
@@ -117,7 +119,9 @@ async def _update_user(call: Call) -> Value:
 
 
 async def _delete_user(call: Call) -> Value:
-    await iam.delete_iam_user(call.context, authorized_subject(call, USER).user)
+    user = authorized_subject(call, USER)
+    check_deletion(call, user)
+    await iam.delete_iam_user(call.context, user.user)
     return {}
 
 

@@ -11,6 +11,7 @@ from rucket.state.iam.kinds import RecordType
 from rucket.state.iam.links import USER
 from rucket.wire.http.timestamps import format_iso8601
 from rucket.wire.iam.admin_grants import authorize_grant, authorize_removal, documents_of
+from rucket.wire.iam.declared import check_detachment
 from rucket.wire.iam.permissions import attached_policies_of
 from rucket.wire.iam.subjects import POLICY_KEY, TITLES, identifying_parameter
 from rucket.wire.minio.call import Route
@@ -78,6 +79,7 @@ class _Change:
             action, holder = self._authorize("Detach", name, policy)
             detach_call = self._call.as_iam(action)
             authorize_removal(detach_call, holder, documents_of(detach_call, policy))
+            check_detachment(detach_call, holder, policy)
             self._steps[action, policy.arn] = name
 
     def _authorize(self, verb: str, name: str, policy: Subject | None) -> tuple[str, Subject]:

@@ -13,6 +13,7 @@ from rucket.service.minio.users import reject_case_conflict
 from rucket.state.iam import links
 from rucket.state.iam.kinds import GROUP_DISABLED, RecordType
 from rucket.wire.iam.admin_grants import authorize_grants_of, authorize_removal, documents_of
+from rucket.wire.iam.declared import check_deletion
 from rucket.wire.iam.permissions import attached_policies_of, inline_policies_of
 from rucket.wire.iam.records import date_of
 from rucket.wire.iam.subjects import POLICY_KEY
@@ -97,6 +98,7 @@ async def _remove(call: AdminCall, group: Subject) -> None:
         call.authorize("DeleteGroupPolicy", group)
     delete_call = call.as_iam("DeleteGroup")
     authorize_removal(delete_call, group, documents_of(delete_call, group))
+    check_deletion(delete_call, group)
     for arn in {policy.arn for policy in attached}:
         await call.iam("DetachGroupPolicy", GroupName=group.name, PolicyArn=arn)
     for name in inline:

@@ -17,6 +17,7 @@ from rucket.state.iam import links
 from rucket.state.iam.kinds import RecordType
 from rucket.state.iam.quotas import VERSIONS_MAX
 from rucket.wire.iam.admin_grants import authorize_grant, authorize_removal, documents_of
+from rucket.wire.iam.declared import check_deletion
 from rucket.wire.minio.call import Route
 from rucket.wire.minio.errors import MinioError
 
@@ -121,6 +122,7 @@ async def _remove(call: AdminCall) -> None:
             "XMinioIAMPolicyInUse",
             f"The policy {policy.name} is in use. Detach it from its users, groups and roles.",
         )
+    check_deletion(call.as_iam("DeletePolicy"), policy)
     for version_id in _other_versions(call, policy):
         await call.iam("DeletePolicyVersion", PolicyArn=policy.arn, VersionId=version_id)
     await call.iam("DeletePolicy", PolicyArn=policy.arn)

@@ -18,6 +18,7 @@ from rucket.service.minio.admin_action_translation import CHOOSE_ACCESS_KEY, SET
 from rucket.state.iam.links import USER
 from rucket.wire.iam.access_keys import authorize_new_key
 from rucket.wire.iam.admin_grants import authorize_grants_of, authorize_removal, documents_of
+from rucket.wire.iam.declared import check_deletion
 from rucket.wire.iam.groups import groups_of
 from rucket.wire.iam.permissions import attached_policies_of, inline_policies_of
 from rucket.wire.iam.records import date_of
@@ -141,6 +142,7 @@ async def _remove(call: AdminCall) -> None:
     if inline:
         call.authorize("DeleteUserPolicy", user)
         authorize_removal(call.as_iam("DeleteUserPolicy"), user, inline.values())
+    check_deletion(call.as_iam("DeleteUser"), user)
     # Otherwise, the user's sessions would gain permissions when a Deny statement is removed.
     await users.set_user_disabled(gateway, user.user, is_disabled=True)
     await _delete_service_keys(call, user)

@@ -152,7 +152,7 @@ async def test_users_manage_only_their_own_keys(sites: Sites):
     assert await denied.status("POST", KEYS, {}) == 403
     assert await alice.status("POST", KEYS, chosen) == 403
     assert await operator.status("POST", KEYS, {"user": "root"}) == 403
-    assert await operator.status("POST", KEYS, {"user": "bob"}) == 201
+    assert await operator.status("POST", KEYS, {"user": "bob"}) == 403
     assert await alice.status("DELETE", f"{KEYS}/{of_carol.key_id}") == 204
     assert await (await root.new_key(user="alice", **chosen)).status("GET") == 200
     assert await root.status("POST", KEYS, chosen) == 409

@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING
 
 from rucket.model.errors import MalformedXML, ServerSideEncryptionConfigurationNotFoundError
 from rucket.service.s3.buckets import put_configuration
+from rucket.service.s3.declared_buckets import check_configuration_removal
 from rucket.service.s3.new_objects import CUSTOMER_KEYS_BLOCKED
 from rucket.wire.s3.objects.object_request import bucket_of
 from rucket.wire.s3.protocol.body import read_small_body
@@ -71,6 +72,7 @@ async def delete_bucket_encryption(request: S3Request, context: ServiceContext) 
     bucket = bucket_of(context, request, "DeleteBucketEncryption")
     document = CUSTOMER_KEYS_BLOCKED if _retained_blocked_types(context, bucket) else None
     if bucket.configurations.get(BUCKET_CONFIGURATION) != document:
+        check_configuration_removal(context.settings, bucket, BUCKET_CONFIGURATION)
         await put_configuration(context, bucket, BUCKET_CONFIGURATION, document)
     return S3Response(status=204)
 

@@ -1,0 +1,34 @@
+"""Refuses changes to declared buckets that the next start would undo."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from rucket.model.configurations import POLICY
+from rucket.model.declared_items import removal_refusal
+from rucket.model.errors import InvalidBucketState
+
+if TYPE_CHECKING:
+    from rucket.model.records import BucketInfo
+    from rucket.service.context import ServiceSettings
+
+
+def check_configuration_removal(settings: ServiceSettings, bucket: BucketInfo, name: str) -> None:
+    """Raises `InvalidBucketState` if the bucket's configuration with this name is declared."""
+    if _is_declared(settings, bucket, name):
+        refusal = removal_refusal(f"The {name} configuration of the bucket {bucket.name}")
+        raise InvalidBucketState(f"{refusal} You can replace the configuration without a restart.")
+
+
+def check_bucket_removal(settings: ServiceSettings, bucket: BucketInfo) -> None:
+    """Raises `InvalidBucketState` if the bucket would be created again with a policy.
+
+    Other declared buckets may be deleted, because an empty private bucket grants nothing.
+    """
+    if _is_declared(settings, bucket, POLICY):
+        raise InvalidBucketState(removal_refusal(f"The bucket {bucket.name} with its policy"))
+
+
+def _is_declared(settings: ServiceSettings, bucket: BucketInfo, configuration: str) -> bool:
+    declared = settings.declared.buckets.get(bucket.name, frozenset())
+    return configuration in declared and bucket.owner_id == settings.users[0].canonical_id

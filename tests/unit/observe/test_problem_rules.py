@@ -70,6 +70,7 @@ _CASES: dict[str, list[tuple[str, float, float]]] = {
     "AuditChangesWait": [("audit_oldest_change_age_seconds", 600, 601)],
     "AccessLogLinesLost": [("access_log_lines_total outcome=dropped", 0, 1)],
     "AccessLogsWait": [("access_log_waiting_seconds", 900, 901)],
+    "MasterKeyMissing": [("encryption_missing_master_keys", 0, 1)],
     "BucketQuotaNearlyReached": [
         ("bucket_quota_used_bytes", 89, 90),
         ("bucket_quota_limit_bytes", 100, 100),

@@ -118,3 +118,27 @@ def test_a_region_whose_data_has_vanished_is_recreated_only_on_request(project):
     project.run("down")
     assert not (project.state / STACK / "eu").exists()
     assert stack_file.stat().st_mtime_ns == declared
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("parent_type", [None, "acme:index:Storage"])
+def test_a_stack_that_a_release_blocked_after_a_refactoring_recovers(
+    project, tmp_path, parent_type
+):
+    eu = region("eu", buckets=[{"name": "photos", "force_destroy": True}])
+    stack, released = {"data": "delete", "regions": [eu]}, released_code(tmp_path / "released")
+    (project.infra / f"Pulumi.{STACK}.yaml").write_text("config: {}\n")
+
+    def deploy(parent, **options):
+        (project.infra / "__main__.py").write_text(PROGRAM.format(parent_type=parent, stack=stack))
+        return project.run("up", **options)
+
+    deploy(None, extra=released)
+    client = project.s3("eu")
+    client.put_object(Bucket="photos", Key="a", Body=b"1")
+    deploy("acme:index:Storage", extra=released, expect=1)
+
+    deploy(parent_type)
+
+    assert "already up" in deploy(parent_type).out
+    assert client.get_object(Bucket="photos", Key="a")["Body"].read() == b"1"

@@ -20,9 +20,9 @@ def policy(action):
 
 
 @pytest.fixture
-def connection(target):
-    owner = target.owner
-    return Connection(target.endpoint, target.region, owner.access_key, owner.secret_key)
+def connection(target, root_credentials):
+    root = root_credentials
+    return Connection(target.endpoint, target.region, root.access_key, root.secret_key)
 
 
 @pytest.fixture

@@ -20,6 +20,7 @@ from rucket.cli.admin.options import (
     print_table,
 )
 from rucket.cli.server_options import ConfirmedOption
+from rucket.model.errors import OperatingError
 from rucket.runtime.system import SystemClock
 
 if TYPE_CHECKING:
@@ -67,7 +68,13 @@ def verify(
     Exits with 0 if the regions are equal afterwards, and with 1 if differences remain. Exits with 3
     if the result is unknown, for example because a region is unreachable or runs an older release.
     """
-    _report(_compare(connect(endpoint, config), "verify", {}, timeout_s), output)
+    client = connect(endpoint, config)
+    try:
+        view = _compare(client, "verify", {}, timeout_s)
+    except OperatingError as error:
+        typer.echo(f"rucket: the result is unknown: {error}", err=True)
+        raise typer.Exit(_EXIT_UNKNOWN) from error
+    _report(view, output)
 
 
 def resolve(
@@ -80,7 +87,7 @@ def resolve(
     ],
     bucket: Annotated[str, typer.Argument(metavar="BUCKET", help="Name of the bucket.")],
     key: Annotated[
-        str | None, typer.Argument(metavar="[KEY]", help="Object key. The default is all keys.")
+        str | None, typer.Argument(metavar="KEY", help="Object key. The default is all keys.")
     ] = None,
     *,
     version_id: Annotated[

@@ -196,14 +196,16 @@ class RegionComparison:
     # --- Passes
 
     async def _compare(self) -> StepResult:
+        is_poll_due = self._clock.monotonic_s() - self._polled_at_s >= _POLL_INTERVAL_S
+        if self._pass is not None and is_poll_due:
+            await self._poll_peer()  # This discards the pass if the peer has lost data.
         if self._pass is None:
             peer = await self._poll_peer()
             if not self._is_due(self._read(), peer):
                 return StepResult(_POLL_INTERVAL_S)
             self._pass = self._begin(self._read(), peer)
-        elif self._clock.monotonic_s() - self._polled_at_s >= _POLL_INTERVAL_S:
-            await self._poll_peer()
-        if (current := self._pass) is None or self._read().is_filling:
+        current = self._pass
+        if self._read().is_filling:
             self._pass = None
             raise ReplicationBehindError(f"waiting for the full sync of region {self._name}")
         count = 0 if current.is_finished else await current.advance()

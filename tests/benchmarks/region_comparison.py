@@ -10,6 +10,7 @@ from __future__ import annotations
 import argparse
 import asyncio
 import hashlib
+import resource
 import tempfile
 import time
 import tracemalloc
@@ -91,13 +92,14 @@ async def measure(directory: Path, count: int, *, traces_memory: bool) -> Figure
 def main() -> None:
     """Prints the figures for each number of versions."""
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("counts", nargs="*", type=int, default=[10_000, 1_000_000])
+    parser.add_argument("counts", nargs="*", type=int, default=[200_000, 1_000_000])
     parser.add_argument("--memory", action="store_true", help="trace the peak of the Python heap")
     arguments = parser.parse_args()
     for count in arguments.counts:
         with tempfile.TemporaryDirectory() as directory:
             figures = asyncio.run(measure(Path(directory), count, traces_memory=arguments.memory))
-        print(f"{count:,} versions: {figures}", flush=True)
+        resident_mib = resource.getrusage(resource.RUSAGE_SELF).ru_maxrss // 1024
+        print(f"{count:,} versions: {figures}, peak RSS {resident_mib} MiB", flush=True)
 
 
 if __name__ == "__main__":

@@ -53,6 +53,7 @@ def test_the_survivors_of_a_removed_region_converge(tmp_path):
         assert "region ap-south-1 is not responding" in unknown.stdout
 
         us.kill()
+        assert _geo(us, "verify").returncode == 3
         eu.stop()
         (eu, _), (ap, ap_s3) = (start(name, entries[1:]) for name in NAMES[1:])
         await_that(lambda: _keys(ap_s3) == ["large"], "the other survivor has the changes")

@@ -13,7 +13,7 @@ from __future__ import annotations
 
 import logging
 from functools import partial
-from typing import TYPE_CHECKING, Final, NamedTuple, TypeVar
+from typing import TYPE_CHECKING, Final, TypeVar
 
 import msgspec
 
@@ -75,7 +75,7 @@ class ReplicationBehindError(Exception):
     """The comparison must wait for replication or for a clock. The message gives the reason."""
 
 
-class ComparisonPorts(NamedTuple):
+class ComparisonPorts(msgspec.Struct, frozen=True):
     """The dependencies of the comparison with one peer.
 
     Attributes:
@@ -251,7 +251,8 @@ class ComparisonPass:
 
     async def _send(self, changes: Sequence[Change]) -> dict[Change, str]:
         """Sends changes with their data, and returns the known causes of failures."""
-        ports, errors = self._ports, {}
+        ports = self._ports
+        errors: dict[Change, str] = {}
         while changes:
             sent = await self._build(changes, with_data=True)
             omitted = set(range(sent.change_count)) - set(sent.sources)

@@ -9,7 +9,6 @@ from rucket.model.records import NULL_VERSION
 from rucket.model.region_messages import (
     SentAccessKey,
     SentBucket,
-    SentEntity,
     SentRemoval,
     SentUser,
     SentVersion,
@@ -56,7 +55,7 @@ def assess_offer(
                 is_present = _has_user(snapshot, change)
             case SentAccessKey():
                 is_present = _has_access_key(snapshot, change)
-            case SentEntity():
+            case _:
                 is_present = _has_entity(snapshot, import_entity(change.entity, sealing_key))
         return Verdict.PRESENT if is_present else Verdict.MISSING
 

@@ -5,6 +5,8 @@ from __future__ import annotations
 from collections import Counter
 from typing import TYPE_CHECKING
 
+import msgspec
+
 from rucket.jobs.garbage import remove_orphans
 from rucket.model.errors import CorruptionError
 from rucket.model.names import BlobId
@@ -97,7 +99,8 @@ def _check_bucket(snapshot: Snapshot, bucket: BucketInfo) -> None:
         marker_count,
         bucket.versioning,
     )
-    if find_statistics(snapshot, bucket.bucket_id) != recounted:
+    statistics = find_statistics(snapshot, bucket.bucket_id)
+    if msgspec.structs.replace(statistics, quota=None) != recounted:
         raise RowsDisagreeError(f"bucket {bucket.name} holds {recounted}, and says otherwise")
     # It has said so since before the first object.
     if "encryption" in bucket.configurations and not all(known.encryption for known in objects):

@@ -1,0 +1,86 @@
+"""The regions of a run, the links between them, and the model that judges them."""
+
+from __future__ import annotations
+
+from collections import Counter
+from inspect import isawaitable
+
+from tests.simulation.geo.ways import Ways
+from tests.simulation.product.model import Model
+from tests.simulation.product.overlaps import Activity
+from tests.simulation.product.plan import REGION_NAMES
+from tests.simulation.product.region import Region
+from tests.simulator.errors import SimulationError
+from tests.simulator.process import Process, SimulatedTasks
+from tests.simulator.scheduler import Scheduler
+
+_UPTIME_S = 10.0
+_POLL_S = 0.3
+_TIMEOUT_S = 60.0
+_TURN_COUNT_MAX = 2_000_000
+
+
+class StuckError(SimulationError):
+    """A procedure does not finish, although all faults have long ended."""
+
+
+class Deployment:
+    """The state that clients, the operator and the checks share.
+
+    Attributes:
+        regions: the regions that the deployment currently lists, by name.
+        bodies: the data of each write, by write ID.
+        claim_counts: how often each kind of claim has been checked.
+    """
+
+    def __init__(self, seed, trace, plan):
+        self.plan = plan
+        self.scheduler = Scheduler(f"product/{seed}", trace)
+        self.scheduler.now_s = _UPTIME_S
+        self.scheduler.turn_count_max = _TURN_COUNT_MAX
+        self.random = self.scheduler.random_stream("deployment")
+        self.observer = Process(self.scheduler, "observer")
+        self.tasks = SimulatedTasks(self.observer)
+        self.sleep = self.tasks.sleep
+        self.activity = Activity(self.now_s)
+        self.model = Model(self.now_s, self.activity, self.log)
+        self.bodies = {}
+        self.claim_counts = Counter()
+        self.ways = Ways(self.scheduler)
+        self.regions = {}
+        names = REGION_NAMES[: len(plan.node_counts)]
+        for name, node_count in zip(names, plan.node_counts, strict=True):
+            self.start_region(name, tuple(each for each in names if each != name), node_count)
+
+    def start_region(self, name, others, node_count):
+        """Starts an empty region, which takes over the address of any earlier one."""
+        region = Region(self, name, others, node_count)
+        self.regions[name] = self.ways.regions[name] = region
+        region.start()
+        return region
+
+    def peers_of(self, region):
+        """Returns the other regions that still have their disks."""
+        return [it for it in self.regions.values() if it is not region and not it.is_destroyed]
+
+    def now_s(self):
+        """Returns the simulated time."""
+        return self.scheduler.now_s
+
+    def log(self, text):
+        """Adds a line to the trace."""
+        self.scheduler.trace.add(self.now_s(), "product:", text)
+
+    async def until(self, poll, what, timeout_s=_TIMEOUT_S):
+        """Calls a function or coroutine function until its result is true, and returns that."""
+        deadline_s = self.now_s() + timeout_s
+        while self.now_s() < deadline_s:
+            result = poll()
+            if result := await result if isawaitable(result) else result:
+                return result
+            await self.sleep(_POLL_S)
+        raise StuckError(f"still waiting for {what} after {timeout_s:.0f} s")
+
+    async def gather(self, coroutines):
+        """Runs coroutines concurrently, because simulated time costs CPU time."""
+        return [await task for task in [self.tasks.spawn(it, it.__name__) for it in coroutines]]

@@ -1,0 +1,57 @@
+"""Temporary faults of a region. Each function returns when its fault has ended."""
+
+from __future__ import annotations
+
+from tests.simulation.nemesis import Nemesis
+from tests.simulation.product.region import SPARE_DEVICE
+from tests.simulator.breakable_disk import Fault
+
+
+async def _last_a_while(deployment):
+    await deployment.sleep(deployment.random.uniform(1.0, 6.0))
+
+
+async def partition(deployment, region):
+    """Cuts some or all of the links from and to a region."""
+    links = [it for other in region.others for it in ((region.name, other), (other, region.name))]
+    cut = {link for link in links if deployment.random.random() < 0.7}
+    deployment.log(f"cut links: {sorted(cut)}")
+    deployment.ways.cut |= cut
+    try:
+        await _last_a_while(deployment)
+    finally:
+        deployment.ways.cut -= cut
+
+
+async def power_off(deployment, region):
+    """Cuts the power of all servers of a region."""
+    for node in region.nodes:
+        node.is_halted = True
+        node.cut_power()
+    await _last_a_while(deployment)
+    for node in region.nodes:
+        node.resume()
+
+
+async def unmount_device(deployment, region):
+    """Restarts a server without one of its devices, and later with the device."""
+    node = deployment.random.choice(region.nodes)
+    if SPARE_DEVICE in node.device_faults:
+        return
+    node.kill_all()
+    node.device_faults[SPARE_DEVICE] = Fault.GONE
+    await _last_a_while(deployment)
+    node.kill_all()
+    node.device_faults.pop(SPARE_DEVICE, None)
+
+
+async def crash_repeatedly(deployment, region):
+    """Kills processes and cuts the power, also in the middle of disk operations."""
+    pause_s_max = 2.0 * len(region.nodes)
+    nemeses = [Nemesis(node, pause_s_max, disk_fails=False) for node in region.nodes]
+    for nemesis in nemeses:
+        region.procedures.append(deployment.tasks.spawn(nemesis.run(), "nemesis"))
+    await _last_a_while(deployment)
+    for node, nemesis in zip(region.nodes, nemeses, strict=True):
+        nemesis.is_stopped = True
+        node.machine.forget_crash()

@@ -1,0 +1,86 @@
+"""The checks at the end of a run, when all faults and procedures have ended."""
+
+from __future__ import annotations
+
+import json
+from functools import partial
+
+from tests.simulation.final_checks import check_rows
+from tests.simulation.geo.agreement import RegionsDisagreeError
+from tests.simulation.product import claims
+from tests.simulation.product.deployment import StuckError
+from tests.simulation.product.plan import PLAIN, REPLICA, VERSIONED, Feature
+from tests.simulator.errors import SimulationError
+
+_TIMEOUT_S = 40.0
+
+
+class NotDeliveredError(SimulationError):
+    """A notification or a copy in a destination bucket never arrives."""
+
+
+async def until_converged(deployment):
+    """Waits until all regions report no lag and hold the same buckets and versions."""
+    await deployment.gather(
+        deployment.until(partial(claims.has_no_lag, deployment, it), f"no lag in {it.name}")
+        for it in deployment.regions.values()
+        if it.others
+    )
+    await _until_none(deployment, partial(_differences, deployment), RegionsDisagreeError)
+
+
+async def check_final_state(deployment, writes):
+    """Checks that the regions agree, that everything was delivered, and that all data is intact."""
+    await until_converged(deployment)
+    for region in deployment.regions.values():
+        if REPLICA in region.contents.buckets:
+            # A copy is reported as FAILED if a refilled region lacked the destination bucket.
+            await region.require("POST", f"/_admin/v1/replication/{VERSIONED}/retry", b"{}")
+    await _until_none(deployment, partial(_undelivered, deployment, writes), NotDeliveredError)
+    await deployment.gather(_check_data(deployment, it) for it in deployment.regions.values())
+
+
+async def _check_data(deployment, region):
+    await claims.read_all(deployment, region)
+    if region.cluster:
+        region.cluster.compare_logs()
+    else:
+        with region.nodes[0].onlooker() as context:
+            await context.tasks.run_blocking(check_rows, context)
+
+
+async def _until_none(deployment, find_problems, error):
+    try:
+        await deployment.until(lambda: not any(find_problems()), "convergence", _TIMEOUT_S)
+    except StuckError:
+        raise error("; ".join(list(find_problems())[:4])) from None
+
+
+def _differences(deployment):
+    for region in deployment.regions.values():
+        for peer in deployment.peers_of(region):
+            ours, theirs = region.contents, peer.contents
+            for each in sorted(ours.buckets - theirs.buckets) + sorted(
+                ours.versions - theirs.versions
+            ):
+                yield f"{region.name} has {each}, but {peer.name} does not"
+
+
+def _undelivered(deployment, writes):
+    for region in deployment.regions.values():
+        versions = sorted(region.contents.versions)
+        copied = {"", *(each.write_id for each in versions if each.bucket == REPLICA)}
+        for version in versions if REPLICA in region.contents.buckets else ():
+            if version.bucket == VERSIONED and version.write_id not in copied:
+                yield f"the destination bucket in {region.name} lacks {version}"
+        if Feature.NOTIFICATIONS not in deployment.plan.features:
+            continue
+        etags = {
+            record["s3"]["object"]["eTag"]
+            for message in region.outside.notifications["hook:webhook"]
+            for record in json.loads(message.body).get("Records", ())
+        }
+        for write, etag in writes.items():
+            is_due = write.region is region.contents and write.path.startswith(f"/{PLAIN}/")
+            if is_due and etag not in etags:
+                yield f"{region.name} sent no notification for {write.write_id}"

@@ -1,0 +1,36 @@
+"""Scales the product's timers and batch sizes, in addition to those of the other simulators."""
+
+from __future__ import annotations
+
+from contextlib import contextmanager
+
+import pytest
+
+from tests.simulation.cluster import limits as cluster_limits
+from tests.simulation.geo import run as geo_run
+
+_LIMITS = {
+    "rucket.service.encryption.key_ring.CHUNK_SIZE_BYTES": 4096,  # Pieces consist of whole chunks.
+    "rucket.jobs.garbage.ORPHAN_INTERVAL_S": 30.0,
+    "rucket.jobs.region_replication._SENT_NOTE_INTERVAL_MS": 3000,
+    "rucket.jobs.key_rotation.ROWS_PER_STEP": 1,
+    "rucket.jobs.region_replication._POLL_INTERVAL_S": 0.2,
+    "rucket.jobs.bucket_replication.follower._POLL_INTERVAL_S": 0.5,
+    "rucket.jobs.bucket_replication.follower._SAVE_INTERVAL_S": 1.0,
+    "rucket.jobs.bucket_replication.follower._BUCKET_SCAN_INTERVAL_S": 2.0,
+    "rucket.jobs.lifecycle._BLOCKED_POLL_S": 0.5,
+    "rucket.store.reserve.CHECK_INTERVAL_S": 2.0,
+}
+
+
+@contextmanager
+def small_limits():
+    """Applies the limits for the duration of a run."""
+    with (
+        cluster_limits.small_limits(has_short_journals=True),
+        geo_run.small_limits(clocks_off_ms=200),
+        pytest.MonkeyPatch.context() as patch,
+    ):
+        for name, limit in _LIMITS.items():
+            patch.setattr(name, limit)
+        yield

@@ -1,0 +1,254 @@
+"""A model of what clients requested and were told, which judges every change in every region.
+
+1. A version appears only if a client wrote it, or if a lifecycle rule added it as a delete marker.
+2. A version disappears only through a client's request or a rule that applied to it.
+3. A deleted version or bucket never returns to a region that had applied the deletion.
+
+The model shares no logic with Rucket's merge rules or lifecycle rules.
+"""
+
+from __future__ import annotations
+
+import math
+from collections import defaultdict
+from dataclasses import dataclass, replace
+from itertools import pairwise
+from typing import TYPE_CHECKING
+
+from tests.simulation.product.plan import REPLICA, Feature
+from tests.simulator.errors import SimulationError
+
+if TYPE_CHECKING:
+    from tests.simulation.product.contents import Contents
+
+DAY_S = 1.0
+SKEW_S = 0.45
+"""The largest difference between two clocks. Events that are closer together are concurrent."""
+
+
+class VersionLostError(SimulationError):
+    """A version was removed or expired, although no request and no rule asked for that."""
+
+
+class ResurrectionError(SimulationError):
+    """A deleted object is back."""
+
+
+class BucketRevivedError(SimulationError):
+    """A deleted bucket is back, although no client has written to it since."""
+
+
+class WrongResponseError(SimulationError):
+    """A response contradicts what happened."""
+
+
+@dataclass(frozen=True, slots=True)
+class Rules:
+    """The lifecycle configuration of a bucket. Zero days disable an action."""
+
+    expiration_days: int = 0
+    noncurrent_days: int = 0
+    transition_days: int = 0
+    removes_markers: bool = False
+
+
+@dataclass(slots=True, eq=False)
+class Request:
+    """A request that changes a key, or the rules of a bucket.
+
+    Attributes:
+        write_id: set if the request writes data.
+        source: set if the request renames the object at this path.
+        version_id: set if the request deletes this version.
+        acknowledged_s: infinite while the outcome is unknown.
+    """
+
+    region: Contents
+    path: str
+    write_id: str = ""
+    source: str = ""
+    version_id: str = ""
+    rules: Rules | None = None
+    sent_s: float = 0.0
+    acknowledged_s: float = math.inf
+
+
+class Model:
+    """See the module.
+
+    Attributes:
+        origins: the region in which each version first appeared.
+        deleted: the region in which each version was first deleted or hidden, for a valid reason.
+    """
+
+    def __init__(self, now_s, activity, log):
+        self.origins, self.deleted = {}, {}
+        self._now_s = now_s
+        self._activity = activity
+        self._log = log
+        self._requests = defaultdict(list)
+        self._versions = defaultdict(list)
+        self._holders = defaultdict(list)
+        self._expiration_markers = set()
+
+    def fork(self, versions, region):
+        """Returns a model for a restored backup, in which no later change of the rules applies."""
+        fork = Model(self._now_s, self._activity, self._log)
+        for path, requests in self._requests.items():
+            fork._requests[path] = [
+                replace(each, acknowledged_s=math.inf) for each in requests if each.rules
+            ]
+        fork.deleted = {it: region for it in self.deleted if it not in versions}
+        for version in sorted(versions):
+            fork.origins[version] = region
+            fork._versions[version.path].append(version)
+            fork._holders[version].append(region)
+        return fork
+
+    # --- what clients were told
+
+    def sent(self, request):
+        """Records a request, which may take effect from now on."""
+        request.sent_s = self._now_s()
+        if request.rules:
+            self._log(f"{request.path} gets {request.rules}")
+        for path in filter(None, (request.path, request.source)):
+            self._requests[path].append(request)
+
+    def refused(self, request):
+        """Records that a request has certainly had no effect."""
+        for path in filter(None, (request.path, request.source)):
+            self._requests[path].remove(request)
+        if request.write_id and self.written_by(request):
+            raise WrongResponseError(f"{self.written_by(request)} was refused, but it exists")
+
+    def acknowledged(self, request):
+        """Records a successful response, and checks that the region has applied the request."""
+        request.acknowledged_s = self._now_s()
+        for version in self._versions[request.path]:
+            is_named = version.version_id == request.version_id
+            if is_named and version in request.region.versions:
+                raise WrongResponseError(f"{version} was deleted, but it still exists")
+        # A version is never observed if the same batch of commands has already replaced it.
+        if request.write_id and not (
+            self.written_by(request)
+            or self._is_overwritten(request.path, request.write_id, request.sent_s)
+        ):
+            raise VersionLostError(f"{request.write_id} was acknowledged, but never stored")
+
+    def written_by(self, request):
+        """Returns the versions that hold the data of a write."""
+        return [it for it in self._versions[request.path] if it.write_id == request.write_id]
+
+    # --- what happens in the regions
+
+    def changed(self, region, added, removed):
+        """Judges the effect of a commit."""
+        if added or removed:
+            self._log(f"{region.name} adds {added} and removes {removed}")
+        if region.has_transitioned:
+            self._activity.note(Feature.TRANSITION)
+        for version in added:
+            if version in region.removed:
+                raise ResurrectionError(f"{version} has returned to {region.name}")
+            self._holders[version].append(region)
+            if version not in self.origins:
+                self._add(region, version)
+        for version in (*removed, *sorted(region.hidden)):
+            if version not in self.deleted:
+                self._check_removal(region, version)
+                self.deleted[version] = region
+        for path in sorted({version.path for version in added}):
+            self._check_expiration_markers(region, path)
+        for bucket in sorted(region.buckets):
+            if bucket in region.removed_buckets:
+                raise BucketRevivedError(f"bucket {bucket} has returned to {region.name}")
+
+    def _add(self, region, version):
+        self.origins[version] = region
+        self._versions[version.path].append(version)
+        if version.bucket == REPLICA:
+            self._activity.note(Feature.BUCKET_REPLICATION)
+            return
+        requests = [
+            each
+            for each in self._requests[version.path]
+            if each.acknowledged_s == math.inf and not each.version_id
+        ]
+        if any(each.write_id == version.write_id or each.source for each in requests):
+            return
+        if version.write_id:
+            raise ResurrectionError(f"{version} appeared in {region.name} without a request")
+        self._expiration_markers.add(version)
+        self._activity.note(Feature.EXPIRATION)
+
+    def _check_expiration_markers(self, region, path):
+        versions = sorted(each for each in self._versions[path] if each in region.versions)
+        for version, newer in pairwise(versions):
+            is_expired = version.write_id and newer in self._expiration_markers
+            if is_expired and not self._is_due(version, "expiration_days", version.created_s):
+                raise VersionLostError(f"{version} expired in {region.name}, but was not due")
+
+    def _check_removal(self, region, version):
+        if any(each.version_id == version.version_id for each in self._requests[version.path]):
+            return
+        if version.is_null and self._is_overwritten(
+            version.path, version.write_id, version.created_s
+        ):
+            return
+        if not self._is_removable_by_rule(region, version):
+            raise VersionLostError(
+                f"{version} disappeared from {region.name} without a request or a rule"
+            )
+        self._activity.note(Feature.EXPIRATION)
+
+    def _is_overwritten(self, path, write_id, created_s):
+        """Whether another request may have replaced a null version."""
+        return any(
+            each.acknowledged_s > created_s - SKEW_S
+            for each in self._requests[path]
+            if not each.version_id and not (write_id and each.write_id == write_id)
+        )
+
+    def _is_removable_by_rule(self, region, version):
+        versions = self._versions[version.path]
+        replaced_s = min((it.created_s for it in versions if it > version), default=math.inf)
+        if self._is_due(version, "noncurrent_days", replaced_s):
+            return True
+        is_expired = self._is_due(version, "expiration_days", version.created_s)
+        if version.is_null and is_expired and (version.write_id or replaced_s < math.inf):
+            return True
+        if version.write_id or not (
+            is_expired
+            or any(
+                rules.removes_markers and version.created_s - SKEW_S <= until_s
+                for rules, until_s in self._rules_of(version.bucket)
+            )
+        ):
+            return False
+        for older in versions:
+            survives = not all(each.is_lost for each in self._holders[older])
+            if older < version and older.write_id and survives and older not in self.deleted:
+                raise ResurrectionError(
+                    f"a rule removed {version} in {region.name}, which brings back {older}"
+                )
+        return True
+
+    def _is_due(self, version, action, since_s):
+        """Whether the action became due for a version before its rule was replaced."""
+        return any(
+            since_s + days * DAY_S - SKEW_S <= until_s
+            for rules, until_s in self._rules_of(version.bucket)
+            if (days := getattr(rules, action))
+        )
+
+    def _rules_of(self, bucket):
+        """Yields each configuration that the bucket has had, and the time until which it held."""
+        requests = self._requests[f"/{bucket}"]
+        for request in requests:
+            ends_s = (
+                later.acknowledged_s
+                for later in requests
+                if later.sent_s > request.acknowledged_s + SKEW_S and not later.region.is_lost
+            )
+            yield request.rules, min((self._now_s(), *ends_s))

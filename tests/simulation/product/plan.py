@@ -1,0 +1,90 @@
+"""The features, operator actions and faults that a seed switches on."""
+
+from __future__ import annotations
+
+import enum
+import random
+from dataclasses import dataclass
+
+REGION_NAMES = ("ap", "eu", "us")
+PLAIN, VERSIONED, MIXED, REPLICA = "plain", "versioned", "mixed", "replica"
+"""The buckets. Clients keep suspending and enabling versioning in the third one."""
+
+
+class Feature(enum.StrEnum):
+    """Something that clients use, the operator does, or the environment causes."""
+
+    VERSIONING = "versioning"
+    EXPIRATION = "expiration"
+    TRANSITION = "transition"
+    ENCRYPTION = "encryption"
+    RENAME = "rename"
+    MULTIPART = "multipart"
+    QUOTAS = "quotas"
+    BUCKET_DELETION = "bucket-deletion"
+    BUCKET_REPLICATION = "bucket-replication"
+    NOTIFICATIONS = "notifications"
+    SCRUBBING = "scrubbing"
+    KEY_ROTATION = "key-rotation"
+    DRAINING = "draining"
+    BACKUP = "backup"
+    RESTORE = "restore"
+    NODE_STOP = "node-stop"
+    NODE_REPLACEMENT = "node-replacement"
+    REGION_LOSS = "region-loss"
+    REGION_REMOVAL = "region-removal"
+    REGION_REFILL = "region-refill"
+    REGION_OUTAGE = "region-outage"
+    PARTITION = "partition"
+    UNMOUNTED_DEVICE = "unmounted-device"
+    CRASHES = "crashes"
+
+
+_PREREQUISITES = {
+    Feature.KEY_ROTATION: Feature.ENCRYPTION,
+    Feature.BUCKET_REPLICATION: Feature.VERSIONING,
+    Feature.RESTORE: Feature.BACKUP,
+    Feature.BACKUP: Feature.RESTORE,  # Only a restore can check that a backup has finished.
+}
+CLUSTER_FEATURES = {Feature.NODE_STOP, Feature.NODE_REPLACEMENT}
+_REGION_DESTRUCTIONS = (Feature.REGION_LOSS, Feature.REGION_REMOVAL, Feature.REGION_REFILL)
+_LAYOUT_WEIGHTS = {(1,): 2, (1, 1): 7, (1, 1, 1): 6, (3,): 1, (4,): 1, (3, 1): 2, (3, 1, 1): 1}
+
+
+@dataclass(frozen=True, slots=True)
+class Plan:
+    """The parameters of a run.
+
+    Attributes:
+        node_counts: the number of nodes in each region. A region with one node is a single server.
+        duration_s: how long clients send requests, in simulated seconds.
+        pause_s: the average time between two requests of a client.
+    """
+
+    node_counts: tuple[int, ...]
+    features: frozenset[Feature] = frozenset()
+    duration_s: float = 10.0
+    pause_s: float = 0.3
+    packed_size_bytes_max: int = 0
+
+    @classmethod
+    def of(cls, seed: int) -> Plan:
+        """Returns the plan of a seed. Clusters are rare, because each node costs CPU time."""
+        source = random.Random(f"{seed}/product")
+        (layout,) = source.choices(list(_LAYOUT_WEIGHTS), list(_LAYOUT_WEIGHTS.values()))
+        share = source.choice((0.25, 0.5, 0.75))
+        features = {each for each in Feature if source.random() < share}
+        features |= {_PREREQUISITES[each] for each in features & _PREREQUISITES.keys()}
+        if max(layout) == 1:
+            features -= CLUSTER_FEATURES
+        if len(layout) == 1:
+            features -= {Feature.PARTITION}
+        # At least one region keeps its data.
+        destructions = [each for each in _REGION_DESTRUCTIONS if each in features]
+        source.shuffle(destructions)
+        return cls(
+            node_counts=tuple(source.sample(layout, len(layout))),
+            features=frozenset(features.difference(destructions[len(layout) - 1 :])),
+            duration_s=source.uniform(7.0, 12.0),
+            packed_size_bytes_max=source.choice((0, 16 * 1024)),
+        )

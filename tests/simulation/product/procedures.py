@@ -1,0 +1,153 @@
+"""The operator, who follows the manual and acts on each of Rucket's claims at once."""
+
+from __future__ import annotations
+
+from functools import partial
+
+from rucket.backup.cluster_backup import choose_backup, restore_cluster
+from rucket.store.backups.creation import complete_backups
+from tests.simulation.product import claims
+from tests.simulation.product.plan import PLAIN, Feature
+from tests.simulation.product.region import SPARE_DEVICE, Region, key_settings
+from tests.simulator.breakable_disk import Fault
+from tests.simulator.process import Process
+
+
+async def rotate_key(deployment, region):
+    """Adds a new master key, and removes the old key as soon as it is reported as unused."""
+    old, new = region.keys[0], deployment.random.randbytes(32)
+    region.keys.insert(0, new)
+    await region.reconfigure({"storage": {"encryption": key_settings([new, old])}})
+    is_unused = partial(claims.is_key_unused, deployment, region, old)
+    await deployment.until(is_unused, f"the key rotation in {region.name}")
+    await region.reconfigure({"storage": {"encryption": key_settings([new])}})
+    await claims.read_all(deployment, region)
+
+
+async def drain_device(deployment, region):
+    """Drains a healthy or read-only device, and destroys it as soon as it is reported drained."""
+    node = deployment.random.choice(region.nodes)
+    node.start_drain(SPARE_DEVICE)
+    if deployment.random.random() < 0.3:
+        node.device_faults.setdefault(SPARE_DEVICE, Fault.READ_ONLY)
+    is_drained = partial(claims.is_drained, deployment, region, node, SPARE_DEVICE)
+    await deployment.until(is_drained, f"the drain in {region.name}")
+    node.destroy_device(SPARE_DEVICE)
+    if region.cluster:
+        region.cluster.checker.inventories[node.name].lose(f"{SPARE_DEVICE}/")
+    await claims.read_all(deployment, region)
+
+
+async def stop_node(deployment, region):
+    """Stops a node once that is approved. The others must serve all reads and commit a change."""
+    node = deployment.random.choice(region.nodes)
+    async with region.exclusively():
+        is_approved = partial(claims.is_dispensable, deployment, region, node, "ok-to-stop")
+        await deployment.until(is_approved, f"ok-to-stop in {region.name}")
+        node.halt()
+        await claims.read_all(deployment, region)
+        await region.require("DELETE", f"/{PLAIN}/absent")
+        node.resume()
+
+
+async def replace_nodes(deployment, region):
+    """Replaces the disks of three nodes in turn, each as soon as that is approved."""
+    for node in deployment.random.sample(region.nodes, 3):
+        async with region.exclusively():
+            is_safe = partial(claims.is_dispensable, deployment, region, node, "safe-to-destroy")
+            await deployment.until(is_safe, f"the node replacement in {region.name}")
+            node.replace_disk()
+        await deployment.sleep(deployment.random.random())
+    position = region.contents.position
+    await deployment.until(
+        lambda: all(node.applied_count >= position for node in region.nodes),
+        f"the node replacement in {region.name}",
+    )
+
+
+async def back_up_and_restore(deployment, region):
+    """Schedules backups, and restores the newest one on a server with no access to the region."""
+    position, target = region.contents.position, region.outside.backups
+    count, blocking = deployment.random.randint(1, 2), deployment.tasks.run_blocking
+
+    async def has_finished():
+        return len(await blocking(complete_backups, target)) >= count
+
+    await region.reconfigure({"backup": {"target": "/backups", "interval_s": 2, "keep": 99}})
+    await deployment.until(has_finished, f"a backup of {region.name}")
+    backup = await blocking(choose_backup, target, "")
+    expected = region.contents.versions_at(backup.position)
+    model = deployment.model.fork(expected, region.contents)
+    restored = Region(deployment, "restored", (), 1, model=model, keys=region.keys)
+    restored.start()
+    try:
+        with deployment.activity.during(Feature.RESTORE):
+            restore = partial(_restore, deployment, restored.nodes[0], target, backup)
+            await deployment.until(restore, f"the restore of {region.name}")
+        missing = sorted(expected - restored.contents.added.keys())
+        objections = [f"the restore lacks {version}" for version in missing]
+        if backup.position < position:
+            objections.append(f"it ends at record {backup.position} instead of {position}")
+        claims.judge(deployment, region, "backup finished", objections)
+        await claims.read_all(deployment, restored)
+    finally:
+        restored.destroy()
+
+
+async def _restore(deployment, server, target, backup):
+    if not server.running_gateways():
+        return False
+    process = Process(deployment.scheduler, f"{server.prefix}restore-{deployment.now_s()}")
+    with server.onlooker() as context:
+        host = server.host(process)
+        process.loop_paths = server.maintenance.process.loop_paths
+        restore = restore_cluster(server.config, context, target, backup, lambda *_: None, host)
+        return await context.tasks.spawn(restore, "restore")
+
+
+async def remove_region(deployment, region):
+    """Moves clients away, and destroys a region as soon as it reports that nothing is missing."""
+    region.is_closed = True
+    await deployment.until(lambda: not region.client_count, f"the clients of {region.name}")
+    for claim in (claims.has_no_lag, claims.is_verified, claims.has_no_lag):
+        await deployment.until(
+            partial(claim, deployment, region), f"{claim.__name__} in {region.name}"
+        )
+    _destroy(deployment, region)
+    await _unlist(deployment, region)
+
+
+async def lose_region(deployment, region):
+    """Destroys a region without warning, and then removes it from the settings of the others."""
+    _destroy(deployment, region)
+    await deployment.sleep(deployment.random.random() * 2)
+    await _unlist(deployment, region)
+
+
+async def refill_region(deployment, region):
+    """Destroys a region without warning, and starts it again with empty disks."""
+    _destroy(deployment, region)
+    await deployment.sleep(deployment.random.random())
+    empty = deployment.start_region(region.name, region.others, len(region.nodes))
+
+    async def is_filled():
+        peers = deployment.peers_of(empty)
+        states = [(await peer.admin("/_geo/status")).get("regions", ()) for peer in peers]
+        following = [it for each in states for it in each if it["state"] == "following"]
+        count = sum(each["name"] == empty.name for each in following)
+        return empty.contents.buckets and count == len(peers)
+
+    await deployment.until(is_filled, f"the backfill of {region.name}")
+
+
+def _destroy(deployment, region):
+    deployment.log(f"{region.name} is destroyed")
+    region.contents.is_lost = True
+    region.destroy()
+
+
+async def _unlist(deployment, region):
+    del deployment.regions[region.name]
+    for other in deployment.regions.values():
+        other.others = tuple(name for name in other.others if name != region.name)
+    await deployment.gather(each.reconfigure({}) for each in deployment.regions.values())

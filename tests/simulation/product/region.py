@@ -1,0 +1,204 @@
+"""One region, as clients and the operator see it."""
+
+from __future__ import annotations
+
+import base64
+import hashlib
+import json
+from contextlib import asynccontextmanager
+from dataclasses import replace
+from types import SimpleNamespace
+
+from rucket.jobs.event_delivery import STREAM as EVENTS
+from rucket.ports.jobs import JobName
+from rucket.ports.transport import ConnectionLostError
+from rucket.state.cluster_version import NEWEST_CLUSTER_VERSION, cluster_version
+from rucket.state.rules.stream_rules import stream_position
+from tests.simulation.geo.region_world import serve_both
+from tests.simulation.outside import Outside
+from tests.simulation.product.contents import Contents
+from tests.simulation.product.model import DAY_S
+from tests.simulation.product.plan import Feature
+from tests.simulation.product.servers import RegionCluster, SingleServer
+from tests.simulation.s3_client import S3Client, UnexpectedAnswerError
+from tests.simulation.world import CREDENTIALS, DEVICES
+from tests.simulation.world_settings import WorldSettings
+from tests.simulator.process import SimulatedClock
+
+SPARE_DEVICE = DEVICES[1]
+_REFUSALS = (b"NoSuch", b"QuotaExceeded", b"BucketNotEmpty", b"Conflict", b"AlreadyOwned")
+_REQUEST_TIMEOUT_S = 6.0
+_NEVER_HANG_UP = SimpleNamespace(random=lambda: 1.0)
+_COLD_DEVICE = {"path": "/cold", "storage_classes": ["GLACIER_IR"]}
+"""A transition moves data only if its storage class has a separate device."""
+
+
+def key_settings(keys):
+    """Returns ``storage.encryption`` for a list of master keys that starts with the newest."""
+    newest, *previous = (key.hex() for key in keys)
+    return {"enabled": True, "master_key": newest, "previous_keys": previous}
+
+
+def _world_settings(plan, keys):
+    config = {
+        "storage": {
+            "devices": [*({"path": path} for path in DEVICES.values()), _COLD_DEVICE],
+            "wal": {"checkpoint_log_bytes": 128 * 1024},
+            "lifecycle": {"day_s": DAY_S, "interval_s": DAY_S / 2},
+            "scrub": {"enabled": Feature.SCRUBBING in plan.features},
+            "encryption": key_settings(keys) if Feature.ENCRYPTION in plan.features else {},
+        },
+        "events": {"poll_interval_ms": 500},
+    }
+    if Feature.NOTIFICATIONS in plan.features:
+        hook = {"name": "hook", "url": "https://hook.test"}
+        config["notifications"] = {"webhook": [hook], "poll_interval_ms": 500}
+    return WorldSettings(
+        make_app=serve_both,
+        gateway_count=1,
+        log_segment_size_bytes=32 * 1024,
+        flush_interval_s=1.0,
+        garbage_interval_s=0.5,
+        inline_size_bytes_max=300,
+        packed_size_bytes_max=plan.packed_size_bytes_max,
+        processes_may_fail=True,
+        config=config,
+    )
+
+
+class Region:
+    """A single server or a cluster, from its first start until its disks are destroyed.
+
+    Attributes:
+        others: the peer regions in the settings file.
+        keys: every master key that the region has had, starting with the newest.
+        client_count: the number of clients that are using the region right now.
+        is_closed: whether the operator has directed clients to other regions.
+        procedures: the tasks that end when the region is destroyed.
+    """
+
+    def __init__(self, deployment, name, others, node_count, *, model=None, keys=()):
+        scheduler = deployment.scheduler
+        prefix = f"{name}{len(scheduler.processes)}-"
+        self.name, self.others, self.ways = name, others, deployment.ways
+        self.contents = Contents(name, deployment.observer, (model or deployment.model).changed)
+        self.keys = list(keys) or [deployment.random.randbytes(32)]
+        self.settings = _world_settings(deployment.plan, self.keys)
+        self.outside = Outside(scheduler, f"{prefix}outside")
+        self.outside.failure_rate = 0.2
+        self.client_count = 0
+        self.is_closed = self.is_destroyed = self._is_locked = False
+        self.procedures = []
+        self._deployment = deployment
+        if node_count == 1:
+            self.cluster, self.nodes = None, [SingleServer(self, scheduler, prefix)]
+        else:
+            self.cluster = RegionCluster(self, scheduler, prefix, node_count)
+            self.nodes = list(self.cluster.nodes.values())
+        self._client = S3Client(
+            replace(CREDENTIALS, region=name),
+            deployment.tasks,
+            SimulatedClock(scheduler, "clients"),
+            self.pick_gateway,
+            random=_NEVER_HANG_UP,
+            may_fail=lambda: True,
+        )
+
+    def start(self):
+        """Starts the servers with empty disks."""
+        for node in self.nodes:
+            node.on_job_step.append(self._note_job)
+            node.prepare_disk()
+            node.start()
+
+    def _note_job(self, job, result):
+        note = self._deployment.activity.note
+        if job.name is JobName.SCRUB and self.contents.versions:
+            note(Feature.SCRUBBING)
+        elif job.name is JobName.NOTIFICATIONS and result.done_count:
+            note(Feature.NOTIFICATIONS)
+
+    def destroy(self):
+        """Stops the servers for good."""
+        self.is_destroyed = True
+        for task in self.procedures:
+            task.cancel()
+        for node in self.nodes:
+            node.is_retired = True
+            node.kill_all()
+
+    async def reconfigure(self, changes):
+        """Edits the settings of each node and restarts it, one node at a time."""
+        for node in self.nodes:
+            node.configure(changes)
+            node.kill_all()
+            if self.cluster:
+                await self._deployment.sleep(0.3 + self._deployment.random.random())
+
+    @asynccontextmanager
+    async def exclusively(self):
+        """Keeps other procedures from stopping a node between a safety check and its use."""
+        await self._deployment.until(lambda: not self._is_locked, f"a procedure in {self.name}")
+        self._is_locked = True
+        try:
+            yield
+        finally:
+            self._is_locked = False
+
+    @property
+    def has_started(self):
+        """Whether the first start has raised the cluster version and begun the event stream."""
+        rows = self.contents.snapshot
+        is_current = rows and cluster_version(rows) == NEWEST_CLUSTER_VERSION
+        return is_current and stream_position(rows, EVENTS) is not None
+
+    @property
+    def accepts_clients(self):
+        """Whether a load balancer would send requests here."""
+        is_open = self.has_started and not self.is_closed
+        return is_open and any(node.running_gateways() for node in self.nodes)
+
+    def pick_gateway(self):
+        """Returns a running gateway, or None."""
+        running = [each for node in self.nodes for each in node.running_gateways()]
+        return self._deployment.random.choice(running) if running else None
+
+    async def send(self, method, target, body=b"", headers=None):
+        """Sends a request once. Returns None if the outcome is unknown."""
+        if not any(node.running_gateways() for node in self.nodes):
+            return None
+        path, _, query = target.partition("?")
+        if isinstance(body, str):
+            body = body.encode()
+            digest = hashlib.md5(body, usedforsecurity=False).digest()
+            headers = {"content-md5": base64.b64encode(digest).decode()}
+        log = self._deployment.log
+        log(f"{self.name}: {method} {target} {headers or ''}")
+        try:
+            request, response = await self._deployment.tasks.within(
+                _REQUEST_TIMEOUT_S, self._client.send(method, path, query, headers, body)
+            )
+        except (ConnectionLostError, TimeoutError):
+            return None
+        is_document = response.status >= 400 or path.startswith("/_")
+        log(f"{self.name}: {method} {target}: {response.status} {response.body * is_document}")
+        if response.status in (500, 503):
+            return None
+        if response.status >= 400 and not any(code in response.body for code in _REFUSALS):
+            raise UnexpectedAnswerError(request, response)
+        return response
+
+    async def require(self, method, target, body=b""):
+        """Repeats a request until it succeeds, and returns the response."""
+
+        async def send():
+            response = await self.send(method, target, body)
+            is_done = response and (response.status < 300 or b"AlreadyOwned" in response.body)
+            return response if is_done else None
+
+        return await self._deployment.until(send, f"{method} {target} in {self.name}")
+
+    async def admin(self, target):
+        """Returns a document of the admin API, or an empty dictionary if the request fails."""
+        response = await self.send("GET", target)
+        return json.loads(response.body) if response and response.status == 200 else {}

@@ -1,0 +1,141 @@
+"""One run of the whole product, in which clients, procedures and faults all act concurrently."""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from typing import TYPE_CHECKING, NamedTuple
+
+from tests.simulation.product import claims, faults, procedures
+from tests.simulation.product.deployment import Deployment
+from tests.simulation.product.final_state import check_final_state, until_converged
+from tests.simulation.product.limits import small_limits
+from tests.simulation.product.plan import CLUSTER_FEATURES, Feature, Plan
+from tests.simulation.product.workload import Workload
+from tests.simulator.errors import Cancelled, SimulationError
+from tests.simulator.trace import Trace
+
+if TYPE_CHECKING:
+    from collections import Counter
+
+_LOCAL_ACTIONS = {
+    Feature.KEY_ROTATION: procedures.rotate_key,
+    Feature.DRAINING: procedures.drain_device,
+    Feature.BACKUP: procedures.back_up_and_restore,
+    Feature.NODE_STOP: procedures.stop_node,
+    Feature.NODE_REPLACEMENT: procedures.replace_nodes,
+    Feature.REGION_OUTAGE: faults.power_off,
+    Feature.PARTITION: faults.partition,
+    Feature.UNMOUNTED_DEVICE: faults.unmount_device,
+    Feature.CRASHES: faults.crash_repeatedly,
+}
+_DESTRUCTIONS = {
+    Feature.REGION_LOSS: procedures.lose_region,
+    Feature.REGION_REMOVAL: procedures.remove_region,
+    Feature.REGION_REFILL: procedures.refill_region,
+}
+
+
+class ProductFailedError(Exception):
+    """A run has found a fault."""
+
+    def __init__(self, seed, now_s, error):
+        super().__init__(
+            f"seed {seed} fails at {now_s:.3f} s: {type(error).__name__}: {error}\n"
+            f"  Replay it with: python -m tests.simulation.product --replay {seed}"
+        )
+        self.error = error
+
+
+class Result(NamedTuple):
+    """What a successful run has covered. Runs with the same digest took the same steps."""
+
+    digest: str
+    end_s: float
+    pairs: set
+    claim_counts: Counter
+
+
+async def random_course(deployment, workload):
+    """Starts each action of the plan at a random time in a random region, while clients work."""
+    features, source = deployment.plan.features, deployment.random
+    victims = source.sample(list(deployment.regions.values()), len(deployment.regions))
+    await deployment.gather(
+        [
+            *workload.clients(),
+            *(_act_locally(deployment, it) for it in _LOCAL_ACTIONS if it in features),
+            *(_destroy(deployment, it, victims.pop()) for it in _DESTRUCTIONS if it in features),
+        ]
+    )
+
+
+async def _wait_for_random_time(deployment):
+    await deployment.sleep(deployment.plan.duration_s * deployment.random.uniform(0.15, 0.8))
+
+
+async def _destroy(deployment, feature, region):
+    await _wait_for_random_time(deployment)
+    await _perform(deployment, feature, region)
+
+
+async def _act_locally(deployment, feature):
+    await _wait_for_random_time(deployment)
+    regions = [
+        region
+        for region in deployment.regions.values()
+        if not region.is_destroyed
+        and region.contents.buckets
+        and (region.cluster or feature not in CLUSTER_FEATURES)
+    ]
+    if regions:
+        region = deployment.random.choice(regions)
+        task = deployment.tasks.spawn(_perform(deployment, feature, region), feature)
+        region.procedures.append(task)
+        with suppress(Cancelled):
+            await task
+
+
+async def _perform(deployment, feature, region):
+    deployment.log(f"{feature} starts in {region.name}")
+    with deployment.activity.during(feature):
+        await (_LOCAL_ACTIONS | _DESTRUCTIONS)[feature](deployment, region)
+    deployment.log(f"{feature} ends in {region.name}")
+
+
+async def _watch_lag(deployment):
+    while True:
+        await deployment.sleep(deployment.random.random())
+        region = deployment.random.choice(list(deployment.regions.values()))
+        if region.others:
+            await claims.has_no_lag(deployment, region)
+
+
+async def _live(deployment, course):
+    workload, regions = Workload(deployment), list(deployment.regions.values())
+    await deployment.until(lambda: all(it.has_started for it in regions), "the first start")
+    await workload.create_buckets(regions[0])
+    await until_converged(deployment)
+    deployment.tasks.spawn(_watch_lag(deployment), "lag")
+    await course(deployment, workload)
+    await check_final_state(deployment, workload.writes)
+
+
+def run_seed(seed, plan=None, course=random_course, listener=None):
+    """Runs a seed. A directed scenario supplies its own plan and course.
+
+    Raises:
+        ProductFailedError: a check has failed.
+    """
+    trace = Trace(listener)
+    with small_limits():
+        deployment = Deployment(seed, trace, plan or Plan.of(seed))
+        deployment.log(
+            f"{deployment.plan.node_counts} {' '.join(sorted(deployment.plan.features))}"
+        )
+        try:
+            deployment.scheduler.run(deployment.observer, _live(deployment, course))
+            digest = trace.hexdigest()
+        except (Exception, SimulationError) as error:
+            raise ProductFailedError(seed, deployment.now_s(), error) from error
+        finally:
+            deployment.scheduler.close()
+    return Result(digest, deployment.now_s(), deployment.activity.pairs(), deployment.claim_counts)

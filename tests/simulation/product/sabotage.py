@@ -1,0 +1,112 @@
+"""Planted bugs, each of which restores a fault of an earlier release."""
+
+from __future__ import annotations
+
+import math
+from typing import TYPE_CHECKING, NamedTuple
+
+from rucket.cluster.log import snapshot_install
+from rucket.daemon.wiring import checkpoints
+from rucket.jobs import key_rotation
+from rucket.jobs.region_comparison import RegionComparison
+from rucket.jobs.runner import StepResult
+from rucket.model.region_messages import SentVersion
+from rucket.service.admin import master_keys
+from rucket.service.geo import sending
+from rucket.service.geo.catch_up import CatchUp, Confirmation
+from rucket.service.geo.incoming import IncomingChanges
+from rucket.state.commands import MergeBucket
+from rucket.state.master_keys import KeyState
+from tests.simulation.cluster.claims import FalseClaimError
+from tests.simulation.geo.agreement import RegionsDisagreeError
+from tests.simulation.product.deployment import StuckError
+from tests.simulation.product.model import BucketRevivedError, ResurrectionError, VersionLostError
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+
+class PlantedBug(NamedTuple):
+    """A bug, and how the simulator must report it.
+
+    Attributes:
+        plant: takes `monkeypatch.setattr`.
+        message: a part of the error's message.
+    """
+
+    plant: Callable
+    error: type[BaseException]
+    message: str
+
+
+def _trust_a_single_scan(patch):
+    retired, state_of = set(), master_keys._state_on_this_node
+
+    async def finish(_, previous):
+        retired.update(previous)
+        return StepResult(math.inf)
+
+    def state(context, snapshot, key_id):
+        return KeyState.UNUSED if key_id in retired else state_of(context, snapshot, key_id)
+
+    patch(key_rotation._RotationPasses, "_start_next_pass", finish)
+    patch(master_keys, "_state_on_this_node", state)
+
+
+def _take_unreadable_for_deleted(patch):
+    patch(sending, "current_content", lambda *_: None)
+
+
+def _discard_the_installed_checkpoint(patch):
+    patch(snapshot_install, "checkpoint_path", lambda directory, _: f"{directory}/discarded")
+    patch(checkpoints, "log_start", lambda *_: 1)
+
+
+def _assume_complete_state(patch):
+    async def confirm(*_):
+        return Confirmation()
+
+    patch(CatchUp, "confirm", confirm)
+
+
+def _never_compare(patch):
+    async def step(_):
+        return StepResult(math.inf)
+
+    patch(RegionComparison, "step", step)
+
+
+def _revive_the_bucket_first(patch):
+    apply_change = IncomingChanges._apply_change
+
+    async def revive_and_apply(self, batch, change):
+        if isinstance(change, SentVersion):
+            state = batch.buckets[change.bucket]
+            await self._commit(MergeBucket(self._new_id(), state, is_needed=True))
+        return await apply_change(self, batch, change)
+
+    patch(IncomingChanges, "_apply_change", revive_and_apply)
+
+
+_SKIPPED_VERSION = PlantedBug(_take_unreadable_for_deleted, FalseClaimError, "no lag")
+_REMOVED_MARKER = PlantedBug(_assume_complete_state, ResurrectionError, "brings back")
+
+PLANTED_BUGS = {
+    "renames_during_key_rotation": PlantedBug(_trust_a_single_scan, FalseClaimError, "key unused"),
+    "transition_during_backlog": _SKIPPED_VERSION,
+    "unmounted_device_during_backlog": _SKIPPED_VERSION,
+    "replacement_after_log_truncation": PlantedBug(
+        _discard_the_installed_checkpoint, StuckError, "node replacement"
+    ),
+    "rule_removed_while_home_is_down": PlantedBug(
+        _assume_complete_state, VersionLostError, "without a request or a rule"
+    ),
+    "overwrite_while_home_is_down": PlantedBug(_assume_complete_state, VersionLostError, "not due"),
+    "marker_rule_during_backfill": _REMOVED_MARKER,
+    "marker_rule_during_restore": _REMOVED_MARKER,
+    "loss_of_a_partly_replicated_region": PlantedBug(_never_compare, RegionsDisagreeError, "has"),
+    "bucket_deletion_during_transfer": PlantedBug(
+        _revive_the_bucket_first, BucketRevivedError, "has returned"
+    ),
+}
+"""The bug that each scenario must find."""

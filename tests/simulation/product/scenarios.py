@@ -1,0 +1,218 @@
+"""Directed runs that reach rare combinations with almost any seed.
+
+A scenario only chooses the requests and their order. It is judged by the checks of random runs.
+"""
+
+from __future__ import annotations
+
+from itertools import count
+from types import SimpleNamespace
+
+from rucket.jobs.runner import SWITCHES_POLL_S
+from rucket.ports.index import Table
+from rucket.ports.jobs import JobName
+from rucket.service.commits import new_commit_id
+from rucket.service.geo import sending
+from rucket.state.job_controls import pause_job
+from tests.simulation.product import claims, procedures
+from tests.simulation.product.final_state import until_converged
+from tests.simulation.product.model import DAY_S, Rules
+from tests.simulation.product.plan import PLAIN, VERSIONED, Feature, Plan
+from tests.simulation.product.region import SPARE_DEVICE
+from tests.simulation.product.run import run_seed
+from tests.simulator.breakable_disk import Fault
+
+SCENARIOS = {}
+_SLOW_SIZE_BYTES = 300_000
+"""The transfer of such an object takes several seconds."""
+
+
+def _scenario(node_counts, *features):
+    def register(course):
+        SCENARIOS[course.__name__] = Plan(node_counts, frozenset(features)), course
+        return course
+
+    return register
+
+
+def run_scenario(name, seed):
+    """Runs a scenario. The seed decides the delays and the order of concurrent steps."""
+    return run_seed(seed, *SCENARIOS[name])
+
+
+async def _fill(workload, region, bucket, object_count, size_bytes=5000):
+    paths = [f"/{bucket}/key-{number}" for number in range(object_count)]
+    for path in paths:
+        await workload.put(region, path, size_bytes)
+    return paths
+
+
+async def _return_before_catching_up(deployment, home, other):
+    deployment.ways.cut.add((other.name, home.name))
+    home.nodes[0].resume()
+    await deployment.sleep(2)
+    deployment.ways.cut.clear()
+
+
+async def _pause(deployment, region, job_name):
+    with region.nodes[0].onlooker() as context:
+        await context.commits.commit(pause_job(new_commit_id(context), job_name, is_paused=True))
+    await deployment.sleep(2 * SWITCHES_POLL_S)
+
+
+async def _hide_slow_objects(workload, region):
+    for path in await _fill(workload, region, VERSIONED, 3, _SLOW_SIZE_BYTES):
+        await workload.delete(region, path)
+    await workload.set_rules(region, VERSIONED, Rules(removes_markers=True))
+
+
+@_scenario((1,), Feature.ENCRYPTION)
+async def renames_during_key_rotation(deployment, workload):
+    (region,) = deployment.regions.values()
+    await _fill(workload, region, PLAIN, 20, 100)
+    rotation = deployment.tasks.spawn(procedures.rotate_key(deployment, region), "rotation")
+    numbers = count(9999, -1)
+    while not rotation.done():
+        last = max(region.contents.versions)
+        await workload.rename(region, last.path, f"/{PLAIN}/a-{next(numbers)}")
+        await deployment.sleep(0.05)
+    await rotation
+
+
+@_scenario((1, 1))
+async def transition_during_backlog(deployment, workload):
+    home, _ = deployment.regions.values()
+    await workload.set_rules(home, PLAIN, Rules(transition_days=1))
+    await _fill(workload, home, PLAIN, 3, 2 * _SLOW_SIZE_BYTES)
+
+
+@_scenario((1, 1))
+async def unmounted_device_during_backlog(deployment, workload):
+    home, other = deployment.regions.values()
+    (server,) = home.nodes
+    deployment.ways.cut.add((home.name, other.name))
+    await _fill(workload, home, PLAIN, 8)
+    server.kill_all()
+    server.device_faults[SPARE_DEVICE] = Fault.GONE
+    deployment.ways.cut.clear()
+    await deployment.sleep(5)
+    server.kill_all()
+    server.device_faults.clear()
+
+
+@_scenario((3,))
+async def replacement_after_log_truncation(deployment, workload):
+    (region,) = deployment.regions.values()
+    while any(node.log.first_sequence_number() == 1 for node in region.nodes):
+        await _fill(workload, region, PLAIN, 10, 100)
+    await deployment.sleep(3)
+    await procedures.replace_nodes(deployment, region)
+
+
+@_scenario((1, 1))
+async def rule_removed_while_home_is_down(deployment, workload):
+    home, other = deployment.regions.values()
+    await workload.set_rules(home, PLAIN, Rules(expiration_days=6))
+    await _fill(workload, home, PLAIN, 3, 100)
+    await until_converged(deployment)
+    home.nodes[0].halt()
+    await workload.set_rules(other, PLAIN, Rules())
+    await deployment.sleep(7 * DAY_S)
+    await _return_before_catching_up(deployment, home, other)
+
+
+@_scenario((1, 1), Feature.VERSIONING)
+async def overwrite_while_home_is_down(deployment, workload):
+    home, other = deployment.regions.values()
+    await workload.set_rules(home, VERSIONED, Rules(expiration_days=6))
+    await _fill(workload, home, VERSIONED, 3, 100)
+    await until_converged(deployment)
+    home.nodes[0].halt()
+    await deployment.sleep(6 * DAY_S)
+    await _fill(workload, other, VERSIONED, 3, 100)
+    await _return_before_catching_up(deployment, home, other)
+
+
+@_scenario((1, 1), Feature.VERSIONING)
+async def marker_rule_during_backfill(deployment, workload):
+    home, _ = deployment.regions.values()
+    await _hide_slow_objects(workload, home)
+    await until_converged(deployment)
+    await procedures.refill_region(deployment, home)
+
+
+@_scenario((1,), Feature.VERSIONING)
+async def marker_rule_during_restore(deployment, workload):
+    (region,) = deployment.regions.values()
+    await _hide_slow_objects(workload, region)
+    await procedures.back_up_and_restore(deployment, region)
+
+
+@_scenario((1, 1, 1))
+async def loss_of_a_partly_replicated_region(deployment, workload):
+    lost, informed, uninformed = deployment.regions.values()
+    await workload.put(lost, f"/{PLAIN}/deleted")
+    await until_converged(deployment)
+    deployment.ways.cut.add((lost.name, uninformed.name))
+    await deployment.sleep(1)
+    await workload.delete(lost, f"/{PLAIN}/deleted")
+    await _fill(workload, lost, PLAIN, 3)
+    await deployment.until(
+        lambda: informed.contents.versions == lost.contents.versions, "the first replicas"
+    )
+    await procedures.lose_region(deployment, lost)
+
+
+@_scenario((1, 1))
+async def bucket_deletion_during_transfer(deployment, workload):
+    home, _ = deployment.regions.values()
+    # The transfers outlive their objects, because the data is not collected.
+    await _pause(deployment, home, JobName.GARBAGE)
+    for _ in range(6):
+        await workload.use_temporary_bucket(home, 100_000)
+        await deployment.sleep(0.5)
+
+
+async def _write_without_bucket_replication(deployment, workload):
+    writer = deployment.regions["ap"]
+    await _pause(deployment, writer, JobName.BUCKET_REPLICATION)
+    await _fill(workload, writer, VERSIONED, 2, _SLOW_SIZE_BYTES)
+    await until_converged(deployment)
+    return writer
+
+
+@_scenario((1, 1), Feature.VERSIONING, Feature.BUCKET_REPLICATION)
+async def refill_before_bucket_replication(deployment, workload):
+    writer = await _write_without_bucket_replication(deployment, workload)
+    await procedures.refill_region(deployment, writer)
+    await until_converged(deployment)
+    await claims.read_all(deployment, deployment.regions[writer.name])
+
+
+@_scenario((1, 1, 1), Feature.VERSIONING, Feature.BUCKET_REPLICATION)
+async def loss_before_bucket_replication(deployment, workload):
+    writer = await _write_without_bucket_replication(deployment, workload)
+    await procedures.lose_region(deployment, writer)
+    await until_converged(deployment)
+    await claims.read_all(deployment, deployment.regions["eu"])
+
+
+@_scenario((1, 3))
+async def transfer_ends_on_a_stale_node(deployment, workload):
+    sender, receiver = deployment.regions.values()
+    leader = receiver.cluster.leader
+    stale = next(node for node in receiver.nodes if node is not leader)
+    piece_count = 10
+
+    def pick_gateway():
+        """Fails over after the last piece, to a node that has applied only the first pieces."""
+        stored_count = len(receiver.contents.snapshot.scan(Table.PARTS, b"", None, piece_count))
+        if stored_count == piece_count // 2:
+            stale.node.process.pause()
+        if stored_count < piece_count:
+            return leader.pick_gateway()
+        deployment.scheduler.call_later(0.5, stale.node.process.resume)
+        return stale.pick_gateway()
+
+    deployment.ways.regions[receiver.name] = SimpleNamespace(pick_gateway=pick_gateway)
+    await workload.put(sender, f"/{PLAIN}/large", piece_count * sending.PIECE_SIZE_BYTES)

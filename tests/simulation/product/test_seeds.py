@@ -1,0 +1,51 @@
+"""Tests of the whole product. For more seeds, run ``python -m tests.simulation.product 0..300``."""
+
+from __future__ import annotations
+
+import pytest
+
+from tests.simulation.product.plan import Feature, Plan
+from tests.simulation.product.run import ProductFailedError, run_seed
+from tests.simulation.product.sabotage import PLANTED_BUGS
+from tests.simulation.product.scenarios import SCENARIOS, run_scenario
+
+_QUICK_SCENARIOS = ("renames_during_key_rotation", "rule_removed_while_home_is_down")
+_SEEDS_FOR_BUGS = range(12)
+
+
+def _scenarios(names):
+    return [
+        name if name in _QUICK_SCENARIOS else pytest.param(name, marks=pytest.mark.slow)
+        for name in names
+    ]
+
+
+@pytest.mark.parametrize("seed", range(5))
+def test_no_data_is_lost_and_all_claims_are_true(seed):
+    assert run_seed(seed).pairs
+
+
+def test_the_same_seed_takes_the_same_steps():
+    features = {Feature.VERSIONING, Feature.EXPIRATION, Feature.BACKUP, Feature.CRASHES}
+    plan = Plan((1, 1), frozenset(features), duration_s=3.0)
+    assert run_seed(0, plan) == run_seed(0, plan)
+
+
+@pytest.mark.parametrize("name", _scenarios(SCENARIOS))
+def test_a_scenario_passes(name):
+    run_scenario(name, 0)
+
+
+@pytest.mark.parametrize("name", _scenarios(PLANTED_BUGS))
+def test_a_planted_bug_is_found(name, monkeypatch):
+    bug = PLANTED_BUGS[name]
+    bug.plant(monkeypatch.setattr)
+
+    def finds(seed):
+        try:
+            run_scenario(name, seed)
+        except ProductFailedError as failure:
+            return isinstance(failure.error, bug.error) and bug.message in str(failure.error)
+        return False
+
+    assert any(finds(seed) for seed in _SEEDS_FOR_BUGS)

@@ -408,6 +408,9 @@ class IncomingChanges:
         """Returns the content that was transferred in pieces, or None if the transfer is
         missing.
         """
+        if self._context.cluster is not None:
+            # Another node may have received the last pieces. A stale index would omit them.
+            await self._context.cluster.read_barrier()
         name = upload_name(sent.metadata)
         extents: list[Extent] = []
         streams: list[Stream] = []

@@ -42,6 +42,7 @@ from rucket.service.context import ConfiguredUser, ServiceContext, ServiceSettin
 from rucket.service.encryption.object_encryption import ObjectEncryption
 from rucket.service.gc_watermark import publish_watermark, publish_watermark_periodically
 from rucket.service.notifications.origins import AttributedCommits
+from rucket.state.delivery.notification_streams import STREAM_PREFIX as NOTIFICATIONS
 from rucket.state.rules.stream_rules import stream_position
 from rucket.store.blobs.deferred_sync import run_sync_timer
 from rucket.store.index.caching_reader import CachingIndexReader
@@ -442,7 +443,7 @@ class World:
                 partial(self.machine.index_file.open, process),
                 wal,
                 self.stream_backlog_bytes_max,
-                {STREAM: _BACKLOG_BYTES_MAX},
+                {STREAM: _BACKLOG_BYTES_MAX, NOTIFICATIONS: _BACKLOG_BYTES_MAX},
             ),
         ]
 

@@ -35,6 +35,7 @@ from rucket.service.bucket_replication.targets import (
     SourceVersion,
     TargetFailedError,
 )
+from rucket.service.geo.comparison.notes import may_be_backfilling
 from rucket.service.s3.version_listing import ListedVersion, VersionQuery, list_versions
 from rucket.state.commands import StreamNote
 from rucket.state.object_versions import name_of
@@ -77,7 +78,12 @@ async def scan_next(sender: Sender, until_hlc: int) -> list[StreamNote]:
     """
     with sender.context.index.snapshot() as snapshot:
         comparisons = comparisons_of(snapshot, sender.name)
-        ready = (each for each in comparisons if not _awaits_rule(sender, snapshot, each[2]))
+        ready = (
+            each
+            for each in comparisons
+            if not _awaits_rule(sender, snapshot, each[2])
+            and not _awaits_backfill(sender, snapshot, each[2])
+        )
         if (first := next(ready, None)) is None:
             return []
         note_key, bucket_id, pending = first
@@ -122,6 +128,16 @@ def _awaits_rule(sender: Sender, snapshot: Snapshot, pending: PendingComparison)
     if any(span.since_hlc >= pending.until_hlc for span in spans):
         return False
     return sender.context.clock.wall_ms() - physical_ms_of(pending.since_hlc) < _RULE_WAIT_MS
+
+
+def _awaits_backfill(sender: Sender, snapshot: Snapshot, pending: PendingComparison) -> bool:
+    """Returns whether the first comparison of a stream must wait for the rest of a backfill.
+
+    A region that has lost its disks receives its own earlier versions from the other regions. Only
+    this comparison sends those versions to the target.
+    """
+    is_first = pending.since_hlc == pending.until_hlc and not pending.refreshes
+    return is_first and may_be_backfilling(snapshot, sender.context.settings.other_regions)
 
 
 async def _next_keys(

@@ -32,12 +32,19 @@ async def until_converged(deployment):
 async def check_final_state(deployment, writes):
     """Checks that the regions agree, that everything was delivered, and that all data is intact."""
     await until_converged(deployment)
-    for region in deployment.regions.values():
-        if REPLICA in region.contents.buckets:
-            # A copy is reported as FAILED if a refilled region lacked the destination bucket.
-            await region.require("POST", f"/_admin/v1/replication/{VERSIONED}/retry", b"{}")
+    if Feature.BUCKET_REPLICATION in deployment.plan.features:
+        await _retry_bucket_replication(deployment)
     await _until_none(deployment, partial(_undelivered, deployment, writes), NotDeliveredError)
     await deployment.gather(_check_data(deployment, it) for it in deployment.regions.values())
+
+
+async def _retry_bucket_replication(deployment):
+    """Performs the manual steps for FAILED versions, and for the backlog of a removed region."""
+    path, regions = f"/_admin/v1/replication/{VERSIONED}/retry", list(deployment.regions.values())
+    for region in regions:
+        await region.require("POST", path, b"{}")
+    if len(regions) < len(deployment.plan.node_counts):
+        await regions[0].require("POST", path, b'{"all": true}')
 
 
 async def _check_data(deployment, region):

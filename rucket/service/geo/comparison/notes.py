@@ -146,6 +146,24 @@ def awaited_regions(snapshot: Snapshot, other_regions: Sequence[str]) -> list[st
     return awaited
 
 
+def unsupported_reason(region: str) -> str:
+    """Returns the reason of the obstacle that an older release causes."""
+    return f"region {region} runs a release that cannot compare regions. Upgrade that region"
+
+
+def may_be_backfilling(snapshot: Snapshot, other_regions: Sequence[str]) -> bool:
+    """Returns whether a peer has yet to finish a pass, which it starts only after its full sync.
+
+    A peer with an older release is omitted, because it never starts a pass.
+    """
+    return any(
+        state.inbound is None
+        and (state.obstacle is None or state.obstacle.reason != unsupported_reason(name))
+        for name in other_regions
+        for state in [pair_state(snapshot, name)]
+    )
+
+
 def confirmed_by_all(snapshot: Snapshot, other_regions: Sequence[str]) -> int:
     """Returns the local timestamp that a clean comparison with every peer covers, or 0."""
     states = [pair_state(snapshot, name) for name in other_regions]

@@ -33,7 +33,7 @@ from rucket.model.errors import (
 )
 from rucket.model.region_messages import Result, SentRemoval, SentVersion
 from rucket.service.geo.comparison import ranges
-from rucket.service.geo.comparison.notes import purge_horizon
+from rucket.service.geo.comparison.notes import purge_horizon, unsupported_reason
 from rucket.service.geo.comparison.resolutions import delete_version, gap_of, resolution_for
 from rucket.service.geo.sending import send_in_pieces
 from rucket.service.geo.stream_notes import STREAM_PREFIX
@@ -109,10 +109,7 @@ class ComparisonPorts(msgspec.Struct, frozen=True):
         request = CompareRequest(self.context.settings.region, query)
         reply = await self.tasks.run_blocking(self.peer.compare, request)
         if reply is None or not isinstance(reply.body, kind):
-            raise RegionRejectedError(
-                f"region {self.peer.name} runs a release that cannot compare regions. Upgrade "
-                "that region"
-            )
+            raise RegionRejectedError(unsupported_reason(self.peer.name))
         if reply.region != self.peer.name:
             raise RegionRejectedError(
                 f"the address configured for region {self.peer.name} points to a server in region "

@@ -18,6 +18,7 @@ from typing import Annotated, Literal, NamedTuple
 import msgspec
 
 from rucket.model.configurations import Configuration, Number, Tag
+from rucket.model.delegation import Delegation  # noqa: TC001 - msgspec needs the type
 
 REPLICATION = "replication"
 """The key of this configuration in `BucketInfo.configurations`."""
@@ -180,7 +181,7 @@ class ReplicationRule(Configuration, frozen=True, kw_only=True):
 class ReplicationConfiguration(Configuration, frozen=True):
     """A bucket's replication rules.
 
-    The `role` is stored, but Rucket does not assume that role when it replicates objects.
+    The `role` is the ARN of an IAM role, or a placeholder.
     """
 
     role: str
@@ -203,10 +204,15 @@ class RuleSpan(Configuration, frozen=True):
 
 
 class StoredReplication(Configuration, frozen=True):
-    """A bucket's current rules, plus earlier rules that still apply to unreplicated objects."""
+    """A bucket's current rules, plus earlier rules that still apply to unreplicated objects.
+
+    Attributes:
+        delegation: The identity whose permissions limit the rules. None for the bucket's account.
+    """
 
     role: str
     span: tuple[RuleSpan, ...] = ()
+    delegation: Delegation | None = None
 
     @property
     def configuration(self) -> ReplicationConfiguration:

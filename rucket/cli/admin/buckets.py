@@ -80,6 +80,7 @@ def status(
         "UP TO": lambda target: format_timestamp(target["done_until_ms"]),
         "COMPARING": lambda target: "yes" if target["is_comparing"] else "no",
         "REFUSED": lambda target: len(target["failures"]),
+        "RUNS AS": lambda target: target.get("runs_as") or "the account",
     }
     print_table(response["targets"], columns)
     failures = [failure for target in response["targets"] for failure in target["failures"]]

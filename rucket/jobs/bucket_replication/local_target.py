@@ -300,7 +300,7 @@ def _may_bypass_governance(
         account_id = account_id_of(context.settings, snapshot, owner_id)
     owner = Requester(owner_id, "", "", account_id=account_id)
     access = Access(owner, "s3:BypassGovernanceRetention", source.key, EMPTY_CONTEXT)
-    return decide(access, target_bucket).is_allowed
+    return source.may_bypass_governance and decide(access, target_bucket).is_allowed
 
 
 def _changes(

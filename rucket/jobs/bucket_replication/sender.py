@@ -16,6 +16,7 @@ from rucket.service.bucket_replication.notes import (
     FailureKey,
     stream_name,
 )
+from rucket.service.bucket_replication.permissions import authorize_version
 from rucket.service.bucket_replication.rules import rules_of
 from rucket.service.bucket_replication.targets import (
     ReplicaRefusedError,
@@ -133,6 +134,7 @@ class Sender:
                 continue
             try:
                 _check_readable(source)
+                authorize_version(self.context, source, destination)
                 if metadata.is_delete_marker:
                     await self.target.put_delete_marker(source, destination)
                 else:
@@ -168,7 +170,8 @@ class Sender:
         source = SourceVersion(bucket, key, metadata, rank, changed)
         for destination in matching:
             try:
-                await self.target.change_version(source, destination)
+                authorized = authorize_version(self.context, source, destination)
+                await self.target.change_version(authorized, destination)
             except ReplicaRefusedError as error:
                 notes.append(self.failure(source, destination, str(error)))
         return notes

@@ -28,6 +28,7 @@ class Identity:
         path: The IAM path, which starts and ends with a slash.
         policies: The identity-based policies, including those of a user's groups.
         boundary: The permissions boundary, which limits what `policies` can allow.
+        policy_ids, group_ids: The sources of `policies`. Set only for a temporary role.
         statements: The evaluator's cache of the statements in `policies`.
     """
 
@@ -36,6 +37,8 @@ class Identity:
     policies: tuple[NamedPolicy, ...]
     boundary: NamedPolicy | None = None
     is_role: bool = False
+    policy_ids: tuple[str, ...] = ()
+    group_ids: tuple[str, ...] = ()
     statements: dict[str, Any] = field(default_factory=dict, init=False, compare=False, repr=False)
 
 

@@ -25,6 +25,7 @@ from rucket.service.authorization.bucket_policy import (
 )
 from rucket.service.authorization.condition_keys import is_identity_policy_key
 from rucket.service.authorization.decision import (
+    EMPTY_CONTEXT,
     Decision,
     Reason,
     ResourceVerdict,
@@ -32,11 +33,13 @@ from rucket.service.authorization.decision import (
     enforce,
 )
 from rucket.service.authorization.identity_policy import DOCUMENT_SIZE_BYTES_MAX, ActionPatterns
-from rucket.service.authorization.policy_conditions import lookup
+from rucket.service.authorization.policy_conditions import ContextWithValues, lookup
 from rucket.service.authorization.principal_keys import claim_values
 from rucket.service.authorization.requester import principal_name
 
 if TYPE_CHECKING:
+    from collections.abc import Mapping
+
     from rucket.service.authorization.decision import Access
     from rucket.service.authorization.requester import WebIdentity
 
@@ -127,6 +130,22 @@ def authorize_web_identity(
         AccessDenied: The action is not allowed.
     """
     enforce(access, role_arn, decide_web_identity(access, web_identity, role_arn, trust_document))
+
+
+def trusts_service(trust_document: bytes, service: str, values: Mapping[str, str]) -> bool:
+    """Returns whether a service may assume a role. An Allow statement must name the service.
+
+    Args:
+        values: The values of the condition keys.
+    """
+    known = ContextWithValues(EMPTY_CONTEXT, values)
+    for statement in _read(trust_document).statements_for("sts:AssumeRole"):
+        is_named = principal_name("Service", service) in statement.principals.names or (
+            statement.principals.is_wildcard and statement.effect is Effect.DENY
+        )
+        if is_named and statement.covers("", known, lookup(known)):
+            return statement.effect is Effect.ALLOW
+    return False
 
 
 def _decision_by(statement: Statement | None) -> Decision:

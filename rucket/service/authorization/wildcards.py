@@ -187,6 +187,25 @@ class Pattern:
         end = len(text) - last.size
         return end >= position and last.matches_at(text, end)
 
+    def example(self, prefix: str, filler: str, find: Lookup | None = None) -> str | None:
+        """Returns a match that starts with `prefix`, or None if there is no such match.
+
+        Args:
+            filler: The character that takes the place of each wildcard.
+        """
+        texts = []
+        for tokens in self._tokens:
+            run = self._run(tokens, find)
+            if run is None:
+                return None
+            text = ""
+            for offset, token in run.texts:
+                text = text.ljust(offset, filler) + token
+            texts.append(text.ljust(run.size, filler))
+        texts[0] = prefix + texts[0][len(prefix) :]
+        example = filler.join(texts)
+        return example if self.matches(example, find) else None
+
     def _run(self, tokens: list[_Token], find: Lookup | None) -> _Run | None:
         """Builds the part of a pattern between two ``*`` wildcards, with its variables resolved.
 

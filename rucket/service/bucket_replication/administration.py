@@ -51,12 +51,14 @@ class TargetView:
         target: The target name. Empty for the local server.
         done_until_ms: Versions written before this time have been replicated or rejected.
         is_comparing: Whether existing versions are being compared with the target.
+        runs_as: The ARN of the identity that limits the rules. Empty for the bucket's account.
     """
 
     target: str
     done_until_ms: int
     is_comparing: bool
     failures: list[FailureView]
+    runs_as: str = ""
 
 
 def get_replication_status(context: ServiceContext, name: str) -> list[TargetView]:
@@ -68,13 +70,14 @@ def get_replication_status(context: ServiceContext, name: str) -> list[TargetVie
     with context.index.snapshot() as snapshot:
         bucket = existing_bucket(snapshot, name)
         rules = rules_of(bucket)
+        runs_as = "" if rules is None or rules.delegation is None else rules.delegation.arn
         return [
-            _target_view(snapshot, bucket.bucket_id, target)
+            _target_view(snapshot, bucket.bucket_id, target, runs_as)
             for target in sorted(frozenset() if rules is None else rules.targets)
         ]
 
 
-def _target_view(snapshot: Snapshot, bucket_id: int, target: str) -> TargetView:
+def _target_view(snapshot: Snapshot, bucket_id: int, target: str, runs_as: str) -> TargetView:
     position = stream_position(snapshot, stream_name(target))
     prefix = failures_prefix(bucket_id)
     deferred = deferred_keys_of(snapshot, target, deferred_prefix(bucket_id), _DEFERRED_MAX)
@@ -85,6 +88,7 @@ def _target_view(snapshot: Snapshot, bucket_id: int, target: str) -> TargetView:
         target,
         physical_ms_of(done_hlc),
         is_comparing=bool(comparisons_of(snapshot, target, bucket_id)),
+        runs_as=runs_as,
         failures=[
             FailureView(
                 name.key,

@@ -7,6 +7,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from rucket.model.configurations import encode_configuration, find_configuration
+from rucket.model.delegation import DELEGATION_VERSION, Delegation
 from rucket.model.hlc import LOGICAL_BITS
 from rucket.model.records import StreamPosition
 from rucket.model.replication import REPLICATION, RuleSpan, StoredReplication
@@ -14,6 +15,7 @@ from rucket.service.bucket_replication.notes import PendingComparison, new_compa
 from rucket.service.bucket_replication.status import replication_watermarks
 from rucket.service.commits import committed, new_commit_id
 from rucket.service.s3 import buckets
+from rucket.state.cluster_version import cluster_version
 from rucket.state.commands import NoteStream
 from rucket.state.rows import applied_position
 from rucket.state.rules.stream_rules import stream_position
@@ -29,7 +31,10 @@ PAST_RULES_MAX = 1000
 
 
 async def put_rules(
-    context: ServiceContext, bucket: BucketInfo, configuration: ReplicationConfiguration
+    context: ServiceContext,
+    bucket: BucketInfo,
+    configuration: ReplicationConfiguration,
+    delegation: Delegation | None = None,
 ) -> None:
     """Durably sets a bucket's replication configuration, which the caller has validated.
 
@@ -42,9 +47,11 @@ async def put_rules(
     with context.index.snapshot() as snapshot:
         now = StreamPosition(*applied_position(snapshot))
         replicated_hlcs = replication_watermarks(snapshot)
+        if cluster_version(snapshot) < DELEGATION_VERSION:
+            delegation = None
     previous = find_configuration(bucket, REPLICATION, StoredReplication)
     stored = StoredReplication(
-        configuration.role, _spans(previous, configuration, now.hlc, replicated_hlcs)
+        configuration.role, _spans(previous, configuration, now.hlc, replicated_hlcs), delegation
     )
     to_compare = {
         span.rule.destination.parsed_bucket.target

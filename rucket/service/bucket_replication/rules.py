@@ -35,6 +35,7 @@ class BucketRules:
         enabled = [span for span in stored.span if span.rule.status == "Enabled"]
         self.targets = frozenset(span.rule.destination.parsed_bucket.target for span in enabled)
         self.takes_existing = any(span.rule.replicates_existing for span in enabled)
+        self.delegation = stored.delegation
         self._enabled = enabled
         self._by_prefix: dict[str, list[RuleSpan]] = {}
         for span in sorted(enabled, key=_rank):

@@ -50,6 +50,7 @@ class SourceVersion:
         rank: The number of newer versions of the key that have the same content.
         changed: The fields that were changed in place and must be updated on the replica. If
             empty, any field may have changed, and the replica's locks may only become stricter.
+        may_bypass_governance: False if the rule's identity may not weaken the replica's retention.
     """
 
     bucket: BucketInfo
@@ -57,6 +58,7 @@ class SourceVersion:
     metadata: ObjectMetadata
     rank: int = 0
     changed: tuple[str, ...] = ()
+    may_bypass_governance: bool = True
 
 
 @dataclass(frozen=True, slots=True)

@@ -29,6 +29,9 @@ if TYPE_CHECKING:
 ACCOUNT_ID_LENGTH = 12
 _ACCOUNTS_PER_HALF = 10**12 // 2
 
+SERVICE_KEY_POLICY = "service-key/"
+"""The prefix of the name of a service key's policy. The key's ID follows it."""
+
 
 @dataclass(frozen=True, slots=True)
 class Credentials:
@@ -84,7 +87,7 @@ def _service_key_credentials(
     if requester is None:
         return None
     if key.policy:
-        requester = requester.narrowed(NamedPolicy(f"service-key/{access_key_id}", key.policy))
+        requester = requester.narrowed(NamedPolicy(SERVICE_KEY_POLICY + access_key_id, key.policy))
     session = Session(SessionKind.SERVICE_KEY, key.name, key.record.created_ms)
     secret = open_secret(key.record.secret, access_key_id, context.settings.sealing_key)
     return Credentials(replace(requester, session=session), secret, expires_ms=key.expires_ms)

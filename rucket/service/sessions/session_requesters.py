@@ -108,7 +108,14 @@ def _web_requester(context: ServiceContext, origin: WebOrigin) -> Requester:
         name,
         root.display_name,
         account_id=root.account_id,
-        identity=Identity(name, "/", policies, is_role=True),
+        identity=Identity(
+            name,
+            "/",
+            policies,
+            is_role=True,
+            policy_ids=origin.policy_ids,
+            group_ids=origin.group_ids,
+        ),
     )
 
 

@@ -41,6 +41,7 @@ from rucket.wire.s3.operations.bucket_replication import (
 from rucket.wire.s3.operations.bucket_versioning import get_bucket_versioning, put_bucket_versioning
 from rucket.wire.s3.protocol.operation import Route
 from rucket.wire.s3.validation import configuration_checks as checks
+from rucket.wire.s3.validation.log_permissions import authorize_logging
 from rucket.wire.s3.validation.website_checks import check_website
 
 if TYPE_CHECKING:
@@ -95,6 +96,7 @@ _DOCUMENTS: dict[str, BucketDocument[Any] | FixedDocument] = {
         kind=kinds.BucketLoggingStatus,
         root="BucketLoggingStatus",
         check=checks.check_logging,
+        authorize=authorize_logging,
     ),
     "object-lock": BucketDocument(
         operation="ObjectLockConfiguration",

@@ -175,7 +175,7 @@ class RemoteTarget:
         except ReplicaRefusedError as error:
             if retention is None and error.code == _NO_OBJECT_LOCK_CODE:
                 return
-            if error.code != AccessDenied.code:
+            if error.code != AccessDenied.code or not source.may_bypass_governance:
                 raise
             # Weakening a retention needs the bypass permission, so request it only when necessary.
             await replica.put("retention", document, _BYPASS_HEADERS)

@@ -109,7 +109,7 @@ _BODIES = {
     "?publicAccessBlock": "<PublicAccessBlockConfiguration/>",
     "?accelerate": """<AccelerateConfiguration><Status>Suspended</Status>
         </AccelerateConfiguration>""",
-    "?replication": """<ReplicationConfiguration><Role>r</Role><Rule><Status>Enabled</Status>
+    "?replication": """<ReplicationConfiguration><Role>r</Role><Rule><Status>Disabled</Status>
         <Prefix/><Destination><Bucket>arn:aws:s3:::other</Bucket></Destination></Rule>
         </ReplicationConfiguration>""",
     "?requestPayment": """<RequestPaymentConfiguration><Payer>BucketOwner</Payer>
@@ -353,6 +353,8 @@ async def _done(
 
 def _may(operation: Operation, guard: Guard, who: str) -> bool:
     """Whether S3's documentation lets somebody do this."""
+    if (operation.name, who) == ("PutBucketReplication", "nobody"):
+        return False  # An anonymous client cannot pass a role.
     caller = Caller()
     if who != "nobody":
         user = {"alice": ALICE, "bob": BOB, "root": ROOT}[who]

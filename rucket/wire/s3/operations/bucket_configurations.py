@@ -6,7 +6,7 @@ Reference, the section on each operation.
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Generic, TypeVar
 
@@ -58,6 +58,7 @@ class BucketDocument(Generic[T]):
         not_found_error: the error for a missing configuration, or None to return an empty document.
         stored_kind: the stored type, if it differs from `kind`.
         put_status: the status of a successful PUT.
+        authorize: checks the permissions that depend on the content of a valid configuration.
     """
 
     operation: str
@@ -68,6 +69,7 @@ class BucketDocument(Generic[T]):
     not_found_error: type[S3Error] | None = None
     stored_kind: type[Configuration] | None = None
     put_status: int = 200
+    authorize: Callable[[S3Request, ServiceContext, BucketInfo, T], Awaitable[None]] | None = None
 
     async def get(self, request: S3Request, context: ServiceContext) -> S3Response:
         """Returns the bucket's configuration."""
@@ -86,7 +88,10 @@ class BucketDocument(Generic[T]):
         """
         bucket = bucket_of(context, request, f"Put{self.operation}")
         body = await read_small_body(request.body, CONFIGURATION_SIZE_BYTES_MAX)
-        configuration = self.check(read_configuration(body, self.root, self.kind), bucket, context)
+        requested = read_configuration(body, self.root, self.kind)
+        configuration = self.check(requested, bucket, context)
+        if self.authorize is not None:
+            await self.authorize(request, context, bucket, requested)
         is_empty = configuration in (BucketLoggingStatus(), Tagging())
         stored = None if is_empty else encode_configuration(configuration)
         await buckets.put_configuration(context, bucket, self.name, stored)

@@ -7,8 +7,8 @@ from typing import TYPE_CHECKING
 from rucket.model.configurations import find_configuration
 from rucket.model.errors import ReplicationConfigurationNotFoundError
 from rucket.model.replication import REPLICATION, ReplicationConfiguration, StoredReplication
-from rucket.service.authorization.decision import authorize_account
 from rucket.service.bucket_replication.configuring import put_rules
+from rucket.service.bucket_replication.permissions import authorize_delegation, authorize_rules
 from rucket.wire.s3.objects.object_request import bucket_of
 from rucket.wire.s3.protocol.body import read_small_body
 from rucket.wire.s3.protocol.operation import S3Request, S3Response, xml_response
@@ -40,10 +40,10 @@ async def put_bucket_replication(request: S3Request, context: ServiceContext) ->
     bucket = bucket_of(context, request, "PutBucketReplication")
     document = await read_small_body(request.body, CONFIGURATION_SIZE_BYTES_MAX)
     requested = read_configuration(document, _ROOT, ReplicationConfiguration)
-    if not request.requester.is_unrestricted:
-        # Replication acts with the account's permissions, regardless of which user configured it.
-        pass_role_access = access_of(request, "iam:PassRole")
-        passed_to = {"iam:PassedToService": "s3.amazonaws.com"}
-        authorize_account(pass_role_access.with_values(passed_to), requested.role)
-    await put_rules(context, bucket, check_replication(requested, bucket, context))
+    passing = access_of(request, "iam:PassRole")
+    delegation = authorize_delegation(context, passing, bucket, requested.role)
+    checked = check_replication(requested, bucket, context)
+    if delegation is not None:
+        await authorize_rules(context, passing, delegation, bucket, checked)
+    await put_rules(context, bucket, checked, delegation)
     return S3Response()

@@ -1,0 +1,40 @@
+"""The stored identity on whose behalf a background job acts."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from rucket.model.configurations import Configuration
+
+DELEGATION_VERSION: Final = 6
+"""The first cluster version in which all nodes enforce a `Delegation`."""
+
+StoredPolicies = tuple[tuple[str, bytes], ...]
+"""The name and the document of each policy."""
+
+
+class Delegation(Configuration, frozen=True):
+    """A user or role, with the restrictions of the request that set up the work.
+
+    Attributes:
+        arn: The identity's ARN at the time of the request, for messages.
+        principal_id: The ID of the user or role. For a temporary role, the ID of its account.
+        is_passed: Whether the requester passed this role to the server.
+        service_key_id: The service key whose current policy restricts the user, if any.
+        temporary_role: The name of the role of a single sign-on session that assumed no IAM role.
+        policy_ids, group_ids: The managed policies and the groups of the temporary role.
+        limits: The layers of session policies.
+        conditions: The values of the condition keys that describe the connection and the session.
+    """
+
+    arn: str
+    principal_id: str
+    is_role: bool = False
+    is_passed: bool = False
+    session_name: str = ""
+    service_key_id: str = ""
+    temporary_role: str = ""
+    policy_ids: tuple[str, ...] = ()
+    group_ids: tuple[str, ...] = ()
+    limits: tuple[StoredPolicies, ...] = ()
+    conditions: tuple[tuple[str, tuple[str, ...]], ...] = ()

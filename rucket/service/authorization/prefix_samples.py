@@ -1,0 +1,75 @@
+"""Chooses the objects that show whether a requester has a permission on a whole prefix.
+
+One sample has a key that only a wildcard can match, so an Allow statement for that sample covers
+the prefix. Each pattern that could exclude a part of the prefix adds a sample from that part.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final
+
+import msgspec
+
+from rucket.model.configurations import POLICY
+from rucket.service.authorization.bucket_policy import Effect, read_policy
+from rucket.service.authorization.condition_keys import EXISTING_TAG
+from rucket.service.authorization.identity_policy import read_identity_policy
+from rucket.service.authorization.policy_conditions import lookup
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+
+    from rucket.model.records import BucketInfo
+    from rucket.service.authorization.bucket_policy import Statement
+    from rucket.service.authorization.decision import Access
+
+_FILLER: Final = "\udfff"
+"""A character that no key contains. A valid policy can match it only with a wildcard."""
+
+
+def prefix_samples(
+    access: Access, bucket_arn: str, bucket: BucketInfo | None, prefix: str
+) -> Iterator[Access]:
+    """Yields `access` for sample objects whose keys start with `prefix`.
+
+    The keys are not valid text, so they must not be logged or sent to the client.
+
+    Args:
+        bucket: None for a bucket on another server.
+    """
+    # Two lengths rule out patterns that consist of question marks.
+    general = [prefix or _FILLER, prefix + _FILLER * 1025]
+    for key in general:
+        yield msgspec.structs.replace(access, key=key, trail=None)
+    find = lookup(access.known)
+    for base, statement in _statements(access, bucket_arn, bucket):
+        tags = {
+            condition.key: condition.policy_values[0]
+            for condition in statement.conditions
+            if condition.key.lower().startswith(EXISTING_TAG)
+        }
+        keys = [*general] if tags else []
+        if (statement.effect is Effect.DENY) != statement.excludes_resources:
+            examples = (each.example(base + prefix, _FILLER, find) for each in statement.resources)
+            keys += [each.removeprefix(base) for each in examples if each is not None]
+        for key in keys:
+            sample = msgspec.structs.replace(access, key=key, trail=None)
+            yield sample
+            if tags:
+                yield sample.with_values(tags)
+
+
+def _statements(
+    access: Access, bucket_arn: str, bucket: BucketInfo | None
+) -> Iterator[tuple[str, Statement]]:
+    """Yields each relevant statement, with the text that precedes the key in its resources."""
+    identity = access.requester.identity
+    policies = [policy for layer in access.requester.limits for policy in layer]
+    if identity is not None:
+        policies += filter(None, (*identity.policies, identity.boundary))
+    for policy in policies:
+        for statement in read_identity_policy(policy.document).statements:
+            yield f"{bucket_arn}/", statement
+    if bucket is not None and POLICY in bucket.configurations:
+        for statement in read_policy(bucket.configurations[POLICY]).statements:
+            yield f"{bucket.name}/", statement

@@ -1,0 +1,272 @@
+"""Limits replication to the permissions of the user who configured it, or of the passed role.
+
+Rules are checked for their whole prefix when they are stored, which also protects nodes and regions
+that run an earlier release. Each version is checked again with the policies that are current when
+it is sent. Rules without a `Delegation` use the permissions of the bucket's account.
+"""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from typing import TYPE_CHECKING, Final, NamedTuple
+
+import msgspec
+
+from rucket.model.configurations import encode_configuration
+from rucket.model.errors import AccessDenied, InvalidRequest
+from rucket.model.names import BUCKET_ARN_PREFIX
+from rucket.model.replication import DestinationBucket
+from rucket.service.authorization.access_control_list import stored_acl
+from rucket.service.authorization.condition_keys import EXISTING_TAG
+from rucket.service.authorization.decision import authorize_account, decide, decide_action
+from rucket.service.authorization.prefix_samples import prefix_samples
+from rucket.service.authorization.trust_policy import trusts_service
+from rucket.service.bucket_replication.rules import rules_of
+from rucket.service.bucket_replication.target_users import may_use_target
+from rucket.service.bucket_replication.targets import ReplicaRefusedError
+from rucket.service.identity.delegations import (
+    delegated_access,
+    delegation_of_caller,
+    delegation_of_role,
+)
+from rucket.service.identity.principals import resolve_role
+from rucket.service.s3.resource_account import resolve_owner_account
+from rucket.state.iam.kinds import RecordType
+from rucket.state.iam.lookups import find_by_arn
+from rucket.state.iam.trust import trust_policy_of
+from rucket.state.rows import find_bucket
+
+if TYPE_CHECKING:
+    from rucket.model.delegation import Delegation
+    from rucket.model.records import BucketInfo, ObjectMetadata
+    from rucket.model.replication import ReplicationConfiguration, ReplicationRule
+    from rucket.service.authorization.decision import Access, Decision
+    from rucket.service.bucket_replication.targets import SourceVersion
+    from rucket.service.context import ServiceContext
+
+_SERVICE: Final = "s3.amazonaws.com"
+_DELEGATION_SIZE_BYTES_MAX: Final = 32 * 1024
+
+_Need = tuple[str, ...]
+"""Equivalent actions, any of which is sufficient. The first is the action that AWS requires."""
+
+_READ_HISTORY: Final = ("s3:GetObjectVersionForReplication", "s3:GetObjectVersion")
+_READ: Final = (*_READ_HISTORY, "s3:GetObject")
+_READ_TAGS: Final = ("s3:GetObjectVersionTagging", "s3:GetObjectTagging")
+_WRITE: Final = ("s3:ReplicateObject", "s3:PutObject")
+_DELETE: Final = ("s3:ReplicateDelete", "s3:DeleteObject")
+_BYPASS: Final = ("s3:BypassGovernanceRetention",)
+_SET_ATTRIBUTE: Final = {
+    "tags": ("s3:ReplicateTags", "s3:PutObjectTagging", "s3:PutObjectVersionTagging"),
+    "acl": ("s3:ReplicateObject", "s3:PutObjectAcl", "s3:PutObjectVersionAcl"),
+    "retention": ("s3:ReplicateObject", "s3:PutObjectRetention"),
+    "legal_hold": ("s3:ReplicateObject", "s3:PutObjectLegalHold"),
+}
+
+
+class _Bucket(NamedTuple):
+    """A source or destination, as seen by the identity that replicates.
+
+    Attributes:
+        local: None for a bucket on another server.
+        is_usable: False for a missing bucket, and for a target that the account may not use.
+    """
+
+    delegation: Delegation
+    arn: str
+    local: BucketInfo | None
+    is_usable: bool
+
+    def allows(self, access: Access, need: _Need, metadata: ObjectMetadata | None = None) -> bool:
+        """Returns whether one of the actions is allowed and none is explicitly denied."""
+        if not self.is_usable:
+            return False
+        decisions = [self._decide(access, action, metadata) for action in need]
+        if self.delegation.is_passed and decisions[0].is_allowed:
+            return True  # A destination may deny ordinary writes and still accept replicas.
+        is_denied = any(each.is_explicit_deny for each in decisions)
+        return not is_denied and any(each.is_allowed for each in decisions)
+
+    def refusal(self, need: _Need, key: str) -> str:
+        """Describes a missing permission."""
+        return (
+            f"{self.delegation.arn} is not authorized to perform {' or '.join(need)} on "
+            f"{self.arn}/{key}"
+        )
+
+    def _decide(self, access: Access, action: str, metadata: ObjectMetadata | None) -> Decision:
+        access = msgspec.structs.replace(access, action=action)
+        if self.local is None:
+            return decide_action(access, f"{self.arn}/{access.key}")
+        return decide(access, self.local, metadata)
+
+
+def authorize_delegation(
+    context: ServiceContext, passing: Access, bucket: BucketInfo, role_arn: str
+) -> Delegation | None:
+    """Returns the identity that new rules will use, or None for the bucket's account.
+
+    Args:
+        passing: The request's access for ``iam:PassRole``.
+
+    Raises:
+        AccessDenied: The requester may not pass the role.
+        InvalidRequest: The policies of the session are too large to be stored.
+    """
+    requester = passing.requester
+    if requester.is_unrestricted and requester.canonical_id == bucket.owner_id:
+        return None
+    passing = passing.with_values({"iam:PassedToService": _SERVICE})
+    found = context.index.read(lambda snapshot: find_by_arn(snapshot, RecordType.ROLE, role_arn))
+    role = None if found is None else resolve_role(context, found.record_id)
+    if role is not None and role.canonical_id == requester.canonical_id == bucket.owner_id:
+        delegation = delegation_of_role(role, "s3-replication")
+        if _trusts_replication(context, delegation, bucket, role.account_id):
+            tags = {
+                f"{service}:ResourceTag/{key}": value
+                for service in ("aws", "iam")
+                for key, value in role.tags
+            }
+            # The stored ARN counts, because the request can spell the name in another case.
+            authorize_account(passing.with_values(tags), role.arn)
+            return delegation
+    authorize_account(passing, role_arn)
+    delegation = delegation_of_caller(context, passing)
+    if len(encode_configuration(delegation)) > _DELEGATION_SIZE_BYTES_MAX:
+        raise InvalidRequest(
+            "The policies of your session are too large to be stored with the replication rules. "
+            f"Set Role to the ARN of a role that trusts {_SERVICE}."
+        )
+    return delegation
+
+
+async def authorize_rules(
+    context: ServiceContext,
+    caller: Access,
+    delegation: Delegation,
+    bucket: BucketInfo,
+    configuration: ReplicationConfiguration,
+) -> None:
+    """Checks that the identity may replicate every object that the valid rules select.
+
+    Raises:
+        AccessDenied: A permission is missing.
+    """
+    for rule in configuration.rule:
+        if rule.status != "Enabled":
+            continue
+        refusal = await _rule_refusal(context, delegation, bucket, rule)
+        if refusal and delegation.is_passed:
+            # Infrastructure tools may attach the role's policies after they store the rules.
+            own = delegation_of_caller(context, caller)
+            refusal = await _rule_refusal(context, own, bucket, rule) and refusal
+        if refusal:
+            raise AccessDenied(
+                f"The replication rule {rule.id} was refused, because {refusal}. Grant this "
+                f"permission, narrow the rule, or pass a role that has it and trusts {_SERVICE}."
+            )
+
+
+def authorize_version(
+    context: ServiceContext, source: SourceVersion, destination: DestinationBucket
+) -> SourceVersion:
+    """Checks that a version, or a change to it, may be sent. Returns the version to send.
+
+    Raises:
+        ReplicaRefusedError: A permission is missing.
+    """
+    rules, metadata = rules_of(source.bucket), source.metadata
+    if rules is None or (delegation := rules.delegation) is None:
+        return source
+    access = _access(context, delegation, source.bucket)
+    if access is None:
+        raise ReplicaRefusedError(f"{_ended(delegation)}. Store the replication rules again")
+    access = msgspec.structs.replace(access, key=source.key)
+    origin = _bucket(context, delegation, access, DestinationBucket("", source.bucket.name))
+    for need in (_READ, _READ_TAGS) if metadata.tags else (_READ,):
+        if not metadata.is_delete_marker and not origin.allows(access, need, metadata):
+            raise ReplicaRefusedError(origin.refusal(need, source.key))
+    target = _bucket(context, delegation, access, destination)
+    for need in _destination_needs(source, destination):
+        if not target.allows(access, need):
+            raise ReplicaRefusedError(target.refusal(need, source.key))
+    return replace(source, may_bypass_governance=target.allows(access, _BYPASS))
+
+
+def _destination_needs(source: SourceVersion, destination: DestinationBucket) -> list[_Need]:
+    metadata = source.metadata
+    if metadata.is_delete_marker:
+        return [_DELETE]
+    grants = stored_acl(metadata.acl, metadata.owner_id).grants
+    present = {
+        "tags": metadata.tags,
+        "acl": any(grant.grantee_id != metadata.owner_id for grant in grants),
+        "retention": metadata.retention,
+        "legal_hold": metadata.legal_hold,
+    }
+    names = {*source.changed} or {name for name, value in present.items() if value}
+    if destination.target:
+        names.discard("acl")  # ACLs are not sent to other servers.
+    return [_WRITE, *(need for name, need in _SET_ATTRIBUTE.items() if name in names)]
+
+
+async def _rule_refusal(
+    context: ServiceContext, delegation: Delegation, bucket: BucketInfo, rule: ReplicationRule
+) -> str:
+    """Returns why the identity may not carry out a rule, or an empty string."""
+    access = _access(context, delegation, bucket)
+    if access is None:
+        return _ended(delegation)
+    reads: list[_Need] = [_READ, _READ_HISTORY] if rule.replicates_existing else [_READ]
+    writes: list[_Need] = [_WRITE, _DELETE] if rule.replicates_delete_markers else [_WRITE]
+    tags = {EXISTING_TAG + tag.key: tag.value for tag in rule.required_tags}
+    for location, needs, values in (
+        (DestinationBucket("", bucket.name), reads, tags),
+        (rule.destination.parsed_bucket, writes, {}),
+    ):
+        found = _bucket(context, delegation, access, location)
+        for sample in prefix_samples(access, found.arn, found.local, rule.required_prefix):
+            for need in needs:
+                if not found.allows(sample.with_values(values), need):
+                    return found.refusal(need, f"{rule.required_prefix}*")
+            await context.tasks.sleep(0)
+    return ""
+
+
+def _access(context: ServiceContext, delegation: Delegation, bucket: BucketInfo) -> Access | None:
+    access = delegated_access(context, delegation)
+    if access is None or not delegation.is_passed:
+        return access
+    is_trusted = _trusts_replication(context, delegation, bucket, access.requester.account_id)
+    return access if is_trusted and access.requester.canonical_id == bucket.owner_id else None
+
+
+def _ended(delegation: Delegation) -> str:
+    if delegation.is_passed:
+        return f"{_SERVICE} can no longer assume the role {delegation.arn}"
+    if delegation.service_key_id:
+        return f"the service key {delegation.service_key_id} is no longer valid"
+    return f"{delegation.arn} has been deleted or disabled"
+
+
+def _trusts_replication(
+    context: ServiceContext, role: Delegation, bucket: BucketInfo, account_id: str
+) -> bool:
+    document = context.index.read(lambda snapshot: trust_policy_of(snapshot, role.principal_id))
+    source = {"aws:SourceArn": BUCKET_ARN_PREFIX + bucket.name, "aws:SourceAccount": account_id}
+    return document is not None and trusts_service(document, _SERVICE, source)
+
+
+def _bucket(
+    context: ServiceContext, delegation: Delegation, access: Access, location: DestinationBucket
+) -> _Bucket:
+    arn = f"arn:aws:s3:{location.target}::{location.bucket}"
+    with context.index.snapshot() as snapshot:
+        if location.target:
+            account = access.requester.canonical_id
+            is_usable = may_use_target(context.settings, snapshot, location.target, account)
+            return _Bucket(delegation, arn, None, is_usable)
+        local = find_bucket(snapshot, location.bucket)
+        if local is not None:
+            resolve_owner_account(snapshot, access, local)
+        return _Bucket(delegation, arn, local, local is not None)

@@ -1,0 +1,196 @@
+"""Replication has the permissions of the user who configured it, or of the passed role."""
+
+import json
+
+import pytest
+from hypothesis import given
+from hypothesis import strategies as st
+
+from rucket.ports.index import Table
+from rucket.service.authorization.wildcards import Pattern
+from rucket.state.cluster_version import CLUSTER_VERSION
+from tests.unit.in_process_client import Client
+from tests.unit.service.sessions.deferred_work import (
+    KEYS,
+    PASS_ROLE,
+    S3_SERVICE,
+    admin,
+    allow,
+    create_versioned,
+    deny,
+    put_policy,
+    put_rule,
+    replicate,
+)
+from tests.unit.service.sessions.store import HOUR_MS, Caller, policy
+
+DENIED = "AccessDenied"
+OWN = allow("s3:*", "own", "own/*")
+WRITE = allow(["s3:PutObject", "s3:DeleteObject"], "copy/*")
+REPLICATE = policy(
+    allow("s3:GetObjectVersionForReplication", "own/*"), allow("s3:Replicate*", "copy/*")
+)
+SECRET_TAG = {"StringEquals": {"s3:ExistingObjectTag/class": "secret"}}
+
+
+@pytest.fixture
+def store(store):
+    create_versioned(store.root, "own", "copy")
+    return store
+
+
+def is_replicated(store, key, headers=None):
+    client = Client(store.application, now_ms=store.node.clock.now_ms)
+    assert store.runner.run(client.request("PUT", f"/own/{key}", b"x", headers)).status == 200
+    failures = replicate(store, "own", key)
+    exists = store.root.request("GET", f"/copy/{key}").code == "ok"
+    assert exists != bool(failures)
+    return exists
+
+
+def runs_as(store):
+    status = admin(store.root, "GET", "/_admin/v1/replication/own")
+    return json.loads(status.body)["targets"][0]["runs_as"]
+
+
+@pytest.mark.parametrize("version", [5, 6])
+@pytest.mark.parametrize(
+    ("statements", "prefix", "code"),
+    [
+        ([], "", DENIED),
+        ([WRITE], "", "ok"),
+        ([allow("s3:PutObject", "copy/*")], "", DENIED),
+        ([allow("s3:*", "copy/a/*")], "", DENIED),
+        ([allow("s3:*", "copy/a/*")], "a/b", "ok"),
+        ([allow("s3:*", "copy/?")], "", DENIED),
+        ([allow("s3:*", "copy/${aws:username}/*")], "ann/", "ok"),
+        ([allow("s3:*"), deny("s3:PutObject", "copy/b/*")], "", DENIED),
+        ([allow("s3:*"), deny("s3:PutObject", "copy/b/*")], "a/", "ok"),
+        ([WRITE, deny("s3:GetObject", "*.key")], "a/", DENIED),
+        ([WRITE, deny("s3:Get*", Condition=SECRET_TAG)], "", DENIED),
+        ([{"Action": "s3:*", "NotResource": "arn:aws:s3:::copy/b/*"}], "", DENIED),
+    ],
+)
+def test_a_rule_needs_permission_for_its_whole_prefix(store, version, statements, prefix, code):
+    store.node.index.put(Table.META, CLUSTER_VERSION, version.to_bytes(2))
+    ann = store.user("ann", policy(OWN, PASS_ROLE, *statements))
+
+    assert put_rule(ann, prefix=prefix) == code
+    if code == "ok":
+        assert is_replicated(store, f"{prefix}1")
+        assert runs_as(store).endswith("user/ann") == (version == 6)
+
+
+@given(st.text("ab*?", max_size=5), st.text("ab", max_size=3), st.text("ab", max_size=3))
+def test_a_pattern_has_an_example_under_every_prefix_of_a_match(text, prefix, rest):
+    example = Pattern(text).example(prefix, "x")
+
+    assert (
+        example.startswith(prefix)
+        if example is not None
+        else not Pattern(text).matches(prefix + rest)
+    )
+
+
+@pytest.mark.parametrize("kind", ["user", "session", "role", "service key", "single sign-on"])
+def test_a_rule_outlasts_the_session_but_not_the_permission(store, kind):
+    document = policy(
+        OWN, PASS_ROLE, {**WRITE, "Condition": {"IpAddress": {"aws:SourceIp": "127.0.0.0/8"}}}
+    )
+    store.group("team", document)
+    key = json.loads(admin(store.root, "POST", KEYS, policy=json.loads(document)).body)
+    broad = store.user("broad", policy(allow("*")))
+    caller = {
+        "user": store.user("ann", document),
+        "session": broad.session(Policy=document),
+        "role": broad.session(RoleArn=store.role("job", document)),
+        "service key": Caller(store, key["access_key_id"], key["secret_access_key"]),
+        "single sign-on": store.sign_in(store.id_token(policy=None, groups=["team"])),
+    }[kind]
+    assert put_rule(caller) == "ok"
+    store.advance(48 * HOUR_MS)
+    store.restart()
+
+    assert is_replicated(store, "before")
+    assert not is_replicated(store, "public", {"x-amz-acl": "public-read"})
+    assert not is_replicated(store, "tagged", {"x-amz-tagging": "a=b"})
+    if kind == "service key":
+        admin(store.root, "PATCH", f"{KEYS}/{caller.key}", disabled=True)
+    elif kind == "single sign-on":
+        store.root.do("DeleteGroupPolicy", GroupName="team", PolicyName="own")
+    elif kind == "role":
+        store.root.do("DeleteRolePolicy", RoleName="job", PolicyName="own")
+    else:
+        store.root.do(
+            "DeleteUserPolicy", UserName="ann" if kind == "user" else "broad", PolicyName="own"
+        )
+    assert not is_replicated(store, "after")
+    store.root.request("DELETE", "/own/before")
+    assert replicate(store, "own", "before")
+    assert store.root.request("GET", "/copy/before").code == "ok"
+
+
+def test_a_passed_role_lends_its_permissions_while_it_trusts_the_service(store):
+    role = store.role("copier", REPLICATE, Principal=S3_SERVICE)
+    ann = store.user("ann", policy(OWN, PASS_ROLE))
+    barred = store.user(
+        "bea", policy(OWN, PASS_ROLE, {**PASS_ROLE, "Effect": "Deny", "Resource": role})
+    )
+
+    assert put_rule(barred, role=role.replace("copier", "COPIER")) == DENIED
+    assert put_rule(ann, role=store.role("empty", Principal=S3_SERVICE)) == DENIED
+    assert put_rule(ann, role=store.role("for-people", REPLICATE)) == DENIED
+    assert put_rule(ann, role=role) == "ok"
+    assert runs_as(store) == role
+    assert is_replicated(store, "before")
+    trust = policy({"Action": "sts:AssumeRole", "Principal": {"AWS": store.account}})
+    store.root.do("UpdateAssumeRolePolicy", RoleName="copier", PolicyDocument=trust)
+    assert not is_replicated(store, "after")
+
+
+def test_a_role_may_get_its_policy_after_the_rule_is_stored(store):
+    role = store.role("copier", Principal=S3_SERVICE)
+
+    assert put_rule(store.user("ann", policy(allow("*"))), role=role) == "ok"
+    assert not is_replicated(store, "before")
+    store.root.do("PutRolePolicy", RoleName="copier", PolicyName="own", PolicyDocument=REPLICATE)
+    assert is_replicated(store, "after")
+
+
+def test_other_accounts_do_not_get_the_permissions_of_the_owner(store):
+    put_policy(store.root, "own", {**OWN, "Principal": "*"})
+    role = store.role("copier", REPLICATE, Principal=S3_SERVICE)
+
+    assert put_rule(store.bob, role=role) == put_rule(store.nobody) == DENIED
+
+
+def test_a_remote_bucket_needs_permission_on_its_own_arn(store):
+    store.restart(replication_targets={"far": frozenset()})
+    remote = {**WRITE, "Resource": "arn:aws:s3:far::copy/*"}
+    ann = store.user("ann", policy(OWN, PASS_ROLE, remote))
+
+    assert put_rule(ann, target="far") == "ok"
+    assert put_rule(ann, destination="own", target="far") == DENIED
+    put_policy(store.root, "own", {**OWN, "Principal": "*"})
+    assert put_rule(store.bob, target="far") == DENIED
+
+
+@pytest.mark.parametrize("may_bypass", [False, True])
+def test_shortening_the_retention_of_a_replica_needs_the_bypass_permission(store, may_bypass):
+    lock = b"""<ObjectLockConfiguration><ObjectLockEnabled>Enabled</ObjectLockEnabled>
+        </ObjectLockConfiguration>"""
+    for name in ("own", "copy"):
+        assert store.root.request("PUT", f"/{name}?object-lock", lock).code == "ok"
+    writing = allow("s3:*" if may_bypass else "s3:Replicate*", "copy/*")
+    put_rule(store.user("ann", policy(OWN, PASS_ROLE, writing)))
+    until = {
+        "x-amz-object-lock-retain-until-date": "2090-01-01T00:00:00Z",
+        "content-md5": "ndTkYSaMgDT1yFZOFVxnpg==",
+    }
+    assert is_replicated(store, "key", {"x-amz-object-lock-mode": "GOVERNANCE", **until})
+    bypass = {"x-amz-bypass-governance-retention": "true"}
+    store.runner.run(
+        Client(store.application).request("PUT", "/own/key?retention", b"<Retention/>", bypass)
+    )
+
+    assert bool(replicate(store, "own", "key", ("retention",))) != may_bypass

@@ -76,6 +76,7 @@ nav:
           - operations/devices.md
           - operations/front.md
           - operations/proxies.md
+          - operations/outgoing-requests.md
       - Use:
           - buckets.md
           - operations/permissions.md

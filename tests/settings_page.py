@@ -183,6 +183,11 @@ node_id = "node-1"
 peers = ["node-1=10.0.0.1:9002", "node-2=10.0.0.2:9002", "node-3=10.0.0.3:9002"]
 secret = "the-same-32-or-more-characters-everywhere"
 """,
+    "outbound": """\
+[outbound]
+proxy_url = "http://proxy.example.com:3128"
+no_proxy = ["corp.example.com", "10.0.0.0/8"]
+""",
     "tracing": """\
 [tracing]
 url = "http://collector.example.com:4318"

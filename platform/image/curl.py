@@ -74,6 +74,8 @@ def _connection(url: str, options: argparse.Namespace) -> http.client.HTTPConnec
     if parts.scheme == "http":
         return http.client.HTTPConnection(parts.hostname, parts.port or 80, timeout_s)
     context = ssl.create_default_context(cafile=options.cacert)
+    # The default flags of Python 3.13 and later reject many private CAs.
+    context.verify_flags = ssl.VERIFY_X509_TRUSTED_FIRST | ssl.VERIFY_X509_PARTIAL_CHAIN
     if options.insecure:
         context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
     port = parts.port or 443

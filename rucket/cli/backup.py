@@ -80,6 +80,7 @@ def backup(
 ) -> None:
     """Create a backup while the server is running."""
     settings = load_settings(config, {"storage": {"data_dir": data_dir}})
+    settings.outbound.activate()
     configure_logging("warning", pretty=True, process="backup")
     location = target or settings.backup.target
     if not location:

@@ -9,18 +9,20 @@ from __future__ import annotations
 import base64
 import json
 import re
-import ssl
 from datetime import datetime
 from functools import cached_property
 from html import unescape
 from http import HTTPStatus
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
+from urllib.request import getproxies
 
 from rucket.cli.login_cache import TemporaryCredentials
 from rucket.config.endpoints import read_secret_file
 from rucket.model.errors import ConfigurationError, OperatingError
+from rucket.net.client_tls import create_client_context
 from rucket.net.issuer_client import IssuerClient, json_object
+from rucket.net.outbound_proxy import parse_proxy_variables
 from rucket.ports.issuers import IssuerError
 
 if TYPE_CHECKING:
@@ -55,13 +57,14 @@ class LoginFlow:
         self._options = options
         self._clock = clock
         self._sleep = sleep
-        tls = ssl.create_default_context()
+        tls = create_client_context()
         if options.ca_file:
             try:
                 tls.load_verify_locations(options.ca_file)
             except OSError as error:
                 raise ConfigurationError(f"--ca-file {options.ca_file}: {error}") from error
-        self._client = IssuerClient(options.issuer, tls, _TIMEOUT_S)
+        proxies = parse_proxy_variables(getproxies())
+        self._client = IssuerClient(options.issuer, tls, _TIMEOUT_S, proxies)
 
     @cached_property
     def _discovery(self) -> dict[str, Any]:

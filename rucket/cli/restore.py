@@ -64,6 +64,7 @@ def restore(
 ) -> None:
     """Restore a backup."""
     settings = load_settings(config, {"storage": {"data_dir": data_dir}})
+    settings.outbound.activate()
     if has_cluster_backups(source):
         configure_logging("warning", pretty=True, process="restore")
         _print_restored(*restore_cluster_backup(settings, source, backup))

@@ -74,6 +74,7 @@ def verify(
     is_local = backup is not None and not has_cluster_backups(backup)
     verified = Path(backup) if backup is not None and is_local else data_dir
     settings = load_settings(config, {"storage": {"data_dir": verified}})
+    settings.outbound.activate()
     configure_logging("warning", pretty=True, process="verify")
     key = settings.auth.sealing_key_bytes
     location = str(settings.storage.data_dir) if backup is None else backup

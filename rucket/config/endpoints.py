@@ -2,14 +2,15 @@
 
 from __future__ import annotations
 
-import ssl
 from typing import TYPE_CHECKING, Final
 from urllib.parse import SplitResult, urlsplit
 
 from rucket.config.text_files import read_text
 from rucket.model.errors import ConfigurationError
+from rucket.net.client_tls import create_client_context
 
 if TYPE_CHECKING:
+    import ssl
     from pathlib import Path
 
 _SECRET_SIZE_BYTES_MAX: Final = 16 * 1024
@@ -53,7 +54,7 @@ def tls_for(url: str, ca_file: Path | None, setting: str) -> ssl.SSLContext | No
     if not url.startswith("https"):
         return None
     try:
-        return ssl.create_default_context(cafile=ca_file)
+        return create_client_context(ca_file)
     except OSError as error:
         raise ConfigurationError(f"{setting} {ca_file}: {error}") from error
 

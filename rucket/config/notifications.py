@@ -3,9 +3,8 @@
 from __future__ import annotations
 
 import re
-import ssl
 from pathlib import Path
-from typing import Annotated, ClassVar, Final, Literal, Self
+from typing import TYPE_CHECKING, Annotated, ClassVar, Final, Literal, Self
 from urllib.parse import urlsplit
 
 from pydantic import AfterValidator, Field, SecretStr, model_validator
@@ -14,7 +13,11 @@ from rucket.config.endpoints import read_secret_file, read_server_url, read_url
 from rucket.config.section import Section
 from rucket.model.errors import ConfigurationError
 from rucket.model.notifications import NotificationTarget
+from rucket.net.client_tls import create_client_context
 from rucket.net.metadata_addresses import is_metadata_address
+
+if TYPE_CHECKING:
+    import ssl
 
 _NAME: Final = re.compile(r"[A-Za-z0-9_-]{1,64}")
 _TARGETS_MAX: Final = 32
@@ -143,7 +146,7 @@ class TargetSettings(Section):
             return None
         setting = f"ca_file {self.ca_file}"
         try:
-            context = ssl.create_default_context(cafile=self.ca_file)
+            context = create_client_context(self.ca_file)
             if self.client_cert is not None:
                 setting = f"client_cert {self.client_cert} with client_key {self.client_key}"
                 # Without a password, OpenSSL would prompt for one if the key is encrypted.

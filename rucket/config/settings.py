@@ -27,6 +27,7 @@ from rucket.config.events import EventSettings
 from rucket.config.geo import GeoSettings
 from rucket.config.notifications import NotificationSettings
 from rucket.config.oidc import IssuerSettings
+from rucket.config.outbound import OutboundSettings
 from rucket.config.replication import ReplicationSettings
 from rucket.config.section import Section
 from rucket.config.storage import StorageSettings
@@ -473,6 +474,7 @@ class Settings(BaseSettings):
     geo: GeoSettings = Field(default_factory=GeoSettings)
     backup: BackupSettings = Field(default_factory=BackupSettings)
     jobs: JobsSettings = Field(default_factory=JobsSettings)
+    outbound: OutboundSettings = Field(default_factory=OutboundSettings)
     tracing: TracingSettings = Field(default_factory=TracingSettings)
     declare: DeclareSettings = Field(default_factory=DeclareSettings)
 

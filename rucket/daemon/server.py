@@ -49,6 +49,7 @@ def run_server(
     """
     pretty = settings.logging.format == "pretty"
     configure_logging(settings.logging.level, pretty=pretty, process="supervisor")
+    settings.outbound.activate()
     settings = check_machine(settings)
     DECLARATIONS.prepare(read_declarations(settings))
     is_first_start = not (settings.storage.data_dir / LOCK_NAME).exists()

@@ -87,6 +87,7 @@ def check_start(settings: Settings) -> bool:
     Raises:
         OperatingError: the server cannot start.
     """
+    settings.outbound.activate()
     settings = check_machine(settings)
     read_declarations(settings)
     check_data(settings)

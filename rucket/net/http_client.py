@@ -20,13 +20,16 @@ from contextlib import contextmanager, suppress
 from typing import TYPE_CHECKING, Final, NamedTuple
 from urllib.parse import urlsplit
 
+from rucket.net.client_tls import create_client_context
 from rucket.net.metadata_addresses import is_metadata_address
+from rucket.net.outbound_proxy import USER_AGENT, select_proxy
 from rucket.net.socket_deadline import shutdown_at_deadline
 from rucket.ports.spans import begin_span
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping
 
+    from rucket.net.outbound_proxy import Proxies, Proxy
     from rucket.ports.clock import Clock
 
 REQUEST_ERRORS: Final = (OSError, http.client.HTTPException)
@@ -75,6 +78,8 @@ class Connection(http.client.HTTPConnection):
         response_size_bytes_max: int,
     ) -> HttpResponse:
         """See `HttpClient.send_request`."""
+        if "user-agent" not in map(str.lower, headers):
+            headers = {**headers, "user-agent": USER_AGENT}
         with self.corked(len(body)):
             self.request(method, target, body or None, headers)
         response = self.getresponse()
@@ -206,6 +211,7 @@ class HttpClient:
         request_s_max: the total time that `send_request` may take after connecting. Without a
             limit, a response that keeps arriving slowly never times out. The limit costs a timer
             thread per request.
+        proxies: the proxies to use. None selects the defaults of the process.
 
     Attributes:
         host: the host name or address.
@@ -221,15 +227,17 @@ class HttpClient:
         clock: Clock | None = None,
         *,
         request_s_max: float | None = None,
+        proxies: Proxies | None = None,
     ) -> None:
         parts = urlsplit(url)
         self.host, self.port = parts.hostname or "", parts.port or _PORTS[parts.scheme]
         self.path = (parts.path or "/") + (f"?{parts.query}" if parts.query else "")
         self.timeout_s = timeout_s
-        self.tls = (tls or ssl.create_default_context()) if parts.scheme == "https" else None
+        self.tls = (tls or create_client_context()) if parts.scheme == "https" else None
         self.server_name = server_name or self.host
         self._now_s = float if clock is None else clock.monotonic_s
         self._request_s_max = request_s_max
+        self._proxies = proxies
         self._idle: deque[Connection] = deque()
 
     @property
@@ -364,23 +372,71 @@ class HttpClient:
 
     def open_socket(self) -> socket.socket:
         """Opens a TCP connection without a TLS handshake. Raises the same errors as `connect`."""
+        proxy = select_proxy(self._proxies, "http" if self.tls is None else "https", self.host)
+        if proxy is None:
+            return _connect_directly(self.host, self.port, self.timeout_s)
+        *preferred, last = self._tunnel_hosts()
+        for host in preferred:
+            with suppress(OSError):
+                return self._connect_through(proxy, host)
+        return self._connect_through(proxy, last)
+
+    def _tunnel_hosts(self) -> list[str]:
+        """Returns the hosts to request from a proxy, which might resolve names differently.
+
+        For plain HTTP, the proxy receives only addresses that were checked here. For HTTPS, it
+        receives the name, because proxies filter by name and local DNS may lack public names. That
+        is safe, because no request is sent before the server's certificate has been verified.
+        """
+        is_verified = self.tls is not None and self.tls.check_hostname
         try:
-            found = socket.getaddrinfo(self.host, self.port, type=socket.SOCK_STREAM)
-        except UnicodeError as error:
-            raise OSError(f"{self.host} is not a valid DNS name") from error
-        failure: OSError | None = None
-        for *_, address in found:
-            host = str(address[0])
-            if is_metadata_address(host):
-                failure = failure or OSError(
-                    f"{host} is a cloud metadata service, which Rucket never contacts"
-                )
-                continue
-            try:
-                sock = socket.create_connection((host, self.port), self.timeout_s)
-            except OSError as error:
-                failure = error
-            else:
-                sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-                return sock
-        raise failure or OSError("the host name did not resolve to any address")
+            addresses = _resolve(self.host, self.port)
+        except socket.gaierror:
+            if not is_verified:
+                raise
+            addresses = []
+        for address in (self.host, *addresses):
+            if is_metadata_address(address):
+                raise _metadata_error(address)
+        return [self.host] if is_verified else addresses
+
+    def _connect_through(self, proxy: Proxy, host: str) -> socket.socket:
+        sock = None
+        try:
+            sock = _connect_directly(proxy.host, proxy.port, self.timeout_s)
+            proxy.open_tunnel(sock, host, self.port, self.timeout_s)
+        except OSError as error:
+            if sock is not None:
+                sock.close()
+            raise OSError(
+                f"cannot connect through the proxy {proxy.host}:{proxy.port}: {error}"
+            ) from error
+        return sock
+
+
+def _resolve(host: str, port: int) -> list[str]:
+    try:
+        found = socket.getaddrinfo(host, port, type=socket.SOCK_STREAM)
+    except UnicodeError as error:
+        raise OSError(f"{host} is not a valid DNS name") from error
+    return [str(address[0]) for *_, address in found]
+
+
+def _connect_directly(host: str, port: int, timeout_s: float) -> socket.socket:
+    failure: OSError | None = None
+    for address in _resolve(host, port):
+        if is_metadata_address(address):
+            failure = failure or _metadata_error(address)
+            continue
+        try:
+            sock = socket.create_connection((address, port), timeout_s)
+        except OSError as error:
+            failure = error
+        else:
+            sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+            return sock
+    raise failure or OSError("the host name did not resolve to any address")
+
+
+def _metadata_error(address: str) -> OSError:
+    return OSError(f"{address} is a cloud metadata service, which Rucket never contacts")

@@ -24,6 +24,8 @@ if TYPE_CHECKING:
     import ssl
     from collections.abc import Callable, Mapping
 
+    from rucket.net.outbound_proxy import Proxies
+
 RESPONSE_SIZE_BYTES_MAX: Final = 256 * 1024
 
 _ACCEPT: Final = "application/json, application/jwk-set+json"
@@ -52,9 +54,13 @@ class IssuerClient:
     Args:
         tls: The TLS context that verifies the issuer. If None, the system's CAs are used.
         timeout_s: The limit for a whole request, however slowly the response arrives.
+        proxies: See `HttpClient`.
     """
 
-    def __init__(self, url: str, tls: ssl.SSLContext | None, timeout_s: float) -> None:
+    def __init__(
+        self, url: str, tls: ssl.SSLContext | None, timeout_s: float, proxies: Proxies | None = None
+    ) -> None:
+        self._proxies = proxies
         self.url = url
         self._tls = tls
         self._timeout_s = timeout_s
@@ -116,7 +122,7 @@ class IssuerClient:
         self, method: str, url: str, headers: Mapping[str, str], body: bytes
     ) -> tuple[int, bytes]:
         deadline_s = time.perf_counter() + self._timeout_s
-        client = HttpClient(url, self._timeout_s, self._tls)
+        client = HttpClient(url, self._timeout_s, self._tls, proxies=self._proxies)
         all_headers = {"host": client.host_header, "accept": _ACCEPT, **headers}
         try:
             with (

@@ -63,7 +63,6 @@ class TraceCollector:
     def __init__(self, target: CollectorTarget) -> None:
         self._client = HttpClient(target.url, _TIMEOUT_S)
         self._headers = {
-            "user-agent": "rucket",
             **target.headers,
             "content-type": "application/json",
         }

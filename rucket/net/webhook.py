@@ -72,7 +72,7 @@ class Webhook:
             DeliveryFailedError: the delivery failed or its outcome is unknown.
         """
         client = self._client
-        headers = {"content-type": content_type, "user-agent": "rucket"}
+        headers = {"content-type": content_type}
         if self._target.authorization:
             headers["authorization"] = self._target.authorization
         if self._target.secret:

@@ -18,7 +18,10 @@ def ssl_context_for(ca_pem: str | None) -> ssl.SSLContext:
     """Return an SSL context for httpx. Cached, because loading the public CAs is slow."""
     if ca_pem is None:
         return httpx.create_ssl_context(trust_env=False)
-    return ssl.create_default_context(cadata=ca_pem)
+    context = ssl.create_default_context(cadata=ca_pem)
+    # The default flags of Python 3.13 and later reject many private CAs.
+    context.verify_flags = ssl.VERIFY_X509_TRUSTED_FIRST | ssl.VERIFY_X509_PARTIAL_CHAIN
+    return context
 
 
 def ca_file_for(ca_pem: str | None) -> str | None:

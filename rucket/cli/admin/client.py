@@ -25,6 +25,8 @@ from urllib.request import (
 from typing_extensions import override
 
 from rucket.model.errors import ConfigurationError, OperatingError
+from rucket.net.client_tls import create_client_context
+from rucket.net.outbound_proxy import USER_AGENT
 from rucket.wire.sigv4.canonical_request import SignedRequest
 from rucket.wire.sigv4.signer import SigningCredentials, sign_headers
 
@@ -157,6 +159,7 @@ class AdminClient:
         # Ignore the environment's proxy settings for a local server.
         proxies = ProxyHandler({} if is_loopback(self._endpoint) else None)
         opener = build_opener(proxies, _HttpHandler, _HttpsHandler(self._tls_context), _NoRedirects)
+        opener.addheaders = [("User-Agent", USER_AGENT)]
         timeout_s = timeout_s or TIMEOUT_S
         try:
             with opener.open(request, timeout=timeout_s) as response:
@@ -211,7 +214,9 @@ class _HttpsHandler(HTTPSHandler):
 
     @override
     def https_open(self, req: Request) -> HTTPResponse:
-        return self.do_open(_TlsConnection, req, context=self._tls_context)
+        return self.do_open(
+            _TlsConnection, req, context=self._tls_context or create_client_context()
+        )
 
 
 class _NoRedirects(HTTPRedirectHandler):

@@ -17,6 +17,7 @@ from rucket.jobs.stream_backlog import BacklogWatch
 from rucket.jobs.throttle import Throttle
 from rucket.net.cluster.member_identity import MemberIdentity, server_name
 from rucket.net.http_client import HttpClient
+from rucket.net.outbound_proxy import DIRECT
 from rucket.net.region_client import CONNECT_TIMEOUT_S, RegionClient
 from rucket.observe.comparison_metrics import ComparisonMetrics
 from rucket.runtime.system import SystemClock
@@ -70,7 +71,14 @@ def connect_regions(settings: Settings) -> dict[str, RegionClient]:
         name: RegionClient(
             name,
             [
-                HttpClient(f"https://{address}", CONNECT_TIMEOUT_S, tls, server_name(name), clock)
+                HttpClient(
+                    f"https://{address}",
+                    CONNECT_TIMEOUT_S,
+                    tls,
+                    server_name(name),
+                    clock,
+                    proxies=None if settings.outbound.proxy_regions else DIRECT,
+                )
                 for address in addresses
             ],
             Throttle(clock, SystemThreads(), settings.geo.max_bytes_per_s, _BURST_S).wait_s,

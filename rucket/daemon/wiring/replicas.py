@@ -38,6 +38,7 @@ from rucket.net.cluster.member_identity import server_name
 from rucket.net.cluster.peer_watch import PeerMonitor
 from rucket.net.cluster.replica_client import RESPONSE_TIMEOUT_S, ReplicaClient
 from rucket.net.http_client import IDLE_S_MAX, HttpClient
+from rucket.net.outbound_proxy import DIRECT
 from rucket.observe.repair_metrics import RepairMetrics
 from rucket.ports.jobs import JobName
 from rucket.ports.replicas import DiskUsage
@@ -144,7 +145,9 @@ def connect_cluster(
     def connect(node: ClusterNode) -> ReplicaClient:
         address = blob_address(parse_bind_address(node.address))
         url, clock = f"https://{address}", SystemClock()
-        client = HttpClient(url, RESPONSE_TIMEOUT_S, identity.client, server_name(node.name), clock)
+        client = HttpClient(
+            url, RESPONSE_TIMEOUT_S, identity.client, server_name(node.name), clock, proxies=DIRECT
+        )
         return ReplicaClient(node.name, client, clock, watch)
 
     members = Members(settings.node_id, connect, settings.placement, SystemClock())

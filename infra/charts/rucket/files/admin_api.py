@@ -170,6 +170,10 @@ class AdminApi:
                 tls_context = ssl.create_default_context(
                     cafile=ca_file if ca_file.exists() else None
                 )
+                # The default flags of Python 3.13 and later reject many private CAs.
+                tls_context.verify_flags = (
+                    ssl.VERIFY_X509_TRUSTED_FIRST | ssl.VERIFY_X509_PARTIAL_CHAIN
+                )
                 connection.sock = tls_context.wrap_socket(connection.sock, server_hostname=host)
             connection.sock.settimeout(timeout_s)
             connection.request(method, target, content or None, headers)

@@ -64,4 +64,7 @@ class KubernetesApi:
 
     @cached_property
     def _tls_context(self) -> ssl.SSLContext:
-        return ssl.create_default_context(cafile=ACCOUNT / "ca.crt")
+        context = ssl.create_default_context(cafile=ACCOUNT / "ca.crt")
+        # The default flags of Python 3.13 and later reject many private CAs.
+        context.verify_flags = ssl.VERIFY_X509_TRUSTED_FIRST | ssl.VERIFY_X509_PARTIAL_CHAIN
+        return context

@@ -319,7 +319,8 @@ def test_a_region_in_kubernetes_stays_while_others_lack_something(
     _answer_in_turn(helm, status(full))
     with pytest.raises(ResourceRefused, match=r"eu is refused \(no room\) and lacks 7 changes"):
         leaving()
-    _answer_in_turn(helm, status(other(name="eu")))
+    equal = status(other(name="eu"))
+    _answer_in_turn(helm, equal, equal, compared(equal, "equal"))
     with pytest.raises(ResourceRefused, match=r"still accepting client requests .*forbidden"):
         leaving()
     (helm / "kubectl_answer").write_text("echo 'no such host' >&2; exit 1\n")
@@ -337,14 +338,15 @@ def test_a_region_in_kubernetes_waits_for_hosts_too(
     """Those say by what name it knows them."""
     place = {"namespace": "store", "context": "prod", "s3_region": "us", "start_timeout_s": 5}
     lacking = status(other(name="eu-central-1", waiting_records=3))
-    _answer_in_turn(helm, lacking, lacking, status())
+    equal = status(other(name="eu-central-1"))
+    _answer_in_turn(helm, lacking, lacking, equal, compared(equal, "equal"), equal)
     (helm / "answer").write_text("exit 0\n")
     with answering(status()) as eu:
         after = bring_up(monkeypatch, helm, eu=eu)
 
         HostSecretsKind(HelmReleases()).update("test/geo", {**after, "pods": {"us": place}}, after)
 
-    assert (helm / "asked").read_text().splitlines() == ["1", "2", "3", "4"]
+    assert (helm / "asked").read_text().splitlines() == ["1", "2", "3", "4", "5"]
     assert "upgrade us" in (helm / "arguments").read_text()
 
 

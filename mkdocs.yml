@@ -129,6 +129,7 @@ nav:
       - Testing:
           - kits.md
           - cluster-simulator.md
+          - product-simulator.md
           - client-tests.md
       - Project:
           - CONTRIBUTING.md

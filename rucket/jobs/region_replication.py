@@ -418,7 +418,8 @@ class RegionStream:
             return
         if now_s - self._handshake_at_s > _COMMIT_INTERVAL_S and await self._refresh_handshake():
             return  # The new position would have concealed that the region has lost data.
-        batch = Batch(self._ports.gateway.settings.region, (), (), told=position)
+        region = self._ports.gateway.settings.region
+        batch = Batch(region, (), (), told=position, told_after=self._heard)
         await self._tasks.run_blocking(self._ports.other.send_changes, batch)
         progress = None if full_sync is None else full_sync.encode()
         await self._commit(position, StreamNote(FULL_SYNC_KEY, progress))

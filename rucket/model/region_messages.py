@@ -207,12 +207,15 @@ class Batch(Record, frozen=True):
     Attributes:
         told: a position in the sender's log. All changes up to that position have already been sent
             and accepted. The receiver records this position.
+        told_after: an earlier position that the receiver has confirmed. A receiver that no longer
+            has that position has lost data, and refuses the batch.
     """
 
     region: str
     buckets: tuple[BucketState, ...]
     changes: tuple[SentChange, ...]
     told: StreamPosition | None = None
+    told_after: StreamPosition | None = None
 
 
 @enum.unique

@@ -74,11 +74,11 @@ from rucket.state.rules.bucket_revival import (
     loses_name,
     revives_bucket,
 )
-from rucket.state.rules.stream_rules import REMOTE_LOG_PREFIX
+from rucket.state.rules.stream_rules import REMOTE_LOG_PREFIX, stream_position
 from rucket.state.rules.version_merging import MergeNeed, merge_need_of
 
 if TYPE_CHECKING:
-    from rucket.model.records import BucketState, MultipartUpload, Record
+    from rucket.model.records import BucketState, MultipartUpload, Record, StreamPosition
     from rucket.model.region_messages import SentChange
     from rucket.ports.index import Snapshot
     from rucket.service.context import ServiceContext
@@ -113,6 +113,8 @@ class IncomingChanges:
         """
         if batch.told is not None:
             name = RECEIVED_PREFIX + batch.region
+            if batch.told_after is not None:
+                await self._require_position(name, batch.told_after)
             await self._context.commits.commit(NoteStream(self._new_id(), name, batch.told))
         if batch.changes == (BARRIER,):
             barrier = MergeAccessKey(self._new_id(), "", None, 0)
@@ -139,6 +141,17 @@ class IncomingChanges:
         await self._apply_entities(batch, results)
         await self._apply_all(batch, SentVersion, results)
         return BatchResponse(tuple(results), max(0, ahead_ms))
+
+    async def _require_position(self, stream: str, expected: StreamPosition) -> None:
+        """Refuses a new position after a data loss, because it would prevent the backfill."""
+        if self._context.cluster is not None:
+            await self._context.cluster.read_barrier()
+        stored = self._context.index.read(lambda snapshot: stream_position(snapshot, stream))
+        if stored is None or stored.sequence_number < expected.sequence_number:
+            raise RegionRejectedError(
+                "the receiving region has lost changes that it had confirmed. A full sync will "
+                "start automatically"
+            )
 
     async def _apply_all(
         self, batch: Batch, kind: type[SentVersion | SentRemoval], results: list[Result]

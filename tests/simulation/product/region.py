@@ -26,7 +26,14 @@ from tests.simulation.world_settings import WorldSettings
 from tests.simulator.process import SimulatedClock
 
 SPARE_DEVICE = DEVICES[1]
-_REFUSALS = (b"NoSuch", b"QuotaExceeded", b"BucketNotEmpty", b"Conflict", b"AlreadyOwned")
+_REFUSALS = (
+    b"NoSuch",
+    b"QuotaExceeded",
+    b"BucketNotEmpty",
+    b"Conflict",
+    b"AlreadyOwned",
+    b"DeleteMarker",
+)
 _REQUEST_TIMEOUT_S = 6.0
 _NEVER_HANG_UP = SimpleNamespace(random=lambda: 1.0)
 _COLD_DEVICE = {"path": "/cold", "storage_classes": ["GLACIER_IR"]}

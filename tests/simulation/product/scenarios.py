@@ -9,6 +9,7 @@ from itertools import count
 from types import SimpleNamespace
 
 from rucket.jobs.runner import SWITCHES_POLL_S
+from rucket.model.region_messages import Batch, decode_message
 from rucket.ports.index import Table
 from rucket.ports.jobs import JobName
 from rucket.service.commits import new_commit_id
@@ -216,3 +217,26 @@ async def transfer_ends_on_a_stale_node(deployment, workload):
 
     deployment.ways.regions[receiver.name] = SimpleNamespace(pick_gateway=pick_gateway)
     await workload.put(sender, f"/{PLAIN}/large", piece_count * sending.PIECE_SIZE_BYTES)
+
+
+@_scenario((1, 1))
+async def late_position_reaches_an_empty_region(deployment, workload):
+    sender, wiped = deployment.regions.values()
+    ways, positions = deployment.ways, []
+    send = ways.request
+
+    async def record_positions(source, target, request):
+        is_batch = source == sender.name and request.raw_path.endswith(b"/changes")
+        if is_batch and decode_message(request.body, Batch).told:
+            positions.append(request)
+        return await send(source, target, request)
+
+    ways.request = record_positions
+    await _fill(workload, sender, PLAIN, 3)
+    await until_converged(deployment)
+    sender.nodes[0].halt()
+    wiped.destroy()
+    empty = deployment.start_region(wiped.name, wiped.others, 1)
+    await deployment.sleep(2)
+    await send(sender.name, empty.name, positions[-1])
+    sender.nodes[0].resume()

@@ -46,6 +46,7 @@ if TYPE_CHECKING:
     from rucket.service.context import ServiceContext, ServiceSettings
     from rucket.service.encryption.object_encryption import ObjectEncryption
     from rucket.wire.s3.protocol.request_observer import RequestObserver
+    from tests.simulator.machine import SimulatedMachine
 
 NAMES = ("ap", "eu", "us")
 ALL_LINKS = frozenset((one, other) for one in NAMES for other in NAMES if one != other)
@@ -115,6 +116,25 @@ class _GatewayLink(Way):
         return await stream.finish()
 
 
+def with_coordination(
+    gateway: ServiceContext, machine: SimulatedMachine, process: Process, ways: Ways
+) -> ServiceContext:
+    """Lets a gateway contact the other regions while it handles a request."""
+    pool, settings = TasksWithWays(process), gateway.settings
+    links: dict[str, Any] = {
+        name: _GatewayLink(ways, settings.region, name) for name in settings.other_regions
+    }
+    peers = [Peer(link, pool, pool, pool) for link in links.values()]
+    index = machine.index_file.open(process)
+    outgoing = OutgoingChanges(
+        settings.region, index, gateway.blobs, gateway.encryption, settings.sealing_key
+    )
+    spread = GlobalWrites(gateway.index, outgoing, peers, gateway.tasks, settings)
+    commits = RegionCommits(gateway.commits, settings.region, spread)
+    gateway = replace(gateway, commits=commits, peer_regions=links)
+    return replace(gateway, commits=RegionCoordinator(gateway, outgoing, peers))
+
+
 class _Region(RegionWorld):
     links: Ways
 
@@ -126,19 +146,7 @@ class _Region(RegionWorld):
         gateway = super()._make_gateway(process, devices)
         if "gateway" not in process.name:
             return gateway
-        pool, settings = TasksWithWays(process), gateway.settings
-        links: dict[str, Any] = {
-            name: _GatewayLink(self.links, self.name, name) for name in self.others
-        }
-        peers = [Peer(link, pool, pool, pool) for link in links.values()]
-        index = self.machine.index_file.open(process)
-        outgoing = OutgoingChanges(
-            self.name, index, gateway.blobs, gateway.encryption, settings.sealing_key
-        )
-        spread = GlobalWrites(gateway.index, outgoing, peers, gateway.tasks, settings)
-        commits = RegionCommits(gateway.commits, self.name, spread)
-        gateway = replace(gateway, commits=commits, peer_regions=links)
-        return replace(gateway, commits=RegionCoordinator(gateway, outgoing, peers))
+        return with_coordination(gateway, self.machine, process, self.links)
 
 
 class CoordinatedRegions:

@@ -8,6 +8,7 @@ from dataclasses import replace
 from typing import TYPE_CHECKING, Any
 
 from rucket.model.commit_ids import rank_of
+from rucket.model.region_messages import FORWARDED_HEADER
 from rucket.observe.replication_metrics import RegionMetrics
 from rucket.ports.asgi import IS_OVER_CONNECTION_LIMIT
 from rucket.service.context import ConfiguredUser
@@ -67,7 +68,8 @@ def serve_both(gateway: ServiceContext, observer: RequestObserver) -> Applicatio
     regions = RegionsApp(gateway, s3)
 
     async def serve(scope: Scope, receive: Receive, send: Send) -> None:
-        app = regions if scope["raw_path"].startswith(b"/regions") else s3
+        is_forwarded = FORWARDED_HEADER.encode() in dict(scope["headers"])
+        app = regions if is_forwarded or scope["raw_path"].startswith(b"/regions") else s3
         await app({**scope, IS_OVER_CONNECTION_LIMIT: False}, receive, send)
 
     return serve

@@ -92,6 +92,19 @@ def lacks_replica(deployment, version):
     )
 
 
+def check_majority(deployment, region, write):
+    """Checks an acknowledged write to a Global bucket. Up to three regions, one peer suffices."""
+    if region.others:
+        model = deployment.model
+        objections = (
+            f"no other region has received {version}"
+            for version in model.written_by(write)
+            if len(model.holders[version]) == 1 and version not in model.deleted
+        )
+        judge(deployment, region, "stored by a majority", objections)
+        deployment.activity.note(Feature.GLOBAL_WRITES)
+
+
 async def read_all(deployment, region):
     """Reads every version of a region, with retries."""
     await deployment.gather(

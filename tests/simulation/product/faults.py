@@ -12,15 +12,17 @@ async def _last_a_while(deployment):
 
 
 async def partition(deployment, region):
-    """Cuts some or all of the links from and to a region."""
+    """Cuts some or all of the links from and to a region. Other links may lose messages."""
     links = [it for other in region.others for it in ((region.name, other), (other, region.name))]
     cut = {link for link in links if deployment.random.random() < 0.7}
     deployment.log(f"cut links: {sorted(cut)}")
     deployment.ways.cut |= cut
+    deployment.ways.loss_rate = deployment.random.choice((0.0, 0.1))
     try:
         await _last_a_while(deployment)
     finally:
         deployment.ways.cut -= cut
+        deployment.ways.loss_rate = 0.0
 
 
 async def power_off(deployment, region):

@@ -78,6 +78,7 @@ class Model:
 
     Attributes:
         origins: the region in which each version first appeared.
+        holders: the regions that have ever held each version.
         deleted: the region in which each version was first deleted or hidden, for a valid reason.
     """
 
@@ -88,7 +89,7 @@ class Model:
         self._log = log
         self._requests = defaultdict(list)
         self._versions = defaultdict(list)
-        self._holders = defaultdict(list)
+        self.holders = defaultdict(list)
         self._expiration_markers = set()
 
     def fork(self, versions, region):
@@ -102,7 +103,7 @@ class Model:
         for version in sorted(versions):
             fork.origins[version] = region
             fork._versions[version.path].append(version)
-            fork._holders[version].append(region)
+            fork.holders[version].append(region)
         return fork
 
     # --- what clients were told
@@ -151,7 +152,7 @@ class Model:
         for version in added:
             if version in region.removed:
                 raise ResurrectionError(f"{version} has returned to {region.name}")
-            self._holders[version].append(region)
+            self.holders[version].append(region)
             if version not in self.origins:
                 self._add(region, version)
         for version in (*removed, *sorted(region.hidden)):
@@ -227,7 +228,7 @@ class Model:
         ):
             return False
         for older in versions:
-            survives = not all(each.is_lost for each in self._holders[older])
+            survives = not all(each.is_lost for each in self.holders[older])
             if older < version and older.write_id and survives and older not in self.deleted:
                 raise ResurrectionError(
                     f"a rule removed {version} in {region.name}, which brings back {older}"

@@ -23,6 +23,7 @@ class Feature(enum.StrEnum):
     QUOTAS = "quotas"
     BUCKET_DELETION = "bucket-deletion"
     BUCKET_REPLICATION = "bucket-replication"
+    GLOBAL_WRITES = "global-writes"
     NOTIFICATIONS = "notifications"
     SCRUBBING = "scrubbing"
     KEY_ROTATION = "key-rotation"
@@ -78,7 +79,7 @@ class Plan:
         if max(layout) == 1:
             features -= CLUSTER_FEATURES
         if len(layout) == 1:
-            features -= {Feature.PARTITION}
+            features -= {Feature.PARTITION, Feature.GLOBAL_WRITES}
         # At least one region keeps its data.
         destructions = [each for each in _REGION_DESTRUCTIONS if each in features]
         source.shuffle(destructions)

@@ -113,6 +113,8 @@ async def _live(deployment, course):
     workload, regions = Workload(deployment), list(deployment.regions.values())
     await deployment.until(lambda: all(it.has_started for it in regions), "the first start")
     await workload.create_buckets(regions[0])
+    if Feature.GLOBAL_WRITES in deployment.plan.features:
+        await workload.enable_global_writes(regions[0])
     await until_converged(deployment)
     deployment.tasks.spawn(_watch_lag(deployment), "lag")
     await course(deployment, workload)

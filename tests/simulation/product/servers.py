@@ -9,6 +9,7 @@ from rucket.state.cluster_version import NEWEST_CLUSTER_VERSION
 from tests.simulation.cluster.cluster import Cluster
 from tests.simulation.cluster.node import Node
 from tests.simulation.cluster.plan import NAMES, Plan
+from tests.simulation.geo.coordinated import with_coordination
 from tests.simulation.geo.region_world import RegionMixin, StreamCounts
 from tests.simulation.geo.ways import Way
 from tests.simulation.world import World
@@ -55,6 +56,12 @@ class _RegionServer(RegionMixin):
         machine = super()._new_machine(name)
         self.region.contents.watch(machine.index_file)
         return machine
+
+    def _new_context(self, process, devices=None):
+        context = super()._new_context(process, devices)
+        if self.others and any(process is role.process for role in self.gateways):
+            return with_coordination(context, self.machine, process, self.region.ways)
+        return context
 
     def _make_gateway(self, process, devices=None):
         index = self.machine.index_file.open(process)

@@ -78,6 +78,10 @@ class Workload:
         if Feature.NOTIFICATIONS in self._features:
             await region.require("PUT", f"/{PLAIN}?notification=", _NOTIFICATION)
 
+    async def enable_global_writes(self, region):
+        """Makes the unversioned bucket wait for a majority of the regions."""
+        await region.require("PUT", f"/_geo/buckets/{PLAIN}", '{"consistency": "Global"}')
+
     async def _create_bucket(self, region, bucket):
         await region.require("PUT", f"/{bucket}")
         if bucket != PLAIN:
@@ -101,6 +105,8 @@ class Workload:
             self.writes[request] = re.search(r"[0-9a-f]{32}(-1)?", text)[0]
             if Feature.ENCRYPTION in self._features:
                 self._note(Feature.ENCRYPTION)
+            if Feature.GLOBAL_WRITES in self._features and request.path.startswith(f"/{PLAIN}/"):
+                claims.check_majority(self._deployment, region, request)
         if "x-amz-version-id" in response.headers:
             self._note(Feature.VERSIONING)
         return True

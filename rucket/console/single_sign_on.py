@@ -145,6 +145,7 @@ async def _assume_role(page: Page, client: SingleSignOn, id_token: str, name: st
         try:
             return await page.api_of(None).sts(
                 "AssumeRoleWithWebIdentity",
+                SignIn="true",
                 WebIdentityToken=id_token,
                 RoleArn=client.role_arn or None,
                 RoleSessionName=name if _SESSION_NAME.fullmatch(name) else None,

@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Final, NoReturn
 from rucket.jobs.runner import Job, RateLimitedErrorReporter, until_idle
 from rucket.model.errors import DeliveryFailedError, OperatingError
 from rucket.model.hlc import physical_ms_of
+from rucket.model.json_lines import escape_line_breaks
 from rucket.model.names import ID_SIZE_BYTES
 from rucket.ports.jobs import JobName
 from rucket.service.audit.timestamps import audit_time
@@ -110,4 +111,4 @@ def _line(pending: PendingAuditRecord) -> bytes:
     gateway created the record.
     """
     time = audit_time(physical_ms_of(pending.hlc))
-    return b'{"time":"%s",%s\n' % (time.encode(), pending.record[1:])
+    return b'{"time":"%s",%s\n' % (time.encode(), escape_line_breaks(pending.record[1:]))

@@ -19,8 +19,9 @@ class AuditMetrics:
         )
         self._dropped = counter(
             "rucket_audit_records_dropped_total",
-            "Number of per-request audit records dropped because a queue was full or the server "
-            "stopped. Records of configuration changes are never dropped.",
+            "Number of per-request audit records dropped because a queue was full, the server "
+            "stopped or an internal error occurred. Records of configuration changes "
+            "are never dropped.",
             "sink",
         ).labels(sink)
         self._failures = counter(

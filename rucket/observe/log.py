@@ -19,8 +19,7 @@ import os
 import sys
 from typing import TYPE_CHECKING, Any, Final, cast
 
-import msgspec
-
+from rucket.model.json_lines import encode_line
 from rucket.observe.redaction import redact_event
 
 if TYPE_CHECKING:
@@ -144,7 +143,7 @@ def _supports_color() -> bool:
 
 def _render_json(_logger: object, _method: str, event: MutableMapping[str, Any]) -> str:
     head = {name: event.pop(name) for name in ("timestamp", "level", "process", "event")}
-    return msgspec.json.encode({**head, **event}, enc_hook=str).decode()
+    return encode_line({**head, **event}).decode()
 
 
 def _render_pretty(*, in_color: bool) -> Any:

@@ -570,7 +570,7 @@ class World:
         config, index = self.config, self.machine.index_file.open(process)
         if config.notifications.targets:
             commits = AttributedCommits(commits, index)
-        if config.audit.sink_names and process is not self.maintenance.process:
+        if config.audit.sink_names:
             commits = AuditedCommits(commits, index, config.audit.sink_names)
         return commits
 

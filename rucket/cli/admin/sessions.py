@@ -51,7 +51,9 @@ def revoke(
     subject: Annotated[
         str | None,
         typer.Option(
-            metavar="SUB", help="With --issuer, revoke only the sessions of this subject."
+            metavar="SUB",
+            help="With --issuer, revoke only the sessions whose token had exactly this "
+            "`sub`, `preferred_username` or `email` claim.",
         ),
     ] = None,
     endpoint: EndpointOption = None,
@@ -65,3 +67,9 @@ def revoke(
     response = connect(endpoint, config).request("POST", "sessions", "revoke", body=selection)
     exit_if_json(response, output)
     typer.echo("The matching sessions have been revoked.")
+    if subject is not None:
+        typer.echo(
+            "Rucket does not store sessions, so it cannot confirm that any session matched "
+            f"{subject!r}. Compare the spelling with actor.session.origin in the audit log.",
+            err=True,
+        )

@@ -13,8 +13,7 @@ from collections import deque
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Final
 
-import msgspec
-
+from rucket.model.json_lines import encode_line
 from rucket.observe.log import STANDARD_ERROR
 from rucket.observe.redaction import redact_target
 
@@ -52,7 +51,7 @@ class AccessLog:
         self._dropped = 0
         self._second = -1
         self._second_text = ""
-        self._encode = msgspec.json.Encoder().encode
+        self._encode = encode_line
 
     def write(self, request: RequestReport) -> None:
         """Buffers a line for `request`."""

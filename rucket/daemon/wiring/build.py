@@ -417,8 +417,14 @@ def _build_client(
         index_reader = CachingIndexReader(index_reader, row_versions)
     if settings.notifications.targets or settings.events.sink != "none":
         local_commits = AttributedCommits(local_commits, index_reader)
-    if serves_requests and settings.audit.sink_names:
-        local_commits = AuditedCommits(local_commits, uncached_index, settings.audit.sink_names)
+    if settings.audit.sink_names:
+        local_commits = AuditedCommits(
+            local_commits,
+            uncached_index,
+            settings.audit.sink_names,
+            service_settings.region,
+            service_settings.node_id,
+        )
     blobs: Blobs = devices.blobs
     if cluster is not None:
         blobs = ReplicatedBlobs(

@@ -2,22 +2,25 @@
 
 from __future__ import annotations
 
+from contextlib import contextmanager
 from contextvars import ContextVar
 from typing import TYPE_CHECKING, Final, Protocol
 
 import msgspec
 from typing_extensions import override
 
+from rucket.model.json_lines import encode_line
 from rucket.ports.commits import Commits
 from rucket.state import commands
 from rucket.state.cluster_version import cluster_version
 from rucket.state.command_properties import properties_of
 from rucket.state.delivery.audit_outbox import AUDIT_VERSION
 from rucket.state.entity_kinds import KINDS
+from rucket.state.iam.kinds import IamRecord
 from rucket.state.job_controls import JOBS_STREAM
 
 if TYPE_CHECKING:
-    from collections.abc import Coroutine
+    from collections.abc import Coroutine, Iterator
     from typing import Any
 
     from rucket.model.entities import EntityWrite
@@ -50,11 +53,32 @@ AUDITED_REQUEST: Final[ContextVar[AuditedRequest | None]] = ContextVar("audited"
 The value is None in background tasks and when auditing is off.
 """
 
+_SERVER_TASK: Final = ContextVar("server_task", default="Maintenance")
+
+_HOUSEKEEPING: Final = (
+    commands.ConvertUsers,
+    commands.EndStream,
+    commands.ForgetGarbage,
+    commands.NoteStream,
+    commands.RewrapDataKey,
+)
+"""Routine commands of background jobs, which are recorded only if a request commits them."""
+
 _SAFE_FIELDS: Final = frozenset(
     "name bucket_name owner_id configuration versioning user_name access_key_id is_paused version "
     "user_id address may_vote state is_out maintenance_until_ms".split()
 )
 """The command fields to copy into an audit record. Other fields may contain secrets."""
+
+
+@contextmanager
+def server_task(name: str) -> Iterator[None]:
+    """Names the operation in the records of the changes that the server makes in this block."""
+    token = _SERVER_TASK.set(name)
+    try:
+        yield
+    finally:
+        _SERVER_TASK.reset(token)
 
 
 class AuditedCommits(Commits):
@@ -63,9 +87,19 @@ class AuditedCommits(Commits):
     Args:
         commits: the connection to the node. No wrapper below this one may inspect commands.
         sinks: the names of the sinks that must receive the records.
+        region, node_id: identify this node in the records of the server's own changes.
     """
 
-    def __init__(self, commits: Commits, index: IndexReader, sinks: tuple[str, ...]) -> None:
+    def __init__(
+        self,
+        commits: Commits,
+        index: IndexReader,
+        sinks: tuple[str, ...],
+        region: str = "",
+        node_id: str = "",
+    ) -> None:
+        self._region = region
+        self._node_id = node_id
         self._commits = commits
         self._index = index
         self._sinks = sinks
@@ -73,7 +107,7 @@ class AuditedCommits(Commits):
     @override
     def commit(self, command: Record) -> Coroutine[Any, Any, Record]:
         request = AUDITED_REQUEST.get()
-        if request is None or not _is_change(command):
+        if not _is_change(command) or (request is None and _is_housekeeping(command)):
             return self._commits.commit(command)
         if self._index.read(cluster_version) < AUDIT_VERSION:
             return self._commits.commit(command)
@@ -81,16 +115,28 @@ class AuditedCommits(Commits):
         record = {
             "id": fields["commit_id"].hex(),
             "type": "change",
-            **request.describe(),
+            **(self._describe_server() if request is None else request.describe()),
             "change": _describe(command, fields),
         }
         audited = commands.Audited(
             fields["commit_id"],
             commands.encode_command(command),
-            msgspec.json.encode(record),
+            encode_line(record),
             self._sinks,
         )
         return self._commits.commit(audited)
+
+    def _describe_server(self) -> dict[str, object]:
+        """Returns the same fields as `AuditedRequest.describe`, for a change without a request."""
+        return {
+            "request_id": "",
+            "region": self._region,
+            "node": self._node_id,
+            "actor": {"type": "server", "name": "rucket"},
+            "source": dict.fromkeys(("address", "scheme", "tls_version", "user_agent"), ""),
+            "request": {"operation": _SERVER_TASK.get(), "method": "", "path": ""},
+            "decision": None,
+        }
 
     @override
     async def sync(self) -> None:
@@ -105,6 +151,12 @@ def _is_change(command: Record) -> bool:
     if isinstance(command, commands.NoteStream) and command.name != JOBS_STREAM:
         return False
     return properties_of(command).is_audited
+
+
+def _is_housekeeping(command: Record) -> bool:
+    if isinstance(command, commands.PutEntities):
+        return not any(KINDS[write.key.kind].affects_authorization for write in command.writes)
+    return isinstance(command, _HOUSEKEEPING)
 
 
 def _describe(command: Record, fields: dict[str, Any]) -> dict[str, object]:
@@ -137,7 +189,7 @@ def _describe(command: Record, fields: dict[str, Any]) -> dict[str, object]:
 def _describe_write(write: EntityWrite) -> dict[str, object]:
     """Describes an entity write for the audit log.
 
-    Only Boolean values are included, because other values may be secrets.
+    Only Booleans and the names of IAM records are included, because other values may be secrets.
     """
     kind = KINDS[write.key.kind]
     described: dict[str, object] = {
@@ -146,6 +198,9 @@ def _describe_write(write: EntityWrite) -> dict[str, object]:
         "name": write.key.name,
         "is_deleted": write.value is None,
     }
-    if write.value is not None and isinstance(value := kind.codec.decode(write.value), bool):
+    value = None if write.value is None else kind.codec.decode(write.value)
+    if isinstance(value, bool):
         described["value"] = value
+    elif isinstance(value, IamRecord):
+        described["value"] = f"{value.type}/{value.name}"
     return described

@@ -16,6 +16,9 @@ if TYPE_CHECKING:
     from rucket.ports.tasks import Tasks
 
 LINES_PER_DELIVERY_MAX: Final = 500
+BYTES_PER_DELIVERY_MAX: Final = 1_000_000
+"""Large records must not add up to a request that the receiver keeps rejecting."""
+
 _INTERVAL_S: Final = 0.2
 _RETRY_S_MAX: Final = 10.0
 
@@ -42,10 +45,14 @@ class RequestQueue:
     def add(self, line: bytes) -> None:
         """Queues a line. If the queue is full, drops the line and counts it in the metrics."""
         if self._size_bytes + len(line) > self._size_bytes_max:
-            self._metrics.dropped(1)
+            self.count_dropped()
             return
         self._lines.append(line)
         self._size_bytes += len(line)
+
+    def count_dropped(self) -> None:
+        """Counts a record that will never be delivered."""
+        self._metrics.dropped(1)
 
     async def run(self) -> NoReturn:
         """Delivers lines until it is cancelled, and retries with backoff while the sink fails."""
@@ -69,7 +76,7 @@ class RequestQueue:
         Raises:
             DeliveryFailedError: the sink failed. The undelivered lines stay in the queue.
         """
-        while batch := list(islice(self._lines, LINES_PER_DELIVERY_MAX)):
+        while batch := self._next_batch():
             try:
                 await self._tasks.run_blocking(partial(self._sink.write, batch, are_changes=False))
             except DeliveryFailedError:
@@ -78,6 +85,16 @@ class RequestQueue:
             for _ in batch:
                 self._size_bytes -= len(self._lines.popleft())
             self._metrics.delivered("request", len(batch))
+
+    def _next_batch(self) -> list[bytes]:
+        batch: list[bytes] = []
+        size_bytes = 0
+        for line in islice(self._lines, LINES_PER_DELIVERY_MAX):
+            size_bytes += len(line)
+            if batch and size_bytes > BYTES_PER_DELIVERY_MAX:
+                break
+            batch.append(line)
+        return batch
 
     async def close(self, timeout_s: float) -> None:
         """Tries one last delivery, and counts the remaining lines as dropped."""

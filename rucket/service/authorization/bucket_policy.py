@@ -300,6 +300,22 @@ def read_statements(document: bytes) -> tuple[list[dict[str, Any]], bool]:
     return found, version == _VERSIONS[0]
 
 
+def check_unicode(document: bytes) -> None:
+    """Checks the statements of a new policy. Stored policies are exempt, so they stay in force.
+
+    Raises:
+        MalformedPolicy: A string contains an unpaired surrogate.
+    """
+    try:
+        json.dumps(read_statements(document)[0], ensure_ascii=False).encode()
+    except UnicodeEncodeError as error:
+        code = ord(error.object[error.start])
+        raise MalformedPolicy(
+            f"The policy contains the unpaired surrogate \\u{code:04x}, which is not a valid "
+            "character. Remove it."
+        ) from error
+
+
 def check_policy(document: bytes, bucket: str) -> BucketPolicy:
     """Parses a policy document and validates it for a specific bucket.
 
@@ -307,6 +323,7 @@ def check_policy(document: bytes, bucket: str) -> BucketPolicy:
         MalformedPolicy: The document is invalid or refers to other buckets.
     """
     policy = read_policy(document)
+    check_unicode(document)
     for item in read_statements(document)[0]:
         if "*" in parse_string_list(element_or_negation(item, "Resource")[0], "Resource"):
             raise MalformedPolicy(

@@ -23,6 +23,7 @@ from rucket.service.authorization.bucket_policy import (
     Effect,
     Principals,
     Statement,
+    check_unicode,
     conditions_of,
     effect_of,
     element_or_negation,
@@ -230,6 +231,7 @@ def check_identity_policy(document: bytes) -> BucketPolicy:
     if len(document) > DOCUMENT_SIZE_BYTES_MAX:
         raise MalformedPolicy(f"A policy must not exceed {DOCUMENT_SIZE_BYTES_MAX} bytes.")
     policy = _parse(document)
+    check_unicode(document)
     for statement in filter(_applies_to_rucket, policy.statements):
         for condition in statement.conditions:
             if not is_identity_policy_key(condition.key):

@@ -68,6 +68,24 @@ class WebIdentity:
     claims: tuple[tuple[str, tuple[str, ...]], ...] = ()
 
 
+class SessionOrigin(NamedTuple):
+    """The person or workload that started a chain of sessions. It grants no permissions.
+
+    Attributes:
+        name: The user name. A token without one supplies its email address or its subject.
+        arn, id, access_key_id: Set if the chain began with a long-term key.
+        issuer, subject, email: Set if the chain began with an OpenID Connect token.
+    """
+
+    name: str
+    arn: str = ""
+    id: str = ""
+    access_key_id: str = ""
+    issuer: str = ""
+    subject: str = ""
+    email: str = ""
+
+
 @dataclass(frozen=True, slots=True)
 class Session:
     """Temporary credentials or a service key.
@@ -83,6 +101,8 @@ class Session:
     source_identity: str = ""
     web_identity: WebIdentity | None = None
     stands_for_key: bool = False
+    origin: SessionOrigin | None = None
+    is_share_link: bool = False
 
 
 @dataclass(frozen=True)

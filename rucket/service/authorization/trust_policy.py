@@ -16,6 +16,7 @@ from rucket.service.authorization.bucket_policy import (
     BucketPolicy,
     Effect,
     Statement,
+    check_unicode,
     conditions_of,
     effect_of,
     element_or_negation,
@@ -60,6 +61,7 @@ def check_trust_policy(document: bytes) -> BucketPolicy:
     if len(document) > DOCUMENT_SIZE_BYTES_MAX:
         raise MalformedPolicy(f"A policy must not exceed {DOCUMENT_SIZE_BYTES_MAX} bytes.")
     policy = _parse(document)
+    check_unicode(document)
     for statement in policy.statements:
         assert isinstance(statement.actions, ActionPatterns)
         for text in statement.actions.texts:

@@ -11,6 +11,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Final
 
 from rucket.model.errors import S3Error
+from rucket.service.audit.changes import server_task
 from rucket.service.declarations.buckets import review_bucket
 from rucket.service.declarations.identities import review_group, review_policy, review_user
 from rucket.service.identity.users import find_requester
@@ -38,7 +39,8 @@ async def apply_declarations(context: ServiceContext, declarations: Declarations
     """
     await catch_up(context)
     for title, review in _items(context, declarations):
-        await _apply(context, title, review)
+        with server_task("ApplyDeclarations"):
+            await _apply(context, title, review)
         await context.tasks.sleep(0)
 
 

@@ -69,9 +69,11 @@ def newest_revocation(snapshot: Snapshot, link: Link, origin: KeyOrigin | WebOri
         if (service_key := SERVICE_KEY.get(snapshot, origin.access_key_id)) is not None:
             keys.append(PROPERTIES["is_disabled"].key(origin.access_key_id, service_key.instance))
     elif origin is not None:
+        names = origin.subject, origin.claim("preferred_username"), origin.claim("email")
+        keys.append(REVOCATION.key(Scope.ISSUER, origin.issuer))
         keys += [
-            REVOCATION.key(Scope.ISSUER, origin.issuer),
-            REVOCATION.key(Scope.SUBJECT, _subject_id(origin.issuer, origin.subject)),
+            REVOCATION.key(Scope.SUBJECT, _subject_id(origin.issuer, name))
+            for name in filter(is_subject, names)
         ]
     if origin is not None:
         keys += [DISABLED.key(origin.account_root_id), DELETION.key(origin.account_root_id)]
@@ -136,6 +138,8 @@ async def revoke_role(context: ServiceContext, arn: str) -> None:
 async def revoke_web_identity(context: ServiceContext, issuer: str, subject: str | None) -> None:
     """Ends an issuer's sessions for the given subject, or for all subjects if none is given.
 
+    The subject matches the `sub`, `preferred_username` or `email` claim of a session's token.
+
     Raises:
         InvalidArgument: The issuer is not in the settings, or the subject is invalid.
     """
@@ -148,8 +152,8 @@ async def revoke_web_identity(context: ServiceContext, issuer: str, subject: str
         await _revoke(context, Scope.SUBJECT, _subject_id(issuer, subject))
     else:
         raise InvalidArgument(
-            "The subject is invalid. It must be the value of the `sub` claim in the issuer's "
-            "tokens."
+            "The subject is invalid. It must be the value of the `sub`, `preferred_username` or "
+            "`email` claim in the issuer's tokens."
         )
 
 

@@ -13,6 +13,7 @@ from rucket.service.authorization.requester import (
     Requester,
     Session,
     SessionKind,
+    SessionOrigin,
     WebIdentity,
 )
 from rucket.service.identity.principals import resolve_grants, resolve_role, resolve_user
@@ -71,7 +72,7 @@ def session_requester(context: ServiceContext, claims: SessionClaims) -> tuple[R
     else:
         requester, kind = _web_requester(context, origin), SessionKind.WEB_IDENTITY
         web_identity = web_identity_of(origin, requester.account_id)
-    name = claims.links[0].name
+    name, started_by = claims.links[0].name, _describe_origin(origin, requester)
     for number, link in enumerate(claims.links):
         if link.role_id:
             role = resolve_role(context, link.role_id)
@@ -85,10 +86,25 @@ def session_requester(context: ServiceContext, claims: SessionClaims) -> tuple[R
         if link.policy or link.policy_ids:
             requester = requester.narrowed(*_session_policies(context, link))
     session = Session(
-        kind, name, claims.issued_ms, claims.source_identity, web_identity, stands_for_key
+        kind,
+        name,
+        claims.issued_ms,
+        claims.source_identity,
+        web_identity,
+        stands_for_key,
+        origin=started_by,
+        is_share_link=claims.links[-1].is_share_link,
     )
     tags = {key.lower(): (key, value) for key, value in (*requester.tags, *claims.tags)}
     return replace(requester, session=session, tags=tuple(tags.values())), expires_ms
+
+
+def _describe_origin(origin: KeyOrigin | WebOrigin, user: Requester) -> SessionOrigin:
+    if isinstance(origin, KeyOrigin):
+        return SessionOrigin(user.name, user.caller_arn, user.user_id, origin.access_key_id)
+    email = origin.claim("email")
+    name = origin.claim("preferred_username") or email or origin.subject
+    return SessionOrigin(name, issuer=origin.issuer, subject=origin.subject, email=email)
 
 
 def _web_requester(context: ServiceContext, origin: WebOrigin) -> Requester:

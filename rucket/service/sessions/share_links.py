@@ -39,7 +39,9 @@ async def issue_link_session(
     source = source_session(context, caller)
     now_ms = context.clock.wall_ms()
     expires_ms = expiry_after(now_ms, duration_s)
-    link = Link(new_access_key_id(context.random), policy=_policy(caller, bucket))
+    link = Link(
+        new_access_key_id(context.random), policy=_policy(caller, bucket), is_share_link=True
+    )
     if not source.links:
         claims = msgspec.structs.replace(source, links=(link,), expires_ms=expires_ms)
     elif _is_sign_in(source):

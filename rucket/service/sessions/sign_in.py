@@ -13,6 +13,7 @@ from rucket.service.sessions.session_requesters import key_origin
 from rucket.service.sessions.tokens import Link, SessionClaims, new_access_key_id
 
 if TYPE_CHECKING:
+    from rucket.service.authorization.decision import Access
     from rucket.service.context import ServiceContext
     from rucket.service.sessions.assume_role import Caller
     from rucket.service.sessions.issuing import IssuedSession
@@ -31,16 +32,20 @@ async def get_sign_in_token(
     require_sessions(context)
     if caller.token is not None:
         raise AccessDenied("GetSignInToken must be signed with a long-term access key.")
-    access = caller.access
-    decision = decide_action(access, access.requester.caller_arn)
-    if decision.is_explicit_deny:
-        enforce(access, access.requester.caller_arn, decision)
+    authorize_sign_in(caller.access)
     now_ms = context.clock.wall_ms()
     credentials = resolve_credentials(context, caller.access_key_id, None, now_ms)
     origin = key_origin(caller.access_key_id, credentials)
     link = Link(new_access_key_id(context.random), is_sign_in=True)
     claims = SessionClaims(origin, (link,), now_ms, expiry_after(now_ms, duration_s))
     return await issue(context, claims)
+
+
+def authorize_sign_in(access: Access) -> None:
+    """Raises AccessDenied if a policy explicitly denies the sign-in. No Allow is needed."""
+    decision = decide_action(access, access.requester.caller_arn)
+    if decision.is_explicit_deny:
+        enforce(access, access.requester.caller_arn, decision)
 
 
 async def sign_out(context: ServiceContext, caller: Caller) -> None:

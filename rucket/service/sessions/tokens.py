@@ -77,6 +77,10 @@ class WebOrigin(Record, frozen=True, tag=2):
     group_ids: tuple[str, ...] = ()
     policy_ids: tuple[str, ...] = ()
 
+    def claim(self, name: str) -> str:
+        """Returns the first value of a claim, or an empty string."""
+        return next(iter(dict(self.claims).get(name, ())), "")
+
 
 class Link(Record, frozen=True):
     """One STS call in a chain of sessions.
@@ -91,6 +95,7 @@ class Link(Record, frozen=True):
         policy_ids: The managed session policies.
         is_sign_in: Whether the call was GetSignInToken, or AssumeRoleWithWebIdentity with a token
             for the console.
+        is_share_link: Whether the session signs a share link. Only the audit log uses this.
     """
 
     access_key_id: str
@@ -101,6 +106,7 @@ class Link(Record, frozen=True):
     policy: bytes = b""
     policy_ids: tuple[str, ...] = ()
     is_sign_in: bool = False
+    is_share_link: bool = False
 
 
 class SessionClaims(Record, frozen=True):

@@ -9,6 +9,8 @@ from __future__ import annotations
 import re
 from typing import TYPE_CHECKING, Final
 
+import msgspec
+
 from rucket.model.errors import InvalidAction, ValidationError
 from rucket.service.sessions import assume_role, sign_in
 from rucket.service.sessions.issuing import DURATION_S_MIN, ROLE_DURATION_S_MAX
@@ -114,6 +116,10 @@ async def _assume_role_with_web_identity(call: Call) -> Value:
         )
     access = access_of(call.request, f"sts:{call.action}")
     issued = await assume_role_with_web_identity(call.context, access, token, request)
+    if call.optional("SignIn") == "true":
+        # The audience cannot identify the console, because `rucket login` may share its client ID.
+        signed_in = msgspec.structs.replace(call.request, requester=issued.requester)
+        sign_in.authorize_sign_in(access_of(signed_in, "sts:GetSignInToken"))
     origin = issued.claims.origin
     assert isinstance(origin, WebOrigin)
     return {
@@ -195,7 +201,7 @@ OPERATIONS: Final = {
         _assume_role, f"{_SESSION} {_MFA} ExternalId SourceIdentity Tags TransitiveTagKeys", STS
     ),
     "AssumeRoleWithWebIdentity": Operation(
-        _assume_role_with_web_identity, f"{_SESSION} {_WEB_TOKENS}", STS, is_anonymous=True
+        _assume_role_with_web_identity, f"{_SESSION} {_WEB_TOKENS} SignIn", STS, is_anonymous=True
     ),
     "GetSessionToken": Operation(_get_session_token, f"DurationSeconds {_MFA}", STS),
     "GetSignInToken": Operation(_get_sign_in_token, "DurationSeconds", STS),

@@ -6,21 +6,25 @@ never copied, because they contain signatures, session tokens, identity tokens a
 
 from __future__ import annotations
 
+import logging
 import re
+from contextlib import suppress
 from http import HTTPStatus
 from typing import TYPE_CHECKING, Final
-from urllib.parse import parse_qsl, unquote
+from urllib.parse import parse_qsl, unquote_to_bytes
 
-import msgspec
-
-from rucket.model.errors import InvalidAccessKeyId, SignatureDoesNotMatch
+from rucket.model.errors import InvalidAccessKeyId, S3Error, SignatureDoesNotMatch
+from rucket.model.json_lines import encode_line
 from rucket.service.audit.changes import AUDITED_REQUEST
 from rucket.service.audit.timestamps import audit_time
 from rucket.service.authorization.decision import DecisionTrail
+from rucket.wire.http.url_headers import headers_from_query
+from rucket.wire.s3.protocol.copy_source import parse_copy_source
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Sequence
 
+    from rucket.service.audit.changes import AuditedRequest
     from rucket.service.audit.request_queue import RequestQueue
     from rucket.service.authorization.requester import Requester, Session
     from rucket.service.context import ServiceContext
@@ -38,6 +42,9 @@ _CLAIMED_KEY: Final = re.compile(
 _TEXT_LENGTH_MAX: Final = 256
 _PATH_LENGTH_MAX: Final = 2048
 _MS_PER_S: Final = 1000
+_RENAME_SOURCE: Final = "x-amz-rename-source"
+
+_logger = logging.getLogger(__name__)
 
 
 class RequestAudit:
@@ -51,7 +58,6 @@ class RequestAudit:
         self._context = context
         self._queues = queues
         self._scope = scope
-        self._encoder = msgspec.json.Encoder()
 
     def begin(self, exchange: Exchange) -> None:
         """Associates the current task with this request, so that the audit log can attribute the
@@ -61,11 +67,22 @@ class RequestAudit:
         AUDITED_REQUEST.set(_Request(self._context, exchange))
 
     def finish(self, exchange: Exchange) -> None:
-        """Queues the record of the request that the current task has served."""
+        """Queues the record of the request that the current task has served. Never raises."""
         request = AUDITED_REQUEST.get()
         AUDITED_REQUEST.set(None)
         if request is None or not self._is_recorded(exchange):
             return
+        try:
+            line = self._line(request, exchange)
+        except Exception:
+            for queue in self._queues:
+                queue.count_dropped()
+            _logger.exception("The audit record of request %s was dropped.", exchange.request_id)
+            return
+        for queue in self._queues:
+            queue.add(line)
+
+    def _line(self, request: AuditedRequest, exchange: Exchange) -> bytes:
         duration_s = self._context.clock.monotonic_s() - exchange.started_s
         record = {
             "time": audit_time(exchange.received_ms),
@@ -74,9 +91,7 @@ class RequestAudit:
             **request.describe(),
             "result": _result(exchange, duration_s),
         }
-        line = self._encoder.encode(record) + b"\n"
-        for queue in self._queues:
-            queue.add(line)
+        return encode_line(record) + b"\n"
 
     def _is_recorded(self, exchange: Exchange) -> bool:
         if self._scope == "none" or exchange.operation == "Health":
@@ -159,10 +174,12 @@ def _unauthenticated_actor(exchange: Exchange) -> dict[str, object]:
 
 def _session(session: Session) -> dict[str, object]:
     fields: dict[str, object] = {
-        "kind": session.kind.value,
+        "kind": "ShareLink" if session.is_share_link else session.kind.value,
         "name": session.name,
         "issued": audit_time(session.issued_ms),
     }
+    if session.origin is not None:
+        fields["origin"] = {name: text for name, text in session.origin._asdict().items() if text}
     if session.source_identity:
         fields["source_identity"] = session.source_identity
     if (web := session.web_identity) is not None:
@@ -184,18 +201,38 @@ def _request(exchange: Exchange) -> dict[str, object]:
         if key := exchange.form_key or ("" if exchange.is_for_control else path_key):
             fields["key"] = key
     if source := exchange.headers.get("x-amz-copy-source"):
-        fields["copy_source"] = _decode_path(source.partition("?")[0])
+        fields |= _source_fields("copy_source", source)
+    if exchange.operation == "RenameObject":
+        source = exchange.headers.get(_RENAME_SOURCE)
+        if source is None:
+            with suppress(S3Error):
+                source = headers_from_query(exchange.raw_query).get(_RENAME_SOURCE)
+        fields |= _source_fields("rename_source", source or "")
     parameters = _select_parameters(exchange.form.items(), _FORM_PARAMETERS)
     if exchange.raw_query:
         query = parse_qsl(exchange.raw_query.decode("latin-1"), errors="replace")
-        parameters |= _select_parameters(query, _QUERY_PARAMETERS)
+        # Operations use the first value of a repeated parameter.
+        parameters |= _select_parameters(reversed(query), _QUERY_PARAMETERS)
     if parameters:
         fields["parameters"] = parameters
     return fields
 
 
+def _source_fields(name: str, header: str) -> dict[str, str]:
+    """Describes the source object as the operation parses it, so that no spelling can hide it."""
+    try:
+        source = parse_copy_source(header)
+    except S3Error:
+        return {name: _decode_path(header.partition("?")[0])}
+    slash = "/" if header.startswith("/") else ""
+    fields = {name: f"{slash}{source.bucket[:_TEXT_LENGTH_MAX]}/{source.key}"}
+    if source.version_id is not None:
+        fields[f"{name}_version_id"] = source.version_id[:_TEXT_LENGTH_MAX]
+    return fields
+
+
 def _decode_path(path: str) -> str:
-    return unquote(path, errors="replace")[:_PATH_LENGTH_MAX]
+    return unquote_to_bytes(path.encode("latin-1")).decode(errors="replace")[:_PATH_LENGTH_MAX]
 
 
 def _select_parameters(pairs: Iterable[tuple[str, str]], names: frozenset[str]) -> dict[str, str]:

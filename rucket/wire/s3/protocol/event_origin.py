@@ -13,7 +13,7 @@ if TYPE_CHECKING:
 def origin_of(request: S3Request, operation: str) -> EventOrigin:
     """Returns the requester, address and ID of a request."""
     requester = request.requester
+    origin = None if requester.session is None else requester.session.origin
+    name = requester.name if origin is None or requester.has_stored_role else origin.name
     address = request.remote.rpartition(":")[0].strip("[]")
-    return EventOrigin(
-        operation, requester.logged_name, requester.name, address, request.request_id
-    )
+    return EventOrigin(operation, requester.logged_name, name, address, request.request_id)

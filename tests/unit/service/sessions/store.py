@@ -101,8 +101,10 @@ class Caller:
     token: str | None = None
     expires_ms: int = 0
 
-    def request(self, method: str, target: str, body: bytes = b"", service: str = "s3") -> Result:
-        headers = {"host": HOST}
+    def request(
+        self, method: str, target: str, body: bytes = b"", service: str = "s3", **more: str
+    ) -> Result:
+        headers = {"host": HOST, **more}
         if self.token is not None:
             headers["x-amz-security-token"] = self.token
         if self.key:

@@ -9,6 +9,7 @@ from rucket.wire.admin import api, geo, quotas, sessions
 from rucket.wire.admin.account_policies import PolicyCheck
 from rucket.wire.admin.policy_simulation import Simulation
 from rucket.wire.admin.service_keys import KeyChange, NewKey
+from rucket.wire.admin.user_status import UserStatus
 
 SECTIONS: Final[dict[str, list[tuple[str, str, type[msgspec.Struct] | None]]]] = {
     "Server and users": [
@@ -88,6 +89,14 @@ SECTIONS: Final[dict[str, list[tuple[str, str, type[msgspec.Struct] | None]]]] =
             "GET /_admin/v1/account/users?search=&after=&limit=",
             "Returns a page of the account's IAM `users` whose names contain `search`.",
             None,
+        ),
+        (
+            "PATCH /_admin/v1/account/users/{name}",
+            (
+                "Disables or enables an IAM user, and returns its `arn` and `disabled`. See "
+                "[Disable a user](iam.md#disable-a-user) for the other permissions that it needs."
+            ),
+            UserStatus,
         ),
         (
             "POST /_admin/v1/account/policy/check",

@@ -10,6 +10,7 @@ deletion leaves a tombstone. `rucket.state.entity_kinds` lists the declarations.
 
 from __future__ import annotations
 
+import json
 import struct
 import sys
 from dataclasses import dataclass
@@ -45,6 +46,30 @@ def latest_or_present(entity: Entity) -> tuple[int, int, bool, bytes]:
     return entity.hlc, entity.inferred_hlc, entity.value is not None, entity.value or b""
 
 
+def is_deletion(value: object) -> bool:
+    """Repeat rule for grants. Only a deletion is written again."""
+    return value is None
+
+
+def is_denial(document: bytes | None) -> bool:
+    """Repeat rule for policies. A deletion, or a policy without any Allow, is written again."""
+    if document is None:
+        return True
+    found = json.loads(document).get("Statement", [])
+    statements = [found] if isinstance(found, dict) else found
+    return all(statement.get("Effect") == "Deny" for statement in statements)
+
+
+def always(_value: object) -> bool:
+    """Repeat rule for entities whose every write must pass a precondition."""
+    return True
+
+
+def never(_value: object) -> bool:
+    """Repeat rule for settings whose every value could replace a stricter value."""
+    return False
+
+
 @dataclass(frozen=True, slots=True, eq=False)
 class EntityKind(Generic[T]):
     """Declares an entity kind.
@@ -59,6 +84,9 @@ class EntityKind(Generic[T]):
         since_version: The first cluster version that supports the kind.
         affects_authorization: Whether a permission may depend on the kind. If so, every write
             advances the authorization epoch (`rucket.state.authorization_epoch`).
+        repeat_rule: Whether a value is written even if the entity already has it. Such a write
+            overrides changes that have not yet arrived from other regions, so only restrictions
+            qualify. Use `bool` for a flag that restricts access.
     """
 
     number: int
@@ -68,6 +96,7 @@ class EntityKind(Generic[T]):
     merge_rule: Callable[[Entity], tuple[Any, ...]]
     since_version: int = ENTITIES_VERSION
     affects_authorization: bool = True
+    repeat_rule: Callable[[T | None], bool] = is_deletion
 
     def key(self, owner: str, name: str = "") -> EntityKey:
         """Builds the key for an entity of this kind."""
@@ -88,6 +117,13 @@ class EntityKind(Generic[T]):
         prefix = entity_row_key(self.key(owner))
         rows = snapshot.scan(Table.ENTITIES, prefix, prefix_end(prefix), sys.maxsize)
         return [ENTITY.decode(value) for _, value in rows]
+
+    def is_repeated_grant(self, snapshot: Snapshot, write: EntityWrite) -> bool:
+        """Returns whether a write changes nothing here and could undo a revocation elsewhere."""
+        value = None if write.value is None else self.codec.decode(write.value)
+        stored = self.get(snapshot, write.key.owner, write.key.name)
+        is_unchanged = value == stored or (value is False and stored is None)
+        return is_unchanged and not self.repeat_rule(value)
 
     def merge(self, transaction: Transaction, entity: Entity) -> bool:
         """Stores an entity if it wins under the merge rule. Returns whether it was stored."""

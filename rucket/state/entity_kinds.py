@@ -100,6 +100,18 @@ def is_storable(entity: Entity | EntityWrite, version: int) -> bool:
     return KINDS[entity.key.kind].since_version <= version
 
 
+def without_repeated_grants(
+    snapshot: Snapshot, writes: Sequence[EntityWrite]
+) -> tuple[EntityWrite, ...]:
+    """Returns the writes to commit. See `EntityKind.is_repeated_grant`."""
+    last_writes = {write.key: write for write in writes}.values()
+    return tuple(
+        write
+        for write in last_writes
+        if not KINDS[write.key.kind].is_repeated_grant(snapshot, write)
+    )
+
+
 def required_cluster_version(snapshot: Snapshot) -> int:
     """Returns the cluster version required by an index's entities, or 0 if it has no entities."""
     versions = [

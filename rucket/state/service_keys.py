@@ -14,12 +14,19 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from rucket.model.errors import EntityAlreadyExists
 from rucket.model.records import Record
-from rucket.state.entities import EntityKind, latest_or_deleted, put_entity
+from rucket.state.entities import (
+    EntityKind,
+    find_entity,
+    is_deletion,
+    latest_or_deleted,
+    latest_or_present,
+    put_entity,
+)
 from rucket.state.outcomes import Rejected
 from rucket.state.rows import Codec, find_access_key
 
 if TYPE_CHECKING:
-    from collections.abc import Sequence
+    from collections.abc import Callable, Sequence
 
     from rucket.model.entities import Entity, EntityWrite
     from rucket.ports.index import Snapshot, Transaction
@@ -44,10 +51,18 @@ class ServiceKeyRecord(Record, frozen=True):
     user_created_hlc: int
     created_ms: int
 
+    def party(self, *, is_owner: bool) -> str:
+        """Returns the name of one of the key's two `DISABLED_BY` entities."""
+        return f"{self.instance}/{'owner' if is_owner else 'administrator'}"
 
-def _property(number: int, name: str, codec: Codec[Any]) -> EntityKind[Any]:
+
+def _property(
+    number: int, name: str, codec: Codec[Any], repeat_rule: Callable[[Any], bool] = is_deletion
+) -> EntityKind[Any]:
     parts = "access_key_id", "instance"
-    return EntityKind(number, name, parts, codec, latest_or_deleted, SERVICE_KEYS_VERSION)
+    return EntityKind(
+        number, name, parts, codec, latest_or_deleted, SERVICE_KEYS_VERSION, repeat_rule=repeat_rule
+    )
 
 
 SERVICE_KEY: Final = EntityKind(
@@ -60,7 +75,7 @@ SERVICE_KEY: Final = EntityKind(
 )
 PROPERTIES: Final = {
     "policy": _property(71, "service-key-policy", Codec(bytes)),
-    "is_disabled": _property(72, "service-key-disabled", Codec(bool)),
+    "is_disabled": _property(72, "service-key-disabled", Codec(bool), repeat_rule=bool),
     "expires_ms": _property(73, "service-key-expiry", Codec(int)),
     "name": _property(74, "service-key-name", Codec(str)),
     "description": _property(75, "service-key-description", Codec(str)),
@@ -77,8 +92,23 @@ OWNED_KEY: Final = EntityKind(
 )
 """An index of the service keys that each user owns. It grants no permissions."""
 
+DISABLED_BY: Final = EntityKind(
+    78,
+    "service-key-disabled-by",
+    ("access_key_id", "instance_and_party"),
+    Codec(bool),
+    latest_or_present,
+    since_version=6,
+    repeat_rule=bool,
+)
+"""Records who disabled a key, with one entity for the owner and one for administrators.
+
+The administrators' entity disables the key by itself, so nothing that the owner does concurrently
+can enable the key. The owner's entity counts only while it has the timestamp of `is_disabled`.
+"""
+
 SERVICE_KEY_KINDS: Final[dict[int, EntityKind[Any]]] = {
-    kind.number: kind for kind in (SERVICE_KEY, *PROPERTIES.values(), OWNED_KEY)
+    kind.number: kind for kind in (SERVICE_KEY, *PROPERTIES.values(), OWNED_KEY, DISABLED_BY)
 }
 
 ID_TAKEN: Final = Rejected(
@@ -112,7 +142,21 @@ def find_service_key(snapshot: Snapshot, access_key_id: str) -> ServiceKey | Non
         field: kind.get(snapshot, access_key_id, record.instance)
         for field, kind in PROPERTIES.items()
     }
-    return None if None in values.values() else ServiceKey(access_key_id, record, **values)
+    if None in values.values():
+        return None
+    if DISABLED_BY.get(snapshot, access_key_id, record.party(is_owner=False)):
+        values["is_disabled"] = True
+    return ServiceKey(access_key_id, record, **values)
+
+
+def is_disabled_by_owner(snapshot: Snapshot, key: ServiceKey) -> bool:
+    """Returns whether it is recorded that the owner, and nobody else, disabled a key."""
+    key_id, record = key.access_key_id, key.record
+    if DISABLED_BY.get(snapshot, key_id, record.party(is_owner=False)):
+        return False
+    status = find_entity(snapshot, PROPERTIES["is_disabled"].key(key_id, record.instance))
+    marker = find_entity(snapshot, DISABLED_BY.key(key_id, record.party(is_owner=True)))
+    return status is not None and marker is not None and status.hlc == marker.hlc
 
 
 class ServiceKeyView:

@@ -5,7 +5,11 @@ from __future__ import annotations
 from typing import Any, Final
 
 from rucket.model.records import Record
-from rucket.state.entities import EntityKind, latest_or_deleted, latest_or_present
+from rucket.state.entities import (
+    EntityKind,
+    latest_or_deleted,
+    latest_or_present,
+)
 from rucket.state.rows import Codec
 
 SESSIONS_VERSION: Final = 5
@@ -35,7 +39,13 @@ SESSION_KEY: Final = EntityKind(
 )
 
 REVOCATION: Final = EntityKind(
-    61, "session-revocation", ("scope", "id"), Codec(bool), latest_or_present, SESSIONS_VERSION
+    61,
+    "session-revocation",
+    ("scope", "id"),
+    Codec(bool),
+    latest_or_present,
+    SESSIONS_VERSION,
+    repeat_rule=bool,
 )
 """A revocation marker. A session is revoked if a node issued it before seeing this marker.
 

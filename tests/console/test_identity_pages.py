@@ -272,3 +272,14 @@ def test_a_user_and_a_group_that_mc_has_disabled_are_marked(
             url, headers=dict(request.headers), timeout=60, trust_env=False
         ).raise_for_status()
         assert f"This {noun} is disabled" in text_of(console.get(_detail(f"{noun}s", name)))
+
+
+def test_a_user_is_disabled_and_enabled(console: ConsoleClient, iam: Any) -> None:
+    name = unique("leaver")
+    iam.create_user(UserName=name)
+    path = _detail("users", name)
+
+    press(console, path, "Disable")
+    assert "This user is disabled" in text_of(console.get(path))
+    press(console, path, "Enable")
+    assert "This user is disabled" not in text_of(console.get(path))

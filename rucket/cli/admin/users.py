@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Annotated, Any
+from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
@@ -25,6 +25,10 @@ from rucket.cli.admin.options import (
     without_none,
 )
 from rucket.cli.command_group import command_group
+from rucket.model.errors import NoSuchUser, OperatingError
+
+if TYPE_CHECKING:
+    from rucket.cli.admin.client import AdminClient
 
 app = command_group("user", "List, create, change and delete users.")
 access_keys = command_group("access-key", "List, create and delete the access keys of a user.")
@@ -121,8 +125,12 @@ def update_user(
 def disable_user(
     user: UserArgument, endpoint: EndpointOption = None, config: ConfigOption = None
 ) -> None:
-    """Disable the access keys of a user and of all IAM users in its account."""
-    connect(endpoint, config).request("PATCH", "users", user, body={"disabled": True})
+    """Disable a whole account, or the IAM user ACCOUNT_ID/NAME.
+
+    Access keys, service keys, sessions and share links stop working. A name that is not an account
+    refers to an IAM user in your own account.
+    """
+    _set_status(connect(endpoint, config), user, is_disabled=True)
     typer.echo(f"user {user} is disabled. To undo this, run `rucket admin user enable {user}`")
 
 
@@ -130,9 +138,28 @@ def disable_user(
 def enable_user(
     user: UserArgument, endpoint: EndpointOption = None, config: ConfigOption = None
 ) -> None:
-    """Re-enable the access keys of a disabled user."""
-    connect(endpoint, config).request("PATCH", "users", user, body={"disabled": False})
+    """Enable an account, or the IAM user ACCOUNT_ID/NAME.
+
+    Access keys and service keys work again. Earlier sessions and share links stay revoked.
+    """
+    _set_status(connect(endpoint, config), user, is_disabled=False)
     typer.echo(f"user {user} is enabled")
+
+
+def _set_status(client: AdminClient, user: str, *, is_disabled: bool) -> None:
+    account_id, slash, name = user.rpartition("/")
+    if not name or (slash and not account_id):
+        raise typer.BadParameter("specify the user as NAME or ACCOUNT_ID/NAME")
+    if not slash:
+        try:
+            client.request("PATCH", "users", name, body={"disabled": is_disabled})
+        except OperatingError as error:
+            if f"({NoSuchUser.code})" not in str(error):
+                raise
+        else:
+            return
+    body = {"disabled": is_disabled, "account_id": account_id}
+    client.request("PATCH", "account", "users", name, body=body)
 
 
 @app.command("delete")

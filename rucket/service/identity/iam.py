@@ -264,7 +264,9 @@ async def put_policy(context: ServiceContext, user: User, name: str, document: b
             )
         return msgspec.structs.replace(iam, policies=policies)
 
-    await _update_user(context, user, with_policy, [INLINE_POLICY.key(user.canonical_id, name)])
+    is_forced = INLINE_POLICY.repeat_rule(document)
+    forced_keys = [INLINE_POLICY.key(user.canonical_id, name)] if is_forced else []
+    await _update_user(context, user, with_policy, forced_keys)
 
 
 async def delete_policy(context: ServiceContext, user: User, name: str) -> None:

@@ -10,6 +10,7 @@ from rucket.service.commits import committed, new_commit_id
 from rucket.service.node_versions import require_version
 from rucket.service.region_support import regions_without_iam_records
 from rucket.state.commands import PutEntities
+from rucket.state.entity_kinds import without_repeated_grants
 from rucket.state.iam import user_facts
 from rucket.state.iam.kinds import IAM_VERSION
 from rucket.state.rows import find_user, find_user_name
@@ -67,12 +68,14 @@ def require_support(context: ServiceContext, writes: Sequence[EntityWrite]) -> N
 
 
 async def commit_writes(context: ServiceContext, *writes: EntityWrite) -> None:
-    """Commits writes atomically.
+    """Commits writes atomically, except for grants that already exist.
 
     Raises:
         S3Error: A precondition has failed (`rucket.state.iam.preconditions`).
     """
     require_support(context, writes)
+    with context.index.snapshot() as snapshot:
+        writes = without_repeated_grants(snapshot, writes)
     if not writes:
         return
     try:

@@ -23,9 +23,11 @@ from rucket.service.identity.users import has_owner, user_created_hlc
 from rucket.state.cluster_version import cluster_version
 from rucket.state.commands import PutEntities
 from rucket.state.entities import ENTITY, entity_row_key, kind_prefix
+from rucket.state.entity_kinds import without_repeated_grants
 from rucket.state.key_uses import KEY_USE
 from rucket.state.rows import prefix_end
 from rucket.state.service_keys import (
+    DISABLED_BY,
     ID_TAKEN,
     OWNED_KEY,
     PROPERTIES,
@@ -34,6 +36,7 @@ from rucket.state.service_keys import (
     ServiceKey,
     ServiceKeyRecord,
     find_service_key,
+    is_disabled_by_owner,
 )
 
 if TYPE_CHECKING:
@@ -72,9 +75,17 @@ _DEFAULTS: Final = KeyProperties("", "", b"", 0, is_disabled=False)
 
 
 async def create_service_key(
-    context: ServiceContext, user_id: str, new: NewAccessKey, properties: KeyProperties
+    context: ServiceContext,
+    user_id: str,
+    new: NewAccessKey,
+    properties: KeyProperties,
+    *,
+    is_owner: bool = False,
 ) -> None:
     """Creates a service key for the user who has the given canonical ID.
+
+    Args:
+        is_owner: Whether the requester is that user.
 
     Raises:
         InvalidArgument, MalformedPolicy: A value is invalid.
@@ -102,13 +113,23 @@ async def create_service_key(
         key_id, record, _DEFAULTS.specified_fields() | properties.specified_fields()
     )
     writes += [SERVICE_KEY.write(key_id, record), OWNED_KEY.write(user_id, True, key_id)]  # noqa: FBT003
+    if properties.is_disabled and context.index.read(cluster_version) >= DISABLED_BY.since_version:
+        writes.append(DISABLED_BY.write(key_id, value=True, name=record.party(is_owner=is_owner)))
     await _commit(context, writes)
 
 
 async def update_service_key(
-    context: ServiceContext, key: ServiceKey, properties: KeyProperties, secret: str | None
+    context: ServiceContext,
+    key: ServiceKey,
+    properties: KeyProperties,
+    secret: str | None,
+    *,
+    is_owner: bool = False,
 ) -> None:
     """Updates the given properties of a service key, and replaces its secret if one is given.
+
+    Args:
+        is_owner: Whether the requester acts as the key's owner, and not as an administrator.
 
     Raises:
         InvalidArgument, MalformedPolicy: A value is invalid, or there is nothing to change.
@@ -122,11 +143,23 @@ async def update_service_key(
         writes.append(SERVICE_KEY.write(key_id, msgspec.structs.replace(key.record, secret=sealed)))
     if not writes:
         raise InvalidArgument("The request does not specify any changes. Set at least one field.")
-    if properties.is_disabled is False and not key.is_disabled:
-        # Every write of this property ends the key's sessions, so enabling twice must not write.
-        writes = [write for write in writes if write.key.kind != PROPERTIES["is_disabled"].number]
-    if writes:
-        await _commit(context, writes)
+    with context.index.snapshot() as snapshot:
+        writes += _party_writes(snapshot, key, properties, is_owner=is_owner)
+        changes = without_repeated_grants(snapshot, writes)
+    if changes:
+        await _commit(context, changes)
+
+
+def _party_writes(
+    snapshot: Snapshot, key: ServiceKey, properties: KeyProperties, *, is_owner: bool
+) -> list[EntityWrite]:
+    """Returns the writes that record who has changed the status of a key."""
+    if properties.is_disabled is None or cluster_version(snapshot) < DISABLED_BY.since_version:
+        return []
+    if is_owner and key.is_disabled and not is_disabled_by_owner(snapshot, key):
+        return []  # Disabling the key again must not entitle the owner to enable it.
+    party = key.record.party(is_owner=is_owner)
+    return [DISABLED_BY.write(key.access_key_id, properties.is_disabled, party)]
 
 
 async def delete_service_key(context: ServiceContext, key: ServiceKey) -> None:
@@ -134,8 +167,12 @@ async def delete_service_key(context: ServiceContext, key: ServiceKey) -> None:
     key_id = key.access_key_id
     with context.index.snapshot() as snapshot:
         regions = [entity.key.name for entity in KEY_USE.entities_of(snapshot, key_id)]
+        parties = [
+            each.key.name for each in DISABLED_BY.entities_of(snapshot, key_id) if each.value
+        ]
     writes = _property_writes(key_id, key.record, dict.fromkeys(PROPERTIES))
     writes += [SERVICE_KEY.write(key_id, None), OWNED_KEY.write(key.record.user_id, None, key_id)]
+    writes += [DISABLED_BY.write(key_id, None, party) for party in parties]
     await _commit(context, writes + [KEY_USE.write(key_id, None, region) for region in regions])
 
 

@@ -35,6 +35,7 @@ from rucket.service.s3.declared_buckets import (
     check_configuration_removal,
 )
 from rucket.service.s3.new_objects import NO_ACL, configurations_of_new_bucket
+from rucket.service.s3.repeated_grants import is_repeated_grant
 from rucket.service.s3.resource_account import resolve_owner_account
 from rucket.state.commands import (
     CreateBucket,
@@ -251,7 +252,8 @@ async def put_configuration(
         configuration=configuration,
         document=document,
     )
-    committed(await context.commits.commit(command))
+    if not context.index.read(lambda snapshot: is_repeated_grant(snapshot, command)):
+        committed(await context.commits.commit(command))
 
 
 async def put_versioning(context: ServiceContext, bucket: BucketInfo, versioning: str) -> None:

@@ -13,7 +13,15 @@ import enum
 from typing import TYPE_CHECKING, Any, Final, TypeVar
 
 from rucket.model.records import Hlc, Record
-from rucket.state.entities import EntityKind, latest_or_deleted, latest_or_present
+from rucket.state.entities import (
+    EntityKind,
+    always,
+    is_deletion,
+    is_denial,
+    latest_or_deleted,
+    latest_or_present,
+    never,
+)
 from rucket.state.rows import Codec
 
 if TYPE_CHECKING:
@@ -100,26 +108,31 @@ def iam_kind(
     key_parts: tuple[str] | tuple[str, str],
     value_type: type[T],
     merge_rule: Callable[[Entity], tuple[Any, ...]] = latest_or_deleted,
+    repeat_rule: Callable[[T | None], bool] = is_deletion,
 ) -> EntityKind[T]:
     """Declares an entity kind that requires cluster version `IAM_VERSION`."""
-    return EntityKind(number, name, key_parts, Codec(value_type), merge_rule, IAM_VERSION)
+    return EntityKind(
+        number, name, key_parts, Codec(value_type), merge_rule, IAM_VERSION, repeat_rule=repeat_rule
+    )
 
 
 _ID: Final = "record_id"
 
-RECORD: Final = iam_kind(20, "iam-record", (_ID,), IamRecord)
-DELETED: Final = iam_kind(21, "iam-deleted", (_ID,), bool, latest_or_present)
+RECORD: Final = iam_kind(20, "iam-record", (_ID,), IamRecord, repeat_rule=always)
+DELETED: Final = iam_kind(21, "iam-deleted", (_ID,), bool, latest_or_present, repeat_rule=always)
 """Marks a record as permanently deleted.
 
 With multiple regions, the record's attributes are kept, because another region may have started to
 depend on the Deny statements in the record's policies.
 """
 
-NAME: Final = iam_kind(22, "iam-name", (_ID,), str, latest_or_present)
+NAME: Final = iam_kind(22, "iam-name", (_ID,), str, latest_or_present, repeat_rule=always)
 PATH: Final = iam_kind(23, "iam-path", (_ID,), str, latest_or_present)
 DESCRIPTION: Final = iam_kind(24, "iam-description", (_ID,), str)
-TAG: Final = iam_kind(25, "iam-tag", (_ID, "tag_key"), Tag)
-INLINE_POLICY: Final = iam_kind(26, "iam-inline-policy", (_ID, "policy_name"), bytes)
+TAG: Final = iam_kind(25, "iam-tag", (_ID, "tag_key"), Tag, repeat_rule=never)
+INLINE_POLICY: Final = iam_kind(
+    26, "iam-inline-policy", (_ID, "policy_name"), bytes, repeat_rule=is_denial
+)
 ATTACHMENT: Final = iam_kind(27, "iam-attachment", (_ID, "policy_id"), bool)
 BOUNDARY: Final = iam_kind(28, "role-boundary", (_ID,), str, latest_or_present)
 TRUST_POLICY: Final = iam_kind(29, "role-trust-policy", (_ID,), TrustPolicy)
@@ -137,7 +150,9 @@ CLIENT_ID: Final = iam_kind(34, "provider-client-id", (_ID, "client_id"), int)
 
 THUMBPRINTS: Final = iam_kind(35, "provider-thumbprints", (_ID,), list[str])
 
-GROUP_DISABLED: Final = iam_kind(95, "group-disabled", (_ID,), bool, latest_or_present)
+GROUP_DISABLED: Final = iam_kind(
+    95, "group-disabled", (_ID,), bool, latest_or_present, repeat_rule=bool
+)
 """Marks a group whose Allow statements do not apply. Its Deny statements still apply."""
 
 RECORD_KINDS: Final[dict[int, EntityKind[Any]]] = {

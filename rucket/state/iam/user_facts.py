@@ -12,7 +12,14 @@ from typing import TYPE_CHECKING, Any, Final
 import msgspec
 
 from rucket.model.entities import EntityWrite
-from rucket.state.entities import EntityKind, latest_or_deleted, latest_or_present
+from rucket.state.entities import (
+    EntityKind,
+    always,
+    is_denial,
+    latest_or_deleted,
+    latest_or_present,
+    never,
+)
 from rucket.state.iam.kinds import Tag, iam_kind
 from rucket.state.rows import Codec
 
@@ -53,23 +60,30 @@ IAM users.
 
 DISPLAY_NAME: Final = EntityKind(4, "user-display-name", (_USER,), _TEXT, latest_or_present)
 EMAIL: Final = EntityKind(5, "user-email", (_USER,), _TEXT, latest_or_deleted)
-DISABLED: Final = EntityKind(6, "user-disabled", (_USER,), _FLAG, latest_or_present)
+DISABLED: Final = EntityKind(
+    6, "user-disabled", (_USER,), _FLAG, latest_or_present, repeat_rule=bool
+)
 PATH: Final = EntityKind(7, "user-path", (_USER,), _TEXT, latest_or_present)
 INLINE_POLICY: Final = EntityKind(
-    8, "user-inline-policy", (_USER, "policy_name"), Codec(bytes), latest_or_deleted
+    8,
+    "user-inline-policy",
+    (_USER, "policy_name"),
+    Codec(bytes),
+    latest_or_deleted,
+    repeat_rule=is_denial,
 )
 ATTACHED_POLICY: Final = EntityKind(
     9, "user-attached-policy", (_USER, "policy_arn"), _FLAG, latest_or_deleted
 )
 INACTIVE_KEY: Final = EntityKind(
-    10, "user-inactive-key", (_USER, "access_key_id"), _FLAG, latest_or_present
+    10, "user-inactive-key", (_USER, "access_key_id"), _FLAG, latest_or_present, repeat_rule=bool
 )
 
-USER_NAME: Final = iam_kind(40, "user-name", (_USER,), str, latest_or_present)
+USER_NAME: Final = iam_kind(40, "user-name", (_USER,), str, latest_or_present, repeat_rule=always)
 """The name that was requested for an IAM user (`rucket.state.users.user_names`)."""
 
 USER_BOUNDARY: Final = iam_kind(41, "user-boundary", (_USER,), str, latest_or_present)
-USER_TAG: Final = iam_kind(42, "user-tag", (_USER, "tag_key"), Tag)
+USER_TAG: Final = iam_kind(42, "user-tag", (_USER, "tag_key"), Tag, repeat_rule=never)
 USER_ATTACHMENT: Final = iam_kind(43, "user-attachment", (_USER, "policy_id"), bool)
 """Attaches a customer managed policy to a user. Built-in policies use `ATTACHED_POLICY`."""
 

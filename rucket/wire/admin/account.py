@@ -6,6 +6,7 @@ information.
 
 from __future__ import annotations
 
+from functools import partial
 from typing import TYPE_CHECKING
 
 from starlette.routing import Route
@@ -34,6 +35,7 @@ from rucket.wire.admin.account_policies import AccountPolicies
 from rucket.wire.admin.documents import json_response
 from rucket.wire.admin.paging import page_query
 from rucket.wire.admin.required_actions import ACCOUNT_PATH
+from rucket.wire.admin.user_status import set_user_status
 from rucket.wire.http.timestamps import format_iso8601
 
 if TYPE_CHECKING:
@@ -58,6 +60,11 @@ class AccountApi:
             Route(f"{ACCOUNT_PATH}/buckets/{{name}}", self._bucket, methods=["GET"]),
             Route(f"{ACCOUNT_PATH}/features", self._features, methods=["GET"]),
             Route(f"{ACCOUNT_PATH}/users", self._users, methods=["GET"]),
+            Route(
+                f"{ACCOUNT_PATH}/users/{{name}}",
+                partial(set_user_status, self._context),
+                methods=["PATCH"],
+            ),
             Route(f"{ACCOUNT_PATH}/policy/check", policies.check, methods=["POST"]),
             Route(f"{ACCOUNT_PATH}/policy/simulate", policies.simulate, methods=["POST"]),
         ]

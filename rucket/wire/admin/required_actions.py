@@ -90,6 +90,7 @@ _ACCOUNT_TABLE: Final = """
     GET     /_admin/v1/account/buckets/{name}/history             s3:ListBucket
     GET     /_admin/v1/account/features                           none
     GET     /_admin/v1/account/users                              iam:ListUsers
+    PATCH   /_admin/v1/account/users/{name}                       iam:UpdateAccessKey
     POST    /_admin/v1/account/policy/check                       none
     POST    /_admin/v1/account/policy/simulate                    s3:GetBucketPolicy
 """

@@ -12,6 +12,7 @@ import msgspec
 from rucket.model.errors import AccessDenied, InvalidArgument
 from rucket.service.identity import service_keys
 from rucket.service.identity.principals import resolve_user
+from rucket.service.identity.service_key_changes import change_service_key
 from rucket.service.identity.service_key_permissions import authorize_key_action, user_id_of
 from rucket.service.identity.service_keys import KeyProperties
 from rucket.service.identity.user_administration import new_access_key
@@ -179,7 +180,8 @@ async def _update(call: AdminCall) -> None:
     )
     secret = payload.new_secret_key or None
     if properties.specified_fields() or secret:
-        await service_keys.update_service_key(call.context, key, properties, secret)
+        access = access_of(call.request, "admin:UpdateServiceKey")
+        await change_service_key(call.context, access, key, properties, secret)
 
 
 async def _delete(call: AdminCall) -> None:

@@ -60,7 +60,7 @@ def _has_inactive_key(user: Subject) -> bool:
 
 def _describe(call: AdminCall, user: Subject) -> dict[str, object]:
     user_info: dict[str, object] = {
-        "status": "disabled" if user.user.is_disabled or _has_inactive_key(user) else "enabled",
+        "status": "disabled" if user.user.is_disabled else "enabled",
         "updatedAt": date_of(user.user.created_hlc),
     }
     if (policies := policy_names_of(call, user)) and call.is_allowed(
@@ -95,7 +95,7 @@ async def _add(call: AdminCall) -> None:
     users.reject_case_conflict(USER, name, user.name)
     if any(key.access_key_id == name for key in iam.access_keys_of(call.context, user.user)):
         call.authorize("DeleteAccessKey", user)
-    changes_status = is_enabled == (user.user.is_disabled or _has_inactive_key(user))
+    changes_status = not is_enabled or user.user.is_disabled or _has_inactive_key(user)
     if changes_status:
         call.authorize("UpdateAccessKey", user)
         call.authorize_admin(SET_USER_STATUS)

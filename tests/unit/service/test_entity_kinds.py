@@ -20,7 +20,7 @@ from rucket.service.identity.key_wrapping import wrap_key
 from rucket.service.identity.users import find_requester
 from rucket.state.commands import MergeEntities, PutEntities
 from rucket.state.entities import ENTITY, EntityKind, entity_row_key, find_entity, latest_or_deleted
-from rucket.state.entity_kinds import KINDS
+from rucket.state.entity_kinds import KINDS, without_repeated_grants
 from rucket.state.iam.kinds import (
     DEFAULT_VERSION,
     POLICY_VERSION,
@@ -102,6 +102,7 @@ SAMPLES: dict[tuple[int, str], Any] = {
     (75, "service-key-description"): "Nightly backups",
     (76, "service-key-owner"): True,
     (77, "access-key-use"): KeyUse("i", 7, "s3"),
+    (78, "service-key-disabled-by"): True,
     (95, "group-disabled"): True,
     (999, "membership"): Membership("admin"),
 }
@@ -278,3 +279,21 @@ async def test_an_entity_from_the_future_has_to_wait(sites: Sites) -> None:
     outcome = await site.commit(MergeEntities, (Entity(NEW_KIND.key("group"), None, 2**62),))
 
     assert isinstance(outcome, Conflicted)
+
+
+REWRITTEN = {
+    *("user-disabled", "user-inactive-key", "group-disabled", "session-revocation"),
+    *("service-key-disabled", "service-key-disabled-by", "user-inline-policy", "iam-inline-policy"),
+    *("iam-record", "iam-deleted", "iam-name", "user-name"),
+}
+"""The kinds whose sample allows nothing, or whose writes must always pass a precondition."""
+
+
+@each_kind
+@with_sites
+async def test_only_a_restriction_is_written_again(sites: Sites, kind: EntityKind[Any]) -> None:
+    site = await sites.add("eu")
+    key = await _write_sample(site, kind)
+    write = kind.write(key.owner, _sample(kind), key.name)
+
+    assert bool(without_repeated_grants(site.index, [write])) == (kind.name in REWRITTEN)

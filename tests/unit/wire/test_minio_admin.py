@@ -399,3 +399,25 @@ def test_the_audit_log_names_the_user_and_omits_the_secret() -> None:
         assert _SECRET not in json.dumps([record, changes])
 
     asyncio.run(scenario())
+
+
+def test_a_user_is_shown_as_disabled_only_if_no_key_works(store: Store) -> None:
+    _user(store, "ada", "readonly")
+    service = _service_account(store, "ada")
+    store.root.do("UpdateAccessKey", UserName="ada", AccessKeyId="ada", Status="Inactive")
+    assert _call(store.root, "GET user-info?accessKey=ada")["status"] == "enabled"
+    assert service.get() == "ok"
+
+    _call(store.root, "PUT add-user?accessKey=ada", {"secretKey": _SECRET, "status": "disabled"})
+
+    assert _call(store.root, "GET user-info?accessKey=ada")["status"] == "disabled"
+    assert service.get() == "InvalidAccessKeyId"
+
+
+def test_an_owner_cannot_enable_a_service_account_that_root_disabled(store: Store) -> None:
+    ada = _user(store, "ada", "readonly")
+    _service_account(store, "ada")
+    update = "POST update-service-account?accessKey=service"
+
+    assert _call(store.root, update, {"newStatus": "off"}) == "ok"
+    assert _call(ada, update, {"newStatus": "on"}) == "AccessDenied"

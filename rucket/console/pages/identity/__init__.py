@@ -53,6 +53,7 @@ SECTION: Final = Section(
     routes=[
         *_shared_routes(),
         post(USER.path, holders.create_user),
+        post(f"{USER.path}/status", holders.set_user_status),
         post(f"{USER.path}/key", access_keys.create_key),
         post(f"{USER.path}/key/status", access_keys.set_key_status),
         post(f"{USER.path}/key/delete", access_keys.delete_key),

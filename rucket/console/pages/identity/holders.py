@@ -75,7 +75,7 @@ async def show_holder(kind: EntityKind, page: Page) -> Response:
 
 
 async def _is_user_disabled(page: Page, name: str) -> bool:
-    """Returns whether the user was disabled with MinIO's ``mc``. IAM does not report this."""
+    """Returns whether the user is disabled. IAM does not report this."""
     # No valid name sorts between this marker and the user's own name.
     after = f"{name.lower()[:-1]}{chr(max(ord(name.lower()[-1]) - 1, 1))}~"
     query = {"after": after, "limit": 1}
@@ -109,6 +109,24 @@ async def create_user(page: Page) -> Response:
         except ApiError as error:
             toast = f"Created the user {name}, but not its access key. {error.message}"
     return page.redirect(USER.url(page, name), toast=toast)
+
+
+async def set_user_status(page: Page) -> Response:
+    """Disables or enables a user."""
+    name, is_disabled = entity_name(page), page.query.get("disabled") != "false"
+    if is_disabled and _is_signed_in_as(page, name):
+        raise FormError("You cannot disable the user that you are signed in as.")
+    if "/" in name:
+        raise FormError("The URL is invalid. Return to the list of users and try again.")
+    await page.api.admin(
+        "PATCH", f"/_admin/v1/account/users/{name}", json={"disabled": is_disabled}
+    )
+    toast = f"{'Disabled' if is_disabled else 'Enabled'} the user {name}."
+    return page.redirect(USER.url(page, name), toast=toast)
+
+
+def _is_signed_in_as(page: Page, name: str) -> bool:
+    return page.user.arn.lower().endswith(f"/{name.lower()}") and ":user/" in page.user.arn
 
 
 async def create_group(page: Page) -> Response:
@@ -165,11 +183,7 @@ async def delete_holder(kind: EntityKind, page: Page) -> Response:
     requester is not allowed to delete the entity.
     """
     name = entity_name(page)
-    if (
-        kind is USER
-        and page.user.arn.lower().endswith(f"/{name.lower()}")
-        and ":user/" in page.user.arn
-    ):
+    if kind is USER and _is_signed_in_as(page, name):
         raise FormError("You cannot delete the user that you are signed in as.")
     try:
         await page.api.iam(f"Delete{kind.title}", **kind.selector(name))

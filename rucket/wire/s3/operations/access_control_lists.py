@@ -12,6 +12,7 @@ from rucket.model.errors import InvalidRequest
 from rucket.service.authorization.access_control_list import stored_acl
 from rucket.service.s3 import buckets
 from rucket.service.s3.new_objects import make_acl
+from rucket.service.s3.repeated_grants import grants_to_others
 from rucket.service.s3.versions import change_object
 from rucket.state.commands import ObjectChanges
 from rucket.wire.s3.objects.object_request import (
@@ -62,7 +63,9 @@ async def put_object_acl(request: S3Request, context: ServiceContext) -> S3Respo
     metadata, bucket = accessible_version(request, context, "PutObjectAcl")
     requested = await _requested_acl(request, context, metadata.owner_id)
     acl = make_acl(bucket, metadata.owner_id, requested)
-    if acl is not None:
+    # A single region has nothing to undo, and its clients expect an event for every request.
+    is_repeated = bool(context.settings.other_regions) and acl == metadata.acl
+    if acl is not None and not (is_repeated and grants_to_others(acl, metadata.owner_id)):
         changes = ObjectChanges(acl=acl)
         await change_object(context, bucket, key_of(request), requested_version(request), changes)
     return S3Response()

@@ -8,7 +8,7 @@ from dataclasses import dataclass, field, replace
 from datetime import datetime
 from functools import cache
 from typing import TYPE_CHECKING, Any
-from urllib.parse import urlencode
+from urllib.parse import urlencode, urlsplit
 
 import jwt
 from cryptography.hazmat.primitives.asymmetric import ec, rsa
@@ -143,6 +143,12 @@ class Caller:
 
     def put(self, key: str = "a/1") -> str:
         return self.request("PUT", f"/data/{key}", b"x").code
+
+    def share(self, key: str = "a/1") -> str:
+        """Returns the path and the query of a new share link."""
+        response = self.request("POST", f"/data/{key}?x-rucket-share").answer
+        url = urlsplit(json.loads(response.body)["url"])
+        return f"{url.path}?{url.query}"
 
     @property
     def lifetime_s(self) -> int:

@@ -3,7 +3,7 @@
 import json
 import random
 from dataclasses import replace
-from unittest.mock import Mock
+from types import SimpleNamespace
 from urllib.parse import quote
 from xml.sax.saxutils import escape
 
@@ -29,20 +29,33 @@ PIECES = [*'a/%?+<&"\\\0\n\r\x1c\x7f\x85\xff\u2028\u2029\uffff\U0001f600', "\ud8
 
 
 class AuditLog:
-    """Turns on the audit log of a store."""
+    """Turns on the audit log of a store, and acts as its sink, metrics and request observer."""
 
     def __init__(self, store):
-        self.store, self.metrics, self.observer, self.batches = store, Mock(), Mock(), []
+        self.store, self.batches, self.served, self.errors = store, [], [], []
+        self.dropped_count = 0
         node = store.node
         commits = AuditedCommits(node.commits, node.index, ("file",))
         store.gateway = gateway = replace(store.gateway, commits=commits)
-        self.queue = RequestQueue(self, self.metrics, node.tasks, 1 << 24)
-        self.delivery = AuditDelivery(gateway, "file", self, self.metrics, node.tasks)
+        self.queue = RequestQueue(self, self, node.tasks, 1 << 24)
+        self.delivery = AuditDelivery(gateway, "file", self, self, node.tasks)
         audit = request_audit.RequestAudit(gateway, [self.queue], "all")
-        store.application = make_app(gateway, self.observer, audit=audit)
+        store.application = make_app(gateway, self, audit=audit)
 
     def write(self, lines, **_):
         self.batches.append(b"".join(lines))
+
+    def delivered(self, *_):
+        pass
+
+    def dropped(self, count):
+        self.dropped_count += count
+
+    def finished(self, report):
+        self.served.append(report.request_id)
+
+    def crashed(self, _request_id, operation, error):
+        self.errors.append((operation, error))
 
     def records(self, kind="request"):
         self.store.runner.run(self.queue.flush())
@@ -110,9 +123,8 @@ def test_every_request_is_recorded_whatever_text_it_contains(store, log, monkeyp
     for text in [*PIECES, *(_text(generator) for _ in range(15))]:
         _send_everywhere(store, text)
 
-    served = [call.args[0].request_id for call in log.observer.finished.call_args_list]
-    assert [each["id"] for each in log.records()] == served
-    assert log.observer.crashed.call_args_list == []
+    assert [each["id"] for each in log.records()] == log.served
+    assert log.errors == []
 
 
 def test_new_policies_must_be_valid_unicode(store):
@@ -129,12 +141,11 @@ def test_new_policies_must_be_valid_unicode(store):
 
 
 def test_a_record_that_fails_is_counted_and_the_request_is_still_logged(store, log, monkeypatch):
-    monkeypatch.setattr(request_audit, "encode_line", Mock(side_effect=ValueError))
+    monkeypatch.setattr(request_audit, "encode_line", lambda _: 1 / 0)
 
     assert store.root.get() == "ok"
 
-    log.metrics.dropped.assert_called_once_with(1)
-    log.observer.finished.assert_called_once()
+    assert (log.dropped_count, len(log.served)) == (1, 1)
 
 
 def test_large_records_are_delivered_in_small_batches(store, log):
@@ -187,8 +198,9 @@ def test_a_download_through_a_share_link_is_marked(store, log):
 def test_notifications_name_the_person_who_signed_in(store):
     person = store.sign_in(store.id_token(sub="42", preferred_username="ada"))
     found = resolve_credentials(store.gateway, person.key, person.token, store.node.clock.now_ms)
+    request = SimpleNamespace(requester=found.requester, remote="", request_id="")
 
-    assert origin_of(Mock(requester=found.requester, remote=""), "PutObject").user_name == "ada"
+    assert origin_of(request, "PutObject").user_name == "ada"
 
 
 def test_the_servers_own_changes_are_recorded_without_its_housekeeping(store, log):

@@ -1,0 +1,51 @@
+"""Recognizes requests that repeat a grant on a bucket or an object.
+
+Such a request is not committed, because its new timestamp would undo a revocation that has not yet
+arrived from another region. `EntityKind.repeat_rule` is the equivalent for identities.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+import msgspec
+
+from rucket.model.configurations import (
+    ACL,
+    OWNERSHIP,
+    POLICY,
+    PUBLIC_ACCESS_BLOCK,
+    PublicAccessBlock,
+    find_configuration,
+)
+from rucket.service.authorization.access_control_list import stored_acl
+from rucket.service.authorization.decision import OWNER_ENFORCED, object_ownership
+from rucket.state.entities import is_denial
+from rucket.state.rows import find_bucket
+
+if TYPE_CHECKING:
+    from rucket.ports.index import Snapshot
+    from rucket.state.commands import PutBucketConfiguration
+
+
+def is_repeated_grant(snapshot: Snapshot, command: PutBucketConfiguration) -> bool:
+    """Returns whether a command repeats an access setting that could replace a stricter one."""
+    name, document = command.configuration, command.document
+    bucket = find_bucket(snapshot, command.bucket_name)
+    if bucket is None or bucket.bucket_id != command.bucket_id:
+        return False
+    if bucket.configurations.get(name) != document:
+        return False
+    if name == POLICY:
+        return not is_denial(document)
+    if name == ACL:
+        return grants_to_others(document, bucket.owner_id)
+    if name == PUBLIC_ACCESS_BLOCK:
+        block = find_configuration(bucket, name, PublicAccessBlock)
+        return block is None or not all(msgspec.structs.astuple(block))
+    return name == OWNERSHIP and object_ownership(bucket) != OWNER_ENFORCED
+
+
+def grants_to_others(acl: bytes | None, owner_id: str) -> bool:
+    """Returns whether a stored ACL has a grant for anyone but the owner."""
+    return any(grant.grantee_id != owner_id for grant in stored_acl(acl, owner_id).grants)

@@ -1,0 +1,122 @@
+"""Disabling a user or a key, or revoking a person's sessions, really ends the access."""
+
+import json
+
+import pytest
+
+from tests.unit.service.sessions.store import ISSUER, Caller, policy, reading
+
+KEYS = "/_admin/v1/service-keys"
+
+
+def _allow(*actions):
+    return policy({"Action": actions, "Resource": "*"})
+
+
+def _patch(caller, path, **fields):
+    return caller.request("PATCH", path, json.dumps(fields).encode()).answer.status
+
+
+def _set_status(caller, name, **fields):
+    return _patch(caller, f"/_admin/v1/account/users/{name}", **fields)
+
+
+def _service_key(owner, **fields):
+    created = json.loads(owner.request("POST", KEYS, json.dumps(fields).encode()).answer.body)
+    return Caller(owner.store, created["access_key_id"], created["secret_access_key"])
+
+
+def test_disabling_a_user_ends_all_credentials_and_enabling_restores_only_the_keys(store):
+    user, other = (store.user(name, _allow("*")) for name in ("clerk", "other"))
+    key, link, role = _service_key(user), user.share(), store.role("reader", reading(""))
+    callers = user, key, key.session(), user.session("GetSignInToken"), user.session(RoleArn=role)
+
+    def working():
+        codes = [*(each.get() for each in callers), store.nobody.request("GET", link).code]
+        return [code == "ok" for code in codes]
+
+    assert all(working())
+    assert _set_status(store.root, "Clerk", disabled=True) == 200
+    assert not any(working())
+    assert other.get() == "ok"
+    assert _set_status(store.root, "clerk", disabled=False) == 200
+    assert working() == [True, True, False, False, False, False]
+
+
+def test_a_tenants_user_is_disabled_by_the_tenant_or_by_an_administrator(store):
+    clerk = store.user("clerk", _allow("iam:UpdateAccessKey"), store.alice)
+    account = {"account_id": clerk.do("GetCallerIdentity")["Account"]}
+    manager = store.user("manager", _allow("*", "admin:SetUserStatus"))
+
+    for caller in (store.nobody, store.bob, clerk, manager):
+        assert _set_status(caller, "clerk", disabled=True, **account) == 403
+    for caller in (store.alice, store.user("operator", _allow("admin:UpdateUser"))):
+        assert _set_status(caller, "missing", disabled=True, **account) == 404
+        for is_disabled in (True, False):
+            assert _set_status(caller, "clerk", disabled=is_disabled, **account) == 200
+            assert (clerk.call("GetCallerIdentity").code != "ok") == is_disabled
+
+
+def test_enabling_an_administrator_needs_the_right_to_grant_admin_actions(store):
+    store.user("boss", _allow("admin:*"))
+    manager = store.user("manager", _allow("iam:*", "admin:SetUserStatus"))
+
+    assert _set_status(store.user("clerk", _allow("*")), "boss", disabled=True) == 403
+    assert _set_status(manager, "boss", disabled=True) == 200
+    assert _set_status(manager, "boss", disabled=False) == 403
+
+
+def test_owners_enable_only_the_keys_that_nobody_else_disabled(store):
+    for owner in (store.alice, store.user("clerk", _allow("*", "admin:*ServiceKey"))):
+        path = f"{KEYS}/{_service_key(owner, disabled=True).key}"
+        for caller, is_disabled, status in (
+            (owner, False, 200),
+            (owner, True, 200),
+            (store.root, True, 200),
+            (owner, False, 403),
+            (owner, True, 200),
+            (owner, False, 403),
+            (store.root, False, 200),
+            (owner, True, 200),
+            (owner, True, 200),
+            (owner, False, 200),
+        ):
+            assert _patch(caller, path, disabled=is_disabled) == status
+
+
+def test_an_owner_who_may_not_create_keys_cannot_widen_a_key(store):
+    denial = policy({"Effect": "Deny", "Action": "admin:CreateServiceKey", "Resource": "*"})
+    owner = store.user("clerk", denial)
+    limits = {"policy": json.loads(reading("a/")), "expiration": "2100-01-01T00:00:00Z"}
+    key = _service_key(store.root, user=f"{store.account}/clerk", **limits)
+
+    for change, status in (
+        ({"policy": None}, 403),
+        ({"policy": json.loads(reading(""))}, 403),
+        ({"expiration": None}, 403),
+        ({"expiration": "2101-01-01T00:00:00Z"}, 403),
+        ({"name": "renamed", **limits}, 200),
+        ({"expiration": "2099-01-01T00:00:00Z", "disabled": True}, 200),
+        ({"disabled": False}, 403),
+    ):
+        assert _patch(owner, f"{KEYS}/{key.key}", **change) == status, change
+
+
+@pytest.mark.parametrize("subject", ["42", "Zoë A", "zoe@example.com"])
+def test_sessions_are_revoked_by_subject_user_name_or_email(store, subject):
+    token = store.id_token(sub="42", preferred_username="Zoë A", email="zoe@example.com")
+    person, other = store.sign_in(token), store.sign_in(store.id_token())
+
+    assert store.revoke(issuer=ISSUER, subject=subject) == 200
+
+    assert [person.get(), other.get(), store.sign_in(token).get()] == ["InvalidToken", "ok", "ok"]
+
+
+def test_denying_the_sign_in_action_blocks_single_sign_on_only_for_the_console(store):
+    store.group(
+        "banned", policy({"Effect": "Deny", "Action": "sts:GetSignInToken", "Resource": "*"})
+    )
+    token = store.id_token(groups=["banned"])
+
+    assert store.exchange(token, SignIn="true") == "AccessDenied"
+    assert store.exchange(token) == store.exchange(store.id_token(), SignIn="true") == "ok"

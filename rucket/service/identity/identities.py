@@ -4,7 +4,7 @@ Regions replicate records independently, so a referenced record may be missing. 
 never results in additional permissions:
 
 - A group or policy that has not arrived yet denies everything until it arrives.
-- A group or policy that another region has deleted keeps only its Deny statements.
+- A deleted group or policy keeps only its Deny statements.
 - A permissions boundary that is missing for either reason denies everything.
 """
 

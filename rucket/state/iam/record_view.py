@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
+from rucket.state.cluster_version import cluster_version
 from rucket.state.entities import put_entity
 from rucket.state.iam.indexing import index_record, owner_problems, purge_record
-from rucket.state.iam.kinds import DELETED, RECORD, RECORD_KINDS
+from rucket.state.iam.kinds import DELETED, RECORD, RECORD_KINDS, RecordType
 from rucket.state.iam.preconditions import check_record_writes, rejection_of
 
 if TYPE_CHECKING:
@@ -15,6 +16,8 @@ if TYPE_CHECKING:
     from rucket.model.entities import Entity, EntityWrite
     from rucket.ports.index import Snapshot, Transaction
     from rucket.state.outcomes import Rejected
+
+_DELETION_MARKERS_VERSION: Final = 6
 
 
 class RecordView:
@@ -29,7 +32,11 @@ class RecordView:
         record_id = entities[0].key.owner
         for entity in entities:
             put_entity(transaction, entity)
-        if not region and DELETED.get(transaction, record_id):
+        if (
+            not region
+            and DELETED.get(transaction, record_id)
+            and _may_purge(transaction, record_id)
+        ):
             purge_record(record_id, transaction)
         else:
             index_record(record_id, transaction)
@@ -45,3 +52,17 @@ class RecordView:
         """See `View.problems`."""
         is_record = entity.key.kind == RECORD.number
         return owner_problems(snapshot, entity.key.owner) if is_record else []
+
+
+def _may_purge(snapshot: Snapshot, record_id: str) -> bool:
+    """Returns whether a deleted record can be removed from a store that has no other regions.
+
+    Sessions refer to groups and policies by ID. An unknown ID denies everything, so a deleted group
+    or policy must keep its deletion marker.
+    """
+    record = RECORD.get(snapshot, record_id)
+    return (
+        record is None
+        or record.type not in (RecordType.GROUP, RecordType.POLICY)
+        or cluster_version(snapshot) < _DELETION_MARKERS_VERSION
+    )

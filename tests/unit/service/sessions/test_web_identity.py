@@ -255,3 +255,19 @@ def test_a_hanging_issuer_costs_one_fetch_and_a_bounded_wait(store: Store) -> No
     store.keys.hangs_until.set()
     store.runner.run(asyncio.sleep(0))
     assert store.exchange(store.id_token()) == "ok"
+
+
+def test_deleting_a_group_or_policy_leaves_the_other_permissions(store: Store) -> None:
+    store.group("analysts", reading("a/"))
+    store.root.do("CreateGroup", GroupName="unused")
+    arn = store.root.do("CreatePolicy", PolicyName="more", PolicyDocument=reading("b/"))["Arn"]
+    token = store.id_token(groups=["analysts", "unused"], policy="more")
+    session = store.sign_in(token)
+    narrowed = store.sign_in(token, **{"PolicyArns.member.1.arn": arn})
+    assert [session.get("b/1"), narrowed.get("b/1")] == ["ok", "ok"]
+
+    store.root.do("DeleteGroup", GroupName="unused")
+    store.root.do("DeletePolicy", PolicyArn=arn)
+
+    assert [session.get("a/1"), session.get("b/1")] == ["ok", DENIED]
+    assert [narrowed.get("a/1"), narrowed.get("b/1")] == [DENIED, DENIED]

@@ -257,8 +257,7 @@ class _S3Application:
             if exchange.raw_path.startswith(_SERVICE_KEYS_PATH):
                 await await_startup_version(self._context)
             return await self._serve_admin_api(exchange, target)
-        is_form = target.bucket is None and exchange.method == "POST"
-        if is_form and (not exchange.raw_query or b"&Action=" in b"&" + exchange.raw_query):
+        if target.bucket is None and _is_for_iam(exchange):
             await await_startup_version(self._context)
             return await self._serve_iam_api(exchange, target)
         return await self._serve_s3_operation(exchange, target)
@@ -281,7 +280,7 @@ class _S3Application:
         if exchange.raw_path == admin.CLUSTER_STATUS_PATH:
             return True
         if exchange.headers.get(_CONSISTENCY) == "local":
-            return self._context.settings.offers_local_reads
+            return self._context.settings.offers_local_reads and not _is_for_iam(exchange)
         if not bucket_name or not self._context.peer_regions:
             return False
         bucket = self._context.index.read(lambda snapshot: find_bucket(snapshot, bucket_name))
@@ -519,6 +518,8 @@ class _S3Application:
         document = await read_small_body(body, iam.BODY_SIZE_BYTES_MAX)
         exchange.form = form = iam.read_form(document, exchange.raw_query)
         exchange.operation = iam.operation_of(form)
+        if exchange.method == "GET" and exchange.operation in iam.IAM_OPERATIONS:
+            raise MethodNotAllowed  # The query repeats Action with different values.
         reject_unsupported_action(form.get("Action", ""))
         headers = exchange.headers
         signed = SignedRequest(exchange.method, exchange.raw_path, exchange.raw_query, headers)
@@ -555,3 +556,10 @@ class _S3Application:
         resource = unquote(exchange.raw_path.decode("latin-1"), errors="replace")
         document = render(error, resource, exchange.request_id, self._host_id)
         return S3Response(status=status, headers=headers, body=document)
+
+
+def _is_for_iam(exchange: Exchange) -> bool:
+    """Returns whether the method and the query have the form of an IAM or STS request."""
+    if exchange.method == "POST":
+        return not exchange.raw_query or b"&Action=" in b"&" + exchange.raw_query
+    return exchange.method == "GET" and iam.is_sts_query(exchange.raw_query)

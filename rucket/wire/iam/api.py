@@ -87,6 +87,12 @@ IAM_OPERATIONS: Final = {name for name, each in _OPERATIONS.items() if each.name
 """The operations that do not belong to STS."""
 
 
+def is_sts_query(raw_query: bytes) -> bool:
+    """Returns whether a query string names an STS operation. Some clients call STS with GET."""
+    action = (b"&" + raw_query).partition(b"&Action=")[2].partition(b"&")[0].decode("latin-1")
+    return action in _OPERATIONS and action not in IAM_OPERATIONS
+
+
 def operation_of(form: Mapping[str, str]) -> str:
     """Returns the name in `OPERATIONS` that identifies a request in logs and metrics."""
     action = form.get("Action", "")
@@ -169,7 +175,9 @@ def error_response(error: S3Error, request_id: str, operation_name: str = "") ->
 
 def _document(status: int, name: str, namespace: str, *parts: str) -> S3Response:
     body = f'<{name} xmlns="{namespace}">{"".join(parts)}</{name}>'.encode()
-    return S3Response(status=status, headers=[("content-type", "text/xml")], body=body)
+    # A cache could otherwise store the credentials in the response to a GET request.
+    headers = [("content-type", "text/xml"), ("cache-control", "no-store")]
+    return S3Response(status=status, headers=headers, body=body)
 
 
 def _element(name: str, value: Value) -> str:

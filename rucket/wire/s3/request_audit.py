@@ -96,7 +96,7 @@ class RequestAudit:
     def _is_recorded(self, exchange: Exchange) -> bool:
         if self._scope == "none" or exchange.operation == "Health":
             return False
-        is_read = exchange.method in {"GET", "HEAD"}
+        is_read = exchange.method in {"GET", "HEAD"} and not exchange.form
         return self._scope == "all" or not is_read or exchange.status == HTTPStatus.FORBIDDEN
 
 

@@ -271,3 +271,16 @@ def test_deleting_a_group_or_policy_leaves_the_other_permissions(store: Store) -
 
     assert [session.get("a/1"), session.get("b/1")] == ["ok", DENIED]
     assert [narrowed.get("a/1"), narrowed.get("b/1")] == [DENIED, DENIED]
+
+
+def test_sts_accepts_get_requests_but_iam_does_not(store: Store) -> None:
+    target = f"/?Action=AssumeRoleWithWebIdentity&WebIdentityToken={store.id_token()}"
+
+    result = store.nobody.request("GET", target)
+
+    assert result["SessionToken"]
+    assert result.answer.headers["cache-control"] == "no-store"
+    identity = store.root.request("GET", "/?Action=GetCallerIdentity", service="sts")
+    assert identity["Account"] == store.account
+    for query in ("Action=CreateUser", "Action=GetCallerIdentity&Action=CreateUser"):
+        assert store.root.request("GET", f"/?{query}&UserName=x", service="sts").code != "ok"

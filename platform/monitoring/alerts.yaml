@@ -408,6 +408,16 @@ groups:
           description: The oldest line has been queued for {{ $value | humanizeDuration }}. Check the server log for the cause.
           runbook: docs/operations/troubleshooting.md#alerts
 
+  - name: rucket-roles
+    rules:
+      - alert: RucketRoleTrustsAnyRepository
+        expr: max by (region, arn) (rucket_role_trusts_any_repository) > 0
+        labels: {severity: critical}
+        annotations:
+          summary: Role {{ $labels.arn }} in region {{ $labels.region }} trusts other people's repositories
+          description: The trust policy allows GitHub Actions or GitLab.com without naming an owner.
+          runbook: docs/operations/single-sign-on.md#public-ci-services
+
   - name: rucket-quotas
     rules:
       - alert: RucketBucketQuotaNearlyReached

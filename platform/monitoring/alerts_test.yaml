@@ -234,6 +234,18 @@ tests:
       - expr: count by (alertname) (ALERTS{alertstate="firing", alertname=~".*Quota.*"})
         eval_time: 50m
         exp_samples: []
+  - name: "A role trusts any repository until its policy is corrected"
+    interval: 1m
+    input_series:
+      - {series: 'rucket_role_trusts_any_repository{region="eu", node="a", arn="ci"}', values: "1x10 stale"}
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing", alertname=~"RucketRole.*"})
+        eval_time: 5m
+        exp_samples:
+          - {labels: '{alertname="RucketRoleTrustsAnyRepository"}', value: 1}
+      - expr: count by (alertname) (ALERTS{alertstate="firing", alertname=~"RucketRole.*"})
+        eval_time: 20m
+        exp_samples: []
   - name: "A notification target is down for half an hour and loses events"
     interval: 1m
     input_series:

@@ -430,6 +430,14 @@ RULES: Final = (
         "the target.",
     ),
     Rule(
+        "RucketRoleTrustsAnyRepository",
+        _CRITICAL,
+        0,
+        above("rucket_role_trusts_any_repository", 0),
+        "Role {arn} trusts other people's repositories",
+        "The trust policy allows GitHub Actions or GitLab.com without naming an owner.",
+    ),
+    Rule(
         "RucketAuditRecordsDropped",
         _CRITICAL,
         0,

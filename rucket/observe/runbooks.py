@@ -285,6 +285,12 @@ RUNBOOKS: Final = {
         "Find the names of the bucket and the notification target in the leader's log.",
         "Add the bucket's owner to the target's `users` setting, or remove the bucket's rule.",
     ),
+    "RucketRoleTrustsAnyRepository": _runbook(
+        "single-sign-on.md#public-ci-services",
+        "Add a condition on the token's subject that names your organization, with "
+        "`aws iam update-assume-role-policy`.",
+        "End the role's sessions with `rucket admin session revoke --role-arn ARN`.",
+    ),
     "RucketAuditRecordsDropped": _runbook(
         "audit-log.md#when-records-are-dropped-or-delayed", *_AUDIT_RECORDS_DROPPED
     ),

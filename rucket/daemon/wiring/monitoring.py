@@ -7,12 +7,14 @@ from typing import TYPE_CHECKING, Final
 
 from rucket.daemon.telemetry.monitor import Monitor
 from rucket.datadir.monitoring_files import MonitoringFiles
+from rucket.datadir.open_role_reader import OpenRoleReader
 from rucket.datadir.quota_reader import QuotaReader
 from rucket.datadir.usage_counter import UsageCounter
 from rucket.observe.metric_directory import DIRECTORY
 from rucket.observe.metrics import StoredMetrics
 from rucket.observe.metrics_server import process_metrics
 from rucket.observe.quota_metrics import QuotaMetrics
+from rucket.observe.role_metrics import RoleMetrics
 from rucket.runtime.asyncio_tasks import AsyncioTasks
 
 if TYPE_CHECKING:
@@ -33,6 +35,7 @@ def build_metric_sources(settings: Settings) -> list[Collector]:
     data_dir = settings.storage.data_dir
     return [
         process_metrics(data_dir / DIRECTORY),
+        RoleMetrics(OpenRoleReader(str(data_dir))),
         StoredMetrics(UsageCounter(str(data_dir))),
         QuotaMetrics(QuotaReader(str(data_dir))),
     ]

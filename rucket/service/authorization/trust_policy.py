@@ -37,6 +37,7 @@ from rucket.service.authorization.identity_policy import DOCUMENT_SIZE_BYTES_MAX
 from rucket.service.authorization.policy_conditions import ContextWithValues, lookup
 from rucket.service.authorization.principal_keys import claim_values
 from rucket.service.authorization.requester import principal_name
+from rucket.service.authorization.shared_issuers import find_unrestricted_issuer
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -70,7 +71,18 @@ def check_trust_policy(document: bytes) -> BucketPolicy:
         for condition in statement.conditions:
             if not is_identity_policy_key(condition.key):
                 raise MalformedPolicy(f"Policy has an invalid condition key: {condition.key}")
+    if issuer := find_unrestricted_issuer(policy):
+        raise MalformedPolicy(
+            f"The trust policy admits tokens that anyone can get from {issuer.host}. In each Allow "
+            f"statement for this provider, test {issuer.host}:sub with StringEquals or StringLike. "
+            f"Name the owner before any wildcard, as in {issuer.example_subject}"
+        )
     return policy
+
+
+def trusts_any_repository(document: bytes) -> bool:
+    """Returns whether a stored trust policy admits other customers of a public CI service."""
+    return find_unrestricted_issuer(_read(document)) is not None
 
 
 def decide_assume_role(access: Access, role_arn: str, trust_document: bytes) -> Decision:

@@ -68,6 +68,7 @@ _CASES: dict[str, list[tuple[str, float, float]]] = {
     "NotificationsLost": [("notification_last_loss_timestamp_seconds", _NOW_S - 3600, _NOW_S)],
     "NotificationsDelayed": [("notification_oldest_event_age_seconds", 300, 301)],
     "NotificationsRefused": [("notification_refused_total", 0, 1)],
+    "RoleTrustsAnyRepository": [("role_trusts_any_repository", 0, 1)],
     "AuditRecordsDropped": [("audit_records_dropped_total", 0, 1)],
     "AuditChangesWait": [("audit_oldest_change_age_seconds", 600, 601)],
     "AccessLogLinesLost": [("access_log_lines_total outcome=dropped", 0, 1)],

@@ -1,9 +1,12 @@
 """A proxy on loopback that serves its tunnels itself, so it never connects to anything."""
 
+import socket
 import ssl
 import threading
 from contextlib import contextmanager, suppress
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+
+_TLS_HANDSHAKE = b"\x16"
 
 
 class _Handler(BaseHTTPRequestHandler):
@@ -14,7 +17,7 @@ class _Handler(BaseHTTPRequestHandler):
             if not self.server.response.startswith(b"HTTP/1.1 200"):
                 return
             tunnel = self.connection.dup()
-            if self.path.endswith(":443"):
+            if tunnel.recv(1, socket.MSG_PEEK) == _TLS_HANDSHAKE:
                 tunnel = self.server.tls.wrap_socket(tunnel, server_side=True)
             with tunnel:
                 _Handler(tunnel, self.client_address, self.server)
@@ -32,7 +35,7 @@ class _Handler(BaseHTTPRequestHandler):
 
 @contextmanager
 def tunnel_proxy(certificate_directory):
-    """Runs the proxy. Tunnels to port 443 use `cert.pem` and `key.pem` from the directory."""
+    """Runs the proxy. TLS inside a tunnel uses `cert.pem` and `key.pem` from the directory."""
     with ThreadingHTTPServer(("127.0.0.1", 0), _Handler) as server:
         server.url = f"http://127.0.0.1:{server.server_port}"
         server.tunnels, server.requests = [], []

@@ -70,7 +70,7 @@ def login(
             metavar="SCOPES",
             help=(
                 "Space-separated OAuth scopes to request.  [default: openid, and also profile, "
-                "groups and offline_access if the issuer supports them]"
+                "email, groups and offline_access if the issuer supports them]"
             ),
         ),
     ] = None,

@@ -9,6 +9,7 @@ from __future__ import annotations
 import base64
 import json
 import re
+import secrets
 from datetime import datetime
 from functools import cached_property
 from html import unescape
@@ -20,6 +21,8 @@ from urllib.request import getproxies
 from rucket.cli.login_cache import TemporaryCredentials
 from rucket.config.endpoints import read_secret_file
 from rucket.model.errors import ConfigurationError, OperatingError
+from rucket.model.oauth import challenge_parameters, client_credentials
+from rucket.model.session_names import session_name_of
 from rucket.net.client_tls import create_client_context
 from rucket.net.issuer_client import IssuerClient, json_object
 from rucket.net.outbound_proxy import parse_proxy_variables
@@ -33,7 +36,7 @@ if TYPE_CHECKING:
 
 _TIMEOUT_S: Final = 30.0
 _DEVICE_GRANT: Final = "urn:ietf:params:oauth:grant-type:device_code"
-_OPTIONAL_SCOPES: Final = ("profile", "groups", "offline_access")
+_OPTIONAL_SCOPES: Final = ("profile", "email", "groups", "offline_access")
 _POLL_INTERVAL_S: Final = 5
 _DEVICE_WAIT_S_MAX: Final = 1800
 _RENEW_BEFORE_MS: Final = 20 * 60 * 1000
@@ -57,6 +60,7 @@ class LoginFlow:
         self._options = options
         self._clock = clock
         self._sleep = sleep
+        self._uses_basic = False
         tls = create_client_context()
         if options.ca_file:
             try:
@@ -75,7 +79,7 @@ class LoginFlow:
         supported = self._discovery.get("scopes_supported")
         offered = [each for each in _OPTIONAL_SCOPES if each in _as_list(supported)]
         scope = self._options.scope or " ".join(["openid", *offered])
-        device = self._post("device_authorization_endpoint", scope=scope)
+        device, proof = self._authorize_device(scope)
         device_code = _field(device, "device_code")
         url = device.get("verification_uri_complete") or device.get("verification_url")
         show_code(
@@ -86,15 +90,31 @@ class LoginFlow:
         while self._clock.monotonic_s() < deadline_s:
             self._sleep(interval_s)
             response = self._post(
-                "token_endpoint", grant_type=_DEVICE_GRANT, device_code=device_code
+                "token_endpoint", grant_type=_DEVICE_GRANT, device_code=device_code, **proof
             )
             if response.get("error") == "slow_down":
                 interval_s += _POLL_INTERVAL_S
+            elif proof and _refuses(response, "code_verifier"):
+                proof = {}
             elif response.get("error") != "authorization_pending":
                 return _tokens(response, "")
         raise IssuerError(
             "the sign-in code expired before it was confirmed. Run `rucket login` again"
         )
+
+    def _authorize_device(self, scope: str) -> tuple[dict[str, Any], dict[str, str]]:
+        """Returns the issuer's response, and the PKCE parameters for the token request.
+
+        Keycloak can require PKCE here, but RFC 8628 does not define it. An issuer may advertise
+        PKCE only for other flows, so a parameter that the issuer refuses is not sent again.
+        """
+        endpoint = "device_authorization_endpoint"
+        if "S256" in _as_list(self._discovery.get("code_challenge_methods_supported")):
+            verifier = secrets.token_urlsafe(32)
+            device = self._post(endpoint, scope=scope, **challenge_parameters(verifier))
+            if not _refuses(device, "code_challenge"):
+                return device, {"code_verifier": verifier}
+        return self._post(endpoint, scope=scope), {}
 
     def refresh(self, refresh_token: str) -> IssuerTokens:
         """Gets a new ID token without user interaction."""
@@ -107,7 +127,7 @@ class LoginFlow:
         """Invalidates a refresh token, if the issuer supports that."""
         if "revocation_endpoint" in self._discovery:
             url = self._client.endpoint(self._discovery, "revocation_endpoint")
-            status, _ = self._client.post(url, {**self._client_fields(), "token": refresh_token})
+            status, _ = self._post_as_client(url, {"token": refresh_token})
             if status != HTTPStatus.OK:
                 raise IssuerError(f"{url} responded with status {status}")
 
@@ -152,14 +172,25 @@ class LoginFlow:
 
     def _post(self, endpoint: str, **form: str) -> dict[str, Any]:
         url = self._client.endpoint(self._discovery, endpoint)
-        _, body = self._client.post(url, {**self._client_fields(), **form})
+        _, body = self._post_as_client(url, form)
         return json_object(body, url)
 
-    def _client_fields(self) -> dict[str, str]:
-        fields = {"client_id": self._options.client_id}
-        if file := self._options.client_secret_file:
-            fields["client_secret"] = read_secret_file(Path(file), "--client-secret-file", "secret")
-        return fields
+    def _post_as_client(self, url: str, form: dict[str, str]) -> tuple[int, bytes]:
+        """Sends the client secret in the body, as Dex requires, and falls back to a header."""
+        file = self._options.client_secret_file
+        secret = file and read_secret_file(Path(file), "--client-secret-file", "secret")
+        fields, authorization = client_credentials(
+            self._options.client_id, secret, uses_basic=self._uses_basic
+        )
+        status, body = self._client.post(url, fields | form, authorization)
+        if secret and not self._uses_basic and b'"invalid_client"' in body:
+            self._uses_basic = True
+            return self._post_as_client(url, form)
+        return status, body
+
+
+def _refuses(response: dict[str, Any], parameter: str) -> bool:
+    return parameter in str(response.get("error_description"))
 
 
 def _tokens(response: dict[str, Any], refresh_token: str) -> IssuerTokens:
@@ -193,13 +224,8 @@ def _printable(value: object) -> str:
 
 
 def _session_name(id_token: str) -> str:
-    """Returns the user's name, which is used as the session name in logs.
-
-    An empty result lets the server choose a name.
-    """
     try:
         claims = json.loads(base64.urlsafe_b64decode(id_token.split(".")[1] + "=="))
-        name = str(claims.get("preferred_username") or claims.get("email") or "")
-    except (IndexError, ValueError, AttributeError):
-        return ""
-    return name if re.fullmatch(r"[\w+=,.@-]{2,64}", name, re.ASCII) else ""
+    except (IndexError, ValueError):
+        claims = None  # The server explains what is wrong with the token.
+    return session_name_of(claims if isinstance(claims, dict) else {})

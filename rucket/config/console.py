@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 from pathlib import Path
-from typing import Final, Self
+from typing import Final, Literal, Self
 from urllib.parse import urlsplit
 
 from pydantic import Field, field_validator, model_validator
@@ -31,6 +31,8 @@ class ConsoleOidcSettings(Section):
         client_id: the console's client ID at the issuer. It must be one of the issuer's
             `audiences`.
         client_secret_file: file with the client secret. Leave unset for a public client.
+        client_auth_method: how the client secret is sent. ``auto`` uses Basic authentication if
+            the issuer supports it, and otherwise the request body.
         scopes: scopes to request. Add the scope that your issuer requires for the groups claim.
         role_arn: role that every user assumes. Leave empty to give users the groups and policies
             listed in their token's claims.
@@ -40,6 +42,7 @@ class ConsoleOidcSettings(Section):
     issuer: str = ""
     client_id: str = ""
     client_secret_file: Path | None = None
+    client_auth_method: Literal["auto", "client_secret_basic", "client_secret_post"] = "auto"
     scopes: tuple[str, ...] = ("openid", "profile", "email")
     role_arn: str = Field(default="", pattern=r"^(arn:aws:iam::[0-9]+:role/[!-~]+)?$")
     label: str = Field(default="single sign-on", min_length=1, max_length=64)
@@ -49,6 +52,8 @@ class ConsoleOidcSettings(Section):
         is_used = self.issuer or self.client_id or self.client_secret_file or self.role_arn
         if is_used and not (self.issuer and self.client_id):
             raise ValueError("single sign-on needs both issuer and client_id")
+        if self.client_auth_method != "auto" and self.client_secret_file is None:
+            raise ValueError("client_auth_method needs client_secret_file")
         if "openid" not in self.scopes:
             raise ValueError("scopes must include openid")
         return self

@@ -2,16 +2,18 @@
 
 from __future__ import annotations
 
+import re
 from pathlib import Path
-from typing import Final
+from typing import Final, Self
 
-from pydantic import Field, field_validator
+from pydantic import Field, field_validator, model_validator
 
 from rucket.config.endpoints import read_secret_file, read_server_url, read_url, tls_for
 from rucket.config.section import Section
 from rucket.net.issuer_client import HttpKeySource, IssuerClient, is_secure_url
 from rucket.ports.issuers import Issuer
 
+_GROUP_NAME: Final = re.compile(r"[\w+=,.@-]{1,128}", re.ASCII)
 _URL_ADVICE: Final = (
     "expected a URL such as https://login.example.com, without a user name. Plain HTTP is "
     "allowed only for an issuer on this machine, because anyone on the network could replace "
@@ -28,6 +30,9 @@ class IssuerSettings(Section):
         audiences: accepted values of the ``aud`` claim, such as the client ID of ``rucket login``.
         groups_claim: token claim that lists IAM groups. A session that does not assume a role gets
             the policies of these groups. Leave empty to ignore groups.
+        group_map: IAM groups for values of the groups claim, as in
+            ``{"Domain Users" = ["staff"]}``. A value without an entry selects the group of the same
+            name.
         policies_claim: token claim that lists managed policies. A session that does not assume a
             role gets these policies. Leave empty to ignore policies.
         account: user whose account contains the groups and policies that are listed in the claims.
@@ -44,6 +49,7 @@ class IssuerSettings(Section):
     url: str
     audiences: tuple[str, ...]
     groups_claim: str = ""
+    group_map: dict[str, tuple[str, ...]] = Field(default_factory=dict)
     policies_claim: str = ""
     account: str = Field(default="root", pattern=r"^[^/]+$")
     max_session_s: int = Field(default=12 * 3600, ge=900, le=12 * 3600)
@@ -75,6 +81,18 @@ class IssuerSettings(Section):
             raise ValueError("list at least one audience. An audience must not be an empty string")
         return audiences
 
+    @model_validator(mode="after")
+    def _check_group_map(self) -> Self:
+        if self.group_map and not self.groups_claim:
+            raise ValueError("group_map needs groups_claim")
+        for value, names in self.group_map.items():
+            if not all(map(_GROUP_NAME.fullmatch, names)):
+                raise ValueError(
+                    f"group_map maps {value!r} to an invalid IAM group name. Use 1 to 128 letters, "
+                    "digits and the symbols _+=,.@-"
+                )
+        return self
+
     def to_issuer(self, console_audience: str = "") -> Issuer:
         """Builds the issuer and a client for its public keys, without fetching the keys.
 
@@ -89,6 +107,7 @@ class IssuerSettings(Section):
             audiences=self.audiences,
             account=self.account,
             groups_claim=self.groups_claim,
+            group_map=self.group_map,
             policies_claim=self.policies_claim,
             max_session_s=self.max_session_s,
             timeout_s=self.timeout_s,

@@ -197,7 +197,7 @@ def _known_keys(model: type[BaseModel], prefix: str = "") -> Iterator[str]:
 
 
 _KNOWN_KEYS: Final = frozenset(_known_keys(Settings))
-_OPEN_TABLES: Final = frozenset({"cluster.levels", *DOCUMENT_KEYS})
+_OPEN_TABLES: Final = frozenset({"auth.issuers.group_map", "cluster.levels", *DOCUMENT_KEYS})
 """Tables with user-defined keys rather than fixed setting names.
 
 The settings models validate these keys.

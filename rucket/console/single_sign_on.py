@@ -9,7 +9,6 @@ Source: OpenID Connect Core 1.0, section 3.1, RFC 7636 (PKCE) and RFC 9207 (the 
 from __future__ import annotations
 
 import base64
-import hashlib
 import hmac
 import logging
 import re
@@ -23,6 +22,8 @@ from rucket.console.api import ApiError
 from rucket.console.sections import PageRoute
 from rucket.console.session import LIFETIME_S_MAX
 from rucket.console.sign_in import return_url, sign_in_form, start_session
+from rucket.model.oauth import challenge_parameters
+from rucket.model.session_names import session_name_of
 from rucket.ports.issuers import IssuerError
 
 if TYPE_CHECKING:
@@ -37,7 +38,6 @@ _CALLBACK_PATH: Final = "/sign-in/oidc/callback"
 _COOKIE: Final = "oidc"
 _ATTEMPT_LIFETIME_S: Final = 600
 _NAME_LENGTH_MAX: Final = 64
-_SESSION_NAME: Final = re.compile(r"[\w+=,.@-]{2,64}", re.ASCII)
 _DURATION_LIMIT: Final = re.compile(r"DurationSeconds exceeds .* which is ([0-9]+) seconds")
 
 _logger = logging.getLogger(__name__)
@@ -68,7 +68,6 @@ async def _begin(page: Page) -> Response:
     attempt = _Attempt(
         page.new_token(), page.new_token(), page.new_token() + page.new_token(), next_url
     )
-    challenge = base64.urlsafe_b64encode(hashlib.sha256(attempt.verifier.encode()).digest())
     query = {
         "response_type": "code",
         "client_id": client.client_id,
@@ -76,8 +75,7 @@ async def _begin(page: Page) -> Response:
         "scope": " ".join(client.scopes),
         "state": attempt.state,
         "nonce": attempt.nonce,
-        "code_challenge": challenge.rstrip(b"=").decode(),
-        "code_challenge_method": "S256",
+        **challenge_parameters(attempt.verifier),
     }
     separator = "&" if "?" in endpoint else "?"
     response = page.redirect(endpoint + separator + urlencode(query, quote_via=quote))
@@ -95,7 +93,8 @@ async def _finish(page: Page) -> Response:
         id_token = await _redeem(page, client, attempt)
         claims = _checked_claims(id_token, client, attempt)
         name = (claims.preferred_username or claims.email or claims.sub)[:_NAME_LENGTH_MAX]
-        result = await _assume_role(page, client, id_token, name)
+        session_name = session_name_of(msgspec.structs.asdict(claims))
+        result = await _assume_role(page, client, id_token, session_name)
         response = start_session(page, result, attempt.next_url, name)
     except IssuerError as error:
         response = _issuer_failed(page, attempt.next_url, error)
@@ -148,7 +147,7 @@ async def _assume_role(page: Page, client: SingleSignOn, id_token: str, name: st
                 SignIn="true",
                 WebIdentityToken=id_token,
                 RoleArn=client.role_arn or None,
-                RoleSessionName=name if _SESSION_NAME.fullmatch(name) else None,
+                RoleSessionName=name,
                 DurationSeconds=duration_s,
             )
         except ApiError as error:

@@ -92,7 +92,9 @@ def _single_sign_on(settings: Settings, clock: Clock) -> SingleSignOn | None:
     issuer = next(each for each in settings.auth.issuers if each.url == oidc.issuer)
     tls = tls_for(issuer.url, issuer.ca_file, "auth.issuers.ca_file:")
     client = IssuerClient(issuer.url, tls, issuer.timeout_s)
-    provider = AuthorizationCodeClient(client, clock, oidc.client_id, read_secret)
+    provider = AuthorizationCodeClient(
+        client, clock, oidc.client_id, read_secret, oidc.client_auth_method
+    )
     return SingleSignOn(
         provider, oidc.issuer, oidc.client_id, oidc.scopes, oidc.role_arn, oidc.label
     )

@@ -6,12 +6,11 @@ Source: OpenID Connect Core 1.0, section 3.1.3, and RFC 6749, section 2.3.1.
 from __future__ import annotations
 
 import asyncio
-import base64
 from concurrent.futures import ThreadPoolExecutor
 from typing import TYPE_CHECKING, Any, Final, TypeVar
-from urllib.parse import quote
 
 from rucket.model.errors import ConfigurationError
+from rucket.model.oauth import client_credentials
 from rucket.net.issuer_client import json_object
 from rucket.ports.issuers import IssuerError
 
@@ -33,11 +32,18 @@ class AuthorizationCodeClient:
 
     Args:
         read_secret: returns the client secret, or an empty string for a public client.
+        auth_method: the value of `console.oidc.client_auth_method`.
     """
 
     def __init__(
-        self, issuer: IssuerClient, clock: Clock, client_id: str, read_secret: Callable[[], str]
+        self,
+        issuer: IssuerClient,
+        clock: Clock,
+        client_id: str,
+        read_secret: Callable[[], str],
+        auth_method: str = "auto",
     ) -> None:
+        self._auth_method = auth_method
         self._issuer = issuer
         self._clock = clock
         self._client_id = client_id
@@ -79,16 +85,19 @@ class AuthorizationCodeClient:
             secret = self._read_secret()
         except ConfigurationError as error:
             raise IssuerError(str(error)) from error
-        form, authorization = {**parameters, "client_id": self._client_id}, ""
-        methods = discovery.get("token_endpoint_auth_methods_supported")
-        if secret and isinstance(methods, list) and "client_secret_basic" not in methods:
-            form["client_secret"] = secret
-        elif secret:
-            pair = f"{quote(self._client_id, safe='')}:{quote(secret, safe='')}"
-            authorization = f"Basic {base64.b64encode(pair.encode()).decode()}"
+        fields, authorization = client_credentials(
+            self._client_id, secret, uses_basic=self._uses_basic(discovery)
+        )
+        form = {**parameters, **fields}
         response = json_object(self._issuer.post(url, form, authorization)[1], url)
         id_token = response.get("id_token")
         if not isinstance(id_token, str):
             reason = response.get("error_description") or response.get("error")
             raise IssuerError(f"{url} returned no ID token: {reason!r:.300}")
         return id_token
+
+    def _uses_basic(self, discovery: Mapping[str, Any]) -> bool:
+        if self._auth_method != "auto":
+            return self._auth_method == "client_secret_basic"
+        methods = discovery.get("token_endpoint_auth_methods_supported")
+        return not isinstance(methods, list) or "client_secret_basic" in methods

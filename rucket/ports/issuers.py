@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Protocol
 
 
@@ -42,3 +42,4 @@ class Issuer:
     timeout_s: float = 5.0
     refetch_interval_s: float = 10.0
     console_audience: str = ""
+    group_map: dict[str, tuple[str, ...]] = field(default_factory=dict, hash=False)

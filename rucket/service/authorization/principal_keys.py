@@ -46,14 +46,20 @@ def principal_values(requester: Requester, name: str) -> Sequence[str] | None:
     session = requester.session
     if session is None or session.web_identity is None:
         return None
-    return claim_values(session.web_identity).get(name)
+    identity = session.web_identity
+    is_provider = name == "aws:federatedprovider"
+    return identity.provider_arns if is_provider else claim_values(identity).get(name)
 
 
 def claim_values(web_identity: WebIdentity) -> dict[str, Sequence[str] | None]:
-    """Returns a token's claims, indexed by lowercase condition key, such as ``issuer:sub``."""
+    """Returns a token's claims, indexed by lowercase condition key, such as ``issuer:sub``.
+
+    Each key is also available as ``issuer/:sub``, because some issuer URLs end in a slash.
+    """
     return {
-        f"{web_identity.provider}:{claim}".lower(): values or None
+        f"{web_identity.provider}{slash}:{claim}".lower(): values or None
         for claim, values in web_identity.claims
+        for slash in ("", "/")
     }
 
 
@@ -86,15 +92,7 @@ def _token_issue_time(requester: Requester) -> str | None:
     return f"{issued:%Y-%m-%dT%H:%M:%S}.{session.issued_ms % _SECOND_MS:03}Z"
 
 
-def _federated_provider(requester: Requester) -> str | None:
-    session = requester.session
-    if session is None or session.web_identity is None:
-        return None
-    return session.web_identity.provider_arn
-
-
 _KEYS: Final[dict[str, Callable[[Requester], str | None]]] = {
-    "aws:federatedprovider": _federated_provider,
     # Rucket has no MFA. As at AWS, the key is false for temporary credentials and otherwise absent.
     "aws:multifactorauthpresent": lambda requester: (
         "false" if _token_issue_time(requester) else None

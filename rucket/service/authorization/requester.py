@@ -67,6 +67,11 @@ class WebIdentity:
     provider_arn: str
     claims: tuple[tuple[str, tuple[str, ...]], ...] = ()
 
+    @property
+    def provider_arns(self) -> tuple[str, ...]:
+        """The provider's ARN. If it ends in a slash, policies may also omit the slash."""
+        return tuple(dict.fromkeys((self.provider_arn, self.provider_arn.rstrip("/"))))
+
 
 class SessionOrigin(NamedTuple):
     """The person or workload that started a chain of sessions. It grants no permissions.

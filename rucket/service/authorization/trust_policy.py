@@ -116,13 +116,14 @@ def decide_web_identity(
     An Allow must name the provider as a Federated principal. ``"AWS": "*"`` does not admit tokens.
     """
     names = {
-        principal_name("Federated", name)
+        principal_name("Federated", name.rstrip("/") + slash)
         for name in (web_identity.provider_arn, web_identity.provider)
+        for slash in ("", "/")
     }
     known = access.with_values(
         {
             **claim_values(web_identity),
-            "aws:FederatedProvider": web_identity.provider_arn,
+            "aws:FederatedProvider": web_identity.provider_arns,
             "aws:ResourceAccount": role_arn.split(":")[_ACCOUNT_FIELD],
         }
     ).known

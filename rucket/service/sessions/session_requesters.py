@@ -42,7 +42,7 @@ def key_origin(access_key_id: str, credentials: Credentials) -> KeyOrigin:
 
 
 def provider_of(issuer: str) -> str:
-    """Returns an issuer's URL without the scheme, as it appears in ARNs and condition keys."""
+    """Returns an issuer's URL without the scheme and without a trailing slash."""
     return issuer.partition("://")[2].rstrip("/")
 
 
@@ -50,7 +50,8 @@ def web_identity_of(origin: WebOrigin, account_id: str) -> WebIdentity:
     """Converts a session's OpenID Connect origin into the form that the policy evaluator uses."""
     provider = provider_of(origin.issuer)
     claims = (*origin.claims, ("sub", (origin.subject,)), ("aud", (origin.audience,)))
-    return WebIdentity(provider, f"arn:aws:iam::{account_id}:oidc-provider/{provider}", claims)
+    arn = f"arn:aws:iam::{account_id}:oidc-provider/{origin.issuer.partition('://')[2]}"
+    return WebIdentity(provider, arn, claims)
 
 
 def session_requester(context: ServiceContext, claims: SessionClaims) -> tuple[Requester, int]:

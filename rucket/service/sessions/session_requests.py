@@ -11,13 +11,13 @@ from dataclasses import dataclass
 from typing import Final
 
 from rucket.model.errors import MalformedPolicy, MalformedPolicyDocument, ValidationError
+from rucket.model.session_names import SESSION_NAME
 from rucket.service.authorization.identity_policy import check_identity_policy
 
 POLICY_LENGTH_MAX: Final = 2048
 POLICY_ARNS_MAX: Final = 10
 TAGS_MAX: Final = 50
 
-_NAME: Final = re.compile(r"[\w+=,.@-]{2,64}", re.ASCII)
 _EXTERNAL_ID: Final = re.compile(r"[\w+=,.@:/-]{2,1224}", re.ASCII)
 _TAG_KEY: Final = re.compile(r"[\w .:/=+@-]{1,128}")
 _TAG_VALUE: Final = re.compile(r"[\w .:/=+@-]{0,256}")
@@ -47,7 +47,7 @@ class SessionRequest:
 
     def __post_init__(self) -> None:
         for name, value in ("RoleSessionName", self.name), ("SourceIdentity", self.source_identity):
-            if value and _NAME.fullmatch(value) is None:
+            if value and SESSION_NAME.fullmatch(value) is None:
                 raise ValidationError(
                     f"{name} must have 2 to 64 characters. Only letters, digits and the symbols "
                     "_+=,.@- are allowed."

@@ -16,6 +16,7 @@ from rucket.service.authorization.decision import Decision, Reason, enforce
 from rucket.service.authorization.trust_policy import authorize_web_identity
 from rucket.service.identity.principals import find_policy_id, resolve_role, resolve_user
 from rucket.service.identity.users import find_requester
+from rucket.service.sessions.claimed_names import group_names, no_match_error, policy_names
 from rucket.service.sessions.issuer_keys import IssuerKeys
 from rucket.service.sessions.issuing import (
     duration_within,
@@ -32,7 +33,6 @@ from rucket.service.sessions.web_tokens import (
     UnverifiedToken,
     audiences_of,
     check_times,
-    names_in,
     subject_of,
 )
 from rucket.state.iam.kinds import RecordType
@@ -51,7 +51,6 @@ SESSION_CLAIMS: Final = ("amr", "email", "preferred_username")
 
 _TAGS_CLAIM: Final = "https://aws.amazon.com/tags"
 _SOURCE_IDENTITY_CLAIM: Final = "https://aws.amazon.com/source_identity"
-_NAME_LENGTH_MAX: Final = 2048
 
 
 class _TagsClaim(msgspec.Struct):
@@ -180,13 +179,11 @@ def _with_named_permissions(
         raise AccessDenied(f"The issuer's account {issuer.account} is disabled or does not exist.")
     with context.index.snapshot() as snapshot:
         groups = [
-            # Keycloak reports a group by its path, which starts with a slash.
-            find_by_name(snapshot, root.account_id, RecordType.GROUP, name.removeprefix("/"))
-            for name in _names(claims, issuer.groups_claim)
+            find_by_name(snapshot, root.account_id, RecordType.GROUP, name)
+            for name in group_names(issuer, claims)
         ]
         policy_ids = [
-            find_policy_id(snapshot, root.account_id, name)
-            for name in _names(claims, issuer.policies_claim)
+            find_policy_id(snapshot, root.account_id, name) for name in policy_names(issuer, claims)
         ]
     origin = msgspec.structs.replace(
         origin,
@@ -195,23 +192,10 @@ def _with_named_permissions(
         policy_ids=tuple(sorted(set(filter(None, policy_ids)))),
     )
     if not (origin.group_ids or origin.policy_ids):
-        claim_names = " or ".join(filter(None, (issuer.groups_claim, issuer.policies_claim)))
-        raise AccessDenied(
-            f"The token's {claim_names} claim does not match any group or policy in account "
-            f"{root.account_id}. Ask an administrator for access."
-        )
+        raise no_match_error(issuer, claims, root.account_id)
     # No trust policy restricts the session name, so the client must not choose it.
     link = msgspec.structs.replace(new_link(context, request, root.account_id), name=origin.subject)
     return msgspec.structs.replace(session, origin=origin, links=(link,))
-
-
-def _names(claims: dict[str, Any], claim: str) -> list[str]:
-    """Returns the names listed in a claim, skipping any that cannot be IAM names.
-
-    IAM names are ASCII and case-insensitive. Non-ASCII letters must not match through case folding.
-    """
-    names = names_in(claims, claim)
-    return [name for name in names if name.isascii() and len(name) <= _NAME_LENGTH_MAX]
 
 
 def _condition_claims(claims: dict[str, Any]) -> tuple[tuple[str, tuple[str, ...]], ...]:

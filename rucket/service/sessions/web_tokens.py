@@ -182,8 +182,8 @@ def audiences_of(claims: dict[str, Any], accepted: Collection[str]) -> list[str]
     return found
 
 
-def names_in(claims: dict[str, Any], claim: str) -> list[str]:
-    """Returns the names in a claim, which is a list or a comma-separated string.
+def claim_at(claims: dict[str, Any], claim: str) -> object:
+    """Returns the value of a claim, or None if the token lacks the claim.
 
     If `claim` is not a top-level claim in the token, it is treated as a dotted path, such as
     ``realm_access.roles``.
@@ -193,8 +193,14 @@ def names_in(claims: dict[str, Any], claim: str) -> list[str]:
         value = claims
         for part in claim.split("."):
             value = value.get(part) if isinstance(value, dict) else None
+    return value if claim else None
+
+
+def names_in(claims: dict[str, Any], claim: str) -> list[str]:
+    """Returns the names in a claim, which is a list or a comma-separated string."""
+    value = claim_at(claims, claim)
     if isinstance(value, str):
         value = [name.strip() for name in value.split(",")]
-    if not claim or not isinstance(value, list):
+    if not isinstance(value, list):
         return []
     return list(dict.fromkeys(name for name in value if isinstance(name, str) and name))

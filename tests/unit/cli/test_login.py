@@ -126,3 +126,17 @@ def test_an_expired_damaged_or_exposed_cache_is_not_used() -> None:
 def test_wrong_options_are_refused(arguments: str, reason: str) -> None:
     with pytest.raises(ConfigurationError, match=reason):
         run(*arguments.split())
+
+
+@pytest.mark.parametrize("refused", ["code_challenge", "code_verifier"])
+def test_a_pkce_parameter_that_the_issuer_refuses_is_omitted(monkeypatch, refused):
+    def post(_client, _url, form, _authorization):
+        error = {"error": "invalid_request", "error_description": f"{refused} is not needed"}
+        return 200, json.dumps(error if refused in form else DEVICE | {"id_token": "t"}).encode()
+
+    endpoints = dict.fromkeys(("token_endpoint", "device_authorization_endpoint"), URL)
+    discovery = endpoints | {"code_challenge_methods_supported": ["S256"]}
+    monkeypatch.setattr(IssuerClient, "discover", lambda _: discovery)
+    monkeypatch.setattr(IssuerClient, "post", post)
+
+    assert sign_in([]) == "t"

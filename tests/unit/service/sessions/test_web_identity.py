@@ -284,3 +284,38 @@ def test_sts_accepts_get_requests_but_iam_does_not(store: Store) -> None:
     assert identity["Account"] == store.account
     for query in ("Action=CreateUser", "Action=GetCallerIdentity&Action=CreateUser"):
         assert store.root.request("GET", f"/?{query}&UserName=x", service="sts").code != "ok"
+
+
+@pytest.mark.parametrize(
+    ("groups", "expected"),
+    [
+        ("CN=Staff,DC=corp", "ok"),
+        ("x, org:team", "ok"),
+        (["Org:Team"], DENIED),
+        (["staff"], DENIED),
+    ],
+)
+def test_a_mapped_value_selects_only_its_groups(store: Store, groups: Any, expected: str) -> None:
+    store.group("staff", reading(""))
+    mapped = {"CN=Staff,DC=corp": ("staff",), "org:team": ("missing", "staff"), "staff": ()}
+    store.restart({"group_map": mapped})
+
+    assert store.exchange(store.id_token(policy=None, groups=groups)) == expected
+
+
+@pytest.mark.parametrize(
+    ("claims", "reason"),
+    [
+        ({"_claim_names": {"groups": "src1"}}, "more than 200 groups"),
+        ({"hasgroups": True}, "more than 200 groups"),
+        ({"policy": None}, "has no groups or policy claim"),
+        ({"policy": None, "groups": ["other"]}, "does not match any group"),
+    ],
+)
+def test_a_missing_groups_claim_is_explained(store: Store, claims: Any, reason: str) -> None:
+    result = store.nobody.call(
+        "AssumeRoleWithWebIdentity", WebIdentityToken=store.id_token(**claims)
+    )
+
+    assert result.code == DENIED
+    assert reason in result["Message"]

@@ -56,6 +56,7 @@ def lose_file_syncs(directory: str, rate: float = 1.0) -> Callable[[World], None
     """Has syncs of files below `directory` do nothing, always or now and then."""
 
     def prepare(world: World) -> None:
+        world.prepare_disk()  # A damaged identity file would only prevent the start.
         device, random = world.machine.device, world.scheduler.random_stream("sabotage")
         device.faults.lost_syncs = lambda path: (
             path.startswith(directory)
@@ -100,18 +101,23 @@ class EagerLog:
         self._log = log
         self._apply: ApplyEntries | None = None
         self._applied = 0
+        self._early: list[bytes] = []
         self._hlc = HlcClock(lambda: 0)
 
     def submit(self, payload: bytes) -> None:
         """See `Log.submit`."""
-        if self._apply is not None:
-            self._applied = max(self._applied, self._log.last_sequence_number()) + 1
-            self._apply([LogEntry(self._applied, self._hlc.now().value, payload)])
+        if self._apply is None:
+            self._early.append(payload)
+            return
+        self._applied = max(self._applied, self._log.last_sequence_number()) + 1
+        self._apply([LogEntry(self._applied, self._hlc.now().value, payload)])
         self._log.submit(payload)
 
     async def run(self, apply: ApplyEntries, refuse: RefusePayloads) -> None:
         """See `Log.run`."""
         self._apply = apply
+        for payload in self._early:
+            self.submit(payload)
         await self._log.run(lambda _: None, refuse)
 
     async def sync(self) -> None:
@@ -209,9 +215,11 @@ def forget_refusals(settings: WorldSettings) -> WorldSettings:
 class HastyReaders(OpenReaders):
     """Reads of which the open ones don't count."""
 
-    def raise_watermark(self, applied_hlc: int, now_s: float) -> int:
+    def raise_watermark(
+        self, applied_hlc: int, now_s: float, stalled_s: float | None = None
+    ) -> int:
         """See `OpenReaders.raise_watermark`."""
-        super().raise_watermark(applied_hlc, now_s)
+        super().raise_watermark(applied_hlc, now_s, stalled_s)
         return applied_hlc
 
 

@@ -64,7 +64,10 @@ def test_planted_bug_is_found(bug: str) -> None:
     def is_found(seed: int) -> bool:
         try:
             run_seed(seed, sabotage=PLANTED_BUGS[bug])
-        except SimulationFailedError:
+        except SimulationFailedError as failure:
+            cause = failure.error.__cause__ or failure.error
+            if isinstance(cause, (AttributeError, TypeError)):
+                raise  # The planted bug no longer matches the code that it replaces.
             return True
         return False
 

@@ -87,10 +87,6 @@ def _whole_users() -> Iterator[None]:
 
 
 PLANTED_BUGS: dict[str, tuple[Sabotage, type[SimulationError]]] = {
-    "large versions on their way count as arrived": (
-        Sabotage(partial(replaced, Uploads, "resume_position", _forget_uploads)),
-        PositionAheadError,
-    ),
     "what the log has let go of is left out": (
         Sabotage(partial(replaced, RegionStream, "_start_full_sync", _go_on_from_here)),
         PositionAheadError,
@@ -124,3 +120,6 @@ PLANTED_BUGS: dict[str, tuple[Sabotage, type[SimulationError]]] = {
         RevocationUndoneError,
     ),
 }
+
+FORGETS_UPLOADS = Sabotage(partial(replaced, Uploads, "resume_position", _forget_uploads))
+"""Large versions in transit count as arrived. Few seeds find this bug, so it has a scenario."""

@@ -73,6 +73,10 @@ class QuietRegions:
         """Nothing gets from one region to another any more."""
         self._ways.cut = {(one, other) for one in NAMES for other in NAMES if one != other}
 
+    def delay_pieces(self, delay_s: float) -> None:
+        """Slows down the transfer of large versions."""
+        self._ways.piece_delay_s = delay_s
+
     async def sleep(self, delay_s: float) -> None:
         """Lets time pass."""
         await self._tasks.sleep(delay_s)

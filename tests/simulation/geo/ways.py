@@ -51,12 +51,13 @@ class Ways:
         regions: by name.
         cut: from where to where nothing arrives.
         loss_rate: how often a request, or an answer, is lost otherwise.
+        piece_delay_s: the additional time that each piece of a large version takes.
     """
 
     def __init__(self, scheduler: Scheduler) -> None:
         self.regions: dict[str, RegionWorld] = {}
         self.cut: set[tuple[str, str]] = set()
-        self.loss_rate = 0.0
+        self.loss_rate = self.piece_delay_s = 0.0
         self._random = scheduler.random_stream("ways")
         self._network = Process(scheduler, "ways")
         self._tasks = SimulatedTasks(self._network)
@@ -67,6 +68,8 @@ class Ways:
         Raises:
             RegionUnreachableError: there is none; it may have done what it was asked.
         """
+        if self.piece_delay_s and request.raw_path.startswith(f"{PATH}/uploads/".encode()):
+            await self._tasks.sleep(self.piece_delay_s)
         await self._travel(source, target, request)
         gateway = self.regions[target].pick_gateway()
         if gateway is None:

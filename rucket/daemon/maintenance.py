@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING, NoReturn
 
 from rucket.backup.cluster_backup import clear_scratch
 from rucket.daemon.declarations import DECLARATIONS
+from rucket.daemon.index_repair import IndexRepair
 from rucket.daemon.membership.discovery import DiscoveredCluster, follow_members
 from rucket.daemon.telemetry.span_export import trace_background_work
 from rucket.daemon.wiring.build import (
@@ -36,7 +37,6 @@ from rucket.runtime.cpu_load import CpuLoad
 if TYPE_CHECKING:
     from rucket.config.settings import Settings
     from rucket.daemon.child import NotifyReady, StopSignal
-    from rucket.daemon.index_repair import IndexRepair
     from rucket.daemon.wiring.build import GatewayParts
     from rucket.store.index.row_versions import RowVersions
 
@@ -62,9 +62,9 @@ async def main(
         resources.register(_serve_metrics(settings))
     traces = trace_background_work(settings, gateway)
     peers = None if cluster is None else ClusterPorts(cluster.members, cluster.update)
-    work = build_jobs(
-        settings, JobPorts(gateway, parts.index, parts.commits, parts.devices, resources, peers)
-    )
+    ports = JobPorts(gateway, parts.index, parts.commits, parts.devices, resources, peers)
+    index_repair = IndexRepair(resources.directory, resources.disk, is_member=cluster is not None)
+    work = build_jobs(settings, ports, index_repair)
     runner = Runner(
         RunnerPorts(
             parts.tasks,
@@ -79,7 +79,7 @@ async def main(
     tasks = [
         *work.start(parts.tasks, runner),
         spawn(DECLARATIONS.apply(gateway, partial(connect_regions, settings)), "declarations"),
-        spawn(_stop_for_index_repair(parts, work.index_repair, stop), "index-repair"),
+        spawn(_stop_for_index_repair(parts, index_repair, stop), "index-repair"),
         spawn(_publish_jobs(settings, parts, runner), "job-status"),
         spawn(build_monitor(settings, gateway, resources, work.index_freshness).run(), "monitor"),
     ]
@@ -98,7 +98,7 @@ async def main(
     resources.close()
     if traces is not None:  # last, because it may block
         await traces.close()
-    work.index_repair.raise_if_requested()
+    index_repair.raise_if_requested()
 
 
 async def _stop_for_index_repair(

@@ -20,6 +20,7 @@ from dataclasses import replace
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
+from rucket.daemon.index_repair import IndexRepair
 from rucket.daemon.membership.version_upgrade import raise_standalone_version
 from rucket.daemon.wiring.job_ports import JobObservers, JobPorts
 from rucket.daemon.wiring.jobs import NodeJobs, build_jobs
@@ -478,7 +479,9 @@ class World:
         process.loop_paths = _LOOP_PATHS
         ports = self._job_ports(process)
         with self.scheduler.blocking_allowed():
-            work = self.jobs = build_jobs(self.config, ports)
+            directory = ports.resources.directory
+            repair = IndexRepair(directory, directory.disk, is_member=ports.cluster is not None)
+            work = self.jobs = build_jobs(self.config, ports, repair)
         jobs = [self._adapted(job, ports) for job in work.jobs]
         run_jobs(ports.context, replace(work, jobs=jobs), self._job_has_run)
         self.maintenance.is_ready()

@@ -13,7 +13,6 @@ from typing import TYPE_CHECKING, NoReturn, TypeAlias
 from rucket.cluster.blobs.widening import WideningPolicy
 from rucket.cluster.down_nodes import DownNodeTracker
 from rucket.cluster.stripe_layout import StripeLayoutCheck
-from rucket.daemon.index_repair import IndexRepair
 from rucket.daemon.membership.cluster_nodes import follow_nodes, publish_node_settings, read_cluster
 from rucket.daemon.membership.failure_detection import LocalState, mark_nodes_out
 from rucket.daemon.membership.index_freshness import IndexFreshness
@@ -61,6 +60,7 @@ if TYPE_CHECKING:
     from rucket.daemon.wiring.regions import StreamParts
     from rucket.daemon.wiring.replicas import ReplicaParts
     from rucket.jobs.runner import Job
+    from rucket.jobs.scrubbing import IndexRepairer
     from rucket.jobs.stream_backlog import BacklogWatch
     from rucket.ports.replicas import DiskUsage
     from rucket.ports.tasks import Task, Tasks
@@ -83,7 +83,6 @@ class NodeJobs:
     monitors: list[NamedMonitor]
     streams: Sequence[StreamParts]
     index_freshness: IndexFreshness
-    index_repair: IndexRepair
 
     def start(self, tasks: Tasks, runner: Runner) -> list[Task[None]]:
         """Starts all jobs and monitors as essential tasks."""
@@ -95,7 +94,7 @@ class NodeJobs:
         ]
 
 
-def build_jobs(settings: Settings, ports: JobPorts) -> NodeJobs:
+def build_jobs(settings: Settings, ports: JobPorts, index_repair: IndexRepairer) -> NodeJobs:
     """Builds the jobs and monitors that the settings call for, without starting them."""
     context, cluster, resources = ports.context, ports.cluster, ports.resources
     throttle = Throttle(context.clock, resources.threads, settings.jobs.max_bytes_per_s)
@@ -103,7 +102,6 @@ def build_jobs(settings: Settings, ports: JobPorts) -> NodeJobs:
     streams = build_streams(settings, ports)
     backlogs += [each.backlog for each in streams]
     freshness = IndexFreshness(context, partial(_refresh_nodes, settings, ports))
-    index_repair = IndexRepair(resources.directory, resources.disk, is_member=cluster is not None)
     repair = None
     if cluster is not None:
         repair = build_replica_repair(
@@ -153,7 +151,7 @@ def build_jobs(settings: Settings, ports: JobPorts) -> NodeJobs:
         jobs.append(history_job(context, round(settings.geo.conflict_days * _DAY_MS)))
     jobs += [each.stream.job() for each in streams]
     jobs += [each.comparison.job() for each in streams]
-    return NodeJobs(jobs, monitors, streams, freshness, index_repair)
+    return NodeJobs(jobs, monitors, streams, freshness)
 
 
 def _cluster_jobs(

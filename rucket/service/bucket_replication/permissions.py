@@ -51,8 +51,8 @@ _Need = tuple[str, ...]
 """Equivalent actions, any of which is sufficient. The first is the action that AWS requires."""
 
 _READ_HISTORY: Final = ("s3:GetObjectVersionForReplication", "s3:GetObjectVersion")
-_READ: Final = (*_READ_HISTORY, "s3:GetObject")
-_READ_TAGS: Final = ("s3:GetObjectVersionTagging", "s3:GetObjectTagging")
+_READ: Final[_Need] = (*_READ_HISTORY, "s3:GetObject")
+_READ_TAGS: Final[_Need] = ("s3:GetObjectVersionTagging", "s3:GetObjectTagging")
 _WRITE: Final = ("s3:ReplicateObject", "s3:PutObject")
 _DELETE: Final = ("s3:ReplicateDelete", "s3:DeleteObject")
 _BYPASS: Final = ("s3:BypassGovernanceRetention",)

@@ -71,7 +71,9 @@ SECTIONS: Final[dict[str, list[tuple[str, str, type[msgspec.Struct] | None]]]] =
             "GET /_admin/v1/account/buckets/{name}",
             (
                 "Returns a bucket's `size_bytes`, `object_count`, counts of noncurrent versions "
-                "and uploads, and whether it has `versioning`, `object_lock` or a `public` policy. "
+                "and uploads, and whether it has `versioning`, `object_lock` or a `public` policy "
+                "or ACL. `acls` is `enabled`, `disabled` or `ignored`. If `public_acls_apply` is "
+                "true, individual objects can be public even if the bucket is not. "
                 "A field is null if you lack the S3 permission to read that information. The "
                 "`quota` of another account's bucket is always null."
             ),
@@ -201,6 +203,11 @@ SECTIONS: Final[dict[str, list[tuple[str, str, type[msgspec.Struct] | None]]]] =
             "PUT /_admin/v1/buckets/{name}/owner",
             "Transfers a bucket and its objects to another user.",
             api._ChangeBucketOwner,
+        ),
+        (
+            "POST /_admin/v1/buckets/{name}/ignore-acls",
+            "Makes a bucket [ignore ACLs](../buckets.md#buckets-that-ignore-acls).",
+            None,
         ),
         (
             "GET /_admin/v1/buckets/{name}/quota",

@@ -22,6 +22,7 @@ from rucket.migration.archives import read_exports
 from rucket.migration.buckets import BucketImport
 from rucket.migration.destination import Destination, RefusedError
 from rucket.migration.identities import IdentityImport
+from rucket.migration.losses import export_warnings
 from rucket.migration.report import Item, Report, Status
 from rucket.model.errors import OperatingError
 from rucket.runtime.system import SystemClock, SystemRandom
@@ -66,7 +67,22 @@ def import_settings(
         typer.Option(
             "--change-used-buckets",
             help="Also add policies, lifecycle rules and Object Lock to buckets that already "
-            "contain objects.",
+            "contain objects, and make these buckets ignore ACLs.",
+        ),
+    ] = False,
+    allow_unknown_expiry: Annotated[
+        bool,
+        typer.Option(
+            "--allow-unknown-expiry",
+            help="Import service accounts as permanent keys if the export lacks their expiration. "
+            "This includes keys that have already expired.",
+        ),
+    ] = False,
+    keep_acls: Annotated[
+        bool,
+        typer.Option(
+            "--keep-acls",
+            help="Do not make the buckets ignore ACLs. ACL headers can then make uploads public.",
         ),
     ] = False,
     endpoint: EndpointOption = None,
@@ -93,13 +109,31 @@ def import_settings(
 
     report = Report(print_item)
     if identities is not None:
-        IdentityImport(identities, destination, report, root_user, SystemClock().wall_ms()).run()
+        IdentityImport(
+            identities,
+            destination,
+            report,
+            root_user,
+            SystemClock().wall_ms(),
+            allows_unknown_expiry=allow_unknown_expiry,
+        ).run()
     if buckets:
-        BucketImport(destination, report, changes_used_buckets=change_used_buckets).run(buckets)
+        BucketImport(
+            destination, report, changes_used_buckets=change_used_buckets, keeps_acls=keep_acls
+        ).run(buckets)
+    warnings = export_warnings(identities, buckets)
     counts = Counter(item.status for item in report.items)
     if output is Format.JSON:
-        print_json({"dry_run": dry_run, "items": [asdict(item) for item in report.items]})
+        print_json(
+            {
+                "dry_run": dry_run,
+                "items": [asdict(item) for item in report.items],
+                "warnings": warnings,
+            }
+        )
     else:
+        for warning in warnings:
+            typer.echo(f"\nWarning: {warning}")
         totals = ", ".join(f"{_label(each, dry_run=dry_run)}: {counts[each]}" for each in Status)
         typer.echo(
             f"\n{totals}" + ("\nThis was a dry run. Nothing was changed." if dry_run else "")

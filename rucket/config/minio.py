@@ -147,7 +147,10 @@ def translate(command: MinioCommand, environment: Mapping[str, str]) -> Translat
     directories = _directories(command, variables)
     credentials = _credentials(variables)
     sources: list[tuple[str, Values]] = [
-        ("MinIO's defaults", {"server": {"cors_origins": ["*"], "any_region": True}}),
+        (
+            "MinIO's defaults",
+            {"server": {"cors_origins": ["*"], "any_region": True, "ignore_acls": True}},
+        ),
         ("the data directories", _storage(directories, warnings)),
         ("--json", {"logging": {"format": "json" if command.is_json else None}}),
         ("the certificates directory", _tls(command, variables)),

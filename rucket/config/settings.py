@@ -232,8 +232,11 @@ class ServerSettings(Section):
             larger than 128 KiB get 503 SlowDown.
         aws_bucket_defaults: create buckets with the current AWS defaults: ACLs disabled
             (``BucketOwnerEnforced``), public access blocked and SSE-C blocked. Otherwise, new
-            buckets accept ACLs and SSE-C and have no public access block. New buckets are private
-            in both cases.
+            buckets accept ACLs and SSE-C and have no public access block. In both cases, a new
+            bucket is private until a policy or an ACL grants access.
+        ignore_acls: create buckets that accept and ignore ACLs, as MinIO does. The owner of such a
+            bucket owns all its objects. ``rucket server`` enables this setting by default. Existing
+            buckets do not change.
         tls_cert: certificate chain in PEM format. Setting it enables TLS. The certificate and key
             are reloaded when their files change.
         tls_key: unencrypted private key for the certificate, in PEM format.
@@ -261,6 +264,7 @@ class ServerSettings(Section):
     max_body_size_bytes: int = Field(default=5 * 1024**3, ge=1024, le=5 * 1024**3)
     body_memory_bytes_max: int = Field(default=BODY_MEMORY_BYTES_MAX, ge=16 * 1024**2, le=1024**4)
     aws_bucket_defaults: bool = False
+    ignore_acls: bool = False
     tls_cert: Path | None = None
     tls_key: Path | None = None
 

@@ -11,6 +11,7 @@ import mmap
 from contextlib import ExitStack, closing
 from typing import TYPE_CHECKING, Final
 
+from rucket.service.declarations.acl_warnings import warn_about_enabled_acls
 from rucket.service.declarations.plan import Declarations
 from rucket.service.declarations.startup import apply_at_startup
 
@@ -59,6 +60,7 @@ class StartupDeclarations:
         self, context: ServiceContext, connect_regions: Callable[[], Mapping[str, RegionClient]]
     ) -> None:
         """Applies the declarations unless they have been applied since the server started."""
+        await warn_about_enabled_acls(context, self._declarations)
         if self._state[0] == _APPLIED:
             return
 

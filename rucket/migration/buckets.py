@@ -42,14 +42,21 @@ class BucketImport:
 
     Args:
         changes_used_buckets: Whether a bucket that already contains objects may receive a policy,
-            lifecycle rules or Object Lock.
+            lifecycle rules or Object Lock, and may be converted to ignore ACLs.
+        keeps_acls: Whether to skip the conversion that makes buckets ignore ACLs.
     """
 
     def __init__(
-        self, destination: Destination, report: Report, *, changes_used_buckets: bool
+        self,
+        destination: Destination,
+        report: Report,
+        *,
+        changes_used_buckets: bool,
+        keeps_acls: bool = False,
     ) -> None:
         self._destination = destination
         self._report = report
+        self._keeps_acls = keeps_acls
         self._changes_used_buckets = changes_used_buckets
 
     def run(self, export: BucketExport) -> None:
@@ -62,6 +69,8 @@ class BucketImport:
                     item.status = Status.UNCHANGED
                 else:
                     self._create(bucket)
+                if not self._keeps_acls:
+                    self._ignore_acls(item)
             if item.is_imported:
                 self._import_settings(bucket, files, is_new=bucket not in owned_buckets)
 
@@ -76,6 +85,42 @@ class BucketImport:
         if is_taken:
             raise conflict("another owner")
         self._destination.write("PUT", f"/{bucket}")
+
+    def _ignore_acls(self, item: Item) -> None:
+        """Makes a bucket ignore ACLs, unless applications may already depend on them.
+
+        An existing empty bucket is converted too, because an interrupted import leaves one behind.
+        """
+        destination, bucket = self._destination, item.name
+        if item.status is Status.UNCHANGED:
+            summary = destination.find(f"/_admin/v1/account/buckets/{bucket}") or b"{}"
+            mode = json.loads(summary).get("acls", "enabled")
+            if mode == "ignored":
+                return
+            if not self._changes_used_buckets and (
+                self._has_objects(bucket) or self._has_grants(bucket)
+            ):
+                item.notes.append(
+                    f"The bucket is in use, so its ACLs stay {mode}. MinIO ignores ACLs, whereas "
+                    "enabled ACLs can make uploads public. To convert the bucket, run `rucket "
+                    f"admin bucket ignore-acls {bucket}`."
+                )
+                return
+            item.notes.append("The import makes this existing bucket ignore ACLs, as MinIO does.")
+        try:
+            destination.write("POST", f"/_admin/v1/buckets/{bucket}/ignore-acls")
+        except RefusedError as error:
+            raise NotImportedError(
+                Status.FAILED,
+                f"The bucket exists, but could not be made to ignore ACLs: {error}. This requires "
+                "cluster version 6. Upgrade the server and run the import again, or pass "
+                "--keep-acls to accept that ACL headers can make uploads public.",
+            ) from error
+
+    def _has_grants(self, bucket: str) -> bool:
+        acl = parse_xml(self._destination.find(f"/{bucket}", acl="") or b"<Missing/>")
+        owner_id = acl.findtext("Owner/ID")
+        return any(each.findtext("ID") != owner_id for each in acl.iterfind(".//Grantee"))
 
     def _import_settings(self, bucket: str, files: dict[str, bytes], *, is_new: bool) -> None:
         for file, (setting, convert) in CONVERSIONS.items():

@@ -9,9 +9,10 @@ from __future__ import annotations
 
 import json
 from collections import defaultdict
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Any, Final
 from urllib.parse import unquote
 
+from rucket.migration.losses import lost_permissions
 from rucket.migration.policies import are_equal, encode, is_built_in, translate_identity_policy
 from rucket.migration.report import NotImportedError, Status, conflict
 from rucket.migration.service_accounts import check_importable, import_service_account
@@ -49,6 +50,8 @@ class IdentityImport:
     Args:
         root_user: The name of MinIO's root user, whose service accounts are given to Rucket's root
             user. The export does not contain that name.
+        allows_unknown_expiry: Whether service accounts become permanent keys if the export lacks
+            their expiration.
     """
 
     def __init__(
@@ -58,12 +61,16 @@ class IdentityImport:
         report: Report,
         root_user: str | None,
         now_ms: int,
+        *,
+        allows_unknown_expiry: bool = False,
     ) -> None:
         self._export = export
         self._destination = destination
         self._report = report
         self._root_user = root_user
         self._now_ms = now_ms
+        self._allows_unknown_expiry = allows_unknown_expiry
+        self._documents: dict[str, dict[str, Any]] = {}
         self._policy_arns: dict[str, str] = {}
         self._groups: set[str] = set()
         self._users: set[str] = set()
@@ -102,6 +109,7 @@ class IdentityImport:
         if is_built_in(name, original):
             item.status = Status.UNCHANGED
             self._policy_arns[name] = f"arn:aws:iam::aws:policy/{name}"
+            self._documents[name] = original
             return
         self._claim_name(item)
         policy = translate_identity_policy(original, item.notes)
@@ -125,6 +133,7 @@ class IdentityImport:
                 raise conflict("different statements")
             item.status = Status.UNCHANGED
         self._policy_arns[name] = arn
+        self._documents[name] = policy
 
     def _import_group(self, item: Item) -> None:
         destination, name = self._destination, item.name
@@ -189,6 +198,14 @@ class IdentityImport:
         if item.status is Status.CREATED:
             self._finish_user(name, desired - attached, groups - joined)
         self._users.add(name)
+        item.notes += lost_permissions(self._documents_of(name))
+
+    def _documents_of(self, user: str) -> list[dict[str, Any]]:
+        """Returns the policies of an imported user and of the user's enabled groups."""
+        export = self._export
+        groups = [each for each in self._groups_of[user] if export.groups[each].status == _ENABLED]
+        mappings = [export.user_mappings.get(user), *map(export.group_mappings.get, groups)]
+        return [self._documents[name] for each in mappings if each for name in each.names]
 
     def _finish_user(self, name: str, policy_arns: set[str], groups: set[str]) -> None:
         destination, user = self._destination, self._export.users[name]
@@ -234,7 +251,9 @@ class IdentityImport:
                 f"MinIO's root user, pass --root-user {parent} to assign the service account to "
                 "Rucket's root user."
             )
-        import_service_account(destination, item, account, owner)
+        import_service_account(
+            destination, item, account, owner, allows_unknown_expiry=self._allows_unknown_expiry
+        )
         user = self._export.users.get(parent)
         is_usable = account.status in ("on", _ENABLED) and (user is None or user.status == _ENABLED)
         is_comparable = item.status is Status.UNCHANGED and is_usable

@@ -91,7 +91,7 @@ def translate_bucket_policy(
     if is_empty_policy(encode(document)):
         return None
     public = []
-    for number, statement in enumerate(_as_list(document.get("Statement")), start=1):
+    for number, statement in enumerate(as_list(document.get("Statement")), start=1):
         if _applies_to_anonymous(statement):
             public.append(statement)
         else:
@@ -104,7 +104,7 @@ def translate_bucket_policy(
         return None
     translated = _translate({"Statement": public}, notes, is_bucket_policy=True)["Statement"]
     is_plain = all(map(_is_plain_allow, translated))
-    resources = [sorted(_as_list(each.get("Resource")), key=str) for each in public]
+    resources = [sorted(as_list(each.get("Resource")), key=str) for each in public]
     statements = [
         converted
         for each in translated
@@ -127,7 +127,7 @@ def encode(document: object) -> bytes:
 def _applies_to_anonymous(statement: dict[str, Any]) -> bool:
     """Returns whether a principal matches anonymous requests, whose user name is empty."""
     principal = statement.get("Principal")
-    names = _as_list(principal.get("AWS") if isinstance(principal, dict) else principal)
+    names = as_list(principal.get("AWS") if isinstance(principal, dict) else principal)
     if not names:
         raise MalformedPolicy("A statement in the bucket policy has no principal.")
     return any(isinstance(name, str) and set(name) <= {"*"} for name in names)
@@ -146,9 +146,9 @@ def _is_plain_allow(statement: dict[str, Any]) -> bool:
 def _for_bucket(statement: dict[str, Any], bucket: str, *, is_plain: bool) -> dict[str, Any] | None:
     """Converts an identity policy statement. Returns None if it cannot apply to the bucket."""
     if "NotAction" in statement:
-        actions = sorted(ACTIONS - matched_by(_as_list(statement["NotAction"])))
+        actions = sorted(ACTIONS - matched_by(as_list(statement["NotAction"])))
     else:
-        actions = [text for text in _as_list(statement["Action"]) if matched_by([text])]
+        actions = [text for text in as_list(statement["Action"]) if matched_by([text])]
     converted = {"Effect": statement["Effect"], "Principal": {"AWS": ["*"]}, "Action": actions}
     if "NotResource" in statement:
         converted["NotResource"] = statement["NotResource"]
@@ -162,7 +162,7 @@ def _for_bucket(statement: dict[str, Any], bucket: str, *, is_plain: bool) -> di
     if not is_plain:
         equals = condition.get("StringEquals", {})
         types = [values for key, values in equals.items() if key.lower() == "aws:principaltype"]
-        if types and "Anonymous" not in _as_list(types[0]):
+        if types and "Anonymous" not in as_list(types[0]):
             return None
         other_conditions = {
             key: each for key, each in equals.items() if key.lower() != "aws:principaltype"
@@ -178,7 +178,7 @@ def _statement_set(document: dict[str, Any] | None) -> frozenset[object] | None:
         return None
     return frozenset(
         _unordered({**each, "Sid": ""} if isinstance(each, dict) else each, 0)
-        for each in _as_list(document.get("Statement"))
+        for each in as_list(document.get("Statement"))
     )
 
 
@@ -193,11 +193,12 @@ def _unordered(value: object, depth: int) -> object:
         return frozenset((name, _unordered(each, depth + 1)) for name, each in value.items())
     return frozenset(
         _unordered(each, depth + 1) if isinstance(each, dict | list) else each
-        for each in _as_list(value)
+        for each in as_list(value)
     )
 
 
-def _as_list(value: object) -> list[Any]:
+def as_list(value: object) -> list[Any]:
+    """Returns the values of a policy element, which may be absent or a single value."""
     if value is None:
         return []
     return value if isinstance(value, list) else [value]

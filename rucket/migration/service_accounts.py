@@ -7,6 +7,7 @@ import json
 from datetime import datetime
 from typing import TYPE_CHECKING, Any, Final
 
+from rucket.migration.losses import lost_permissions
 from rucket.migration.policies import are_equal, encode, translate_identity_policy
 from rucket.migration.report import NotImportedError, Status, conflict
 from rucket.service.identity.service_keys import POLICY_SIZE_BYTES_MAX
@@ -21,6 +22,13 @@ if TYPE_CHECKING:
 _PATH: Final = "/_admin/v1/service-keys"
 _EXTERNAL_CLAIMS: Final = frozenset({"ldapUser", "ldapUsername", "roleArn", "sub", "iss"})
 _SITE_REPLICATOR: Final = "site-replicator-0"
+_UNKNOWN_EXPIRY: Final = (
+    "The key's expiration is unknown, because MinIO releases before 2024-04-18 do not export it."
+)
+_PERMANENT: Final = (
+    "The key never expires in Rucket. Check it on MinIO with `mc admin user svcacct info`, and set "
+    "any expiration with `mc admin user svcacct edit --expiry`."
+)
 
 
 def check_importable(key_id: str, account: ServiceAccount, now_ms: int) -> None:
@@ -48,12 +56,18 @@ def check_importable(key_id: str, account: ServiceAccount, now_ms: int) -> None:
 
 
 def import_service_account(
-    destination: Destination, item: Item, account: ServiceAccount, owner: str
+    destination: Destination,
+    item: Item,
+    account: ServiceAccount,
+    owner: str,
+    *,
+    allows_unknown_expiry: bool = False,
 ) -> None:
     """Creates the key named by `item` with all of its restrictions in a single request.
 
     Args:
         owner: The user who owns the key, as named in the admin API.
+        allows_unknown_expiry: Whether to create a permanent key if the export lacks the expiration.
     """
     check_field("access_key_id", item.name)
     check_field("secret_access_key", account.secret_key)
@@ -65,9 +79,14 @@ def import_service_account(
             f"The service account's policy exceeds {POLICY_SIZE_BYTES_MAX} bytes after conversion "
             "from MinIO's format. Shorten the policy.",
         )
+    if policy is not None:
+        item.notes += lost_permissions([policy])
     is_disabled = account.status not in ("on", "enabled")
     found = destination.find(f"{_PATH}/{item.name}")
+    is_expiry_known = bool(account.expiration)
     if found is None:
+        if not is_expiry_known:
+            _accept_unknown_expiry(item, is_allowed=allows_unknown_expiry)
         key = {
             "user": owner,
             "access_key_id": item.name,
@@ -86,11 +105,23 @@ def import_service_account(
         ("another user", existing["user"].lower() == owner.lower()),
         ("a different policy", are_equal(existing["policy"], policy)),
         ("a different status", existing["disabled"] == is_disabled),
-        ("a different expiration", expires == expiration),
+        ("a different expiration", expires == expiration or not is_expiry_known),
     ):
         if not is_equal:
             raise conflict(difference)
     item.status = Status.UNCHANGED
+    if not is_expiry_known and not expires:
+        item.notes.append(f"{_UNKNOWN_EXPIRY} {_PERMANENT}")
+
+
+def _accept_unknown_expiry(item: Item, *, is_allowed: bool) -> None:
+    if not is_allowed:
+        raise NotImportedError(
+            Status.FAILED,
+            f"{_UNKNOWN_EXPIRY} Upgrade MinIO and export again, or pass --allow-unknown-expiry to "
+            "import such keys as permanent keys.",
+        )
+    item.notes.append(f"{_UNKNOWN_EXPIRY} {_PERMANENT}")
 
 
 def _expiration_of(account: ServiceAccount) -> datetime | None:

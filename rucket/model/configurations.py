@@ -74,6 +74,16 @@ class OwnershipControls(Configuration, frozen=True):
     rule: tuple[OwnershipRule, ...]
 
 
+class StoredOwnership(OwnershipControls, frozen=True):
+    """Ownership controls with a field that the S3 API neither shows nor accepts.
+
+    Attributes:
+        ignores_acls: With ``BucketOwnerEnforced``, requests with an ACL succeed instead of failing.
+    """
+
+    ignores_acls: bool = False
+
+
 class Tag(Configuration, frozen=True):
     """A tag on a bucket or an object."""
 

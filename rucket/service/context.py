@@ -88,6 +88,7 @@ class ServiceSettings:
         restore_s: The time until a restored archive object becomes readable.
         replication_targets: The remote replication targets, each with the users who may use it.
         notification_targets: The targets that bucket notification rules may refer to.
+        new_buckets_ignore_acls: Whether new buckets accept and ignore ACLs.
         uses_aws_bucket_defaults: Whether new buckets have ACLs disabled and public access blocked.
         allows_customer_keys_without_tls: Whether SSE-C is allowed on unencrypted connections.
         offers_local_reads: Whether clients may read from this node's possibly stale index.
@@ -131,6 +132,7 @@ class ServiceSettings:
     notification_targets: tuple[NotificationTarget, ...] = ()
     issuers: Mapping[str, Issuer] = field(default_factory=dict)
     declared: DeclaredItems = field(default_factory=DeclaredItems)
+    new_buckets_ignore_acls: bool = False
 
     def offers_storage_class(self, storage_class: str) -> bool:
         """Returns whether a storage class is available.

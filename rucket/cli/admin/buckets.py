@@ -21,7 +21,7 @@ from rucket.cli.admin.options import (
 from rucket.cli.command_group import command_group
 
 app = command_group(
-    "bucket", "List the buckets of all users, or transfer a bucket to another user."
+    "bucket", "List the buckets of all users, transfer them, or make them ignore ACLs."
 )
 replication = command_group(
     "replication", "Show the status of bucket replication, or retry rejected objects."
@@ -49,6 +49,7 @@ def list_buckets(
         "BYTES": "size_bytes",
         "OLD VERSIONS": "noncurrent_count",
         "OLD VERSION BYTES": "noncurrent_size_bytes",
+        "ACLS": "acls",
     }
     print_table(buckets, columns)
 
@@ -63,6 +64,39 @@ def give(
     """Transfer a bucket and all its objects to another user. This revokes all ACL grants."""
     connect(endpoint, config).request("PUT", "buckets", name, "owner", body={"user": user})
     typer.echo(f"bucket {name} now belongs to {user}")
+
+
+@app.command("ignore-acls")
+def ignore_acls(
+    names: Annotated[
+        list[str] | None, typer.Argument(metavar="[BUCKET]...", help="Names of the buckets.")
+    ] = None,
+    *,
+    all_buckets: Annotated[
+        bool, typer.Option("--all", help="Convert every bucket that has ACLs enabled.")
+    ] = False,
+    endpoint: EndpointOption = None,
+    config: ConfigOption = None,
+) -> None:
+    """Make buckets accept and ignore ACLs, as MinIO does.
+
+    Existing ACLs stop granting access. The bucket's owner owns every object, so the bucket's policy
+    also applies to objects that others have uploaded.
+    """
+    if bool(names) == all_buckets:
+        raise typer.BadParameter("pass either the names of the buckets or --all")
+    client = connect(endpoint, config)
+    names = names or [
+        bucket["name"]
+        for response in pages(client, "buckets")
+        for bucket in response["buckets"]
+        if bucket.get("acls", "enabled") == "enabled"
+    ]
+    for name in names:
+        client.request("POST", "buckets", name, "ignore-acls")
+        typer.echo(f"bucket {name} now ignores ACLs")
+    if not names:
+        typer.echo("no bucket has ACLs enabled")
 
 
 @replication.command("status")

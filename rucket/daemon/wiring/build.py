@@ -525,6 +525,7 @@ def _service_settings(settings: Settings, directory: DataDirectory, now_ms: int)
         restore_s=settings.storage.archive.restore_s,
         replication_targets=settings.replication.users_by_target(),
         notification_targets=tuple(each.target for each in settings.notifications.targets),
+        new_buckets_ignore_acls=settings.server.ignore_acls,
         uses_aws_bucket_defaults=settings.server.aws_bucket_defaults,
         allows_customer_keys_without_tls=settings.storage.encryption.customer_keys_without_tls,
         offers_local_reads=settings.cluster.local_reads,

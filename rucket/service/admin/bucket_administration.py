@@ -6,15 +6,28 @@ from typing import TYPE_CHECKING, Final
 
 import msgspec
 
-from rucket.model.configurations import OwnershipControls, OwnershipRule, encode_configuration
+from rucket.model.configurations import (
+    OWNERSHIP,
+    OwnershipControls,
+    OwnershipRule,
+    encode_configuration,
+)
 from rucket.model.errors import InvalidRequest
 from rucket.model.records import BucketStatistics
 from rucket.ports.index import Table
+from rucket.service.authorization.acl_modes import (
+    ACLS_IGNORED,
+    IGNORED_ACLS_VERSION,
+    AclMode,
+    acl_mode,
+    ignores_acls,
+    is_public,
+)
 from rucket.service.commits import committed, new_commit_id
 from rucket.service.identity.user_administration import get_user
 from rucket.service.identity.users import user_name_of
 from rucket.service.node_versions import require_version
-from rucket.service.s3.buckets import existing_bucket
+from rucket.service.s3.buckets import existing_bucket, put_configuration
 from rucket.state.commands import GiveBucket
 from rucket.state.rows import BUCKET, find_statistics
 
@@ -35,6 +48,7 @@ class BucketView(msgspec.Struct, frozen=True):
         owner: The owner's user name. Empty if the user has been deleted.
         object_count, size_bytes: Number and total size of the current versions.
         noncurrent_count, noncurrent_size_bytes: Number and total size of the noncurrent versions.
+        public: Whether the bucket's policy or ACL is public. Object ACLs are not examined.
     """
 
     name: str
@@ -45,6 +59,8 @@ class BucketView(msgspec.Struct, frozen=True):
     noncurrent_count: int
     noncurrent_size_bytes: int
     versioning: str
+    acls: AclMode = "enabled"
+    public: bool = False
 
 
 def list_buckets(context: ServiceContext, after: str) -> tuple[list[BucketView], str]:
@@ -70,6 +86,8 @@ def _view(context: ServiceContext, snapshot: Snapshot, bucket: BucketInfo) -> Bu
         statistics.noncurrent_count,
         statistics.noncurrent_size_bytes,
         bucket.versioning,
+        acl_mode(bucket),
+        is_public(bucket),
     )
 
 
@@ -95,8 +113,26 @@ async def transfer_bucket(context: ServiceContext, name: str, user_name: str) ->
         bucket.bucket_id,
         name,
         owner_id,
-        encode_configuration(ownership),
+        encode_configuration(ACLS_IGNORED if ignores_acls(bucket) else ownership),
     )
     committed(await context.commits.commit(command))
+    with context.index.snapshot() as snapshot:
+        return _view(context, snapshot, existing_bucket(snapshot, name))
+
+
+async def ignore_acls(context: ServiceContext, name: str) -> BucketView:
+    """Makes a bucket ignore all ACLs, and gives its owner all existing and future objects.
+
+    The setting is written even if it is unchanged, so that it wins against an earlier change in
+    another region.
+
+    Raises:
+        NoSuchBucket: The bucket does not exist.
+        InvalidRequest: The cluster version is too old.
+    """
+    with context.index.snapshot() as snapshot:
+        bucket = existing_bucket(snapshot, name)
+        require_version(snapshot, IGNORED_ACLS_VERSION)
+    await put_configuration(context, bucket, OWNERSHIP, encode_configuration(ACLS_IGNORED))
     with context.index.snapshot() as snapshot:
         return _view(context, snapshot, existing_bucket(snapshot, name))

@@ -16,6 +16,7 @@ from rucket.model.configurations import (
 )
 from rucket.model.errors import BucketAlreadyOwnedByYou
 from rucket.model.names import check_bucket_name
+from rucket.service.authorization.acl_modes import with_acls_ignored
 from rucket.service.commits import committed, new_commit_id
 from rucket.service.declarations.plan import Review, Step
 from rucket.service.s3.buckets import put_configuration, put_versioning
@@ -24,6 +25,7 @@ from rucket.service.s3.new_objects import (
     NO_ACL,
     configurations_of_new_bucket,
 )
+from rucket.state.cluster_version import cluster_version
 from rucket.state.commands import CreateBucket
 from rucket.state.object_versions import VERSIONING_ENABLED
 from rucket.state.rows import find_bucket
@@ -92,6 +94,10 @@ async def _create(context: ServiceContext, root: Requester, declared: DeclaredBu
     )
     if uses_aws_defaults and declared.is_public:
         defaults[PUBLIC_ACCESS_BLOCK] = encode_configuration(_ONLY_ACLS_BLOCKED)
+    if context.settings.new_buckets_ignore_acls or (
+        declared.accepts_anonymous_uploads and not uses_aws_defaults
+    ):
+        defaults = with_acls_ignored(defaults, context.index.read(cluster_version))
     command = CreateBucket(
         commit_id=new_commit_id(context),
         name=check_bucket_name(declared.name),

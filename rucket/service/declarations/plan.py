@@ -5,7 +5,9 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
+from rucket.model.configurations import POLICY
 from rucket.model.declared_items import DeclaredGrants, DeclaredItems
+from rucket.service.authorization.bucket_policy import Effect, read_policy
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Mapping
@@ -26,6 +28,17 @@ class DeclaredBucket:
     is_versioned: bool = False
     documents: Mapping[str, bytes] = field(default_factory=dict)
     is_public: bool = False
+
+    @property
+    def accepts_anonymous_uploads(self) -> bool:
+        """Whether the declared policy allows everyone to upload, possibly with conditions."""
+        policy = self.documents.get(POLICY)
+        return policy is not None and any(
+            statement.effect is Effect.ALLOW
+            and statement.principals.is_wildcard
+            and statement.applies_to("s3:PutObject")
+            for statement in read_policy(policy).statements
+        )
 
 
 @dataclass(frozen=True, slots=True)

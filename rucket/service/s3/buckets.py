@@ -24,6 +24,7 @@ from rucket.model.errors import (
 from rucket.model.names import check_bucket_name
 from rucket.ports.index import Table
 from rucket.service.authorization.access_control_list import stored_acl
+from rucket.service.authorization.acl_modes import with_acls_ignored
 from rucket.service.authorization.decision import (
     authorize,
     object_ownership,
@@ -37,6 +38,7 @@ from rucket.service.s3.declared_buckets import (
 from rucket.service.s3.new_objects import NO_ACL, configurations_of_new_bucket
 from rucket.service.s3.repeated_grants import is_repeated_grant
 from rucket.service.s3.resource_account import resolve_owner_account
+from rucket.state.cluster_version import cluster_version
 from rucket.state.commands import (
     CreateBucket,
     DeleteBucket,
@@ -172,6 +174,8 @@ async def create_bucket(
         is_locked=is_locked,
         uses_aws_defaults=context.settings.uses_aws_bucket_defaults,
     )
+    if context.settings.new_buckets_ignore_acls:
+        configurations = with_acls_ignored(configurations, context.index.read(cluster_version))
     if tagging is not None:
         configurations[TAGGING] = encode_configuration(tagging)
     command = CreateBucket(

@@ -35,6 +35,7 @@ from rucket.service.authorization.access_control_list import (
     Grant,
     canned_acl,
 )
+from rucket.service.authorization.acl_modes import ignores_acls
 from rucket.service.authorization.decision import (
     OWNER_ENFORCED,
     OWNER_PREFERRED,
@@ -180,7 +181,7 @@ def make_acl(bucket: BucketInfo, owner_id: str, requested: RequestedAcl) -> byte
         AccessDenied: The ACL is public, and the bucket blocks public ACLs.
     """
     if object_ownership(bucket) == OWNER_ENFORCED:
-        if requested.canned == BUCKET_OWNER_FULL_CONTROL:
+        if requested.canned == BUCKET_OWNER_FULL_CONTROL or ignores_acls(bucket):
             return None
         raise AccessControlListNotSupported
     acl = AccessControlList(grants=requested.grants)

@@ -11,14 +11,14 @@ from typing import TYPE_CHECKING
 
 from starlette.routing import Route
 
-from rucket.model.configurations import OBJECT_LOCK, POLICY
+from rucket.model.configurations import OBJECT_LOCK
 from rucket.model.hlc import physical_ms_of
 from rucket.model.names import BUCKET_ARN_PREFIX
 from rucket.model.records import BucketStatistics
 from rucket.model.storage_classes import CLASSES_BY_COLDNESS, STORAGE_CLASSES
 from rucket.service.admin.name_search import search_buckets, search_iam_users
 from rucket.service.admin.quotas import quota_view
-from rucket.service.authorization.bucket_policy import read_policy
+from rucket.service.authorization.acl_modes import acl_mode, applies_public_acls, is_public
 from rucket.service.authorization.decision import authorize_action, decide_action, enforce
 from rucket.service.bucket_replication.target_users import may_use_target
 from rucket.service.notifications.targets import usable_targets
@@ -98,7 +98,6 @@ class AccountApi:
         with self._context.index.snapshot() as snapshot:
             counts = find_statistics(snapshot, bucket.bucket_id) or BucketStatistics()
             quota = quota_view(snapshot, bucket) if is_own_bucket(request, bucket) else None
-        policy = bucket.configurations.get(POLICY)
         fields_by_action: dict[str, dict[str, object]] = {
             "s3:ListBucket": {"object_count": counts.object_count, "size_bytes": counts.size_bytes},
             "s3:ListBucketVersions": {
@@ -113,8 +112,10 @@ class AccountApi:
                 "object_lock": OBJECT_LOCK in bucket.configurations
             },
             "s3:GetBucketPolicyStatus": {
-                "public": policy is not None and read_policy(policy).is_public
+                "public": is_public(bucket),
+                "public_acls_apply": applies_public_acls(bucket),
             },
+            "s3:GetBucketOwnershipControls": {"acls": acl_mode(bucket)},
         }
         summary: dict[str, object] = {
             "name": bucket.name,

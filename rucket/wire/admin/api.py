@@ -151,6 +151,9 @@ class AdminApi:
                 Route(
                     f"{_PREFIX}/buckets/{{name}}/owner", self._change_bucket_owner, methods=["PUT"]
                 ),
+                Route(
+                    f"{_PREFIX}/buckets/{{name}}/ignore-acls", self._ignore_acls, methods=["POST"]
+                ),
                 Route(f"{_PREFIX}/devices", self._devices, methods=["GET"]),
                 Route(f"{_PREFIX}/devices/{{number:int}}", self._device, methods=["DELETE"]),
                 Route(f"{_PREFIX}/devices/{{number:int}}/losses", self._losses, methods=["GET"]),
@@ -313,6 +316,10 @@ class AdminApi:
         return json_response(
             await bucket_administration.transfer_bucket(self._context, name, payload.user)
         )
+
+    async def _ignore_acls(self, request: Request) -> Response:
+        name = request.path_params["name"]
+        return json_response(await bucket_administration.ignore_acls(self._context, name))
 
     async def _devices(self, _request: Request) -> Response:
         return json_response({"devices": await device_administration.list_devices(self._context)})

@@ -42,6 +42,7 @@ _TABLE: Final = """
     DELETE  /_admin/v1/service-keys/{access_key_id}               DeleteServiceKey
     GET     /_admin/v1/buckets                                    ListBuckets
     PUT     /_admin/v1/buckets/{name}/owner                       ChangeBucketOwner
+    POST    /_admin/v1/buckets/{name}/ignore-acls                 IgnoreBucketAcls
     GET     /_admin/v1/buckets/{name}/quota                       GetBucketQuota
     PUT     /_admin/v1/buckets/{name}/quota                       SetBucketQuota
     DELETE  /_admin/v1/buckets/{name}/quota                       SetBucketQuota

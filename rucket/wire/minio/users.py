@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Final
 import msgspec
 
 from rucket.model.errors import NoSuchAccessKey, NoSuchEntity
+from rucket.service.authorization.admin_actions import decide_admin_action
 from rucket.service.identity import iam, service_keys
 from rucket.service.identity.user_administration import NewAccessKey
 from rucket.service.minio import users
@@ -24,6 +25,7 @@ from rucket.wire.iam.permissions import attached_policies_of, inline_policies_of
 from rucket.wire.iam.records import date_of
 from rucket.wire.iam.subjects import POLICY_KEY, subject_of_user
 from rucket.wire.minio.call import Route, parse_enabled_status
+from rucket.wire.s3.protocol.request_conditions import access_of
 
 if TYPE_CHECKING:
     from rucket.wire.iam.subjects import Subject
@@ -76,7 +78,7 @@ async def _add(call: AdminCall) -> None:
     """Creates a user, or replaces the secret key of an existing user."""
     name, payload = _name(call), call.document(_NewUser)
     is_enabled = parse_enabled_status(payload.status or "enabled")
-    call.authorize_admin(CHOOSE_ACCESS_KEY)
+    _authorize_choice(call, name)
     if not is_enabled:
         call.authorize_admin(SET_USER_STATUS)
     users.check_user(name, payload.secret_key)
@@ -104,6 +106,24 @@ async def _add(call: AdminCall) -> None:
     await users.put_access_key(call.context, user.user, NewAccessKey(name, payload.secret_key))
     if changes_status and is_enabled:
         await _enable(call, user)
+
+
+def _authorize_choice(call: AdminCall, name: str) -> None:
+    """Authorizes choosing a key's ID and secret.
+
+    A user who replaces the secret of their own key chooses no ID, so only a Deny statement applies.
+    The caller still checks the IAM permissions for rotating the key.
+    """
+    user, requester = call.find(USER, name), call.requester
+    is_own_key = (
+        user is not None
+        and user.id == requester.user_id
+        and not requester.has_derived_credentials
+        and any(key.access_key_id == name for key in iam.access_keys_of(call.context, user.user))
+    )
+    access = access_of(call.request, CHOOSE_ACCESS_KEY)
+    if not is_own_key or decide_admin_action(call.context.settings, access).is_explicit_deny:
+        call.authorize_admin(CHOOSE_ACCESS_KEY)
 
 
 async def _enable(call: AdminCall, user: Subject) -> None:

@@ -17,7 +17,7 @@ from typing import NoReturn
 from xml.parsers import expat
 
 from rucket.model.checksums import ChecksumAlgorithm
-from rucket.model.errors import MalformedXML, MaxMessageLengthExceeded
+from rucket.model.errors import MalformedXML, MaxMessageLengthExceeded, OperationNotImplemented
 from rucket.wire.http.headers import parse_number
 from rucket.wire.http.timestamps import parse_http_date
 
@@ -165,10 +165,18 @@ def read_create_bucket_configuration(body: bytes) -> CreateBucketConfiguration:
     Raises:
         MalformedXML: the document is invalid.
         MaxMessageLengthExceeded: the body is longer than ``CREATE_BUCKET_SIZE_BYTES_MAX``.
+        OperationNotImplemented: the request is for a directory bucket.
     """
     if not body.strip():
         return CreateBucketConfiguration()
     root = parse_document(body, "CreateBucketConfiguration", CREATE_BUCKET_SIZE_BYTES_MAX)
+    for element in root.children:
+        if element.name in ("Bucket", "Location") and element.children:
+            raise OperationNotImplemented(
+                f"Rucket does not support directory buckets. Remove the element {element.name} "
+                "to create a general purpose bucket.",
+                ResourceType=element.name,
+            )
     location = root.optional_text("LocationConstraint")
     tags = [tag for element in root.children_named("Tags") for tag in element.children_named("Tag")]
     return CreateBucketConfiguration(

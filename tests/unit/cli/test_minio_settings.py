@@ -36,6 +36,7 @@ def test_the_usual_command_serves_the_console_and_moves_the_metrics(tmp_path: Pa
     assert (settings.console.enabled, str(settings.console_address)) == (True, "0.0.0.0:9001")
     assert settings.metrics_address.port == 9002
     assert (settings.server.cors_origins, settings.server.any_region) == (("*",), True)
+    assert settings.server.ignore_acls
     assert settings.declare.is_empty
     assert _translated(console=":9002").settings.metrics_address.port == 9003
     assert not _translated(console=":9001", MINIO_BROWSER="off").settings.console.enabled

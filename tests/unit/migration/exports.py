@@ -104,14 +104,25 @@ class Server:
         is_dry_run: bool = False,
         root_user: str | None = None,
         changes_used_buckets: bool = False,
+        allows_unknown_expiry: bool = False,
+        keeps_acls: bool = False,
     ) -> dict[str, Item]:
         """Imports an archive, and returns the results by kind and name."""
         identities, buckets = read_exports([write_zip(self._directory / "export.zip", files)])
         destination = Destination(self, FakeRandom(), is_dry_run=is_dry_run)
         report = Report(lambda _: None)
         if identities is not None:
-            IdentityImport(identities, destination, report, root_user, NOW_MS).run()
-        BucketImport(destination, report, changes_used_buckets=changes_used_buckets).run(buckets)
+            IdentityImport(
+                identities,
+                destination,
+                report,
+                root_user,
+                NOW_MS,
+                allows_unknown_expiry=allows_unknown_expiry,
+            ).run()
+        BucketImport(
+            destination, report, changes_used_buckets=changes_used_buckets, keeps_acls=keeps_acls
+        ).run(buckets)
         return {f"{item.kind} {item.name}": item for item in report.items}
 
 

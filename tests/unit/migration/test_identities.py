@@ -17,7 +17,13 @@ _USER = {"secretKey": SECRET, "status": "enabled"}
 
 
 def _key(parent: str = "ann", **more: Any) -> dict[str, Any]:
-    return {"parent": parent, "secretKey": SECRET, "status": "on", **more}
+    return {
+        "parent": parent,
+        "secretKey": SECRET,
+        "status": "on",
+        "expiration": "1970-01-01T00:00:00Z",
+        **more,
+    }
 
 
 def _team(**changes: Any) -> dict[str, Any]:

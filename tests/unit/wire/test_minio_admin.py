@@ -101,6 +101,24 @@ def test_the_built_in_policies_match_those_of_minio(
     assert {request for request, result in results.items() if result != "AccessDenied"} == allowed
 
 
+def test_a_user_who_may_rotate_keys_can_choose_only_their_own_secret(store: Store) -> None:
+    def grant(*statements: dict[str, Any]) -> None:
+        document = policy(*statements)
+        store.root.do("PutUserPolicy", UserName="ada", PolicyName="own", PolicyDocument=document)
+
+    ada, _ = _user(store, "ada", "readonly"), _user(store, "eve")
+    rotate = {"Action": ["iam:CreateAccessKey", "iam:DeleteAccessKey"], "Resource": "*"}
+    assert _add(ada, "ada", "new-secret") == "AccessDenied"
+    grant(rotate, {**_CHOOSE, "Effect": "Deny"})
+    assert _add(ada, "ada", "new-secret") == "AccessDenied"
+    grant(rotate)
+    assert _add(ada, "eve", "new-secret") == "AccessDenied"
+    assert _add(_service_account(store, "ada"), "ada", "new-secret") == "AccessDenied"
+    grant({**rotate, "Resource": "arn:aws:iam::*:user/${aws:username}"})
+    assert _add(ada, "ada", "new-secret") == "ok"
+    assert (ada.get(), Caller(store, "ada", "new-secret").get()) == ("SignatureDoesNotMatch", "ok")
+
+
 def test_no_route_is_open_to_a_requester_without_permissions(store: Store) -> None:
     _user(store, "ada", "readonly")
     _service_account(store, "ada")

@@ -89,3 +89,15 @@ def test_any_region_is_accepted_only_on_request() -> None:
         assert (await lenient.request("PUT", "/photos", body=body)).status == 200
 
     run(scenario)
+
+
+@pytest.mark.parametrize(
+    "element", ["<Bucket><Type>Directory</Type></Bucket>", "<Location><Name>az1</Name></Location>"]
+)
+def test_directory_buckets_are_refused(element: str) -> None:
+    async def scenario(setting: Setting) -> None:
+        body = f"<CreateBucketConfiguration>{element}</CreateBucketConfiguration>".encode()
+        assert (await setting.alice.request("PUT", "/photos", body=body)).status == 501
+        assert (await setting.alice.request("HEAD", "/photos")).status == 404
+
+    run(scenario)

@@ -26,11 +26,12 @@ from rucket.model.errors import (
 from rucket.model.records import Retention
 from rucket.model.storage_classes import ARCHIVE_CLASSES, DEFAULT_STORAGE_CLASS
 from rucket.model.version_ids import parse_version_id
+from rucket.service.authorization.acl_modes import ignores_acls
 from rucket.service.authorization.decision import Decision, Reason, decide, record
 from rucket.service.authorization.required_actions import rules_for
 from rucket.service.s3.buckets import authorized_bucket, existing_bucket
 from rucket.service.s3.multipart import PART_NUMBER_MAX, UploadName, parse_upload_id
-from rucket.service.s3.new_objects import ObjectDescription
+from rucket.service.s3.new_objects import NO_ACL, ObjectDescription, RequestedAcl
 from rucket.service.s3.versions import accessible_metadata
 from rucket.state.commands import WriteCondition
 from rucket.state.object_lock import COMPLIANCE, GOVERNANCE
@@ -43,7 +44,7 @@ from rucket.wire.s3.objects.permissions import (
     may_bypass,
     operation_access,
 )
-from rucket.wire.s3.protocol.access_control import acl_of_headers
+from rucket.wire.s3.protocol.access_control import ACL_HEADERS, acl_of_headers
 from rucket.wire.s3.protocol.common_headers import COMMON_HEADERS
 from rucket.wire.s3.protocol.preconditions import parse_entity_tags
 from rucket.wire.s3.protocol.request_conditions import access_of
@@ -146,12 +147,25 @@ def describe_object(request: S3Request, context: ServiceContext) -> ObjectDescri
         user_metadata=collect_user_metadata(headers),
         storage_class=requested_storage_class(headers, context) or DEFAULT_STORAGE_CLASS,
         tags=requested_tags(headers),
-        acl=acl_of_headers(headers, context),
+        acl=_requested_acl(request, context),
         retention=_requested_retention(headers, context),
         legal_hold=_requested_legal_hold(headers),
         is_replica=is_replica_request(headers),
         original=_original_version_id(headers),
     )
+
+
+def _requested_acl(request: S3Request, context: ServiceContext) -> RequestedAcl:
+    """Parses the ACL headers. A bucket that ignores ACLs also accepts invalid headers."""
+    if ACL_HEADERS.isdisjoint(request.headers):
+        return NO_ACL
+    try:
+        return acl_of_headers(request.headers, context)
+    except S3Error:
+        bucket = context.index.read(lambda snapshot: find_bucket(snapshot, request.bucket or ""))
+        if bucket is None or not ignores_acls(bucket):
+            raise
+        return NO_ACL
 
 
 def _original_version_id(headers: Mapping[str, str]) -> str:

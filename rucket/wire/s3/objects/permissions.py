@@ -8,6 +8,7 @@ from msgspec.structs import replace
 
 from rucket.model.configurations import POLICY
 from rucket.model.errors import AccessDenied
+from rucket.service.authorization.acl_modes import ignores_acls
 from rucket.service.authorization.decision import Reason, authorize, decide, record
 from rucket.service.authorization.required_actions import (
     OPERATIONS,
@@ -16,6 +17,7 @@ from rucket.service.authorization.required_actions import (
     rules_for,
 )
 from rucket.state.object_versions import find_version
+from rucket.wire.s3.protocol.access_control import ACL_HEADERS
 from rucket.wire.s3.protocol.request_conditions import access_of
 
 if TYPE_CHECKING:
@@ -58,6 +60,8 @@ def authorize_headers(
         AccessDenied: An action is not allowed.
     """
     for rule in rules_for(operation, headers):
+        if rule.header in ACL_HEADERS and ignores_acls(bucket):
+            continue
         rule_access = replace(access, action=rule.action)
         if rule.enforcement is Enforcement.REQUIRED:
             authorize(rule_access, bucket)

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING
 from rucket.model.configurations import ACL
 from rucket.model.errors import InvalidRequest
 from rucket.service.authorization.access_control_list import stored_acl
+from rucket.service.authorization.acl_modes import ignores_acls
 from rucket.service.s3 import buckets
 from rucket.service.s3.new_objects import make_acl
 from rucket.service.s3.repeated_grants import grants_to_others
@@ -31,6 +32,7 @@ from rucket.wire.s3.protocol.body import read_small_body
 from rucket.wire.s3.protocol.operation import S3Request, S3Response, xml_response
 
 if TYPE_CHECKING:
+    from rucket.model.records import BucketInfo
     from rucket.service.context import ServiceContext
     from rucket.service.s3.new_objects import RequestedAcl
 
@@ -38,8 +40,7 @@ if TYPE_CHECKING:
 async def get_bucket_acl(request: S3Request, context: ServiceContext) -> S3Response:
     """Returns the ACL of a bucket."""
     bucket = bucket_of(context, request, "GetBucketAcl")
-    acl = stored_acl(bucket.configurations.get(ACL), bucket.owner_id)
-    return xml_response(write_acl(context, bucket.owner_id, acl))
+    return _acl_response(context, bucket, bucket.owner_id, bucket.configurations.get(ACL))
 
 
 async def put_bucket_acl(request: S3Request, context: ServiceContext) -> S3Response:
@@ -53,22 +54,31 @@ async def put_bucket_acl(request: S3Request, context: ServiceContext) -> S3Respo
 
 async def get_object_acl(request: S3Request, context: ServiceContext) -> S3Response:
     """Returns the ACL of an object version."""
-    metadata, _ = accessible_version(request, context, "GetObjectAcl")
-    acl = stored_acl(metadata.acl, metadata.owner_id)
-    return xml_response(write_acl(context, metadata.owner_id, acl))
+    metadata, bucket = accessible_version(request, context, "GetObjectAcl")
+    return _acl_response(context, bucket, metadata.owner_id, metadata.acl)
 
 
 async def put_object_acl(request: S3Request, context: ServiceContext) -> S3Response:
     """Replaces the ACL of an object version."""
     metadata, bucket = accessible_version(request, context, "PutObjectAcl")
-    requested = await _requested_acl(request, context, metadata.owner_id)
-    acl = make_acl(bucket, metadata.owner_id, requested)
+    owner_id = bucket.owner_id if ignores_acls(bucket) else metadata.owner_id
+    requested = await _requested_acl(request, context, owner_id)
+    acl = make_acl(bucket, owner_id, requested)
     # A single region has nothing to undo, and its clients expect an event for every request.
     is_repeated = bool(context.settings.other_regions) and acl == metadata.acl
     if acl is not None and not (is_repeated and grants_to_others(acl, metadata.owner_id)):
         changes = ObjectChanges(acl=acl)
         await change_object(context, bucket, key_of(request), requested_version(request), changes)
     return S3Response()
+
+
+def _acl_response(
+    context: ServiceContext, bucket: BucketInfo, owner_id: str, stored: bytes | None
+) -> S3Response:
+    if ignores_acls(bucket):
+        # A converted bucket still stores the earlier owners and ACLs, which have no effect.
+        owner_id, stored = bucket.owner_id, None
+    return xml_response(write_acl(context, owner_id, stored_acl(stored, owner_id)))
 
 
 async def _requested_acl(

@@ -18,11 +18,11 @@ from rucket.model.errors import (
     MaxMessageLengthExceeded,
     NoSuchBucketPolicy,
 )
+from rucket.service.authorization.acl_modes import is_public
 from rucket.service.authorization.bucket_policy import (
     POLICY_SIZE_BYTES_MAX,
     check_keys_for_version,
     check_policy,
-    read_policy,
 )
 from rucket.service.s3 import buckets
 from rucket.state.cluster_version import cluster_version
@@ -64,9 +64,8 @@ async def put_bucket_policy(request: S3Request, context: ServiceContext) -> S3Re
 
 
 async def get_bucket_policy_status(request: S3Request, context: ServiceContext) -> S3Response:
-    """Reports whether the bucket's policy makes it public."""
-    found = bucket_of(context, request, "GetBucketPolicyStatus").configurations.get(POLICY)
-    if found is None:
+    """Reports whether a bucket that has a policy is public through that policy or its ACL."""
+    bucket = bucket_of(context, request, "GetBucketPolicyStatus")
+    if POLICY not in bucket.configurations:
         raise NoSuchBucketPolicy(BucketName=request.bucket or "")
-    is_public = boolean_element("IsPublic", read_policy(found).is_public)
-    return xml_response(document("PolicyStatus", is_public))
+    return xml_response(document("PolicyStatus", boolean_element("IsPublic", is_public(bucket))))

@@ -19,11 +19,12 @@ from rucket.service.authorization.decision import (
     authorize_account,
 )
 from rucket.service.authorization.required_actions import TAGS_IN_BODY, rules_for
+from rucket.service.node_versions import await_startup_version
 from rucket.service.s3 import buckets
 from rucket.service.s3.continuation_tokens import make_token, read_token
 from rucket.wire.s3.objects.object_request import bucket_of
 from rucket.wire.s3.objects.permissions import operation_access
-from rucket.wire.s3.protocol.access_control import acl_of_headers
+from rucket.wire.s3.protocol.access_control import ACL_HEADERS, acl_of_headers
 from rucket.wire.s3.protocol.addresses import address_of, arn_header
 from rucket.wire.s3.protocol.body import read_small_body
 from rucket.wire.s3.protocol.listings import parse_limit
@@ -34,6 +35,8 @@ from rucket.wire.xml.reader import CREATE_BUCKET_SIZE_BYTES_MAX, read_create_buc
 from rucket.wire.xml.writer import write_list_all_my_buckets, write_location_constraint
 
 if TYPE_CHECKING:
+    from collections.abc import Mapping
+
     from rucket.service.context import ServiceContext
 
 _LOCK = "x-amz-bucket-object-lock-enabled"
@@ -50,8 +53,13 @@ async def create_bucket(request: S3Request, context: ServiceContext) -> S3Respon
     configuration = read_create_bucket_configuration(document)
     tags = tuple(Tag(key=key, value=value) for key, value in configuration.tags)
     check_tags(tags, BUCKET_TAGS_MAX)
-    acl, ownership = acl_of_headers(request.headers, context), _ownership(request)
-    _authorize_creation(request, configuration.location_constraint, tags)
+    headers = request.headers
+    if context.settings.new_buckets_ignore_acls:
+        headers = {name: headers[name] for name in headers.keys() - {*ACL_HEADERS, _OWNERSHIP}}
+    acl, ownership = acl_of_headers(headers, context), _ownership(headers)
+    _authorize_creation(request, headers, configuration.location_constraint, tags)
+    if context.settings.new_buckets_ignore_acls:
+        await await_startup_version(context)
     await buckets.create_bucket(
         context,
         request.requester,
@@ -67,20 +75,22 @@ async def create_bucket(request: S3Request, context: ServiceContext) -> S3Respon
     return S3Response(headers=[("location", location), arn_header(request.bucket)])
 
 
-def _authorize_creation(request: S3Request, location: str | None, tags: tuple[Tag, ...]) -> None:
+def _authorize_creation(
+    request: S3Request, headers: Mapping[str, str], location: str | None, tags: tuple[Tag, ...]
+) -> None:
     access = operation_access(request, "CreateBucket").with_values(
         {"s3:LocationConstraint": location or None, **tag_values(tags)}
     )
     arn = f"{BUCKET_ARN_PREFIX}{request.bucket}"
     authorize_account(access, arn)
-    parts = {**request.headers, TAGS_IN_BODY: ""} if tags else request.headers
+    parts = {**headers, TAGS_IN_BODY: ""} if tags else headers
     for rule in rules_for("CreateBucket", parts):
         authorize_account(replace(access, action=rule.action), arn)
 
 
-def _ownership(request: S3Request) -> str:
+def _ownership(headers: Mapping[str, str]) -> str:
     """Returns the requested object ownership, or an empty string if the request has none."""
-    ownership = request.headers.get(_OWNERSHIP, "")
+    ownership = headers.get(_OWNERSHIP, "")
     if ownership not in ("", OWNER_ENFORCED, OWNER_PREFERRED, OBJECT_WRITER):
         raise InvalidArgument(ArgumentName=_OWNERSHIP, ArgumentValue=ownership)
     return ownership

@@ -40,6 +40,7 @@ GRANT_HEADERS = {
     "x-amz-grant-write-acp": WRITE_ACP,
     "x-amz-grant-full-control": FULL_CONTROL,
 }
+ACL_HEADERS = frozenset({CANNED_HEADER, *GRANT_HEADERS})
 _PERMISSIONS = frozenset(GRANT_HEADERS.values())
 _GRANTEE = re.compile(r'\s*(id|uri|emailAddress)\s*=\s*(?:"([^"]*)"|([^",\s]+))\s*', re.IGNORECASE)
 _XSI_NAMESPACE = "http://www.w3.org/2001/XMLSchema-instance"

@@ -42,6 +42,7 @@ from rucket.model.errors import (
     MalformedXML,
 )
 from rucket.service.authorization.access_control_list import stored_acl
+from rucket.service.authorization.acl_modes import ACLS_IGNORED, ignores_acls
 from rucket.service.authorization.decision import OWNER_ENFORCED, object_ownership
 from rucket.service.s3.lifecycle_rules import filters_by_key_only
 from rucket.service.s3.new_objects import make_acl
@@ -130,6 +131,8 @@ def check_ownership(
     if len(controls.rule) != 1:
         raise MalformedXML
     if controls.rule[0].object_ownership == OWNER_ENFORCED:
+        if ignores_acls(bucket):
+            return ACLS_IGNORED  # Writing back the reported value must not change the bucket.
         acl = stored_acl(bucket.configurations.get(ACL), bucket.owner_id)
         if any(grant.grantee_id != bucket.owner_id for grant in acl.grants):
             raise InvalidBucketAclWithObjectOwnership

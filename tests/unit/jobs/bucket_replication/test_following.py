@@ -20,6 +20,7 @@ from rucket.model.records import (
 )
 from rucket.model.replication import DestinationBucket, SourceSelectionCriteria, Switch
 from rucket.service.authorization.access_control_list import canned_acl
+from rucket.service.authorization.acl_modes import ACLS_IGNORED
 from rucket.service.bucket_replication.administration import (
     get_replication_status,
     retry_replication,
@@ -673,6 +674,22 @@ def test_what_is_changed_in_place_is_changed_at_the_replica(name, is_aside):
         back = {"retention": NO_RETENTION, "acl": b"", "tags": {}, "legal_hold": False}
         if name != "acl":
             assert await change(**{name: back[name]}) == getattr(before, name)
+
+    _run(scenario)
+
+
+def test_an_ignored_acl_does_not_make_the_replica_public():
+    async def scenario(world):
+        await world.replicate(HERE, _THERE)
+        follower, _ = world.follower_and_aside(math.inf)
+        await _put(world, "key", b"data")
+        bucket, changes = world.named(HERE), ObjectChanges(acl=_CHANGES["acl"])
+        await change_object(world.gateway, bucket, "key", None, changes)
+        await put_configuration(
+            world.gateway, bucket, "ownership", encode_configuration(ACLS_IGNORED)
+        )
+        await world.catch_up(follower)
+        assert [each.acl for each in await world.versions(THERE, "key")] == [None]
 
     _run(scenario)
 

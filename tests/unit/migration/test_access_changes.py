@@ -1,0 +1,78 @@
+"""An import grants no additional access, and reports the access that is lost."""
+
+import json
+import re
+
+import pytest
+
+from rucket.migration.losses import export_warnings
+from tests.unit.migration.exports import SECRET, iam_files, policy, statement
+
+_KEY = {"parent": "admin", "secretKey": SECRET, "status": "on"}
+
+
+def _publishes_uploads(server, bucket):
+    upload = server.setting.root.request("PUT", f"/{bucket}/a", b"a", {"x-amz-acl": "public-read"})
+    assert server.runner.run(upload).status == 200
+    return server.may(None, "GET", f"/{bucket}/a")
+
+
+@pytest.mark.parametrize("keeps_acls", [False, True])
+@pytest.mark.parametrize("bucket", ["new", "data"])
+def test_new_and_empty_buckets_ignore_acls(server, bucket, keeps_acls):
+    server.run_import({f"{bucket}/quota.json": {}}, keeps_acls=keeps_acls)
+    assert _publishes_uploads(server, bucket) == keeps_acls
+
+
+def test_a_used_bucket_is_converted_only_on_request(server):
+    files = {"data/quota.json": {}}
+    assert _publishes_uploads(server, "data")
+    assert "ignore-acls data" in server.run_import(files)["bucket data"].notes[0]
+    assert server.may(None, "GET", "/data/a")
+    server.run_import(files, changes_used_buckets=True)
+    assert not server.may(None, "GET", "/data/a")
+
+
+@pytest.mark.parametrize("fields", [{}, {"expiration": None}, {"expiration": ""}])
+def test_a_key_with_an_unknown_expiry_needs_consent(server, fields):
+    def run(**options):
+        files = iam_files(svcaccts={"backup": _KEY | fields})
+        return server.run_import(files, root_user="admin", **options)["service account backup"]
+
+    assert run(is_dry_run=True).status == run().status == "failed"
+    assert not server.may("backup", "GET", "/data")
+    assert run(allows_unknown_expiry=True).status == "created"
+    assert server.may("backup", "GET", "/data")
+    assert "never expires" in run().notes[0]
+
+    change = json.dumps({"expiration": "2999-01-01T00:00:00Z"}).encode()
+    assert server.request("root", "PATCH", "/_admin/v1/service-keys/backup", change).status == 200
+    assert (run().status, run().notes) == ("unchanged", [])
+
+
+def test_an_export_without_any_bucket_policy_causes_a_warning():
+    private = {"private": {"quota.json": b"{}"}}
+    assert "2024-08-26" in export_warnings(None, private)[0]
+    assert not export_warnings(None, private | {"site": {"policy.json": b"{}"}})
+
+
+@pytest.mark.parametrize(
+    ("group_resource", "missing"),
+    [
+        ("other/*", ["ListAllMyBuckets", "PutObjectTagging", "GetObjectTagging"]),
+        ("data/*", ["ListAllMyBuckets"]),
+        ("*", []),
+    ],
+)
+def test_the_report_names_the_actions_that_a_user_now_needs(server, group_resource, missing):
+    own = [statement("Allow", each, "data/*") for each in ("GetObject", "PutObject", "ListBucket")]
+    files = iam_files(
+        policies={"own": policy(*own), "team": policy(statement("Allow", "*", group_resource))},
+        users={"ann": {"secretKey": SECRET, "status": "enabled"}},
+        groups={"team": {"status": "enabled", "members": ["ann"]}},
+        user_mappings={"ann": {"policy": "own"}},
+        group_mappings={"team": {"policy": "team"}},
+    )
+    notes = server.run_import(files)["user ann"].notes
+    assert re.findall(r"s3:(\w+)", " ".join(notes)) == missing
+    assert server.may("ann", "GET", "/") == ("ListAllMyBuckets" not in missing)

@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from rucket.model.errors import LogPositionLostError
 from rucket.model.records import StreamPosition
+from rucket.service.geo.renames import combine_renames
 from rucket.state.changes import (
     BucketChange,
     RemovalChange,
@@ -86,7 +87,7 @@ def read_changes(
             needs_full_sync |= has_renamed_bucket(snapshot, command, entry.hlc)
     next_position = StreamPosition(last.sequence_number, last.hlc)
     return ChangedRows(
-        list(changes),
+        combine_renames(changes),
         before,
         next_position,
         applied,

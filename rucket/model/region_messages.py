@@ -127,6 +127,8 @@ class SentVersion(Record, frozen=True, tag=1):
             may already have it.
         upload_id: the transfer that carried the data in pieces.
         winner: the version that won the conflict, if this version lost a conflict and is hidden.
+        former_names: the keys and versions under which the receiver may have the same data,
+            because the object was renamed.
     """
 
     bucket: int
@@ -136,6 +138,7 @@ class SentVersion(Record, frozen=True, tag=1):
     upload_id: bytes = b""
     data_key: SentKey | None = None
     winner: VersionName | None = None
+    former_names: tuple[tuple[str, VersionName], ...] = ()
 
 
 class SentRemoval(Record, frozen=True, tag=2):

@@ -63,6 +63,7 @@ class VersionChange(msgspec.Struct, frozen=True):
 
     Attributes:
         version: The version, or None for the version that was modified at `changed_hlc`.
+        former_names: The keys and versions that the object had before it was renamed.
     """
 
     bucket_id: int
@@ -70,6 +71,7 @@ class VersionChange(msgspec.Struct, frozen=True):
     key: str
     version: VersionName | None
     changed_hlc: int = 0
+    former_names: tuple[tuple[str, VersionName], ...] = ()
 
 
 class RemovalChange(msgspec.Struct, frozen=True):
@@ -136,7 +138,8 @@ def changes_of(command: Record, hlc: int) -> tuple[Change, ...]:
             return (RemovalChange(command.bucket_id, command.bucket_name, command.key, version),)
         case RenameObject():
             removed = RemovalChange(command.bucket_id, command.bucket_name, command.source_key)
-            return removed, _version_created(command, hlc)
+            created, names = _version_created(command, hlc), ((command.source_key, command.source),)
+            return msgspec.structs.replace(created, former_names=names), removed
         case ChangeObject():
             location = command.bucket_id, command.bucket_name, command.key
             has_version_id = command.version not in (None, NULL_VERSION)

@@ -3,7 +3,8 @@
 A batch is applied in this order: deletions, buckets, users and access keys, entities, and finally
 versions, which are merged concurrently. Deletions come first, because a bucket that was deleted in
 another region is kept here unless it is empty. A bucket that was deleted here is restored only
-together with a live version (`rucket.state.rules.bucket_revival`).
+together with a live version (`rucket.state.rules.bucket_revival`). Only renamed objects precede the
+deletions (`rucket.service.geo.renames`).
 
 A small version arrives with its data. If the data is missing, the result is WANTED and the sender
 transfers it in pieces. If a change's timestamp is ahead of the local clock, the result is AHEAD and
@@ -33,8 +34,10 @@ from rucket.model.region_messages import (
     SentVersion,
 )
 from rucket.ports.index import Table
+from rucket.ports.tasks import for_each_concurrently
 from rucket.service.commits import committed, new_commit_id
 from rucket.service.encryption.key_ring import DataKey
+from rucket.service.geo.renames import LocalRename, find_local_rename, renames_in, split_ready
 from rucket.service.identity.key_wrapping import import_entity
 from rucket.service.identity.sealed_secrets import sealer_of
 from rucket.service.s3.ingest import committing, discard, store_small_blob
@@ -90,6 +93,7 @@ _NO_BUCKET_ID: Final = 2**63
 _ATTEMPTS_MAX: Final = 20
 _ENTITIES_PER_COMMAND: Final = 32
 _TRANSFERS_PER_VERSION_MAX: Final = 64
+_RENAMES_IN_FLIGHT_MAX: Final = 64
 _PAUSE_S: Final = 0.002
 _MS_PER_S: Final = 1000
 _NEEDS_KEY: Final = (
@@ -125,6 +129,8 @@ class IncomingChanges:
         if 0 <= ahead_ms <= REMOTE_SKEW_MS_MAX:
             await self._context.tasks.sleep((ahead_ms + 1) / _MS_PER_S)
         results: list[Result] = [Result.TAKEN] * len(batch.changes)
+        if not await self._apply_renames(batch):
+            return BatchResponse((Result.AHEAD,) * len(results), max(0, ahead_ms))
         await self._apply_all(batch, SentRemoval, results)
         deferred = await self._apply_buckets(batch, results)
         is_user_deferred = False
@@ -152,6 +158,46 @@ class IncomingChanges:
                 "the receiving region has lost changes that it had confirmed. A full sync will "
                 "start automatically"
             )
+
+    async def _apply_renames(self, batch: Batch) -> bool:
+        """Merges the renamed objects whose data is here. Returns False if the batch must wait."""
+        context = self._context
+        if not (versions := renames_in(batch)):
+            return True
+        if context.cluster is not None:
+            await context.cluster.read_barrier()
+        with context.index.snapshot() as snapshot:
+            found = [find_local_rename(snapshot, batch, each) for each in versions]
+        waiting = [each for each in found if each is not None]
+        if any(self._is_ahead(_timestamp_ms(batch, each.sent)) for each in waiting):
+            return False
+        tombstones = {
+            (each.bucket_name, each.key): each
+            for each in batch.changes
+            if isinstance(each, SentRemoval)
+        }
+        sources: set[tuple[str, str]] = set()
+
+        async def merge(rename: LocalRename) -> None:
+            # A deleted version at the destination would otherwise be recorded as a conflict.
+            destination = rename.command.bucket_name, rename.sent.key
+            if destination in tombstones and destination not in sources:
+                await self._apply_change(batch, tombstones[destination])
+            with context.index.snapshot() as snapshot:
+                current = find_local_rename(snapshot, batch, rename.sent)
+            if current is not None:
+                command = msgspec.structs.replace(current.command, commit_id=self._new_id())
+                if await self._commit(command) is None:
+                    raise RegionRejectedError(
+                        f"cannot store the renamed object {'/'.join(destination)} yet. If this "
+                        "persists, check the receiving region's log and master keys"
+                    )
+
+        while waiting:
+            sources = {each.source for each in waiting}
+            ready, waiting = split_ready(waiting)
+            await for_each_concurrently(context.tasks, ready, merge, _RENAMES_IN_FLIGHT_MAX)
+        return True
 
     async def _apply_all(
         self, batch: Batch, kind: type[SentVersion | SentRemoval], results: list[Result]

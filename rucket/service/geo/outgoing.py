@@ -206,6 +206,8 @@ class OutgoingChanges:
             except READ_ERRORS as error:
                 current = self.reread(_as_pending(buckets, sent, "").change)
                 if current == content or move_count == MOVES_MAX:
+                    if sent.former_names:
+                        return sent  # The receiver may have the data under a former name.
                     raise_unreadable(sent.key, error)
                 content, move_count = current, move_count + 1
         return None
@@ -317,7 +319,13 @@ class _BatchBuilder:
                     version_content = None if metadata.is_delete_marker else content
                     version_ref = change.bucket_name, change.key, name_of(metadata)
                     winner = conflict_winner(snapshot, *version_ref)
-                    sent = SentVersion(bucket, change.key, metadata, winner=winner)
+                    sent = SentVersion(
+                        bucket,
+                        change.key,
+                        metadata,
+                        winner=winner,
+                        former_names=change.former_names,
+                    )
                     self._add(sent, source, version_content)
             case RemovalChange():
                 removal = find_removal(snapshot, change)

@@ -36,6 +36,7 @@ from rucket.ports.jobs import JobName
 from rucket.service.bucket_replication.status import (
     awaits_replication,
     awaits_replication_elsewhere,
+    awaits_tag_replication,
 )
 from rucket.service.geo.catch_up import CatchUp, IncompleteStateError
 from rucket.service.geo.placement import is_home_region
@@ -263,6 +264,10 @@ class LifecyclePass:
         if REPLICATION not in bucket.configurations:
             return False
         region, key_and_metadata = self._context.settings.region, (version.key, version.metadata)
+        reports = [self._replicated_by(name) for name in self._context.settings.other_regions]
+        with self._context.index.snapshot() as snapshot:
+            if is_removal and awaits_tag_replication(snapshot, bucket, *key_and_metadata, reports):
+                return True
         home = version.metadata.home_region
         if home in self._context.settings.other_regions:
             replicated = self._replicated_by(home)

@@ -15,6 +15,7 @@ from rucket.model.hlc import LOGICAL_BITS, physical_ms_of
 from rucket.model.notifications import LIFECYCLE_EXPIRATION, EventOrigin
 from rucket.ports.index import Table
 from rucket.service.commits import committed, new_commit_id
+from rucket.service.geo.comparison.notes import may_lack_version
 from rucket.service.notifications.origins import caused_by
 from rucket.service.s3.content_moving import move_to_class
 from rucket.state.causality import deletion_hlc
@@ -168,6 +169,11 @@ class BucketActions:
         adds_marker = is_newest and bool(bucket.versioning) and not is_lone_marker
         with context.index.snapshot() as snapshot:
             if is_lone_marker and self._may_hide_version(snapshot, due.key, confirmation):
+                return None
+            # A new marker would hide a missing version, and a marker's removal would expose it.
+            if (is_lone_marker or adds_marker) and may_lack_version(
+                snapshot, context.settings.other_regions, bucket.name, due.key
+            ):
                 return None
             version = cluster_version(snapshot)
             needs_id = adds_marker and marker_needs_id(

@@ -29,10 +29,10 @@ from rucket.state.rules.stream_rules import (
 )
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping
+    from collections.abc import Mapping, Sequence
 
     from rucket.model.records import BucketInfo, ObjectMetadata
-    from rucket.model.replication import DestinationBucket
+    from rucket.model.replication import DestinationBucket, ReplicationRule
     from rucket.ports.index import Snapshot
 
 _NOTES_MAX: Final = 1000
@@ -59,8 +59,8 @@ def replication_status(
     if rules is None or metadata.home_region not in ("", region):
         return None
     found = {
-        _status_at(snapshot, bucket, key, metadata, destination)
-        for destination in rules.for_version(key, metadata)
+        _status_at(snapshot, bucket, key, metadata, destination, _selected_hlc(rule, metadata))
+        for destination, rule in rules.for_version(key, metadata).items()
     }
     return next((status for status in WORST_FIRST if status in found), None)
 
@@ -109,19 +109,50 @@ def awaits_replication_elsewhere(
     return any(replicated.get(destination.target, 0) < metadata.hlc for destination in destinations)
 
 
+def awaits_tag_replication(
+    snapshot: Snapshot,
+    bucket: BucketInfo,
+    key: str,
+    metadata: ObjectMetadata,
+    reports: Sequence[Mapping[str, int] | None],
+) -> bool:
+    """Returns whether any region may still have to send a version that a later tag has selected.
+
+    The region that set the tag sends the version, but the version does not identify that region.
+    `reports` holds the progress reports of all other regions.
+    """
+    rules = rules_of(bucket)
+    for destination, rule in () if rules is None else rules.for_version(key, metadata).items():
+        hlc = _selected_hlc(rule, metadata)
+        if hlc > metadata.hlc and (
+            _status_at(snapshot, bucket, key, metadata, destination, hlc) != COMPLETED
+            or any(each is not None and each.get(destination.target, 0) < hlc for each in reports)
+        ):
+            return True
+    return False
+
+
+def _selected_hlc(rule: ReplicationRule, metadata: ObjectMetadata) -> int:
+    """Returns the latest time at which a rule may have begun to match a version."""
+    if metadata.history is None or not rule.required_tags:
+        return metadata.hlc
+    return max(metadata.hlc, metadata.history.changed.get("tags", 0))
+
+
 def _status_at(
     snapshot: Snapshot,
     bucket: BucketInfo,
     key: str,
     metadata: ObjectMetadata,
     destination: DestinationBucket,
+    selected_hlc: int,
 ) -> str:
     stream = stream_name(destination.target)
     failure = FailureKey(bucket.bucket_id, key, name_of(metadata), destination.bucket)
     if stream_note(snapshot, stream, failure.encode()) is not None:
         return FAILED
     position = stream_position(snapshot, stream)
-    if position is None or position.hlc < metadata.hlc:
+    if position is None or position.hlc < selected_hlc:
         return PENDING
     if stream_notes(snapshot, stream, b"", 1, deferred_prefix(bucket.bucket_id, key)):
         return PENDING

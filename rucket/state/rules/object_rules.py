@@ -21,6 +21,7 @@ from rucket.model.errors import (
 )
 from rucket.model.hlc import HlcTimestamp, physical_ms_of
 from rucket.model.records import NULL_VERSION, Content, ObjectMetadata, Tombstone
+from rucket.model.replication import REPLICATION
 from rucket.ports.index import Table
 from rucket.state.archives import request_restoration, restoration_at
 from rucket.state.authorization_epoch import STALE_AUTHORIZATION, authorization_epoch
@@ -72,6 +73,7 @@ if TYPE_CHECKING:
     from rucket.state.object_versions import Version
 
 ANY_ETAG = "*"
+_TAG_TIMES_VERSION = 6
 
 
 def no_such_bucket() -> Rejected:
@@ -316,7 +318,7 @@ def change_object(command: ChangeObject, hlc: int, transaction: Transaction) -> 
     )
     if changes.legal_hold is not None and cluster_version(transaction) >= RELEASED_HOLDS_VERSION:
         changed = msgspec.structs.replace(changed, had_legal_hold=True)
-    if command.region:
+    if command.region or _may_start_replication(command, transaction):
         changed_attributes = (
             name for name in REPLICATED_MUTABLE_ATTRIBUTES if getattr(changes, name) is not None
         )
@@ -329,6 +331,14 @@ def change_object(command: ChangeObject, hlc: int, transaction: Transaction) -> 
         existed=restoration_at(metadata, physical_ms_of(hlc)) is not None,
         is_null_version=metadata.is_null_version,
     )
+
+
+def _may_start_replication(command: ChangeObject, transaction: Transaction) -> bool:
+    """Returns whether a change needs a timestamp, because a replication rule may filter by tag."""
+    if command.changes.tags is None or cluster_version(transaction) < _TAG_TIMES_VERSION:
+        return False
+    bucket = find_bucket(transaction, command.bucket_name)
+    return bucket is not None and REPLICATION in bucket.configurations
 
 
 def no_such_version(key: str, version: VersionName | None) -> Rejected:

@@ -7,13 +7,17 @@ import pytest
 
 from rucket.jobs.lifecycle import LifecyclePass
 from rucket.model import configurations as c
+from rucket.model import replication
+from rucket.model.comparison_messages import Gap, PassReport
 from rucket.model.errors import CommitUnknownError, MajorityLostError, RegionUnreachableError
 from rucket.model.records import MultipartUpload, StreamPosition
 from rucket.model.region_messages import PROTOCOL_VERSION, Batch, BatchResponse, RegionHandshake
 from rucket.model.version_ids import version_id_of
 from rucket.ports.log import LogEntry
+from rucket.service.bucket_replication.notes import stream_name
 from rucket.service.geo import catch_up
 from rucket.service.geo.catch_up import IncompleteStateError
+from rucket.service.geo.comparison.notes import PairState, commit_notes, pair_note
 from rucket.service.geo.incoming import IncomingChanges
 from rucket.state import commands
 from rucket.state.delivery.events import event_of
@@ -86,6 +90,14 @@ async def set_rule(bucket, **actions):
     await bucket.configure(c.LIFECYCLE, document if actions else None)
 
 
+def report(**findings):
+    return PassReport(1, 1, b"", (b"", b""), **findings)
+
+
+async def set_comparison(home, inbound):
+    await commit_notes(home.site.gateway, pair_note("other", PairState(inbound=inbound)))
+
+
 async def standalone(sites, versioning, version=6, **actions):
     bucket = await SiteBucket(await sites.add(version=version)).create(versioning)
     await set_rule(bucket, **actions)
@@ -97,6 +109,7 @@ async def two_regions(sites, versioning, version=6, **actions):
     other = SiteBucket(await sites.add("other", version))
     await set_rule(home, **actions)
     await settle(home.site, other.site)
+    await set_comparison(home, report())
     link = Link(home, other)
     await link.flush()
     return home, other, link
@@ -321,3 +334,60 @@ async def test_a_leader_without_a_majority_waits(sites):
 
     with pytest.raises(IncompleteStateError, match="index is up to date"):
         await lifecycle(bucket).run()
+
+
+def gap(key):
+    return Gap("bucket", key, "version", 1, 1, is_delete_marker=False)
+
+
+@pytest.mark.parametrize("write", [SiteBucket.put, SiteBucket.delete])
+@pytest.mark.parametrize(
+    "inbound",
+    [
+        None,
+        report(unrepaired_count=1),
+        report(undecided_count=1, gaps=(gap("key"),)),
+        report(undecided_count=2, gaps=(gap("another"),)),
+    ],
+    ids=["not compared", "unrepaired", "undecided", "unlisted"],
+)
+@with_sites
+async def test_no_marker_is_added_or_removed_while_a_version_may_be_missing(sites, write, inbound):
+    home, _, link = await two_regions(sites, "Enabled", **EXPIRE)
+    await write(home)
+    await set_comparison(home, inbound)
+    assert await lifecycle(home, link).run() == 0
+
+    await set_comparison(home, report(undecided_count=1, gaps=(gap("another"),)))
+    assert await lifecycle(home, link).run() == 1
+
+
+@pytest.mark.parametrize("writer", [0, 1])
+@pytest.mark.parametrize("tagger", [0, 1])
+@with_sites
+async def test_a_version_does_not_expire_until_its_new_tag_is_replicated(sites, writer, tagger):
+    *regions, link = await two_regions(sites, "Enabled", **EXPIRE)
+    home, other = regions
+    rule = replication.ReplicationRule(
+        status="Enabled",
+        filter=replication.ReplicationFilter(tag=c.Tag(key="keep", value="yes")),
+        destination=replication.ReplicationDestination(bucket="arn:aws:s3:::copy"),
+    )
+    stored = replication.StoredReplication(
+        role="", span=(replication.RuleSpan(rule=rule, since_hlc=0),)
+    )
+    await home.configure(replication.REPLICATION, c.encode_configuration(stored))
+    name = await regions[writer].put()
+    await settle(home.site, other.site)
+    await regions[tagger].tag()
+    await settle(home.site, other.site)
+
+    async def run(local_hlc, remote_hlc):
+        await home.site.commit(commands.NoteStream, stream_name(""), StreamPosition(1, local_hlc))
+        return await LifecyclePass(
+            home.site.gateway, Observer(), 1, lambda _: {"": remote_hlc}, [link], link
+        ).run()
+
+    now_hlc = applied_position(home.site.index)[1]
+    assert await run(*[(name.hlc, now_hlc), (now_hlc, name.hlc)][tagger]) == 0
+    assert await run(now_hlc, now_hlc) == 1

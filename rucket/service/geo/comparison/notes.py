@@ -19,6 +19,7 @@ from rucket.model.records import Hlc, Record
 from rucket.service.commits import committed, new_commit_id
 from rucket.state.cluster_version import cluster_version
 from rucket.state.commands import NoteStream, StreamNote
+from rucket.state.entities import supports_entities
 from rucket.state.rows import Codec, next_bucket_id
 from rucket.state.rules.stream_rules import stream_note
 
@@ -161,6 +162,21 @@ def may_be_backfilling(snapshot: Snapshot, other_regions: Sequence[str]) -> bool
         and (state.obstacle is None or state.obstacle.reason != unsupported_reason(name))
         for name in other_regions
         for state in [pair_state(snapshot, name)]
+    )
+
+
+def may_lack_version(
+    snapshot: Snapshot, other_regions: Sequence[str], bucket_name: str, key: str
+) -> bool:
+    """Returns whether a peer may have a version of a key that no stream will deliver here."""
+    if supports_entities(snapshot) and may_be_backfilling(snapshot, other_regions):
+        return True
+    return any(
+        report.unrepaired_count
+        or report.undecided_count > len(report.gaps)
+        or any((gap.bucket, gap.key) == (bucket_name, key) for gap in report.gaps)
+        for name in other_regions
+        if (report := pair_state(snapshot, name).inbound) is not None
     )
 
 

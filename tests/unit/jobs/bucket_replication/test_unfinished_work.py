@@ -15,7 +15,7 @@ from rucket.service.bucket_replication.administration import (
 )
 from rucket.service.s3 import buckets
 from rucket.service.s3.versions import change_object
-from rucket.state.commands import ObjectChanges
+from rucket.state.commands import ObjectChanges, RaiseClusterVersion
 from tests.unit.jobs.bucket_replication.replicated_world import (
     HERE,
     THERE,
@@ -105,15 +105,21 @@ def test_a_change_reaches_its_version_after_the_key_was_overwritten():
 @pytest.mark.parametrize("large_size_bytes_min", [1, math.inf])
 def test_a_version_is_sent_once_a_new_tag_makes_it_match(large_size_bytes_min):
     async def scenario(world):
+        await world.gateway.commits.commit(RaiseClusterVersion(bytes(16), 6))
         tagged = ReplicationFilter(tag=Tag(key="copy", value="yes"))
         await world.replicate(HERE, DESTINATION, prefix=None, filter=tagged)
         follower, large = world.follower_and_aside(large_size_bytes_min)
         await put(world, "key", b"data")
+        await world.replicate("late", DESTINATION)
+        world.bucket = world.named("late")
+        await put(world, "advances-the-position", b"data")
         await world.catch_up(follower)
         for _ in range(2):
             await _tag(world)
+            assert world.status(HERE, "key") == "PENDING"
             await world.catch_up(follower)
             await world.catch_up(large)
+            assert world.status(HERE, "key") == "COMPLETED"
             assert len(await world.versions(THERE, "key")) == 1
 
     _run(scenario)

@@ -16,6 +16,7 @@ from rucket.model.notifications import LIFECYCLE_EXPIRATION, EventOrigin
 from rucket.ports.index import Table
 from rucket.service.commits import committed, new_commit_id
 from rucket.service.geo.comparison.notes import may_lack_version
+from rucket.service.geo.restoring import may_rejoin
 from rucket.service.notifications.origins import caused_by
 from rucket.service.s3.content_moving import move_to_class
 from rucket.state.causality import deletion_hlc
@@ -174,6 +175,9 @@ class BucketActions:
             if (is_lone_marker or adds_marker) and may_lack_version(
                 snapshot, context.settings.other_regions, bucket.name, due.key
             ):
+                return None
+            # Rejoining undoes the deletions of a restored region, but it replicates new markers.
+            if adds_marker and may_rejoin(snapshot, context.clock.wall_ms()):
                 return None
             version = cluster_version(snapshot)
             needs_id = adds_marker and marker_needs_id(

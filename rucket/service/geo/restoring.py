@@ -47,6 +47,8 @@ from rucket.state.commands import (
     StreamNote,
 )
 from rucket.state.entity_kinds import required_cluster_version
+from rucket.state.expirations import EXPIRATIONS_VERSION
+from rucket.state.registers import RegisterKind, registers_of
 from rucket.state.rows import TRANSFERS_ID
 from rucket.state.rules.bucket_merging import joined_region_name
 from rucket.state.rules.stream_rules import stream_note
@@ -67,6 +69,11 @@ STREAM: Final = "restore"
 """The name of the stream that records the progress of a restore."""
 
 _PROGRESS_KEY: Final = b"progress"
+_REJOIN_STREAM: Final = "rejoin"
+_DEADLINE_KEY: Final = b"deadline"
+_REJOIN_MS: Final = 24 * 60 * 60 * 1000
+"""After this time, the other regions may have purged tombstones that a restored region needs."""
+
 JOINED_AS: Final = "restoring"
 _REFUSED: Final = frozenset({Result.WANTED, Result.NOT_NOW, Result.CLASHES})
 _SETTLED: Final = frozenset({Result.TAKEN, Result.GONE})
@@ -82,6 +89,13 @@ _MS_PER_S: Final = 1000
 def is_restoring(snapshot: Snapshot) -> bool:
     """Returns whether a restore is running or was interrupted."""
     return stream_note(snapshot, STREAM, _PROGRESS_KEY) is not None
+
+
+def may_rejoin(snapshot: Snapshot, now_ms: int) -> bool:
+    """Returns whether a region's backup was restored recently, and the region has not rejoined."""
+    deadline = stream_note(snapshot, _REJOIN_STREAM, _DEADLINE_KEY)
+    is_recent = deadline is not None and now_ms < int.from_bytes(deadline)
+    return is_recent and not joined_region_name(snapshot)
 
 
 class RestoreProgress(Record, frozen=True):
@@ -166,10 +180,22 @@ class Restore:
             if following is not None:
                 await self._save_progress(following)
             full_sync = following
+        await self._record_rejoin_deadline()
         commit_id = self._new_id()
         committed(await self._context.commits.commit(JoinRegions(commit_id, "")))
         committed(await self._context.commits.commit(EndStream(self._new_id(), STREAM)))
         return self._report
+
+    async def _record_rejoin_deadline(self) -> None:
+        """Records the deadline for `may_rejoin` if the backup has replicated buckets."""
+        context = self._context
+        replicated = await context.tasks.run_blocking(
+            self._source.index.read, lambda rows: registers_of(rows, RegisterKind.BUCKET, "")
+        )
+        if replicated and context.index.read(cluster_version) >= EXPIRATIONS_VERSION:
+            note = StreamNote(_DEADLINE_KEY, (context.clock.wall_ms() + _REJOIN_MS).to_bytes(8))
+            command = NoteStream(self._new_id(), _REJOIN_STREAM, None, (note,))
+            committed(await context.commits.commit(command))
 
     def _new_id(self) -> bytes:
         return new_commit_id(self._context)

@@ -391,3 +391,24 @@ async def test_a_version_does_not_expire_until_its_new_tag_is_replicated(sites, 
     now_hlc = applied_position(home.site.index)[1]
     assert await run(*[(name.hlc, now_hlc), (now_hlc, name.hlc)][tagger]) == 0
     assert await run(now_hlc, now_hlc) == 1
+
+
+@with_sites
+async def test_a_restored_region_adds_no_marker_while_it_may_still_rejoin(sites):
+    home, _, _ = await two_regions(sites, "Enabled", **EXPIRE)
+    await home.put()
+    restored = SiteBucket(await sites.add())
+    await restored.site.restore(home.site)
+    assert await lifecycle(restored).run() == 0
+
+    sites.clock.now_ms += 24 * 60 * 60 * 1000
+    assert await lifecycle(restored).run() == 1
+
+
+@with_sites
+async def test_a_restored_server_that_had_no_other_regions_adds_markers_at_once(sites):
+    source = await standalone(sites, "Enabled", **EXPIRE)
+    await source.put()
+    restored = SiteBucket(await sites.add())
+    await restored.site.restore(source.site)
+    assert await lifecycle(restored).run() == 1

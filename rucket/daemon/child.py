@@ -13,7 +13,7 @@ import os
 import signal
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
-from typing import TypeAlias
+from typing import TYPE_CHECKING, TypeAlias
 
 import uvloop
 
@@ -22,9 +22,11 @@ from rucket.daemon.handshake import READY, REFUSED, STOP_SIGNAL, ExitCode, exit_
 from rucket.daemon.process_control import name_process
 from rucket.model.errors import OperatingError
 from rucket.observe.log import get_logger, set_process_name
-from rucket.observe.metric_files import join_metric_files
 from rucket.runtime.asyncio_tasks import EssentialTaskFailed
 from rucket.store.index.row_versions import RowVersions
+
+if TYPE_CHECKING:
+    from rucket.observe.metric_memory import MetricMemory
 
 _log = get_logger(__name__)
 
@@ -51,7 +53,7 @@ class ChildSpec:
         name: the name of the process slot, which a replacement process reuses. It is the role,
             followed by a number if the role has several processes.
         row_versions: the shared memory through which the node announces changed index rows.
-        metrics_directory: the directory for metric files. If empty, metrics are kept in memory.
+        metrics: the shared memory that holds the metrics of all processes.
     """
 
     module: str
@@ -59,7 +61,7 @@ class ChildSpec:
     name: str
     settings: Settings
     row_versions: RowVersions
-    metrics_directory: str
+    metrics: MetricMemory
 
 
 def run_child(spec: ChildSpec, supervisor_pipe: int) -> ExitCode:
@@ -76,7 +78,7 @@ def run_child(spec: ChildSpec, supervisor_pipe: int) -> ExitCode:
     _redirect_standard_streams()
     name_process(spec.name)
     set_process_name(spec.name)
-    join_metric_files(spec.metrics_directory, spec.name, spec.role)
+    spec.metrics.join(spec.name, spec.role)
     main: ChildMain = importlib.import_module(spec.module).main
     try:
         with asyncio.Runner(loop_factory=uvloop.new_event_loop) as runner:

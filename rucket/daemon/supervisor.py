@@ -34,7 +34,8 @@ from rucket.daemon.process_slot import ProcessSlot, describe_exit, exited_cleanl
 from rucket.daemon.shutdown import Shutdown
 from rucket.model.errors import ConfigurationError, OperatingError
 from rucket.observe.log import get_logger
-from rucket.observe.metric_directory import DIRECTORY, empty_metric_directory, remove_live_gauges
+from rucket.observe.metric_directory import DIRECTORY, empty_metric_directory
+from rucket.observe.metric_memory import MetricMemory
 from rucket.store.index.row_versions import SIZE_BYTES, RowVersions
 
 if TYPE_CHECKING:
@@ -52,6 +53,9 @@ ROLE_MODULES: Final = {
 
 CONSOLE_MODULE: Final = "rucket.daemon.console"
 """The console process is a gateway with its own module, which is imported only if it is needed."""
+
+_LAZY_MODULES: Final = ("pyeclib.ec_iface",)
+"""Libraries that the children would otherwise each import during a request."""
 
 START_ATTEMPTS_MAX: Final = 5
 """The server stops if a process exits this many times in a row without ever becoming ready."""
@@ -85,15 +89,16 @@ class Supervisor:
         self._announced = False
         self._metrics_directory = settings.storage.data_dir / DIRECTORY
         workers = [("gateway", f"gateway-{number}") for number in range(settings.server.workers)]
-        metrics_directory = str(self._metrics_directory)
+        processes = [("node", "node"), *workers, ("maintenance", "maintenance")]
+        self._metrics = MetricMemory([*(name for _, name in processes), "console"])
         row_versions = RowVersions(mmap.mmap(-1, SIZE_BYTES))  # shared by all forked children
         specs = [
-            ChildSpec(role_modules[role], role, name, settings, row_versions, metrics_directory)
-            for role, name in (("node", "node"), *workers, ("maintenance", "maintenance"))
+            ChildSpec(role_modules[role], role, name, settings, row_versions, self._metrics)
+            for role, name in processes
         ]
         if settings.console.enabled:
             specs.append(replace(specs[1], module=CONSOLE_MODULE, name="console"))
-        self._modules = [spec.module for spec in specs]
+        self._modules = [*(spec.module for spec in specs), *_LAZY_MODULES]
         self._slots = [ProcessSlot(spec, lock_descriptor) for spec in specs]
         self._node = self._slots[0]
         self._selector = selectors.DefaultSelector()
@@ -204,7 +209,7 @@ class Supervisor:
                 self._read_reports(slot)
             if not process.has_closed_pipe:
                 self._selector.unregister(process.output_descriptor)
-            remove_live_gauges(self._metrics_directory, slot.name)
+            self._metrics.remove_live_gauges(slot.name)
             self._handle_exit(slot, code, process.pid)
 
     def _handle_exit(self, slot: ProcessSlot, code: int, pid: int = 0) -> None:

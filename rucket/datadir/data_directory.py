@@ -27,7 +27,7 @@
     state/access-logs/   undelivered bucket access logs
     state/history/       the history of requests, capacity and bucket sizes
     state/garbage.lock   locked by backups to suspend garbage collection
-    run/                 sockets and metrics of the running server, cleared on every start
+    run/                 sockets and status of the running server, cleared on every start
 """
 
 from __future__ import annotations

@@ -32,7 +32,7 @@ class MonitoringFiles:
     """The monitoring data of this node.
 
     Attributes:
-        run_directory: holds temporary files. They are deleted at startup, along with the metrics.
+        run_directory: holds temporary files. They are deleted at startup.
     """
 
     def __init__(self, directory: DataDirectory, clock: Clock) -> None:

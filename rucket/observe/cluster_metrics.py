@@ -38,7 +38,7 @@ class RefusedConnectionMetrics:
 class QuorumMetrics:
     """The node's view of the cluster, which the node process updates every second.
 
-    Unknown values are set to NaN, because a series cannot be removed from the metric files.
+    Unknown values are set to NaN, because a series cannot be removed from shared memory.
     """
 
     def __init__(self) -> None:

@@ -1,4 +1,4 @@
-"""Anonymous in-memory files, used for metrics and keys. Source: memfd_create(2)."""
+"""Anonymous in-memory files, used for keys. Source: memfd_create(2)."""
 
 from __future__ import annotations
 

@@ -1,7 +1,7 @@
 """Metrics for requests, the WAL, stored data and traces.
 
 Gateways report on requests, the node process on the WAL, and the maintenance process on stored
-data. Each process constructs its own metrics after calling `metric_files.join_metric_files`.
+data. Each process constructs its own metrics after calling `MetricMemory.join`.
 """
 
 from __future__ import annotations

@@ -13,14 +13,12 @@ from typing import TYPE_CHECKING, Final
 
 from prometheus_client import CollectorRegistry, generate_latest
 from prometheus_client.exposition import CONTENT_TYPE_PLAIN_0_0_4
-from prometheus_client.multiprocess import MultiProcessCollector
 
 from rucket.model.errors import OperatingError
 from rucket.observe.log import get_logger
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
-    from pathlib import Path
 
     from prometheus_client.registry import Collector
 
@@ -33,11 +31,6 @@ _BACKLOG: Final = 16
 _PLAIN_TEXT: Final = "text/plain; charset=utf-8"
 
 _log = get_logger(__name__)
-
-
-def process_metrics(directory: Path) -> Collector:
-    """Returns a collector that aggregates the metric files of all processes in `directory`."""
-    return MultiProcessCollector(None, str(directory))  # type: ignore[no-untyped-call]
 
 
 def serve_metrics(host: str, port: int, sources: Sequence[Collector]) -> MetricsServer:

@@ -31,7 +31,6 @@ if TYPE_CHECKING:
 _TRACING = Path(__file__).parent / "tracing"
 _THROUGH_THE_PORT = "rucket.disk."
 _SQLITES_OWN = re.compile(r"index/index\.db(-wal|-shm|-journal)?")
-_METRICS = re.compile(r"run/metrics/\w+-?\w*\.db")
 _PASSING = re.compile(r"(LOCK|state/garbage\.lock|run(/.*)?)")
 """What says nothing about stored data: locks, sockets and metrics."""
 
@@ -184,7 +183,7 @@ def test_every_write_of_the_server_passes_the_port(tmp_path: Path) -> None:
     unexpected = {
         name
         for name in watcher.seen
-        if not any(kind.fullmatch(name) for kind in (_SQLITES_OWN, _METRICS, _PASSING, _PORTS_OWN))
+        if not any(kind.fullmatch(name) for kind in (_SQLITES_OWN, _PASSING, _PORTS_OWN))
     }
     assert unexpected == set()
     assert {"index/index.db", "LOCK"} <= watcher.seen

@@ -1,6 +1,6 @@
 """Samples a node's metrics to publish its status and problems, and to record its history.
 
-The monitor runs in the maintenance process and reads the metric files that the other processes
+The monitor runs in the maintenance process and reads the metrics that the other processes
 already write, so it adds no work to requests. It is not a job and cannot be paused.
 """
 
@@ -177,7 +177,7 @@ class Monitor:
         """
         try:
             yield
-        except Exception as error:  # noqa: BLE001 -- the metric files belong to other processes
+        except Exception as error:  # noqa: BLE001 -- the metrics belong to other processes
             if action not in self._failing:
                 _logger.warning("cannot %s (will retry): %s", action, error)
             self._failing.add(action)

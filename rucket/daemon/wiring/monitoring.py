@@ -10,9 +10,8 @@ from rucket.datadir.monitoring_files import MonitoringFiles
 from rucket.datadir.open_role_reader import OpenRoleReader
 from rucket.datadir.quota_reader import QuotaReader
 from rucket.datadir.usage_counter import UsageCounter
-from rucket.observe.metric_directory import DIRECTORY
+from rucket.observe.metric_memory import process_metrics
 from rucket.observe.metrics import StoredMetrics
-from rucket.observe.metrics_server import process_metrics
 from rucket.observe.quota_metrics import QuotaMetrics
 from rucket.observe.role_metrics import RoleMetrics
 from rucket.runtime.asyncio_tasks import AsyncioTasks
@@ -34,7 +33,7 @@ def build_metric_sources(settings: Settings) -> list[Collector]:
     """Builds the metric sources for use by a single thread. Device metrics are not included."""
     data_dir = settings.storage.data_dir
     return [
-        process_metrics(data_dir / DIRECTORY),
+        process_metrics(),
         RoleMetrics(OpenRoleReader(str(data_dir))),
         StoredMetrics(UsageCounter(str(data_dir))),
         QuotaMetrics(QuotaReader(str(data_dir))),

@@ -1,13 +1,8 @@
 """What is measured, across processes that come and go."""
 
-import subprocess
-import sys
-from pathlib import Path
-
 import pytest
 from prometheus_client import CollectorRegistry
 
-from rucket.observe.metric_directory import empty_metric_directory, remove_live_gauges
 from rucket.observe.metrics import (
     REQUEST_DURATIONS_S,
     RequestMetrics,
@@ -15,7 +10,6 @@ from rucket.observe.metrics import (
     StoredMetrics,
     WalMetrics,
 )
-from rucket.observe.metrics_server import process_metrics
 from tests.unit.observe.exposition import expose, register
 
 
@@ -87,61 +81,3 @@ def test_what_is_stored_is_asked_when_read() -> None:
 
     names = ("buckets_total", "objects_total", "storage_bytes_total", "multipart_uploads_active")
     assert [value(registry, f"rucket_{name}") for name in names] == [1, 2, 3, 4]
-
-
-def count_requests(directory: Path, place: str, count: int) -> None:
-    ran = subprocess.run(
-        [sys.executable, "-m", "tests.unit.observe.count_requests", directory, place, str(count)],
-        check=False,
-    )
-    assert ran.returncode == -9
-
-
-def test_counters_survive_their_processes(tmp_path: Path) -> None:
-    """Who takes over a place goes on counting; files don't pile up with every death."""
-    directory = tmp_path / "metrics"
-    empty_metric_directory(directory)
-    registry = CollectorRegistry()
-    registry.register(process_metrics(directory))
-
-    def requests() -> float | None:
-        return value(registry, "rucket_requests_total", operation="GetObject", status="200")
-
-    count_requests(directory, "gateway-0", 5)
-    count_requests(directory, "gateway-1", 7)
-    files = sorted(directory.iterdir())
-    assert requests() == 12
-    assert value(registry, "rucket_process_up", role="gateway") == 2
-
-    remove_live_gauges(directory, "gateway-0")
-    assert requests() == 12
-    assert value(registry, "rucket_process_up", role="gateway") == 1
-
-    count_requests(directory, "gateway-0", 1)
-    assert requests() == 13
-    assert value(registry, "rucket_process_up", role="gateway") == 2
-    assert value(registry, "rucket_wal_appends_total") == 9
-    assert sorted(directory.iterdir()) == files
-
-
-def test_a_new_server_starts_from_zero(tmp_path: Path) -> None:
-    """What an earlier run left is dropped."""
-    directory = tmp_path / "metrics"
-    empty_metric_directory(directory)
-    count_requests(directory, "gateway-0", 5)
-
-    empty_metric_directory(directory)
-
-    assert list(directory.iterdir()) == []
-
-
-def test_the_blocks_of_metric_files_are_there_before_they_are_used(tmp_path: Path) -> None:
-    """Writing, through memory, to one that a full device has no room for would kill the process."""
-    directory = tmp_path / "metrics"
-    empty_metric_directory(directory)
-
-    count_requests(directory, "gateway-0", 1)
-
-    for path in directory.iterdir():
-        status = path.stat()
-        assert status.st_blocks * 512 >= status.st_size > 0

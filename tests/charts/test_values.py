@@ -1,5 +1,6 @@
 """The objects that the chart renders for volumes, scheduling, hooks and the usual values."""
 
+import itertools
 import json
 import shutil
 import subprocess
@@ -23,24 +24,35 @@ def _selects(selector, labels) -> bool:
         "Exists": lambda each: each["key"] in labels,
         "DoesNotExist": lambda each: each["key"] not in labels,
         "In": lambda each: labels.get(each["key"]) in each["values"],
+        "NotIn": lambda each: labels.get(each["key"]) not in each["values"],
     }
     return selector["matchLabels"].items() <= labels.items() and all(
         tests[each["operator"]](each) for each in selector.get("matchExpressions", ())
     )
 
 
-@pytest.mark.parametrize(("state", "allowed"), [(None, [0]), ("in-sync", [1]), ("down", [])])
-def test_the_state_of_a_pod_selects_at_most_one_budget(state, allowed, render) -> None:
-    documents = render({})
-    labels = documents[SET]["spec"]["template"]["metadata"]["labels"]
-    labels["statefulset.kubernetes.io/pod-name"] = "store-rucket-0"
-    labels |= {"rucket/state": state} if state else {}
-
+@pytest.mark.parametrize("count", [3, 5])
+def test_budgets_allow_an_eviction_only_if_all_pods_are_in_sync(count, render) -> None:
+    """Kubernetes subtracts maxUnavailable from the StatefulSet's size, not from the selection."""
+    documents = render({"replicaCount": count})
     budgets = [each["spec"] for each in documents.values() if each["kind"].endswith("Budget")]
+    assert all(budget["maxUnavailable"] > 0 for budget in budgets)
 
-    assert [
-        one["maxUnavailable"] for one in budgets if _selects(one["selector"], labels)
-    ] == allowed
+    for states in itertools.product([None, "in-sync", "down"], repeat=count):
+        pods = [
+            documents[SET]["spec"]["template"]["metadata"]["labels"]
+            | {"statefulset.kubernetes.io/pod-name": f"store-rucket-{number}"}
+            | ({"rucket/state": state} if state else {})
+            for number, state in enumerate(states)
+        ]
+        for pod, state in zip(pods, states, strict=True):
+            allowed = [
+                sum(_selects(budget["selector"], each) for each in pods)
+                > count - budget["maxUnavailable"]
+                for budget in budgets
+                if _selects(budget["selector"], pod)
+            ]
+            assert allowed == ([] if state == "down" else [set(states) == {"in-sync"}]), states
 
 
 @pytest.mark.parametrize("values", [{"guard": {"enabled": False}}, {"replicaCount": 1}])

@@ -33,6 +33,8 @@ spec:
 ---
 # Source: rucket/templates/poddisruptionbudget.yaml
 # Pods whose data the guard has not verified cannot be evicted. This budget normally selects no pod.
+# Kubernetes counts the StatefulSet's unselected pods as unavailable. Pod 0 has a separate budget, so neither
+# budget can select all pods or allow an eviction. AKS and Gatekeeper would reject a limit of zero.
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
@@ -44,7 +46,7 @@ metadata:
     app.kubernetes.io/version: 0.3.0
     helm.sh/chart: rucket-0.3.0
 spec:
-  maxUnavailable: 0
+  maxUnavailable: 1
   selector:
     matchLabels:
       app.kubernetes.io/name: "rucket"
@@ -52,6 +54,32 @@ spec:
     matchExpressions:
       - {key: statefulset.kubernetes.io/pod-name, operator: Exists}
       - {key: rucket/state, operator: DoesNotExist}
+      - {key: statefulset.kubernetes.io/pod-name, operator: NotIn, values: ["rucket-0"]}
+---
+# Source: rucket/templates/poddisruptionbudget.yaml
+# Pods whose data the guard has not verified cannot be evicted. This budget normally selects no pod.
+# Kubernetes counts the StatefulSet's unselected pods as unavailable. Pod 0 has a separate budget, so neither
+# budget can select all pods or allow an eviction. AKS and Gatekeeper would reject a limit of zero.
+apiVersion: policy/v1
+kind: PodDisruptionBudget
+metadata:
+  name: rucket-unverified-0
+  labels:
+    app.kubernetes.io/instance: rucket
+    app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: rucket
+    app.kubernetes.io/version: 0.3.0
+    helm.sh/chart: rucket-0.3.0
+spec:
+  maxUnavailable: 1
+  selector:
+    matchLabels:
+      app.kubernetes.io/name: "rucket"
+      app.kubernetes.io/instance: "rucket"
+    matchExpressions:
+      - {key: statefulset.kubernetes.io/pod-name, operator: Exists}
+      - {key: rucket/state, operator: DoesNotExist}
+      - {key: statefulset.kubernetes.io/pod-name, operator: In, values: ["rucket-0"]}
 
 ---
 # Source: rucket/templates/guard.yaml
@@ -334,6 +362,10 @@ data:
                     tls_context = ssl.create_default_context(
                         cafile=ca_file if ca_file.exists() else None
                     )
+                    # The default flags of Python 3.13 and later reject many private CAs.
+                    tls_context.verify_flags = (
+                        ssl.VERIFY_X509_TRUSTED_FIRST | ssl.VERIFY_X509_PARTIAL_CHAIN
+                    )
                     connection.sock = tls_context.wrap_socket(connection.sock, server_hostname=host)
                 connection.sock.settimeout(timeout_s)
                 connection.request(method, target, content or None, headers)
@@ -427,7 +459,10 @@ data:
     
         @cached_property
         def _tls_context(self) -> ssl.SSLContext:
-            return ssl.create_default_context(cafile=ACCOUNT / "ca.crt")
+            context = ssl.create_default_context(cafile=ACCOUNT / "ca.crt")
+            # The default flags of Python 3.13 and later reject many private CAs.
+            context.verify_flags = ssl.VERIFY_X509_TRUSTED_FIRST | ssl.VERIFY_X509_PARTIAL_CHAIN
+            return context
   workload.py: |
     """A snapshot of the release's StatefulSet and its pods."""
     
@@ -871,7 +906,7 @@ data:
   evictions.py: |
     """Decides which pods Kubernetes may evict, by labelling them.
     
-    One PodDisruptionBudget counts only the pods that are labelled `in-sync`. A second budget forbids
+    One PodDisruptionBudget counts only the pods that are labelled `in-sync`. Two more budgets forbid
     the eviction of pods without a label. A new pod has no label, so it blocks all evictions until the
     guard has verified its data, even while the guard is not running.
     
@@ -1338,7 +1373,7 @@ spec:
         app.kubernetes.io/instance: rucket
         app.kubernetes.io/name: rucket-guard
       annotations:
-        checksum/scripts: 23ccd24b726e1bda3c4ed74dbf6bc44e4f98cba47786c3a90d66be72a9ef3bd7
+        checksum/scripts: af90732cc6b1c98513088516c9e4425557269ec09d4d71b846b3e61d733771ba
         checksum/credentials: f1cb6875583384f518539b2eef47afb6d8775c0458e1e00e70d79a4a9415438d
     spec:
       serviceAccountName: "rucket-guard"

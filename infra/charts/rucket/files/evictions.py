@@ -1,6 +1,6 @@
 """Decides which pods Kubernetes may evict, by labelling them.
 
-One PodDisruptionBudget counts only the pods that are labelled `in-sync`. A second budget forbids
+One PodDisruptionBudget counts only the pods that are labelled `in-sync`. Two more budgets forbid
 the eviction of pods without a label. A new pod has no label, so it blocks all evictions until the
 guard has verified its data, even while the guard is not running.
 

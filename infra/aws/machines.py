@@ -138,7 +138,7 @@ def _image(instance_type: str) -> str:
         most_recent=True,
         owners=[_DEBIAN_OWNER_ID],
         filters=[
-            {"name": "name", "values": ["debian-12-*"]},
+            {"name": "name", "values": ["debian-12-amd64-*", "debian-12-arm64-*"]},
             {"name": "architecture", "values": [architecture]},
         ],
     )

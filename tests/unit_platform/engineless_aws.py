@@ -7,6 +7,7 @@ arguments. A process of its own, as `engineless_deployment`.
 import json
 import runpy
 import sys
+from fnmatch import fnmatch
 from types import ModuleType, SimpleNamespace
 from typing import Any
 
@@ -83,6 +84,13 @@ class Monitor(MockMonitor):
         return super().RegisterResource(request)
 
 
+def _find_image(filters, **_):
+    (patterns,) = [each["values"] for each in filters if each["name"] == "name"]
+    newest_first = {"debian-12-backports-arm64-2": "ami-backports", "debian-12-arm64-1": "ami-1"}
+    name = next(name for name in newest_first if any(fnmatch(name, each) for each in patterns))
+    return SimpleNamespace(id=newest_first[name])
+
+
 def main() -> None:
     """Deploys the stack of the repository, with changes that the argument has as JSON."""
     config = yaml.safe_load((INFRA / "aws" / "Pulumi.aws.yaml").read_text())["config"]
@@ -92,7 +100,7 @@ def main() -> None:
     for name in ("ec2", "ebs", "iam", "kms", "lb", "vpc"):
         setattr(aws, name, Package("aws"))
     aws.ec2.get_instance_type = lambda **_: SimpleNamespace(supported_architectures=["arm64"])
-    aws.ec2.get_ami = lambda **_: SimpleNamespace(id="ami-1")
+    aws.ec2.get_ami = _find_image
     sys.modules |= {"pulumi_aws": aws, "pulumi_tls": Package("tls")}
     engine, exports = Cloud(), {}
     monitor = Monitor(engine)

@@ -297,3 +297,7 @@ def test_a_topology_that_aws_cannot_have_is_told_by_its_place(
 
     assert done.returncode != 0
     assert problem in done.stderr
+
+
+def test_hosts_do_not_get_a_backports_image() -> None:
+    assert {each["ami"] for each in as_it_stands()["given"].values() if "ami" in each} == {"ami-1"}

@@ -83,14 +83,19 @@ def _partial_create_trailer(
     return (("grpc-status-details-bin", status.SerializeToString()),)
 
 
+def engine_address(arguments: list[str]) -> str:
+    """Return the engine's address, which follows any logging and tracing flags."""
+    return arguments[-1]
+
+
 def serve(provider: Provider, arguments: list[str]) -> None:
     """Serve requests until the engine stops the plugin.
 
     Args:
-        arguments: The arguments from the engine, starting with the engine's address.
+        arguments: The arguments from the engine, which include the engine's address.
     """
     _exit_with_parent()
-    messages.connect(arguments[0])
+    messages.connect(engine_address(arguments))
     asyncio.run(_serve(provider, arguments))
 
 
@@ -99,7 +104,9 @@ async def _serve(provider: Provider, arguments: list[str]) -> None:
     threads = ThreadPoolExecutor(max_workers=_THREADS)
     asyncio.get_running_loop().set_default_executor(threads)
     server = grpc.aio.server(options=_GRPC_CHANNEL_OPTIONS)
-    servicer = PlainErrorServicer(arguments, VERSION, provider, engine_address=arguments[0])
+    servicer = PlainErrorServicer(
+        arguments, VERSION, provider, engine_address=engine_address(arguments)
+    )
     provider_pb2_grpc.add_ResourceProviderServicer_to_server(servicer, server)
     port = server.add_insecure_port("127.0.0.1:0")
     await server.start()

@@ -74,6 +74,7 @@ nav:
           - operations/deploy-aws.md
           - operations/sizing.md
           - operations/devices.md
+          - operations/file-systems.md
           - operations/front.md
           - operations/proxies.md
           - operations/outgoing-requests.md

@@ -57,6 +57,9 @@ _EXCEPTIONS = {
     "store/blobs/quarantine.py": {"_move", "isolate"},
     # Probes the file system with an empty file that has no name yet.
     "store/blobs/mirrors/open_mirrors.py": {"_supports_mirrors"},
+    "disk/file_system_probe.py": {"_missing_optional_features", "_discard"},
+    # These delete only files that were never linked, and never replace an existing file.
+    "disk/temporary_files.py": {"list_and_clean", "link", "close", "_create_locked"},
     # Relocation maps are replaced atomically.
     "store/blobs/packed/relocation_maps.py": {"save"},
     # These delete from a backup, never from a node's devices.
@@ -79,6 +82,7 @@ _WITHOUT_BLOB_FILES = (
     "backup/restored_devices.py",
     "datadir/run_files.py",
     "disk/audit_file.py",
+    "disk/copy_on_write.py",
     "net/unix_sockets.py",
     "observe/metric_directory.py",
     "store/access_log_spool.py",

@@ -348,10 +348,9 @@ def _check_target_directory(target: Path, data_dir: Path) -> None:
             f"{target} is inside the data directory: choose a backup directory outside it"
         )
     if target.exists():
-        try:
-            unexpected = {path.name for path in target.iterdir()} - _BACKUP_FILES
-        except NotADirectoryError as error:
-            raise ConfigurationError(f"{target} is not a directory") from error
+        if not target.is_dir():
+            raise ConfigurationError(f"{target} is not a directory")
+        unexpected = set(OsDisk().list_directory(str(target))) - _BACKUP_FILES
         if unexpected:
             raise ConfigurationError(
                 f"{target} contains {min(unexpected)}, which is not part of a backup: choose an "

@@ -79,7 +79,7 @@ def restore(
     """
     disk = OsDisk()
     manifest = _manifest_of(disk, source)
-    if data_dir.exists() and {path.name for path in data_dir.iterdir()} - {LOCK_NAME}:
+    if data_dir.exists() and set(disk.list_directory(str(data_dir))) - {LOCK_NAME}:
         raise ConfigurationError(
             f"{data_dir} isn't empty: restore into a new directory, or move this directory "
             "elsewhere. You can delete the directory if it is left over from an interrupted "

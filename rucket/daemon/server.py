@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 import os
+import posixpath
 import signal
 import sys
 import time
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from typing import TYPE_CHECKING
 
 from rucket.config.declarations import read_declarations
@@ -21,6 +22,7 @@ from rucket.daemon.version import VERSION
 from rucket.datadir.access import LOCK_NAME, prepare_data_directory
 from rucket.datadir.damaged_metadata import set_damage_aside
 from rucket.devices.node_devices import prepare_node_devices
+from rucket.disk.copy_on_write import disable_copy_on_write
 from rucket.disk.os_disk import OsDisk
 from rucket.model.errors import OperatingError
 from rucket.observe.log import configure_logging, get_logger
@@ -78,6 +80,7 @@ def run_server(
 
         _repair_metadata(settings)
         while True:
+            _prepare_index_directory(settings.storage.directory.index)
             supervisor = Supervisor(
                 settings, SystemClock(), lock_descriptor, announce, role_modules
             )
@@ -88,6 +91,13 @@ def run_server(
                     raise
     finally:
         os.close(lock_descriptor)
+
+
+def _prepare_index_directory(index_path: str) -> None:
+    # A repair may have moved the directory aside. The node process reports any error.
+    with suppress(OperatingError):
+        OsDisk().make_directory(posixpath.dirname(index_path))
+    disable_copy_on_write(index_path)
 
 
 def _repair_metadata(settings: Settings) -> bool:

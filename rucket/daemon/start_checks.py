@@ -32,6 +32,7 @@ from rucket.datadir.access import (
 )
 from rucket.datadir.cluster_membership import check_standalone
 from rucket.devices.node_devices import check_node_devices
+from rucket.disk.file_system_probe import check_file_system
 from rucket.disk.os_disk import OsDisk
 
 if TYPE_CHECKING:
@@ -58,6 +59,9 @@ def check_machine(settings: Settings) -> Settings:
         for path in (settings.storage.data_dir, *(each.path for each in settings.storage.devices)):
             refuse_minio_data(path)
     check_mounts(settings.storage.data_dir, [str(each.path) for each in settings.storage.devices])
+    check_file_system(str(settings.storage.data_dir), holds_index=True)
+    for device in settings.storage.devices:
+        check_file_system(str(device.path), holds_index=False)
     return settings
 
 

@@ -1,11 +1,13 @@
 """The Linux implementation of the `Disk` port.
 
-Only this module and `os_file` open, sync, link, rename or remove files in the data directory.
+Only this package opens, syncs, links, renames or removes files in the data directory.
 """
 
 from __future__ import annotations
 
+import errno
 import os
+from contextlib import closing
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -14,6 +16,7 @@ from typing_extensions import override
 from rucket.disk.direct_writes import PageBuffers
 from rucket.disk.os_file import OsFile, device_errors
 from rucket.disk.read_buffers import ReadBuffers
+from rucket.disk.temporary_files import TemporaryFile, list_and_clean
 from rucket.ports.disk import Disk
 
 if TYPE_CHECKING:
@@ -22,6 +25,9 @@ if TYPE_CHECKING:
 _FILE_MODE = 0o600
 _DIRECTORY_MODE = 0o700
 _NANOSECONDS_PER_MS = 1_000_000
+_HOLE_BYTES = 4096
+# open(2) lists ENOENT for missing support too. If the directory is missing, the fallback fails.
+_NO_TMPFILE = frozenset({errno.EOPNOTSUPP, errno.EISDIR, errno.EINVAL, errno.ENOSYS, errno.ENOENT})
 
 
 class OsDisk(Disk):
@@ -39,14 +45,24 @@ class OsDisk(Disk):
 
     @override
     def create_unnamed(self, directory: str) -> OsFile:
-        """Creates an unnamed file.
-
-        Requires O_TMPFILE, which is supported by ext4, XFS, Btrfs, tmpfs and recent overlayfs.
-        """
+        """Creates a file with O_TMPFILE, or a hidden temporary file if that is unsupported."""
         with device_errors(directory):
-            flags = os.O_RDWR | os.O_TMPFILE | os.O_CLOEXEC
-            descriptor = os.open(directory, flags, _FILE_MODE)
+            try:
+                descriptor = os.open(directory, os.O_RDWR | os.O_TMPFILE | os.O_CLOEXEC, _FILE_MODE)
+            except OSError as error:
+                if error.errno not in _NO_TMPFILE:
+                    raise
+                return TemporaryFile(directory, _FILE_MODE, self._page_buffers, self._read_buffers)
             return self._file(descriptor, f"{directory}/(unnamed)")
+
+    @override
+    def supports_sparse_records(self, directory: str) -> bool:
+        with closing(self.create_unnamed(directory)) as file:
+            if isinstance(file, TemporaryFile):
+                return False  # NFS and FUSE keep a deleted file linked while it is open.
+            for offset in (2 * _HOLE_BYTES, 0):
+                file.write_at(offset, [b"\x01" * _HOLE_BYTES])
+            return not file.data_ranges(_HOLE_BYTES, 2 * _HOLE_BYTES)
 
     @override
     def open(self, path: str, *, writable: bool = False) -> OsFile:
@@ -83,7 +99,7 @@ class OsDisk(Disk):
     @override
     def list_directory(self, path: str) -> list[str]:
         with device_errors(path):
-            return sorted(os.listdir(path))
+            return sorted(list_and_clean(path))
 
     @override
     def rename(self, source: str, target: str) -> None:

@@ -7,6 +7,7 @@ import errno
 import fcntl
 import os
 import struct
+from functools import cache
 from typing import TYPE_CHECKING
 
 from typing_extensions import override
@@ -21,7 +22,7 @@ from rucket.model.errors import DeviceError, StorageFullError
 from rucket.ports.disk import File
 
 if TYPE_CHECKING:
-    from collections.abc import Sequence
+    from collections.abc import Callable, Sequence
 
     from rucket.disk.direct_writes import PageBuffers
     from rucket.disk.read_buffers import ReadBuffers
@@ -34,10 +35,17 @@ _UNSUPPORTED = frozenset({errno.EINVAL, errno.ENOLCK, errno.ENOSYS, errno.EOPNOT
 _F_OFD_SETLK = 37  # missing from the fcntl module of the same Pythons
 _FLOCK = struct.Struct("hhqqi4x")
 _PUNCH_HOLE_AND_KEEP_SIZE = 0x03
+_STAT_BLOCK_BYTES = 512
+_FILL_CHUNK_BYTES = 1024 * 1024
 
-_LIBC = ctypes.CDLL(None, use_errno=True)
-_fallocate = getattr(_LIBC, "fallocate64", None) or _LIBC.fallocate
-_fallocate.argtypes = (ctypes.c_int, ctypes.c_int, ctypes.c_int64, ctypes.c_int64)
+
+@cache
+def _fallocate() -> Callable[[int, int, int, int], int]:
+    """Looks up fallocate(2) on first use, because client commands import this module on macOS."""
+    libc = ctypes.CDLL(None, use_errno=True)
+    function = getattr(libc, "fallocate64", None) or libc.fallocate
+    function.argtypes = (ctypes.c_int, ctypes.c_int, ctypes.c_int64, ctypes.c_int64)
+    return function
 
 
 class device_errors:  # noqa: N801 - used like the context managers of contextlib
@@ -157,7 +165,25 @@ class OsFile(File):
     def allocate(self, size_bytes: int) -> None:
         if size_bytes:
             with device_errors(self._path):
-                os.posix_fallocate(self._descriptor, 0, size_bytes)
+                try:
+                    os.posix_fallocate(self._descriptor, 0, size_bytes)
+                except OSError as error:
+                    # Unlike glibc, musl does not emulate the call if the file system lacks it.
+                    if error.errno != errno.EOPNOTSUPP:
+                        raise
+                    if self.size_bytes() < size_bytes:
+                        self._write(size_bytes - 1, [b"\0"])
+
+    @override
+    def occupy(self, size_bytes: int) -> None:
+        self.allocate(size_bytes)
+        with device_errors(self._path):
+            if os.fstat(self._descriptor).st_blocks * _STAT_BLOCK_BYTES >= size_bytes:
+                return
+            # ZFS ignores preallocation, and would compress or deduplicate anything but random data.
+            for offset in range(0, size_bytes, _FILL_CHUNK_BYTES):
+                self._write(offset, [os.urandom(min(_FILL_CHUNK_BYTES, size_bytes - offset))])
+        self.sync_data()
 
     @override
     def try_lock(self) -> bool:
@@ -212,7 +238,7 @@ class OsFile(File):
     @override
     def punch_hole(self, start: int, end: int) -> bool:
         with device_errors(self._path):
-            while _fallocate(self._descriptor, _PUNCH_HOLE_AND_KEEP_SIZE, start, end - start):
+            while _fallocate()(self._descriptor, _PUNCH_HOLE_AND_KEEP_SIZE, start, end - start):
                 number = ctypes.get_errno()
                 if number in _UNSUPPORTED:
                     return False

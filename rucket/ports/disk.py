@@ -41,6 +41,13 @@ class File(Protocol):
         """Preallocates `size_bytes` bytes, so that later writes cannot run out of space."""
         ...
 
+    def occupy(self, size_bytes: int) -> None:
+        """Makes the file use `size_bytes` bytes of the device, even without preallocation support.
+
+        The file's contents are undefined afterwards.
+        """
+        ...
+
     def try_lock(self) -> bool:
         """Tries to take an exclusive lock, which lasts until the file is closed or the process
         exits.
@@ -116,10 +123,14 @@ class Disk(Protocol):
         ...
 
     def create_unnamed(self, directory: str) -> File:
-        """Creates an unnamed file on the device that contains `directory` (O_TMPFILE).
+        """Creates an unnamed file on the device that contains `directory`.
 
         The file is deleted on close unless it has been linked.
         """
+        ...
+
+    def supports_sparse_records(self, directory: str) -> bool:
+        """Tests whether `File.data_ranges` finds 4 KiB holes and `File.is_linked` is reliable."""
         ...
 
     def open(self, path: str, *, writable: bool = False) -> File:

@@ -105,7 +105,7 @@ class Reserve:
         """Fills any holes, which tools such as `rsync --sparse` leave in a copy of the file."""
         try:
             with closing(self._disk.open(self._path, writable=True)) as file:
-                file.allocate(size_bytes)
+                file.occupy(size_bytes)
         except DeviceError:
             self._disk.remove(self._path)  # The next check creates a new file.
 
@@ -118,7 +118,7 @@ class Reserve:
 
     def _create_file(self, size_bytes: int) -> None:
         with closing(self._disk.create_unnamed(self._directory)) as file:
-            file.allocate(size_bytes)
+            file.occupy(size_bytes)
             with suppress(FileExistsError):
                 file.link(self._path)
 

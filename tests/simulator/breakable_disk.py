@@ -118,6 +118,10 @@ class BreakableDisk:
         self.check(path)
         return self.free[path] if path in self.free else self._disk.free_bytes(path)
 
+    def supports_sparse_records(self, directory: str) -> bool:
+        """See `Disk.supports_sparse_records`."""
+        return self._disk.supports_sparse_records(directory)
+
     def capacity_bytes(self, path: str) -> int:
         """See `Disk.capacity_bytes`."""
         self.check(path)
@@ -157,6 +161,10 @@ class _BreakableFile:
         """See `File.punch_hole`."""
         self._disk.check(self._path, Fault.READ_ONLY, is_open=True)
         return self._file.punch_hole(start, end)
+
+    def occupy(self, size_bytes: int) -> None:
+        """See `File.occupy`."""
+        self.allocate(size_bytes)
 
     def allocate(self, size_bytes: int) -> None:
         """See `File.allocate`."""

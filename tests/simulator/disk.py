@@ -242,6 +242,10 @@ class SimulatedFile:
             raise DeviceError(f"{self._path}: injected") from OSError(errno.EIO, self._path)
         self._inode.contents.sync()
 
+    def occupy(self, size_bytes: int) -> None:
+        """See `File.occupy`."""
+        self.allocate(size_bytes)
+
     def allocate(self, size_bytes: int) -> None:
         """See `File.allocate`."""
         self._begin(f"allocate {size_bytes}")
@@ -416,6 +420,10 @@ class SimulatedDisk:
         """See `Disk.free_bytes`."""
         self.begin(f"free bytes of {path}")
         return self.device.free_bytes()
+
+    def supports_sparse_records(self, directory: str) -> bool:  # noqa: ARG002
+        """See `Disk.supports_sparse_records`."""
+        return True
 
     def capacity_bytes(self, path: str) -> int:
         """See `Disk.capacity_bytes`."""

@@ -88,6 +88,7 @@ class SyncWatcher:
         self.make_directory = disk.make_directory
         self.make_directories = disk.make_directories
         self.capacity_bytes = disk.capacity_bytes
+        self.supports_sparse_records = disk.supports_sparse_records
         self.list_directory = disk.list_directory
         self.remove = disk.remove
         self.modified_ms = disk.modified_ms
@@ -123,6 +124,7 @@ class _WatchedFile:
         self.read_at = file.read_at
         self.read_cached_at = file.read_cached_at
         self.allocate = file.allocate
+        self.occupy = file.occupy
         self.try_lock = file.try_lock
         self.try_lock_range = file.try_lock_range
         self.unlock_range = file.unlock_range

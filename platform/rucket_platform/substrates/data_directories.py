@@ -24,10 +24,15 @@ _IDENTITY = "rucket.json"
 _DEVICE_IDENTITY = "device.json"
 _MARKER = "RETIRED-BY-RUCKET"
 _MARKER_TEXT = "The node that used this directory keeps its data elsewhere now.\n"
+_TEMPORARY = ".rucket-tmp-*"
 # These patterns follow the directory layout in docs/on_disk_format.md. An identity file comes last,
 # so that an interrupted deletion can be repeated.
-_DEVICE_ENTRIES = ("files", "foreign", "packed", "quarantine", "probe", "restoring", "device.json")
+_DEVICE_ENTRIES = (
+    *(_TEMPORARY, "files", "foreign", "packed", "quarantine", "probe", "restoring"),
+    "device.json",
+)
 _DATA_ENTRIES = (
+    *(f"{parent}{_TEMPORARY}" for parent in ("", "keys/", "seed/", "index/", "checkpoints/")),
     *("LOCK", "reserve", "devices.json", "quarantine", "run", "state"),
     *("wal", "wal-repaired", "wal-replaced", "damaged-*", "forgotten-*"),
     *("consensus", "consensus.json", "consensus-damaged-*", "consensus-left-*"),
@@ -52,7 +57,7 @@ def content_of(path: str) -> str:
         return UNREADABLE
     if _MARKER in names:
         return RETIRED
-    return USED if names else EMPTY
+    return EMPTY if all(fnmatchcase(name, _TEMPORARY) for name in names) else USED
 
 
 def holds_store(path: str) -> bool:

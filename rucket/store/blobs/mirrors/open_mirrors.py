@@ -74,6 +74,7 @@ class OpenMirrors:
         self._lock = threads.lock()
         self._cached: dict[bytes, OpenMirror] = {}
         self._is_supported: bool | None = None
+        self._has_sparse_records = False
 
     def acquire(self, prefix: bytes) -> OpenMirror | None:
         """Opens or creates a mirror. Returns None if the file system cannot hold mirrors."""
@@ -132,6 +133,11 @@ class OpenMirrors:
         if self._is_supported is False:
             return None
         directory, path = self._directory.prepare_for(prefix), self._directory.segment_path(prefix)
+        # Existing mirrors need this test too, because they may come from another file system.
+        if not (self._has_sparse_records or self._disk.supports_sparse_records(directory)):
+            self._is_supported = False
+            return None
+        self._has_sparse_records = True
         file: File | None
         try:
             file = self._disk.open(path, writable=True)

@@ -335,6 +335,15 @@ def test_replicas_are_files_if_the_file_system_has_no_holes(
     assert (node.contents(), node.mirrors()) == (copies, [])
 
 
+def test_replicas_are_files_if_holes_are_larger_than_a_record(start, monkeypatch) -> None:
+    monkeypatch.setattr(OsFile, "data_ranges", lambda _, first, end: [(first, end)])
+    node, copies = start(), segment_of([5000] * 2)
+
+    node.blobs.store_replicas(copies)
+
+    assert (node.contents(), node.mirrors()) == (copies, [])
+
+
 def test_draining_moves_the_replicas_and_removes_the_mirror(start: Start) -> None:
     copies = segment_of([9000] * 3)
     start().blobs.store_replicas(copies)

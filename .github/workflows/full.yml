@@ -14,7 +14,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        part: [chaos, conformance, deploy, fuzz, hosts, integrations, kubernetes, simulators, slow]
+        part: [chaos, conformance, deploy, fuzz, hosts, integrations, kubernetes, simulators, slow, versions]
         include:
           - part: chaos
             report: chaos

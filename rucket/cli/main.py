@@ -14,6 +14,7 @@ from __future__ import annotations
 import gc
 import importlib
 import os
+import platform
 import sys
 from typing import Annotated, Any, Final
 
@@ -42,6 +43,10 @@ _COMMANDS: Final = {
 
 Modules are loaded on demand, because loading all of them takes as long as running a short command.
 """
+
+_LINUX_COMMANDS: Final = frozenset(
+    {"serve", "server", "verify", "inspect", "backup", "restore", "rebuild-index", "repair"}
+)
 
 _EXIT_OPERATING_ERROR: Final = 1
 _EXIT_CONFIGURATION_ERROR: Final = 2
@@ -113,8 +118,9 @@ def _print_version(is_requested: bool) -> None:  # noqa: FBT001 -- a CLI flag
 
 @app.callback()
 def rucket(
+    context: typer.Context,
     *,
-    version: Annotated[
+    version: Annotated[  # noqa: ARG001 -- handled by its callback
         bool,
         typer.Option(
             "--version", help="Print the version.", callback=_print_version, is_eager=True
@@ -122,6 +128,10 @@ def rucket(
     ] = False,
 ) -> None:
     """The root command, which holds the global options."""
+    if context.invoked_subcommand in _LINUX_COMMANDS and platform.system() != "Linux":
+        raise ConfigurationError(
+            f"`rucket {context.invoked_subcommand}` needs Linux. Run it in Rucket's container image"
+        )
 
 
 def translate_minio_arguments(arguments: list[str]) -> list[str]:

@@ -18,8 +18,6 @@ from __future__ import annotations
 from functools import lru_cache
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
-from pyeclib.ec_iface import ECDriver, ECDriverError
-
 from rucket.model.errors import CorruptionError
 
 if TYPE_CHECKING:
@@ -126,7 +124,11 @@ class Coder:
     """Encodes and decodes stripes using a given erasure coding profile."""
 
     def __init__(self, profile: Profile) -> None:
+        # Client commands import this module on macOS, where pyeclib is not installed.
+        from pyeclib.ec_iface import ECDriver, ECDriverError  # noqa: PLC0415
+
         self.profile = profile
+        self._driver_error: type[Exception] = ECDriverError
         self._driver: Any = ECDriver(k=profile.data_count, m=profile.parity_count, ec_type=_BACKEND)
 
     def piece_size_bytes(self, stripe_size_bytes: int) -> int:
@@ -175,7 +177,7 @@ class Coder:
         """
         try:
             fields = self._driver.get_metadata(bytes(header[:HEADER_SIZE_BYTES]), 1)
-        except ECDriverError as error:
+        except self._driver_error as error:
             raise CorruptionError("a fragment", "the fragment header is invalid") from error
         return PieceHeader(fields["index"], fields["orig_data_size"])
 
@@ -187,7 +189,7 @@ class Coder:
         """
         try:
             stripe: bytes = self._driver.decode(list(pieces))
-        except ECDriverError as error:
+        except self._driver_error as error:
             raise self._invalid_fragment(pieces) from error
         return stripe
 
@@ -199,7 +201,7 @@ class Coder:
         """
         try:
             piece: bytes = self._driver.reconstruct(list(pieces), [number])[0]
-        except ECDriverError as error:
+        except self._driver_error as error:
             raise self._invalid_fragment(pieces) from error
         return piece
 

@@ -172,6 +172,8 @@ def _email(text: str) -> str:
 
 
 def _usable_cores() -> int:
+    if not hasattr(os, "sched_getaffinity"):  # The admin commands also load settings on macOS.
+        return os.cpu_count() or 1
     return len(os.sched_getaffinity(0))
 
 

@@ -99,7 +99,7 @@ class Connection(http.client.HTTPConnection):
         TLS writes each record separately, and each write would wake the receiver. Source: tcp(7),
         TCP_CORK.
         """
-        if size_bytes <= _TLS_RECORD_BYTES:
+        if size_bytes <= _TLS_RECORD_BYTES or not hasattr(socket, "TCP_CORK"):
             yield
             return
         sock = self.sock

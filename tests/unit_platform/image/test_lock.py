@@ -32,6 +32,11 @@ def test_the_image_has_every_dependency_and_none_of_development() -> None:
     assert not server & {"pytest", "mypy", "boto3", "docker", "pulumi", "locust", "hatchling"}
 
 
+def test_an_archive_built_on_macos_includes_the_packages_for_linux() -> None:
+    """Markers describe the machine that runs pip, even with `--platform`."""
+    assert "'linux'" not in (_LOCKS / "server.txt").read_text(encoding="utf-8")
+
+
 def _name(requirement: str) -> str:
     found = _NAME.match(requirement)
     assert found is not None

@@ -25,7 +25,6 @@ from rucket.model.errors import (
 from rucket.model.records import REPLICA, ReplicationStatus
 from rucket.model.version_ids import version_id_of
 from rucket.service.authorization.access_control_list import stored_acl
-from rucket.service.authorization.acl_modes import ignores_acls
 from rucket.service.authorization.decision import (
     EMPTY_CONTEXT,
     OWNER_ENFORCED,
@@ -126,7 +125,7 @@ class LocalTarget:
     ) -> VersionName | None:
         context, (metadata, content) = self._context, found
         is_translated = rule.destination.access_control_translation is not None
-        if ignores_acls(source.bucket):
+        if object_ownership(source.bucket) == OWNER_ENFORCED:
             metadata = msgspec.structs.replace(metadata, owner_id=source.bucket.owner_id, acl=None)
         owner_id = target_bucket.owner_id if is_translated else metadata.owner_id
         description = ObjectDescription(
@@ -315,7 +314,7 @@ def _changes(
     acl = None
     if (
         "acl" in changed
-        and not ignores_acls(source.bucket)
+        and object_ownership(source.bucket) != OWNER_ENFORCED
         and metadata.owner_id == replica.owner_id
         and object_ownership(target_bucket) != OWNER_ENFORCED
     ):

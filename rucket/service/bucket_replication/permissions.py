@@ -13,14 +13,20 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 import msgspec
 
 from rucket.model.configurations import encode_configuration
+from rucket.model.delegation import DELEGATION_VERSION
 from rucket.model.errors import AccessDenied, InvalidRequest
 from rucket.model.names import BUCKET_ARN_PREFIX
 from rucket.model.replication import DestinationBucket
 from rucket.service.authorization.access_control_list import stored_acl
+from rucket.service.authorization.acl_modes import acl_mode
 from rucket.service.authorization.condition_keys import EXISTING_TAG
 from rucket.service.authorization.decision import authorize_account, decide, decide_action
 from rucket.service.authorization.prefix_samples import prefix_samples
 from rucket.service.authorization.trust_policy import trusts_service
+from rucket.service.bucket_replication.replica_conditions import (
+    ENCRYPTED_UPLOADS,
+    with_replica_conditions,
+)
 from rucket.service.bucket_replication.rules import rules_of
 from rucket.service.bucket_replication.target_users import may_use_target
 from rucket.service.bucket_replication.targets import ReplicaRefusedError
@@ -31,6 +37,7 @@ from rucket.service.identity.delegations import (
 )
 from rucket.service.identity.principals import resolve_role
 from rucket.service.s3.resource_account import resolve_owner_account
+from rucket.state.cluster_version import cluster_version
 from rucket.state.iam.kinds import RecordType
 from rucket.state.iam.lookups import find_by_arn
 from rucket.state.iam.trust import trust_policy_of
@@ -187,13 +194,21 @@ def authorize_version(
         if not metadata.is_delete_marker and not origin.allows(access, need, metadata):
             raise ReplicaRefusedError(origin.refusal(need, source.key))
     target = _bucket(context, delegation, access, destination)
-    for need in _destination_needs(source, destination):
+    # Neither the ACL nor the encryption is sent to other servers.
+    copies_acl = all(each and acl_mode(each) == "enabled" for each in (source.bucket, target.local))
+    replica = msgspec.structs.replace(
+        metadata,
+        acl=metadata.acl if copies_acl else None,
+        encryption=None if destination.target else metadata.encryption,
+    )
+    access = with_replica_conditions(access, replica, context.clock.wall_ms())
+    for need in _destination_needs(source, copies_acl=copies_acl):
         if not target.allows(access, need):
             raise ReplicaRefusedError(target.refusal(need, source.key))
     return replace(source, may_bypass_governance=target.allows(access, _BYPASS))
 
 
-def _destination_needs(source: SourceVersion, destination: DestinationBucket) -> list[_Need]:
+def _destination_needs(source: SourceVersion, *, copies_acl: bool) -> list[_Need]:
     metadata = source.metadata
     if metadata.is_delete_marker:
         return [_DELETE]
@@ -205,8 +220,8 @@ def _destination_needs(source: SourceVersion, destination: DestinationBucket) ->
         "legal_hold": metadata.legal_hold,
     }
     names = {*source.changed} or {name for name, value in present.items() if value}
-    if destination.target:
-        names.discard("acl")  # ACLs are not sent to other servers.
+    if not copies_acl:
+        names.discard("acl")
     return [_WRITE, *(need for name, need in _SET_ATTRIBUTE.items() if name in names)]
 
 
@@ -220,14 +235,18 @@ async def _rule_refusal(
     reads: list[_Need] = [_READ, _READ_HISTORY] if rule.replicates_existing else [_READ]
     writes: list[_Need] = [_WRITE, _DELETE] if rule.replicates_delete_markers else [_WRITE]
     tags = {EXISTING_TAG + tag.key: tag.value for tag in rule.required_tags}
-    for location, needs, values in (
-        (DestinationBucket("", bucket.name), reads, tags),
-        (rule.destination.parsed_bucket, writes, {}),
+    uploads: list[dict[str, str]] = [{}]
+    checks_versions = context.index.read(cluster_version) >= DELEGATION_VERSION
+    if checks_versions and not rule.destination.parsed_bucket.target:
+        uploads += ENCRYPTED_UPLOADS  # A destination may refuse unencrypted objects.
+    for location, needs, alternatives in (
+        (DestinationBucket("", bucket.name), reads, [tags]),
+        (rule.destination.parsed_bucket, writes, uploads),
     ):
         found = _bucket(context, delegation, access, location)
         for sample in prefix_samples(access, found.arn, found.local, rule.required_prefix):
             for need in needs:
-                if not found.allows(sample.with_values(values), need):
+                if not any(found.allows(sample.with_values(each), need) for each in alternatives):
                     return found.refusal(need, f"{rule.required_prefix}*")
             await context.tasks.sleep(0)
     return ""

@@ -1,6 +1,7 @@
 """Replication has the permissions of the user who configured it, or of the passed role."""
 
 import json
+from dataclasses import replace
 
 import pytest
 from hypothesis import given
@@ -8,7 +9,10 @@ from hypothesis import strategies as st
 
 from rucket.ports.index import Table
 from rucket.service.authorization.wildcards import Pattern
+from rucket.service.encryption.key_ring import KeyRing, MasterKey
+from rucket.service.encryption.object_encryption import ObjectEncryption
 from rucket.state.cluster_version import CLUSTER_VERSION
+from rucket.wire.app import make_app
 from tests.unit.in_process_client import Client
 from tests.unit.service.sessions.deferred_work import (
     KEYS,
@@ -30,6 +34,10 @@ WRITE = allow(["s3:PutObject", "s3:DeleteObject"], "copy/*")
 REPLICATE = policy(
     allow("s3:GetObjectVersionForReplication", "own/*"), allow("s3:Replicate*", "copy/*")
 )
+PUBLIC = {"x-amz-acl": "public-read"}
+ENCRYPTION = "x-amz-server-side-encryption"
+LOCK = b"""<ObjectLockConfiguration><ObjectLockEnabled>Enabled</ObjectLockEnabled>
+    </ObjectLockConfiguration>"""
 SECRET_TAG = {"StringEquals": {"s3:ExistingObjectTag/class": "secret"}}
 
 
@@ -177,10 +185,8 @@ def test_a_remote_bucket_needs_permission_on_its_own_arn(store):
 
 @pytest.mark.parametrize("may_bypass", [False, True])
 def test_shortening_the_retention_of_a_replica_needs_the_bypass_permission(store, may_bypass):
-    lock = b"""<ObjectLockConfiguration><ObjectLockEnabled>Enabled</ObjectLockEnabled>
-        </ObjectLockConfiguration>"""
     for name in ("own", "copy"):
-        assert store.root.request("PUT", f"/{name}?object-lock", lock).code == "ok"
+        assert store.root.request("PUT", f"/{name}?object-lock", LOCK).code == "ok"
     writing = allow("s3:*" if may_bypass else "s3:Replicate*", "copy/*")
     put_rule(store.user("ann", policy(OWN, PASS_ROLE, writing)))
     until = {
@@ -194,3 +200,65 @@ def test_shortening_the_retention_of_a_replica_needs_the_bypass_permission(store
     )
 
     assert bool(replicate(store, "own", "key", ("retention",))) != may_bypass
+
+
+def _retained_until(year):
+    return {
+        "x-amz-object-lock-mode": "COMPLIANCE",
+        "x-amz-object-lock-retain-until-date": f"{year}-01-01T00:00:00Z",
+    }
+
+
+@pytest.mark.parametrize(
+    ("condition", "refused", "accepted"),
+    [
+        ({"StringLike": {"s3:x-amz-acl": "public-*"}}, PUBLIC, {"x-amz-acl": "private"}),
+        (
+            {"StringLike": {"s3:x-amz-grant-read": "*AllUsers*"}},
+            {"x-amz-grant-read": "uri=http://acs.amazonaws.com/groups/global/AllUsers"},
+            {},
+        ),
+        (
+            {"StringEquals": {"s3:RequestObjectTag/public": "yes"}},
+            {"x-amz-tagging": "PUBLIC=no&public=yes&Public=no"},
+            {"x-amz-tagging": "public=no"},
+        ),
+        ({"StringEquals": {"s3:object-lock-mode": "COMPLIANCE"}}, _retained_until(2090), {}),
+        (
+            {"NumericGreaterThan": {"s3:object-lock-remaining-retention-days": "36500"}},
+            _retained_until(2200),
+            _retained_until(2050),
+        ),
+        ({"StringNotEquals": {f"s3:{ENCRYPTION}": "AES256"}}, {}, {ENCRYPTION: "AES256"}),
+    ],
+)
+def test_conditions_on_uploads_apply_to_replicas(store, condition, refused, accepted):
+    encryption = ObjectEncryption(KeyRing(MasterKey(bytes(range(32)))))
+    store.gateway = replace(store.gateway, encryption=encryption)
+    store.application = make_app(store.gateway)
+    for name in ("own", "copy"):
+        assert store.root.request("PUT", f"/{name}?object-lock", LOCK).code == "ok"
+    ann = store.user("ann", policy(allow("*"), deny("s3:Put*", "copy/*", Condition=condition)))
+    checksum = {"content-md5": "ndTkYSaMgDT1yFZOFVxnpg=="}
+
+    assert put_rule(ann) == "ok"
+
+    assert not is_replicated(store, "refused", refused | checksum)
+    assert is_replicated(store, "accepted", accepted | checksum)
+
+
+@pytest.mark.parametrize("is_restricted", [False, True])
+@pytest.mark.parametrize("bucket", ["own", "copy"])
+def test_an_acl_without_effect_is_not_replicated_and_needs_no_permission(
+    store, bucket, is_restricted
+):
+    put_rule(store.user("ann", policy(OWN, PASS_ROLE, WRITE)) if is_restricted else store.root)
+    assert store.root.request("PUT", "/own/key", b"x", **PUBLIC).code == "ok"
+    controls = b"""<OwnershipControls><Rule><ObjectOwnership>BucketOwnerEnforced</ObjectOwnership>
+        </Rule></OwnershipControls>"""
+    assert store.root.request("PUT", f"/{bucket}?ownershipControls", controls).code == "ok"
+
+    for changed in ((), ("acl",)):
+        assert not replicate(store, "own", "key", changed)
+        assert store.root.request("GET", "/copy/key").code == "ok"
+        assert store.nobody.request("GET", "/copy/key").code == DENIED

@@ -34,13 +34,26 @@ async def change_service_key(
     """
     settings = context.settings
     is_owner = user_id_of(access.requester) == key.record.user_id
-    enables = key.is_disabled and properties.is_disabled is False
+    enables = _enables(key, properties)
     if is_owner and (enables or secret is not None or _may_widen(key, properties)):
         creation = replace(access, action="admin:CreateServiceKey")
         authorize_key_action(settings, creation, access.requester)
+    await apply_key_change(context, access, key, properties, secret)
+
+
+async def apply_key_change(
+    context: ServiceContext,
+    access: Access,
+    key: ServiceKey,
+    properties: KeyProperties,
+    secret: str | None = None,
+) -> None:
+    """Like `change_service_key`, for a requester who is already known to be able to create keys."""
+    settings = context.settings
+    is_owner = user_id_of(access.requester) == key.record.user_id
     if (
         is_owner
-        and enables
+        and _enables(key, properties)
         and not context.index.read(lambda rows: is_disabled_by_owner(rows, key))
     ):
         needed = access, replace(access, action=GRANT_ADMIN_ACTIONS)
@@ -52,6 +65,10 @@ async def change_service_key(
             )
         is_owner = False
     await update_service_key(context, key, properties, secret, is_owner=is_owner)
+
+
+def _enables(key: ServiceKey, properties: KeyProperties) -> bool:
+    return key.is_disabled and properties.is_disabled is False
 
 
 def _may_widen(key: ServiceKey, properties: KeyProperties) -> bool:

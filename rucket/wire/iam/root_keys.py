@@ -11,12 +11,14 @@ from typing import TYPE_CHECKING, Final
 
 from rucket.model.errors import AccessDenied, LimitExceeded, NoSuchEntity
 from rucket.service.identity import service_keys
+from rucket.service.identity.service_key_changes import apply_key_change
 from rucket.service.identity.service_keys import KeyProperties
 from rucket.service.identity.user_administration import new_access_key
 from rucket.service.identity.users import has_owner
 from rucket.state.iam.kinds import values_of
 from rucket.state.iam.quotas import ACCESS_KEYS_MAX
 from rucket.state.service_keys import OWNED_KEY, find_service_key
+from rucket.wire.s3.protocol.request_conditions import access_of
 
 if TYPE_CHECKING:
     from rucket.service.identity.user_administration import NewAccessKey
@@ -78,7 +80,8 @@ async def create_key(call: Call) -> NewAccessKey:
 async def set_key_status(call: Call, *, is_active: bool) -> None:
     """Activates or deactivates the key specified in the request."""
     properties = KeyProperties(is_disabled=not is_active)
-    await service_keys.update_service_key(call.context, _requested_key(call), properties, None)
+    access = access_of(call.request, "admin:UpdateServiceKey")
+    await apply_key_change(call.context, access, _requested_key(call), properties)
 
 
 async def delete_key(call: Call) -> None:

@@ -120,3 +120,17 @@ def test_denying_the_sign_in_action_blocks_single_sign_on_only_for_the_console(s
 
     assert store.exchange(token, SignIn="true") == "AccessDenied"
     assert store.exchange(token) == store.exchange(store.id_token(), SignIn="true") == "ok"
+
+
+def test_an_account_cannot_activate_through_iam_a_key_that_an_administrator_disabled(store):
+    created = [store.alice.do("CreateAccessKey") for _ in range(2)]
+    owner, key = (Caller(store, each["AccessKeyId"], each["SecretAccessKey"]) for each in created)
+
+    def set_status(status):
+        return owner.call("UpdateAccessKey", AccessKeyId=key.key, Status=status).code
+
+    assert [set_status("Inactive"), set_status("Active")] == ["ok", "ok"]
+    assert _patch(store.root, f"{KEYS}/{key.key}", disabled=True) == 200
+
+    assert [set_status("Inactive"), set_status("Active")] == ["ok", "AccessDenied"]
+    assert key.call("GetCallerIdentity").code != "ok"

@@ -12,12 +12,14 @@ import msgspec
 
 from rucket.model.configurations import (
     ACL,
+    LOGGING,
     OWNERSHIP,
     POLICY,
     PUBLIC_ACCESS_BLOCK,
     PublicAccessBlock,
     find_configuration,
 )
+from rucket.model.replication import REPLICATION
 from rucket.service.authorization.access_control_list import stored_acl
 from rucket.service.authorization.decision import OWNER_ENFORCED, object_ownership
 from rucket.state.entities import is_denial
@@ -38,6 +40,8 @@ def is_repeated_grant(snapshot: Snapshot, command: PutBucketConfiguration) -> bo
         return False
     if name == POLICY:
         return not is_denial(document)
+    if name in (LOGGING, REPLICATION):
+        return document is not None
     if name == ACL:
         return grants_to_others(document, bucket.owner_id)
     if name == PUBLIC_ACCESS_BLOCK:

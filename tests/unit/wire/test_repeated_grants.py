@@ -8,6 +8,7 @@ from rucket.wire.app import make_app
 from tests.unit.fakes import ALICE, ROOT
 from tests.unit.in_process_client import Client
 from tests.unit.service.replicating_sites import settle, with_sites
+from tests.unit.service.sessions.deferred_work import VERSIONING
 from tests.unit.wire.test_service_keys import KEYS, allow, configured
 
 WIDE, NARROW = (f"arn:aws:iam::aws:policy/{name}" for name in ("readwrite", "readonly"))
@@ -85,7 +86,14 @@ _OWNERSHIP = (
     b"<OwnershipControls><Rule><ObjectOwnership>%s</ObjectOwnership></Rule></OwnershipControls>"
 )
 _ACLS = [("PUT", b"", {"x-amz-acl": name}) for name in ("public-read", "private")]
+_REPLICATION = b"""<ReplicationConfiguration><Role>any</Role><Rule><ID>all</ID><Prefix/>
+    <Status>Enabled</Status><Destination><Bucket>arn:aws:s3:::copy</Bucket></Destination></Rule>
+    </ReplicationConfiguration>"""
+_LOGGING = b"""<BucketLoggingStatus><LoggingEnabled><TargetBucket>copy</TargetBucket>
+    <TargetPrefix/></LoggingEnabled></BucketLoggingStatus>"""
 S3_CHANGES = {
+    "/data?replication": [("PUT", _REPLICATION), ("DELETE",)],
+    "/data?logging": [("PUT", _LOGGING), ("PUT", b"<BucketLoggingStatus/>")],
     "/data?policy": [("PUT", json.dumps(_PUBLIC).encode()), ("DELETE",)],
     "/data?publicAccessBlock": [("DELETE",), ("PUT", _BLOCK)],
     "/data?ownershipControls": [
@@ -108,8 +116,11 @@ async def test_s3_revocations_stay_in_force(sites, target):
         assert response.status < 300 or method == "GET", response.body
         return response.body if response.status == 200 else None
 
-    for path in ("/data", "/data/key"):
-        await configured(eu, ROOT).send("PUT", path)
+    owner = Client(make_app(eu.gateway), ROOT, eu.gateway.clock.wall_ms())
+    for path in ("/data", "/data/key", "/copy"):
+        await owner.request("PUT", path)
+    for path in ("/data?versioning", "/copy?versioning"):
+        await owner.request("PUT", path, VERSIONING)
     await send(eu, *grant)
     await settle(eu, us)
     await send(eu, *revocation)

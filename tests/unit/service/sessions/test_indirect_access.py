@@ -25,7 +25,7 @@ from tests.unit.service.sessions.deferred_work import (
     put_policy,
     start_with_declarations,
 )
-from tests.unit.service.sessions.store import policy, reading
+from tests.unit.service.sessions.store import Caller, policy, reading
 
 DENIED = "AccessDenied"
 OWN = allow("*", "own", "own/*")
@@ -188,3 +188,48 @@ def test_declared_admin_policies_count_before_they_are_attached(store):
     for name in ("Admins", "viewers"):
         helpdesk.do("CreateGroup", GroupName=name)
         assert helpdesk.call("AddUserToGroup", GroupName=name, UserName="helpdesk").code == DENIED
+
+
+def test_copies_need_permission_on_the_source_and_the_destination(ann):
+    ann.request("PUT", "/own/mine", b"x")
+    part = f"/own/big?partNumber=1&uploadId={ann.request('POST', '/own/big?uploads')['UploadId']}"
+
+    def copy(source, target):
+        return ann.request("PUT", target, **{"x-amz-copy-source": source}).code
+
+    for target in ("/own/copy", part):
+        assert [copy("data/a/1", target), copy("own/mine", target)] == [DENIED, "ok"]
+    assert copy("own/mine", "/data/a/1") == DENIED
+
+
+def test_a_rename_needs_permission_on_the_source_and_the_destination(store):
+    needed = [
+        allow("s3:GetObject", "data/a/1"),
+        allow("s3:DeleteObject", "data/a/1"),
+        allow("s3:PutObject", "data/new"),
+    ]
+    source = {"x-amz-rename-source": "data/a/1"}
+
+    for number, missing in enumerate([*needed, None]):
+        user = store.user(f"user{number}", policy(*(each for each in needed if each != missing)))
+        result = user.request("PUT", "/data/new?renameObject", **source)
+        assert result.code == (DENIED if missing else "ok")
+
+
+def test_derived_credentials_have_only_the_current_permissions_of_their_creator(store):
+    user, everything = store.user("clerk", reading("a/")), policy(allow("*"))
+    key = json.loads(admin(user, "POST", KEYS, policy=json.loads(everything)).body)
+    link = user.share()
+    derived = [
+        Caller(store, key["access_key_id"], key["secret_access_key"]),
+        user.session(Policy=everything),
+        user.session("GetSignInToken"),  # The console sends its requests with this session.
+    ]
+    assert store.nobody.request("GET", link).code == "ok"
+    for each in derived:
+        assert [each.get(), each.get("b/1"), each.put()] == ["ok", DENIED, DENIED]
+        assert each.request("POST", "/data/b/1?x-rucket-share").code == DENIED
+
+    store.root.do("DeleteUserPolicy", UserName="clerk", PolicyName="own")
+
+    assert {store.nobody.request("GET", link).code, *(each.get() for each in derived)} == {DENIED}

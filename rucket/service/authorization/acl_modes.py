@@ -70,7 +70,10 @@ def applies_public_acls(bucket: BucketInfo) -> bool:
 def is_public(bucket: BucketInfo) -> bool:
     """Returns whether a bucket has a public policy, or a public ACL that takes effect."""
     policy = bucket.configurations.get(POLICY)
-    if policy is not None and read_policy(policy).is_public:
-        return True
+    return (policy is not None and read_policy(policy).is_public) or has_public_acl(bucket)
+
+
+def has_public_acl(bucket: BucketInfo) -> bool:
+    """Returns whether the bucket's own ACL is public and takes effect."""
     acl = stored_acl(bucket.configurations.get(ACL), bucket.owner_id)
     return acl.is_public and applies_public_acls(bucket)

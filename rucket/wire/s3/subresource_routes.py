@@ -30,6 +30,7 @@ from rucket.wire.s3.operations.bucket_notification import (
     put_bucket_notification,
 )
 from rucket.wire.s3.operations.bucket_policy import (
+    delete_bucket_policy,
     get_bucket_policy,
     get_bucket_policy_status,
     put_bucket_policy,
@@ -198,6 +199,7 @@ DELETE_ROUTES = (
     }
     | {
         "encryption": Route("DeleteBucketEncryption", delete_bucket_encryption),
+        "policy": Route("DeleteBucketPolicy", delete_bucket_policy),
     }
     | {
         subresource: Route(f"Delete{operation}", delete_configuration(f"Delete{operation}", name))
@@ -205,7 +207,6 @@ DELETE_ROUTES = (
             ("cors", "BucketCors", kinds.CORS),
             ("lifecycle", "BucketLifecycle", kinds.LIFECYCLE),
             ("ownershipControls", "BucketOwnershipControls", kinds.OWNERSHIP),
-            ("policy", "BucketPolicy", kinds.POLICY),
             ("publicAccessBlock", "PublicAccessBlock", kinds.PUBLIC_ACCESS_BLOCK),
             ("replication", "BucketReplication", REPLICATION),
             ("tagging", "BucketTagging", kinds.TAGGING),

@@ -141,3 +141,21 @@ def test_a_warning_names_an_existing_bucket_until_it_is_converted(store, caplog,
         store.runner.run(warn_about_enabled_acls(store.gateway, declarations))
         assert caplog.text.count("`rucket admin bucket ignore-acls data`") == 1
         store.root.request("POST", _CONVERT)
+
+
+def test_mc_reports_and_closes_a_bucket_with_a_public_acl(store):
+    mc = {"user-agent": "MinIO (linux; amd64) minio-go/v7.0.90 mc/RELEASE.2025-08-13T08-35-41Z"}
+    clerk = store.user("clerk", policy({"Action": "s3:*BucketPolicy", "Resource": "*"}))
+    for target in ("/data?acl", "/data/a/1?acl"):
+        _send(store.root, "PUT", target, _PUBLIC)
+
+    assert store.root.request("GET", "/data?policy").code == "NoSuchBucketPolicy"
+    assert json.loads(_send(clerk, "GET", "/data?policy", mc).body)["Statement"] == []
+    assert store.root.request("DELETE", "/data?policy").code == "ok"
+    assert b"still public" in _send(clerk, "DELETE", "/data?policy", mc).body
+    assert store.nobody.get() == "ok"
+
+    assert _send(store.root, "DELETE", "/data?policy", mc).status == 204
+
+    assert store.nobody.get() == store.nobody.put() == "AccessDenied"
+    assert _send(clerk, "GET", "/data?policy", mc).status == 404

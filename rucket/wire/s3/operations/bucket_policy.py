@@ -27,6 +27,7 @@ from rucket.service.authorization.bucket_policy import (
 from rucket.service.s3 import buckets
 from rucket.state.cluster_version import cluster_version
 from rucket.wire.s3.objects.object_request import bucket_of
+from rucket.wire.s3.operations import mc_anonymous
 from rucket.wire.s3.protocol.body import read_small_body
 from rucket.wire.s3.protocol.operation import S3Request, S3Response, xml_response
 from rucket.wire.xml.writer import boolean_element, document
@@ -39,7 +40,10 @@ _NO_CONTENT = 204
 
 async def get_bucket_policy(request: S3Request, context: ServiceContext) -> S3Response:
     """Returns the policy exactly as it was uploaded."""
-    document = bucket_of(context, request, "GetBucketPolicy").configurations.get(POLICY)
+    bucket = bucket_of(context, request, "GetBucketPolicy")
+    document = bucket.configurations.get(POLICY)
+    if document is None and mc_anonymous.misses_public_acl(request, bucket):
+        document = mc_anonymous.PUBLIC_ACL_NOTICE
     if document is None:
         raise NoSuchBucketPolicy(BucketName=request.bucket or "")
     return S3Response(headers=[("content-type", "application/json")], body=document)
@@ -60,6 +64,16 @@ async def put_bucket_policy(request: S3Request, context: ServiceContext) -> S3Re
             "Public policies are not allowed, because BlockPublicPolicy is enabled on this bucket."
         )
     await buckets.put_configuration(context, bucket, POLICY, document)
+    return S3Response(_NO_CONTENT)
+
+
+async def delete_bucket_policy(request: S3Request, context: ServiceContext) -> S3Response:
+    """Deletes the policy. Deleting a missing policy succeeds."""
+    bucket = bucket_of(context, request, "DeleteBucketPolicy")
+    if POLICY in bucket.configurations:
+        await buckets.put_configuration(context, bucket, POLICY, None)
+    if mc_anonymous.misses_public_acl(request, bucket):
+        await mc_anonymous.ignore_public_acls(request, context)
     return S3Response(_NO_CONTENT)
 
 

@@ -36,6 +36,7 @@ from rucket.service.identity.iam_commits import (
     root_created_hlc_of,
 )
 from rucket.service.identity.iam_validation import LONG_NAME, PATH, SHORT_NAME, validate_parameter
+from rucket.service.identity.key_blocks import block_key, unblock_key
 from rucket.service.identity.user_administration import (
     NewAccessKey,
     commit_access_key,
@@ -347,14 +348,26 @@ async def add_access_key(context: ServiceContext, user: User) -> NewAccessKey:
 
 
 async def set_access_key_active(
-    context: ServiceContext, user: User, access_key_id: str, *, is_active: bool
+    context: ServiceContext,
+    user: User,
+    access_key_id: str,
+    *,
+    is_active: bool,
+    blocks_owner: bool = False,
 ) -> None:
     """Activates or deactivates an access key.
+
+    Args:
+        blocks_owner: Whether a deactivation keeps the user from activating the key again.
 
     Raises:
         NoSuchEntity: The user has no such key.
     """
     _check_has_key(context, user, access_key_id)
+    if is_active:
+        await unblock_key(context, user, access_key_id)
+    elif blocks_owner:
+        await block_key(context, user, access_key_id)
 
     def with_status(iam: IamUser) -> IamUser:
         other_key_ids = tuple(kept for kept in iam.inactive_access_key_ids if kept != access_key_id)
@@ -374,6 +387,7 @@ async def remove_access_key(context: ServiceContext, user: User, access_key_id: 
     _check_has_key(context, user, access_key_id)
     command = DeleteAccessKey(new_commit_id(context), user.name, access_key_id)
     committed(await context.commits.commit(command))
+    await unblock_key(context, user, access_key_id)
     if user.iam is not None and access_key_id in user.iam.inactive_access_key_ids:
 
         def without_key(iam: IamUser) -> IamUser:

@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Final
 from rucket.model.errors import AccessDenied, ConcurrentModification, NoSuchEntity
 from rucket.model.hlc import physical_ms_of
 from rucket.service.identity import iam
+from rucket.service.identity.key_blocks import is_key_blocked
 from rucket.service.identity.users import has_owner, user_name_of
 from rucket.state.key_uses import last_use
 from rucket.state.rows import find_access_key, find_user
@@ -105,10 +106,16 @@ async def _update_access_key(call: Call) -> Value:
         await root_keys.set_key_status(call, is_active=is_active)
     else:
         user, _ = authorized_user(call)
-        if is_active and user.canonical_id != call.requester.user_id:
+        key_id, is_owner = call.text("AccessKeyId"), user.canonical_id == call.requester.user_id
+        if is_active and not is_owner:
             authorize_grants_of(call, subject_of_user(user))
+        elif is_active and is_key_blocked(call.context, user, key_id):
+            raise AccessDenied(
+                f"You cannot activate the access key {key_id}, because someone else deactivated "
+                "it. Ask an administrator to activate it, or replace the key."
+            )
         await iam.set_access_key_active(
-            call.context, user, call.text("AccessKeyId"), is_active=is_active
+            call.context, user, key_id, is_active=is_active, blocks_owner=not is_owner
         )
     return {}
 

@@ -134,3 +134,23 @@ def test_an_account_cannot_activate_through_iam_a_key_that_an_administrator_disa
 
     assert [set_status("Inactive"), set_status("Active")] == ["ok", "AccessDenied"]
     assert key.call("GetCallerIdentity").code != "ok"
+
+
+def test_a_user_activates_only_the_access_keys_that_nobody_else_deactivated(store):
+    own = "arn:aws:iam::*:user/${aws:username}"
+    user = store.user("clerk", policy({"Action": "iam:*AccessKey", "Resource": own}))
+    owner = _service_key(user)
+
+    for caller, status, is_active in (
+        (owner, "Inactive", False),
+        (owner, "Active", True),
+        (store.root, "Inactive", False),
+        (owner, "Active", False),
+        (owner, "Inactive", False),
+        (owner, "Active", False),
+        (store.root, "Active", True),
+        (owner, "Inactive", False),
+        (owner, "Active", True),
+    ):
+        caller.call("UpdateAccessKey", UserName="clerk", AccessKeyId=user.key, Status=status)
+        assert (user.call("GetCallerIdentity").code == "ok") == is_active

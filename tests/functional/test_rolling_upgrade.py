@@ -21,7 +21,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterator
 
 BEFORE = "503679c"
-"""The commit that was released before this one."""
+"""The oldest release from which these tests upgrade a cluster."""
 
 VERSION_BEFORE = 3
 """The newest cluster version of that release."""
@@ -30,41 +30,36 @@ SIZES = (10, 20_000, 1_200_000)
 PAUSE_S = 0.02  # a writer that never pauses takes the CPU time that restarted nodes need
 
 
-def unpack_release(directory: Path) -> None:
+def unpack_release(directory: Path, commit: str = BEFORE) -> None:
     """Gets the source of the release before from the repository's own history."""
     root = Path(__file__).parents[2]
     packed = subprocess.run(
-        ["git", "-C", root, "archive", BEFORE, "rucket"], capture_output=True, check=True
+        ["git", "-C", root, "archive", commit, "rucket"], capture_output=True, check=True
     )
     subprocess.run(["tar", "-x", "-C", directory], input=packed.stdout, check=True)
 
 
-def await_version_before(cluster: Cluster) -> None:
+def await_version_before(cluster: Cluster, version: int = VERSION_BEFORE) -> None:
     """Waits until a new cluster of the previous release has raised its cluster version."""
     await_that(
-        lambda: {cluster.view(name)["cluster_version"] for name in NAMES} == {VERSION_BEFORE},
+        lambda: {cluster.view(name)["cluster_version"] for name in NAMES} == {version},
         "the previous release has raised the cluster version",
     )
 
 
-@pytest.fixture(scope="module")
-def release_before(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """Its source."""
-    directory = tmp_path_factory.mktemp("released")
-    unpack_release(directory)
-    return directory
-
-
 @pytest.fixture
-def cluster(tmp_path: Path, release_before: Path) -> Iterator[Cluster]:
-    """Three nodes of the release before."""
+def cluster(tmp_path: Path, commit: str, version: int) -> Iterator[Cluster]:
+    """Three nodes of an earlier release."""
+    release_before = tmp_path / "released"
+    release_before.mkdir()
+    unpack_release(release_before, commit)
     cluster = Cluster(tmp_path)
     for server in cluster.servers.values():
         server.command = (sys.executable, "-m", "rucket")
         server.environment["PYTHONPATH"] = str(release_before)
     with ExitStack() as stack:
         cluster.start(stack)
-        await_version_before(cluster)
+        await_version_before(cluster, version)
         cluster.client("one").create_bucket(Bucket="shared")
         yield cluster
 
@@ -124,8 +119,9 @@ def check_objects(cluster: Cluster, kept: dict[str, bytes]) -> None:
             assert client.get_object(Bucket="shared", Key=key)["Body"].read() == kept[key]
 
 
+@pytest.mark.parametrize(("commit", "version"), [(BEFORE, VERSION_BEFORE), ("483398b", 5)])
 def test_no_write_is_lost_or_refused_while_nodes_of_two_releases_work_together(
-    cluster: Cluster,
+    cluster: Cluster, version: int
 ) -> None:
     """The new release's rules count once its last node runs it, and all nodes hold the same."""
     with Writer(cluster) as writer:
@@ -138,7 +134,7 @@ def test_no_write_is_lost_or_refused_while_nodes_of_two_releases_work_together(
             server.start()
             await_that(lambda name=name: cluster.view(name)["is_ready"], f"{name} follows")
             if name != NAMES[-1]:
-                assert cluster.view(name)["cluster_version"] == VERSION_BEFORE
+                assert cluster.view(name)["cluster_version"] == version
         await_that(
             lambda: (
                 {cluster.view(name)["cluster_version"] for name in NAMES}

@@ -77,7 +77,7 @@ def test_an_error_while_a_batch_is_collected_loses_no_change(monkeypatch):
         await world.replicate(HERE, DESTINATION)
         follower = await _running_follower(world)
         await put(world, "key", b"data")
-        await world.replicate("late", DESTINATION)
+        await world.replicate("late", DESTINATION, prefix="changed")
         await put(world, "later", b"data")
         with monkeypatch.context() as patch:
             patch.setattr(follower_module, "find_bucket", fail)

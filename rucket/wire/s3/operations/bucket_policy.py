@@ -26,8 +26,8 @@ from rucket.service.authorization.bucket_policy import (
 )
 from rucket.service.s3 import buckets
 from rucket.state.cluster_version import cluster_version
+from rucket.wire.s3.objects import mc_anonymous
 from rucket.wire.s3.objects.object_request import bucket_of
-from rucket.wire.s3.operations import mc_anonymous
 from rucket.wire.s3.protocol.body import read_small_body
 from rucket.wire.s3.protocol.operation import S3Request, S3Response, xml_response
 from rucket.wire.xml.writer import boolean_element, document

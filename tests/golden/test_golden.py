@@ -19,7 +19,7 @@ from rucket.datadir.member_registry import MEMBERS
 from rucket.model.crc32c import crc32c
 from rucket.model.encryption import EncryptionRecord, decode_encryption_record
 from rucket.state import rows
-from rucket.state.commands import Command, decode_command, encode_command
+from rucket.state.commands import Command, decode_command, decode_envelope, encode_command
 from rucket.state.entities import ENTITY
 from rucket.state.outcomes import decode_outcome, encode_outcome
 from rucket.store.blobs.blob_file_format import decode_checksums, decode_footer
@@ -226,10 +226,12 @@ def _records(name: str, data: bytes) -> list[tuple[bytes, bytes]]:
         return [(payload[1:], encode_command(decode_command(payload))[1:]) for payload in payloads]
     if name.startswith("command-"):
         commands = _each_after_a_version(data)
-        return [(payload[1:], encode_command(decode_command(payload))[1:]) for payload in commands]
+        return [(payload[1:], encode_command(decode_envelope(payload))[1:]) for payload in commands]
     if name.startswith("outcome-"):
         return [(data, encode_outcome(decode_outcome(data)))]
-    codec = _RELEASED_ROWS[name.partition(".")[0]]
+    if name == "row-outcome.v2":  # A 16-byte commit ID precedes the outcome.
+        return [(data[17:], encode_outcome(decode_outcome(data[17:])))]
+    codec = _RELEASED_ROWS[name.partition(".")[0].removesuffix("-with-quota")]
     return [(data[1:], codec.encode(codec.decode(data))[1:])]
 
 

@@ -229,8 +229,6 @@ def _records(name: str, data: bytes) -> list[tuple[bytes, bytes]]:
         return [(payload[1:], encode_command(decode_envelope(payload))[1:]) for payload in commands]
     if name.startswith("outcome-"):
         return [(data, encode_outcome(decode_outcome(data)))]
-    if name == "row-outcome.v2":  # A 16-byte commit ID precedes the outcome.
-        return [(data[17:], encode_outcome(decode_outcome(data[17:])))]
     codec = _RELEASED_ROWS[name.partition(".")[0].removesuffix("-with-quota")]
     return [(data[1:], codec.encode(codec.decode(data))[1:])]
 

@@ -159,6 +159,11 @@ def is_disabled_by_owner(snapshot: Snapshot, key: ServiceKey) -> bool:
     return status is not None and marker is not None and status.hlc == marker.hlc
 
 
+def user_block_name(user_id: str) -> str:
+    """Returns the name of the `DISABLED_BY` entity that bars a user from restoring a key ID."""
+    return f"{user_id}/administrator"
+
+
 class ServiceKeyView:
     """The `View` of `SERVICE_KEY`. If two requests create the same key ID, the second fails."""
 

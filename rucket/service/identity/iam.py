@@ -387,7 +387,6 @@ async def remove_access_key(context: ServiceContext, user: User, access_key_id: 
     _check_has_key(context, user, access_key_id)
     command = DeleteAccessKey(new_commit_id(context), user.name, access_key_id)
     committed(await context.commits.commit(command))
-    await unblock_key(context, user, access_key_id)
     if user.iam is not None and access_key_id in user.iam.inactive_access_key_ids:
 
         def without_key(iam: IamUser) -> IamUser:

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 from rucket.service.commits import committed, new_commit_id
 from rucket.state.cluster_version import cluster_version
 from rucket.state.commands import PutEntities
-from rucket.state.service_keys import DISABLED_BY
+from rucket.state.service_keys import DISABLED_BY, user_block_name
 
 if TYPE_CHECKING:
     from rucket.model.records import User
@@ -37,4 +37,4 @@ async def unblock_key(context: ServiceContext, user: User, key_id: str) -> None:
 
 
 def _party(user: User) -> str:
-    return f"{user.canonical_id}/administrator"
+    return user_block_name(user.canonical_id)

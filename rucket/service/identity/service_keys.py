@@ -37,6 +37,7 @@ from rucket.state.service_keys import (
     ServiceKeyRecord,
     find_service_key,
     is_disabled_by_owner,
+    user_block_name,
 )
 
 if TYPE_CHECKING:
@@ -102,6 +103,7 @@ async def create_service_key(
     with context.index.snapshot() as snapshot:
         _check_capacity(snapshot, user_id)
         created_hlc = user_created_hlc(settings, snapshot, user_id)
+        was_blocked = DISABLED_BY.get(snapshot, key_id, user_block_name(user_id))
     record = ServiceKeyRecord(
         seal_secret(new.secret_access_key, key_id, settings.sealing_key),
         context.random.token_bytes(_INSTANCE_BYTES).hex(),
@@ -115,6 +117,8 @@ async def create_service_key(
     writes += [SERVICE_KEY.write(key_id, record), OWNED_KEY.write(user_id, True, key_id)]  # noqa: FBT003
     if properties.is_disabled and context.index.read(cluster_version) >= DISABLED_BY.since_version:
         writes.append(DISABLED_BY.write(key_id, value=True, name=record.party(is_owner=is_owner)))
+    if was_blocked:
+        writes.append(DISABLED_BY.write(key_id, None, user_block_name(user_id)))
     await _commit(context, writes)
 
 
@@ -167,12 +171,19 @@ async def delete_service_key(context: ServiceContext, key: ServiceKey) -> None:
     key_id = key.access_key_id
     with context.index.snapshot() as snapshot:
         regions = [entity.key.name for entity in KEY_USE.entities_of(snapshot, key_id)]
-        parties = [
-            each.key.name for each in DISABLED_BY.entities_of(snapshot, key_id) if each.value
-        ]
+        names = (key.record.party(is_owner=each) for each in (True, False))
+        parties = [name for name in names if DISABLED_BY.get(snapshot, key_id, name) is not None]
+        stays_blocked = (
+            key.is_disabled
+            and not is_disabled_by_owner(snapshot, key)
+            and cluster_version(snapshot) >= DISABLED_BY.since_version
+        )
     writes = _property_writes(key_id, key.record, dict.fromkeys(PROPERTIES))
     writes += [SERVICE_KEY.write(key_id, None), OWNED_KEY.write(key.record.user_id, None, key_id)]
     writes += [DISABLED_BY.write(key_id, None, party) for party in parties]
+    if stays_blocked:
+        block = user_block_name(key.record.user_id)
+        writes.append(DISABLED_BY.write(key_id, value=True, name=block))
     await _commit(context, writes + [KEY_USE.write(key_id, None, region) for region in regions])
 
 

@@ -15,7 +15,7 @@ from starlette.routing import Route
 from rucket.model.errors import InvalidArgument, NoSuchAccessKey, NoSuchUser
 from rucket.service.identity import service_keys
 from rucket.service.identity.principals import resolve_user
-from rucket.service.identity.service_key_changes import change_service_key
+from rucket.service.identity.service_key_changes import authorize_key_id, change_service_key
 from rucket.service.identity.service_key_permissions import authorize_key_action, user_id_of
 from rucket.service.identity.service_keys import KeyProperties
 from rucket.service.identity.user_administration import new_access_key
@@ -88,6 +88,7 @@ class ServiceKeyAdmin:
         has_custom_credentials = bool(payload.access_key_id or secret)
         owner = self._owner(request.scope[ACCESS], payload.user, needs_admin=has_custom_credentials)
         new_key = new_access_key(self._context, payload.access_key_id, secret)
+        authorize_key_id(self._context, request.scope[ACCESS], new_key.access_key_id)
         is_owner = user_id_of(owner) == user_id_of(request.scope[ACCESS].requester)
         await service_keys.create_service_key(
             self._context, user_id_of(owner), new_key, _properties(payload), is_owner=is_owner

@@ -12,7 +12,7 @@ import msgspec
 from rucket.model.errors import AccessDenied, InvalidArgument
 from rucket.service.identity import service_keys
 from rucket.service.identity.principals import resolve_user
-from rucket.service.identity.service_key_changes import change_service_key
+from rucket.service.identity.service_key_changes import authorize_key_id, change_service_key
 from rucket.service.identity.service_key_permissions import authorize_key_action, user_id_of
 from rucket.service.identity.service_keys import KeyProperties
 from rucket.service.identity.user_administration import new_access_key
@@ -155,6 +155,8 @@ async def _add(call: AdminCall) -> object:
         await _policy(call, payload.policy),
         expires_ms,
     )
+    access = access_of(call.request, "admin:CreateServiceKey")
+    authorize_key_id(call.context, access, new_key.access_key_id)
     await service_keys.create_service_key(call.context, user_id_of(owner), new_key, properties)
     call.audit_parameters["AccessKeyId"] = new_key.access_key_id
     return {

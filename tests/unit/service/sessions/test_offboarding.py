@@ -154,3 +154,33 @@ def test_a_user_activates_only_the_access_keys_that_nobody_else_deactivated(stor
     ):
         caller.call("UpdateAccessKey", UserName="clerk", AccessKeyId=user.key, Status=status)
         assert (user.call("GetCallerIdentity").code == "ok") == is_active
+
+
+@pytest.mark.parametrize("is_disabled_by_owner", [False, True])
+def test_an_owner_cannot_recreate_a_key_that_an_administrator_disabled(store, is_disabled_by_owner):
+    owner = store.user("clerk", _allow("s3:*", "admin:CreateServiceKey"))
+    chosen = {"access_key_id": "leaked-key", "secret_access_key": "leaked-secret"}
+    key, path = _service_key(owner, **chosen), f"{KEYS}/leaked-key"
+
+    def can_recreate():
+        assert owner.request("DELETE", path).code == "ok"
+        owner.request("POST", KEYS, json.dumps(chosen).encode())
+        return key.get() == "ok"
+
+    assert _patch(owner if is_disabled_by_owner else store.root, path, disabled=True) == 200
+
+    assert can_recreate() == is_disabled_by_owner
+    if not is_disabled_by_owner:
+        assert _service_key(store.root, user=f"{store.account}/clerk", **chosen).get() == "ok"
+        assert can_recreate()
+
+
+def test_a_deactivated_access_key_cannot_return_as_a_service_key(store):
+    user = store.user("clerk", _allow("*", "admin:CreateServiceKey"))
+    second = store.root.do("CreateAccessKey", UserName="clerk")
+    key = {"UserName": "clerk", "AccessKeyId": second["AccessKeyId"]}
+    chosen = {"access_key_id": key["AccessKeyId"], "secret_access_key": second["SecretAccessKey"]}
+    store.root.do("UpdateAccessKey", Status="Inactive", **key)
+    user.do("DeleteAccessKey", **key)
+
+    assert user.request("POST", KEYS, json.dumps(chosen).encode()).answer.status == 403

@@ -13,6 +13,21 @@ StoredPolicies = tuple[tuple[str, bytes], ...]
 """The name and the document of each policy."""
 
 
+class Delegator(Configuration, frozen=True):
+    """The person or workload behind a role session or a single sign-on session.
+
+    Attributes:
+        user_id: The canonical ID of the user, if the session began with an access key.
+        issuer, names: The token's issuer, and the names by which its subject can be revoked.
+        seen_hlc: The timestamp of the subject's newest revocation at the time of the request.
+    """
+
+    user_id: str = ""
+    issuer: str = ""
+    names: tuple[str, ...] = ()
+    seen_hlc: int = 0
+
+
 class Delegation(Configuration, frozen=True):
     """A user or role, with the restrictions of the request that set up the work.
 
@@ -25,6 +40,7 @@ class Delegation(Configuration, frozen=True):
         policy_ids, group_ids: The managed policies and the groups of the temporary role.
         limits: The layers of session policies.
         conditions: The values of the condition keys that describe the connection and the session.
+        delegator: Who had assumed the role. None for a user and for a passed role.
     """
 
     arn: str
@@ -38,3 +54,4 @@ class Delegation(Configuration, frozen=True):
     group_ids: tuple[str, ...] = ()
     limits: tuple[StoredPolicies, ...] = ()
     conditions: tuple[tuple[str, tuple[str, ...]], ...] = ()
+    delegator: Delegator | None = None

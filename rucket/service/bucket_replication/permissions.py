@@ -12,11 +12,11 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 import msgspec
 
-from rucket.model.configurations import encode_configuration
+from rucket.model.configurations import encode_configuration, find_configuration
 from rucket.model.delegation import DELEGATION_VERSION
 from rucket.model.errors import AccessDenied, InvalidRequest
 from rucket.model.names import BUCKET_ARN_PREFIX
-from rucket.model.replication import DestinationBucket
+from rucket.model.replication import REPLICATION, DestinationBucket, StoredReplication
 from rucket.service.authorization.access_control_list import stored_acl
 from rucket.service.authorization.acl_modes import acl_mode
 from rucket.service.authorization.condition_keys import EXISTING_TAG
@@ -30,13 +30,15 @@ from rucket.service.bucket_replication.replica_conditions import (
 from rucket.service.bucket_replication.rules import rules_of
 from rucket.service.bucket_replication.target_users import may_use_target
 from rucket.service.bucket_replication.targets import ReplicaRefusedError
-from rucket.service.identity.delegations import (
+from rucket.service.identity.principals import resolve_role
+from rucket.service.s3.resource_account import resolve_owner_account
+from rucket.service.sessions.delegations import (
     delegated_access,
     delegation_of_caller,
     delegation_of_role,
+    is_delegator_revoked,
+    without_session_details,
 )
-from rucket.service.identity.principals import resolve_role
-from rucket.service.s3.resource_account import resolve_owner_account
 from rucket.state.cluster_version import cluster_version
 from rucket.state.iam.kinds import RecordType
 from rucket.state.iam.lookups import find_by_arn
@@ -174,6 +176,28 @@ async def authorize_rules(
             )
 
 
+async def delegation_to_store(
+    context: ServiceContext,
+    delegation: Delegation,
+    bucket: BucketInfo,
+    configuration: ReplicationConfiguration,
+) -> Delegation:
+    """Keeps the stored identity if its caller repeats working rules in another session.
+
+    The request then changes nothing, so it cannot undo the rules' removal in another region.
+    """
+    stored = find_configuration(bucket, REPLICATION, StoredReplication)
+    if stored is None or stored.delegation is None or stored.configuration != configuration:
+        return delegation
+    previous = stored.delegation
+    if without_session_details(previous) != without_session_details(delegation):
+        return delegation
+    for rule in configuration.rule:
+        if rule.status == "Enabled" and await _rule_refusal(context, previous, bucket, rule):
+            return delegation
+    return previous
+
+
 def authorize_version(
     context: ServiceContext, source: SourceVersion, destination: DestinationBucket
 ) -> SourceVersion:
@@ -187,7 +211,9 @@ def authorize_version(
         return source
     access = _access(context, delegation, source.bucket)
     if access is None:
-        raise ReplicaRefusedError(f"{_ended(delegation)}. Store the replication rules again")
+        raise ReplicaRefusedError(
+            f"{_ended(context, delegation)}. Store the replication rules again"
+        )
     access = msgspec.structs.replace(access, key=source.key)
     origin = _bucket(context, delegation, access, DestinationBucket("", source.bucket.name))
     for need in (_READ, _READ_TAGS) if metadata.tags else (_READ,):
@@ -231,7 +257,7 @@ async def _rule_refusal(
     """Returns why the identity may not carry out a rule, or an empty string."""
     access = _access(context, delegation, bucket)
     if access is None:
-        return _ended(delegation)
+        return _ended(context, delegation)
     reads: list[_Need] = [_READ, _READ_HISTORY] if rule.replicates_existing else [_READ]
     writes: list[_Need] = [_WRITE, _DELETE] if rule.replicates_delete_markers else [_WRITE]
     tags = {EXISTING_TAG + tag.key: tag.value for tag in rule.required_tags}
@@ -260,7 +286,9 @@ def _access(context: ServiceContext, delegation: Delegation, bucket: BucketInfo)
     return access if is_trusted and access.requester.canonical_id == bucket.owner_id else None
 
 
-def _ended(delegation: Delegation) -> str:
+def _ended(context: ServiceContext, delegation: Delegation) -> str:
+    if is_delegator_revoked(context, delegation):
+        return f"the user behind {delegation.arn} has been deleted, disabled or revoked"
     if delegation.is_passed:
         return f"{_SERVICE} can no longer assume the role {delegation.arn}"
     if delegation.service_key_id:

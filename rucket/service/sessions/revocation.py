@@ -71,13 +71,15 @@ def newest_revocation(snapshot: Snapshot, link: Link, origin: KeyOrigin | WebOri
     elif origin is not None:
         names = origin.subject, origin.claim("preferred_username"), origin.claim("email")
         keys.append(REVOCATION.key(Scope.ISSUER, origin.issuer))
-        keys += [
-            REVOCATION.key(Scope.SUBJECT, _subject_id(origin.issuer, name))
-            for name in filter(is_subject, names)
-        ]
+        keys += _subject_keys(origin.issuer, names)
     if origin is not None:
         keys += [DISABLED.key(origin.account_root_id), DELETION.key(origin.account_root_id)]
     return max([created_hlc, *(_written_hlc(snapshot, key) for key in keys)])
+
+
+def newest_subject_revocation(snapshot: Snapshot, issuer: str, names: tuple[str, ...]) -> int:
+    """Returns the timestamp of the newest revocation of any of a subject's names, or 0."""
+    return max((_written_hlc(snapshot, key) for key in _subject_keys(issuer, names)), default=0)
 
 
 def is_revoked(snapshot: Snapshot, claims: SessionClaims) -> bool:
@@ -161,6 +163,13 @@ async def _revoke(context: ServiceContext, scope: Scope, name: str) -> None:
     context.index.read(lambda snapshot: require_version(snapshot, SESSIONS_VERSION))
     write = REVOCATION.write(scope.value, value=True, name=name)
     committed(await context.commits.commit(PutEntities(new_commit_id(context), (write,))))
+
+
+def _subject_keys(issuer: str, names: tuple[str, ...]) -> list[EntityKey]:
+    return [
+        REVOCATION.key(Scope.SUBJECT, _subject_id(issuer, name))
+        for name in filter(is_subject, names)
+    ]
 
 
 def _subject_id(issuer: str, subject: str) -> str:

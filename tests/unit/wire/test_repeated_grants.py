@@ -93,6 +93,7 @@ _LOGGING = b"""<BucketLoggingStatus><LoggingEnabled><TargetBucket>copy</TargetBu
     <TargetPrefix/></LoggingEnabled></BucketLoggingStatus>"""
 S3_CHANGES = {
     "/data?replication": [("PUT", _REPLICATION), ("DELETE",)],
+    "/data/?replication": [("PUT", _REPLICATION.replace(b"<ID>all</ID>", b"")), ("DELETE",)],
     "/data?logging": [("PUT", _LOGGING), ("PUT", b"<BucketLoggingStatus/>")],
     "/data?policy": [("PUT", json.dumps(_PUBLIC).encode()), ("DELETE",)],
     "/data?publicAccessBlock": [("DELETE",), ("PUT", _BLOCK)],

@@ -8,7 +8,11 @@ from rucket.model.configurations import find_configuration
 from rucket.model.errors import ReplicationConfigurationNotFoundError
 from rucket.model.replication import REPLICATION, ReplicationConfiguration, StoredReplication
 from rucket.service.bucket_replication.configuring import put_rules
-from rucket.service.bucket_replication.permissions import authorize_delegation, authorize_rules
+from rucket.service.bucket_replication.permissions import (
+    authorize_delegation,
+    authorize_rules,
+    delegation_to_store,
+)
 from rucket.wire.s3.objects.object_request import bucket_of
 from rucket.wire.s3.protocol.body import read_small_body
 from rucket.wire.s3.protocol.operation import S3Request, S3Response, xml_response
@@ -45,5 +49,6 @@ async def put_bucket_replication(request: S3Request, context: ServiceContext) ->
     checked = check_replication(requested, bucket, context)
     if delegation is not None:
         await authorize_rules(context, passing, delegation, bucket, checked)
+        delegation = await delegation_to_store(context, delegation, bucket, checked)
     await put_rules(context, bucket, checked, delegation)
     return S3Response()

@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING
 
 import msgspec
 
+from rucket.model.configurations import find_configuration
 from rucket.model.errors import (
     AccessDenied,
     InvalidArgument,
@@ -19,7 +20,12 @@ from rucket.model.errors import (
     MalformedXML,
     OperationNotImplemented,
 )
-from rucket.model.replication import DestinationBucket, parse_bucket_arn
+from rucket.model.replication import (
+    REPLICATION,
+    DestinationBucket,
+    StoredReplication,
+    parse_bucket_arn,
+)
 from rucket.model.storage_classes import ARCHIVE_CLASSES, STORAGE_CLASSES
 from rucket.service.bucket_replication.target_users import may_use_target
 from rucket.service.identity.users import account_id_of
@@ -72,15 +78,29 @@ def check_replication(
         for rule in configuration.rule:
             _check_rule(rule)
             _check_destination(context, snapshot, bucket, rule.destination)
-    return msgspec.structs.replace(
-        configuration,
-        rule=tuple(
-            msgspec.structs.replace(
-                rule, id=rule.id or context.random.token_bytes(_ID_SIZE_BYTES).hex()
-            )
-            for rule in configuration.rule
-        ),
-    )
+    return _with_ids(configuration, bucket, context)
+
+
+def _with_ids(
+    configuration: ReplicationConfiguration, bucket: BucketInfo, context: ServiceContext
+) -> ReplicationConfiguration:
+    """Adds the missing IDs. An unchanged rule keeps its ID, so repeating it changes nothing."""
+    stored = find_configuration(bucket, REPLICATION, StoredReplication)
+    taken = {rule.id for rule in configuration.rule}
+    known = {
+        msgspec.structs.replace(rule, id=None): rule.id
+        for rule in (() if stored is None else stored.configuration.rule)
+        if rule.id not in taken
+    }
+    rules = []
+    for rule in configuration.rule:
+        rule_id = (
+            rule.id
+            or known.pop(msgspec.structs.replace(rule, id=None), None)
+            or context.random.token_bytes(_ID_SIZE_BYTES).hex()
+        )
+        rules.append(msgspec.structs.replace(rule, id=rule_id))
+    return msgspec.structs.replace(configuration, rule=tuple(rules))
 
 
 def _check_unique(configuration: ReplicationConfiguration) -> None:

@@ -12,6 +12,7 @@ from rucket.service.authorization.wildcards import Pattern
 from rucket.service.encryption.key_ring import KeyRing, MasterKey
 from rucket.service.encryption.object_encryption import ObjectEncryption
 from rucket.state.cluster_version import CLUSTER_VERSION
+from rucket.state.rows import find_bucket
 from rucket.wire.app import make_app
 from tests.unit.in_process_client import Client
 from tests.unit.service.sessions.deferred_work import (
@@ -26,7 +27,7 @@ from tests.unit.service.sessions.deferred_work import (
     put_rule,
     replicate,
 )
-from tests.unit.service.sessions.store import HOUR_MS, Caller, policy
+from tests.unit.service.sessions.store import HOUR_MS, ISSUER, Caller, policy
 
 DENIED = "AccessDenied"
 OWN = allow("s3:*", "own", "own/*")
@@ -262,3 +263,53 @@ def test_an_acl_without_effect_is_not_replicated_and_needs_no_permission(
         assert not replicate(store, "own", "key", changed)
         assert store.root.request("GET", "/copy/key").code == "ok"
         assert store.nobody.request("GET", "/copy/key").code == DENIED
+
+
+def test_a_rule_from_a_role_session_stops_while_its_user_is_disabled(store):
+    role = store.role("job", policy(OWN, PASS_ROLE, WRITE))
+    assert put_rule(store.user("ann", policy(allow("sts:*"))).session(RoleArn=role)) == "ok"
+
+    for is_disabled in (True, False):
+        admin(store.root, "PATCH", "/_admin/v1/account/users/ann", disabled=is_disabled)
+        assert is_replicated(store, f"key-{is_disabled}") != is_disabled
+
+
+@pytest.mark.parametrize("assumes_role", [False, True])
+@pytest.mark.parametrize("subject", ["42", "Zoë", "zoe@example.com"])
+def test_a_rule_from_single_sign_on_stops_when_the_person_is_revoked(store, subject, assumes_role):
+    store.group("team", policy(allow("*")))
+    role = store.role("job", policy(allow("*")))
+    names = {"sub": "42", "preferred_username": "Zoë", "email": "zoe@example.com"}
+
+    def store_rule():
+        person = store.sign_in(store.id_token(groups=["team"], **names))
+        assert put_rule(person.session(RoleArn=role) if assumes_role else person) == "ok"
+
+    store_rule()
+    store.revoke(issuer=ISSUER, subject="someone-else")
+    assert is_replicated(store, "before")
+    store.revoke(issuer=ISSUER, subject=subject)
+    assert not is_replicated(store, "revoked")
+    store_rule()
+    assert is_replicated(store, "stored-again")
+    store.restart(issuers={})
+    assert is_replicated(store, "in-a-region-without-the-issuer")
+
+
+def test_repeating_a_rule_in_a_new_session_changes_nothing_while_the_rule_works(store):
+    role = store.role("job", policy(OWN, PASS_ROLE, WRITE))
+    ann, bea = (store.user(name, policy(allow("sts:*"))) for name in ("ann", "bea"))
+
+    def stored_by(user, name):
+        store.restart(region=f"{name}-region")
+        store.advance(HOUR_MS)
+        assert put_rule(user.session(RoleArn=role, RoleSessionName=name)) == "ok"
+        return find_bucket(store.node.index, "own")
+
+    assert stored_by(ann, "first") == stored_by(ann, "second") != stored_by(bea, "third")
+    older = {"DateLessThan": {"aws:TokenIssueTime": str(store.node.clock.now_ms // 1000 + 60)}}
+    document = policy(deny("*", Condition=older))
+    store.root.do("PutRolePolicy", RoleName="job", PolicyName="old", PolicyDocument=document)
+    assert not is_replicated(store, "denied")
+    stored_by(bea, "fourth")
+    assert is_replicated(store, "renewed")

@@ -5,13 +5,17 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import TYPE_CHECKING, Final
 
-from rucket.model.delegation import Delegation
+import msgspec
+
+from rucket.model.delegation import Delegation, Delegator
+from rucket.model.errors import AccessDenied
 from rucket.service.authorization.decision import Access
 from rucket.service.authorization.principal_keys import PrincipalContext, claim_values
 from rucket.service.authorization.requester import Identity, NamedPolicy, Session, SessionKind
 from rucket.service.identity.principals import resolve_grants, resolve_role, resolve_user
 from rucket.service.identity.service_key_permissions import user_id_of
 from rucket.service.identity.users import SERVICE_KEY_POLICY, find_credentials
+from rucket.service.sessions.revocation import newest_subject_revocation
 
 if TYPE_CHECKING:
     from rucket.service.authorization.requester import Requester
@@ -22,6 +26,7 @@ _RECORDED_KEYS: Final = """
     aws:sourceidentity aws:sourceip aws:tokenissuetime aws:viaawsservice s3:authtype
     s3:signatureversion s3:tlsversion
     """.split()
+_PER_SESSION_KEYS: Final = ("aws:requestedregion", "aws:sourceip", "aws:tokenissuetime")
 _INTERNAL_CONNECTION: Final = (("aws:securetransport", ("true",)), ("s3:tlsversion", ("1.3",)))
 
 
@@ -52,7 +57,14 @@ def delegation_of_caller(context: ServiceContext, access: Access) -> Delegation:
         group_ids=() if temporary is None else temporary.group_ids,
         limits=limits,
         conditions=tuple((key, tuple(values)) for key, values in conditions.items() if values),
+        delegator=_delegator(context, requester),
     )
+
+
+def without_session_details(delegation: Delegation) -> Delegation:
+    """Removes the values that differ between two sessions of the same caller."""
+    conditions = tuple(each for each in delegation.conditions if each[0] not in _PER_SESSION_KEYS)
+    return msgspec.structs.replace(delegation, arn="", session_name="", conditions=conditions)
 
 
 def delegation_of_role(role: Requester, session_name: str) -> Delegation:
@@ -70,7 +82,7 @@ def delegation_of_role(role: Requester, session_name: str) -> Delegation:
 def delegated_access(context: ServiceContext, delegation: Delegation) -> Access | None:
     """Returns an `Access` without an action, or None if the identity is deleted or disabled."""
     requester = _principal(context, delegation)
-    if requester is None:
+    if requester is None or is_delegator_revoked(context, delegation):
         return None
     if name := delegation.temporary_role:
         policies = resolve_grants(context, delegation.policy_ids, delegation.group_ids)
@@ -92,6 +104,33 @@ def delegated_access(context: ServiceContext, delegation: Delegation) -> Access 
             **dict(delegation.conditions),
         }
     )
+
+
+def is_delegator_revoked(context: ServiceContext, delegation: Delegation) -> bool:
+    """Returns whether the person who had assumed the role has lost access since then."""
+    person = delegation.delegator
+    if person is None:
+        return False
+    if person.user_id:
+        return resolve_user(context, person.user_id) is None
+    with context.index.snapshot() as snapshot:
+        revoked_hlc = newest_subject_revocation(snapshot, person.issuer, person.names)
+    return revoked_hlc > person.seen_hlc
+
+
+def _delegator(context: ServiceContext, requester: Requester) -> Delegator | None:
+    origin = None if requester.session is None else requester.session.origin
+    if origin is None or not requester.role_arn:
+        return None
+    if origin.issuer:
+        names = origin.subject, origin.name, origin.email
+        with context.index.snapshot() as snapshot:
+            seen_hlc = newest_subject_revocation(snapshot, origin.issuer, names)
+        return Delegator(issuer=origin.issuer, names=names, seen_hlc=seen_hlc)
+    key = find_credentials(context, origin.access_key_id)
+    if key is None:
+        raise AccessDenied("The access key that started the session is no longer valid.")
+    return Delegator(user_id_of(key.requester))
 
 
 def _principal(context: ServiceContext, delegation: Delegation) -> Requester | None:

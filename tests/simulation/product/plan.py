@@ -60,6 +60,8 @@ class Plan:
         node_counts: the number of nodes in each region. A region with one node is a single server.
         duration_s: how long clients send requests, in simulated seconds.
         pause_s: the average time between two requests of a client.
+        is_concentrated: whether procedures and faults hit the same region at about the same time.
+        slow_share: the share of objects whose transfer to another region takes seconds.
     """
 
     node_counts: tuple[int, ...]
@@ -67,6 +69,8 @@ class Plan:
     duration_s: float = 10.0
     pause_s: float = 0.3
     packed_size_bytes_max: int = 0
+    is_concentrated: bool = False
+    slow_share: float = 0.0
 
     @classmethod
     def of(cls, seed: int) -> Plan:
@@ -88,4 +92,6 @@ class Plan:
             features=frozenset(features.difference(destructions[len(layout) - 1 :])),
             duration_s=source.uniform(7.0, 12.0),
             packed_size_bytes_max=source.choice((0, 16 * 1024)),
+            is_concentrated=source.random() < 0.5,
+            slow_share=source.choice((0.0, 0.25)),
         )

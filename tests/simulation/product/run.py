@@ -69,7 +69,8 @@ async def random_course(deployment, workload):
 
 
 async def _wait_for_random_time(deployment):
-    await deployment.sleep(deployment.plan.duration_s * deployment.random.uniform(0.15, 0.8))
+    window = (0.4, 0.65) if deployment.plan.is_concentrated else (0.15, 0.8)
+    await deployment.sleep(deployment.plan.duration_s * deployment.random.uniform(*window))
 
 
 async def _destroy(deployment, feature, region):
@@ -87,7 +88,9 @@ async def _act_locally(deployment, feature):
         and (region.cluster or feature not in CLUSTER_FEATURES)
     ]
     if regions:
-        region = deployment.random.choice(regions)
+        region = deployment.random.choice(
+            regions[:1] if deployment.plan.is_concentrated else regions
+        )
         task = deployment.tasks.spawn(_perform(deployment, feature, region), feature)
         region.procedures.append(task)
         with suppress(Cancelled):

@@ -21,11 +21,10 @@ from tests.simulation.product.model import DAY_S, Rules
 from tests.simulation.product.plan import PLAIN, VERSIONED, Feature, Plan
 from tests.simulation.product.region import SPARE_DEVICE
 from tests.simulation.product.run import run_seed
+from tests.simulation.product.workload import SLOW_SIZE_BYTES
 from tests.simulator.breakable_disk import Fault
 
 SCENARIOS = {}
-_SLOW_SIZE_BYTES = 300_000
-"""The transfer of such an object takes several seconds."""
 
 
 def _scenario(node_counts, *features):
@@ -62,7 +61,7 @@ async def _pause(deployment, region, job_name):
 
 
 async def _hide_slow_objects(workload, region):
-    for path in await _fill(workload, region, VERSIONED, 3, _SLOW_SIZE_BYTES):
+    for path in await _fill(workload, region, VERSIONED, 3, SLOW_SIZE_BYTES):
         await workload.delete(region, path)
     await workload.set_rules(region, VERSIONED, Rules(removes_markers=True))
 
@@ -84,7 +83,7 @@ async def renames_during_key_rotation(deployment, workload):
 async def transition_during_backlog(deployment, workload):
     home, _ = deployment.regions.values()
     await workload.set_rules(home, PLAIN, Rules(transition_days=1))
-    await _fill(workload, home, PLAIN, 3, 2 * _SLOW_SIZE_BYTES)
+    await _fill(workload, home, PLAIN, 3, 2 * SLOW_SIZE_BYTES)
 
 
 @_scenario((1, 1))
@@ -177,7 +176,7 @@ async def bucket_deletion_during_transfer(deployment, workload):
 async def _write_without_bucket_replication(deployment, workload):
     writer = deployment.regions["ap"]
     await _pause(deployment, writer, JobName.BUCKET_REPLICATION)
-    await _fill(workload, writer, VERSIONED, 2, _SLOW_SIZE_BYTES)
+    await _fill(workload, writer, VERSIONED, 2, SLOW_SIZE_BYTES)
     await until_converged(deployment)
     return writer
 

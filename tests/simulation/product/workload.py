@@ -10,6 +10,9 @@ from tests.simulation.product.model import SKEW_S, Request, Rules, WrongResponse
 from tests.simulation.product.plan import MIXED, PLAIN, REPLICA, VERSIONED, Feature
 from tests.simulation.s3_client import WRITE_ID_HEADER
 
+SLOW_SIZE_BYTES = 300_000
+"""The transfer of such an object takes several seconds."""
+
 _KEY_COUNT = 6
 _SIZES_BYTES = (100, 1500, 5000, 20_000)
 """An inline object, a blob that is replicated in a batch, and blobs that are sent in pieces."""
@@ -189,7 +192,9 @@ class Workload:
         return self._random.choice(versions) if versions else None
 
     async def _put_any(self, region):
-        await self.put(region, self._any_path(), self._random.choice(_SIZES_BYTES))
+        is_slow = self._random.random() < self._deployment.plan.slow_share
+        size_bytes = SLOW_SIZE_BYTES if is_slow else self._random.choice(_SIZES_BYTES)
+        await self.put(region, self._any_path(), size_bytes)
 
     async def _delete_any(self, region):
         if version := self._any_version(region, self._buckets):

@@ -13,6 +13,7 @@ from __future__ import annotations
 
 import errno
 import posixpath
+import sys
 import zlib
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
@@ -313,6 +314,8 @@ class SimulatedFile:
 
     def close(self) -> None:
         """See `File.close`."""
+        if not self._disk.process.alive and isinstance(sys.exception(), GeneratorExit):
+            return  # The garbage collector is finalizing a generator of a killed process.
         self._disk.process.check_alive()
         self._forget()
         self._close()

@@ -9,7 +9,6 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from rucket.model.records import REPLICA
-from rucket.model.replication import REPLICATION
 from rucket.service.bucket_replication.status import COMPLETED, PENDING
 from rucket.service.geo.full_sync import FullSync
 from rucket.service.geo.pending import is_pending
@@ -40,10 +39,8 @@ def arrival_status(
     """
     if not settings.other_regions or not joined_region_name(snapshot):
         return None
-    if metadata.home_region in settings.other_regions:
-        return REPLICA.upper()
-    if REPLICATION in bucket.configurations and metadata.home_region not in ("", settings.region):
-        # Only the removed region knew whether the version had reached the destination buckets.
+    if metadata.home_region not in ("", settings.region):
+        # The local streams prove nothing about this version, even if its region has been removed.
         return REPLICA.upper()
     has_arrived = all(
         has_passed(snapshot, STREAM_PREFIX + region, bucket, key, metadata)

@@ -20,6 +20,7 @@ from rucket.model.errors import (
 from rucket.model.region_messages import Result, SentVersion, UploadRequest
 from rucket.service.geo.incoming import upload_name
 from rucket.service.geo.outgoing import MOVES_MAX, READ_ERRORS, current_content, raise_unreadable
+from rucket.state.rows import find_statistics
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
@@ -116,6 +117,9 @@ async def send_in_pieces(
             if current == content or move_count == MOVES_MAX:
                 raise_unreadable(sent.key, error)
             content, move_count = current, move_count + 1
+    if index is not None and _is_bucket_deleted(index, version):
+        # The bucket's deletion can arrive before the tombstone, and the version would then undo it.
+        raise FileNotFoundError(sent.key)
     completed = msgspec.structs.replace(sent, upload_id=upload_id)
     batch = msgspec.structs.replace(version.batch, changes=(completed,))
     response = await tasks.run_blocking(peer.send_changes, batch)
@@ -123,6 +127,11 @@ async def send_in_pieces(
         raise RegionRejectedError(
             f"region {peer.name} has not received all pieces of a large object"
         )
+
+
+def _is_bucket_deleted(index: IndexReader, version: LargeVersion) -> bool:
+    with index.snapshot() as snapshot:
+        return find_statistics(snapshot, version.as_pending("").bucket_id) is None
 
 
 class _Upload(NamedTuple):

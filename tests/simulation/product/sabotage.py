@@ -87,6 +87,7 @@ def _revive_the_bucket_first(patch):
         return await apply_change(self, batch, change)
 
     patch(IncomingChanges, "_apply_change", revive_and_apply)
+    patch(sending, "_is_bucket_deleted", lambda *_: False)
 
 
 _SKIPPED_VERSION = PlantedBug(_take_unreadable_for_deleted, FalseClaimError, "no lag")

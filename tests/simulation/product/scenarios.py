@@ -9,15 +9,17 @@ from itertools import count
 from types import SimpleNamespace
 
 from rucket.jobs.runner import SWITCHES_POLL_S
-from rucket.model.region_messages import Batch, decode_message
+from rucket.model.region_messages import Batch, SentRemoval, decode_message
 from rucket.ports.index import Table
 from rucket.ports.jobs import JobName
 from rucket.service.commits import new_commit_id
 from rucket.service.geo import sending
 from rucket.state.job_controls import pause_job
+from rucket.state.rules.bucket_merging import bucket_state
+from tests.simulation.geo.ways import Way
 from tests.simulation.product import claims, procedures
 from tests.simulation.product.final_state import until_converged
-from tests.simulation.product.model import DAY_S, Rules
+from tests.simulation.product.model import DAY_S, SKEW_S, Rules
 from tests.simulation.product.plan import PLAIN, VERSIONED, Feature, Plan
 from tests.simulation.product.region import SPARE_DEVICE
 from tests.simulation.product.run import run_seed
@@ -54,9 +56,11 @@ async def _return_before_catching_up(deployment, home, other):
     deployment.ways.cut.clear()
 
 
-async def _pause(deployment, region, job_name):
+async def _pause(deployment, region, job_name, *, is_paused=True):
     with region.nodes[0].onlooker() as context:
-        await context.commits.commit(pause_job(new_commit_id(context), job_name, is_paused=True))
+        await context.commits.commit(
+            pause_job(new_commit_id(context), job_name, is_paused=is_paused)
+        )
     await deployment.sleep(2 * SWITCHES_POLL_S)
 
 
@@ -239,3 +243,38 @@ async def late_position_reaches_an_empty_region(deployment, workload):
     await deployment.sleep(2)
     await send(sender.name, empty.name, positions[-1])
     sender.nodes[0].resume()
+
+
+@_scenario((1, 1))
+async def bucket_deletion_overtakes_the_tombstone(deployment, workload):
+    home, other = deployment.regions.values()
+    await _pause(deployment, home, JobName.GARBAGE)
+    await home.require("PUT", "/temporary")
+    await workload.put(home, "/temporary/large", 3 * SLOW_SIZE_BYTES)
+    await deployment.sleep(1)
+    await _pause(deployment, home, JobName.REGION_COMPARISON)
+    send = deployment.ways.request
+
+    async def delay_tombstones(source, target, request):
+        if request.raw_path.endswith(b"/changes"):
+            changes = decode_message(request.body, Batch).changes
+            await deployment.sleep(15 * any(isinstance(each, SentRemoval) for each in changes))
+        return await send(source, target, request)
+
+    deployment.ways.request = delay_tombstones
+    await workload.delete(home, "/temporary/large")
+    await home.require("DELETE", "/temporary")
+    # A full sync or a comparison sends the bucket's current state, regardless of the log's order.
+    batch = Batch(home.name, (bucket_state(home.contents.snapshot, "temporary"),), ())
+    await deployment.sleep(SKEW_S)
+    await Way(deployment.ways, home.name, other.name).send_changes(batch)
+
+
+@_scenario((1, 1, 1))
+async def status_of_the_versions_of_a_lost_region(deployment, workload):
+    informed = deployment.regions["eu"]
+    await _pause(deployment, informed, JobName.REGION_COMPARISON)
+    await loss_of_a_partly_replicated_region(deployment, workload)
+    await deployment.sleep(2)
+    await claims.read_all(deployment, informed)
+    await _pause(deployment, informed, JobName.REGION_COMPARISON, is_paused=False)

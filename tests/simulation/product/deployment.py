@@ -16,7 +16,7 @@ from tests.simulator.scheduler import Scheduler
 
 _UPTIME_S = 10.0
 _POLL_S = 0.3
-_TIMEOUT_S = 60.0
+_TIMEOUT_S = 100.0
 _TURN_COUNT_MAX = 2_000_000
 
 

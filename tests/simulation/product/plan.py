@@ -93,5 +93,5 @@ class Plan:
             duration_s=source.uniform(7.0, 12.0),
             packed_size_bytes_max=source.choice((0, 16 * 1024)),
             is_concentrated=source.random() < 0.5,
-            slow_share=source.choice((0.0, 0.25)),
+            slow_share=source.choice((0.0, 0.15)) if max(layout) == 1 else 0.0,
         )

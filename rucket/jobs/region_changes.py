@@ -109,3 +109,12 @@ def access_changes(changes: list[Change], stalled_at: StreamPosition) -> list[Ch
         for change in changes
         if not isinstance(change, VersionChange | RemovalChange)
     ]
+
+
+def attribute_changes(changes: list[Change]) -> list[Change]:
+    """Selects the changes to the ACLs, tags and locks of existing versions."""
+    return [
+        change
+        for change in changes
+        if isinstance(change, VersionChange) and change.changed_hlc and not change.former_names
+    ]

@@ -25,7 +25,7 @@ from typing import TYPE_CHECKING, Final
 
 import msgspec
 
-from rucket.jobs.region_changes import ChangedRows, access_changes, read_changes
+from rucket.jobs.region_changes import ChangedRows, access_changes, attribute_changes, read_changes
 from rucket.jobs.region_ports import StreamPorts
 from rucket.jobs.region_retries import Retries
 from rucket.jobs.runner import Job, StepResult
@@ -475,7 +475,7 @@ class RegionStream:
                 await self._send_changes(page, self._uploads, position)
 
     async def _send_access_changes(self) -> None:
-        """Sends later changes to identities and bucket settings while the region refuses versions.
+        """Sends later changes to permissions and bucket settings while the region refuses versions.
 
         A revocation must not wait until a full disk has free space. The position does not advance,
         so the stream sends these changes again.
@@ -491,7 +491,23 @@ class RegionStream:
             if changes := access_changes(found.changes, stalled_at):
                 await self._handshake()  # The refusal may have come from the wrong region.
                 await self._send_changes(changes, self._uploads, stalled_at)
+            if changes := attribute_changes(found.changes):
+                await self._handshake()
+                await self._offer_attributes(changes)
             self._read_ahead = found.position
+
+    async def _offer_attributes(self, changes: Sequence[Change]) -> None:
+        """Updates the versions that the other region already has, and transfers no data."""
+        while changes:
+            sent = await self._tasks.run_blocking(
+                partial(self._ports.outgoing.build_batch, changes, with_data=False)
+            )
+            # An earlier release refuses these changes, which must not delay later revocations.
+            with suppress(RegionRejectedError):
+                reply = await self._tasks.run_blocking(self._ports.other.send_changes, sent.batch)
+                if Result.AHEAD in reply.results:
+                    raise _ClockAheadError(reply.ahead_ms)
+            changes = changes[sent.change_count :]
 
     def _update_state(self) -> None:
         reason = "" if self._retries.owed_sync is None else _OWES_SYNC

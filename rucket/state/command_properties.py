@@ -74,7 +74,7 @@ _ROWS: Final[dict[type[Record], tuple[FullDisk, bool, bool, bool, bool, bool]]] 
     c.PutEntities:             (_INSPECT, True,   False,  False,  False,  True),
     c.ConvertUsers:            (_REFUSE,  False,  False,  False,  False,  True),
     # Regions and restores. Refusing a merged grant would delay the revocations that follow it.
-    c.MergeVersion:            (_REFUSE,  True,   True,   True,   False,  False),
+    c.MergeVersion:            (_INSPECT, True,   True,   True,   False,  False),
     c.MergeRemoval:            (_ACCEPT,  False,  False,  True,   False,  False),
     c.MergeBucket:             (_ACCEPT,  True,   True,   False,  False,  False),
     c.MergeUser:               (_ACCEPT,  True,   False,  False,  False,  False),

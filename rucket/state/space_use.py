@@ -10,7 +10,13 @@ from typing import TYPE_CHECKING, Final
 
 from rucket.model.configurations import ACL, LIFECYCLE, OWNERSHIP, POLICY, PUBLIC_ACCESS_BLOCK
 from rucket.state.command_properties import FullDisk, properties_of, unhandled
-from rucket.state.commands import ChangeObject, PutBucketConfiguration, PutEntities, PutUser
+from rucket.state.commands import (
+    ChangeObject,
+    MergeVersion,
+    PutBucketConfiguration,
+    PutEntities,
+    PutUser,
+)
 from rucket.state.entity_kinds import KINDS
 from rucket.state.iam.kinds import RECORD
 from rucket.state.service_keys import OWNED_KEY
@@ -33,6 +39,9 @@ def consumes_space(command: Record) -> bool:
         case ChangeObject():
             # Lock changes are allowed, because a lock may block a delete.
             return bool(command.changes.tags)
+        case MergeVersion(metadata=metadata, content=content):
+            # Without content, the command only merges the ACL, tags and locks of a stored version.
+            return metadata.is_delete_marker or content.inline is not None or bool(content.extents)
         case PutUser():
             return command.must_be_new
         case PutEntities(writes=writes):

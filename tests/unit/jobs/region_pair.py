@@ -46,7 +46,7 @@ class StoringPeer:
         self.wipe()
 
     def wipe(self):
-        self.heard = None
+        self.heard, self.acls = None, {}
         self.objects, self.others, self._versions, self._pieces = {}, [], set(), {}
 
     def handshake(self, _name):
@@ -67,6 +67,8 @@ class StoringPeer:
                 raise RegionRejectedError("the disk is full")
             self.objects[change.key] = data
             self._versions.add(name_of(change.metadata))
+        else:
+            self.acls[change.key] = change.metadata.acl
         return Result.TAKEN
 
     def open_upload(self, request):

@@ -21,8 +21,10 @@ from rucket.service.geo.key_sync import KeySync
 from rucket.service.geo.peers import Peer
 from rucket.service.geo.watermarks import replicated_from_region
 from rucket.state.commands import (
+    ChangeObject,
     DeleteAccessKey,
     DeleteObject,
+    ObjectChanges,
     PutAccessKey,
     PutBucketConfiguration,
     PutUser,
@@ -206,6 +208,22 @@ def test_a_revocation_overtakes_versions_that_a_full_region_refuses(size_bytes, 
         assert pair.peer.objects == pair.objects
 
     run_pair(scenario, version)
+
+
+def test_an_object_acl_overtakes_versions_that_a_full_region_refuses():
+    async def scenario(pair):
+        pair.put("public")
+        await pair.run()
+        pair.peer.is_full = True
+        pair.put("refused")
+        private = ObjectChanges(acl=b"private")
+        for key in ("refused", "public"):
+            pair.apply(ChangeObject, 1, key, None, private, bucket_name="bucket", region="us")
+        await pair.run()
+        assert pair.peer.acls == {"public": b"private"}
+        assert pair.status("refused") == "PENDING"
+
+    run_pair(scenario)
 
 
 def _peer_of(pair):

@@ -5,7 +5,7 @@ import pytest
 
 from rucket.jobs.bucket_replication.logged_changes import PositionNote, logged_change
 from rucket.model.entities import EntityWrite
-from rucket.model.records import BucketState
+from rucket.model.records import BucketState, Content
 from rucket.ports.log import LogEntry
 from rucket.state import commands
 from rucket.state.changes import changes_of
@@ -82,3 +82,13 @@ def test_a_full_disk_accepts_restrictions_but_no_new_identities_or_statistics():
     assert consumes_space(_writing(INLINE_POLICY, RECORD))
     assert consumes_space(_writing(OWNED_KEY))
     assert consumes_space(_writing(KEY_USE))
+
+
+def test_a_full_disk_accepts_merged_attributes_but_no_merged_version():
+    changed = msgspec.structs.replace
+    merge = next(each for each in COMMANDS if isinstance(each, commands.MergeVersion))
+    version, marker = (changed(merge.metadata, is_delete_marker=each) for each in (False, True))
+
+    assert not consumes_space(changed(merge, metadata=version, content=Content()))
+    assert consumes_space(changed(merge, metadata=version, content=Content(inline=b"")))
+    assert consumes_space(changed(merge, metadata=marker, content=Content()))

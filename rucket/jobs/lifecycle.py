@@ -39,6 +39,7 @@ from rucket.service.bucket_replication.status import (
     awaits_tag_replication,
 )
 from rucket.service.geo.catch_up import CatchUp, IncompleteStateError
+from rucket.service.geo.former_peers import DEFAULT_REJOIN_MS, record_removal_of_peers
 from rucket.service.geo.placement import is_home_region
 from rucket.service.s3.buckets import iter_buckets
 from rucket.service.s3.lifecycle_rules import (
@@ -82,6 +83,7 @@ class LifecyclePass:
             (`RegionHandshake`).
         regions: All other regions, whose changes must arrive before an action is performed.
         region_tasks: Runs the blocking calls to those regions.
+        rejoin_ms: See `CatchUp`.
     """
 
     def __init__(
@@ -92,12 +94,14 @@ class LifecyclePass:
         replicated_by: Callable[[str], Mapping[str, int] | None] = lambda _: None,
         regions: Sequence[PeerRegion] = (),
         region_tasks: Tasks | None = None,
+        *,
+        rejoin_ms: int = DEFAULT_REJOIN_MS,
     ) -> None:
         self._context = context
         self._replicated_by = replicated_by
         self._observer = observer
         self._day_ms = day_ms
-        self._catch_up = CatchUp(context, regions, region_tasks or context.tasks)
+        self._catch_up = CatchUp(context, regions, region_tasks or context.tasks, rejoin_ms)
         self._started_ms = 0
         self._blocked_by = ""
         self._blocked_since_s = 0.0
@@ -113,6 +117,7 @@ class LifecyclePass:
             retry_s=interval_s,
             corruption_retry_s=interval_s,
             leader_poll_s=interval_s,
+            prepare=partial(record_removal_of_peers, self._context),
             stand_by=self._unblock,
             blocked_by=lambda: self._blocked_by,
         )

@@ -34,6 +34,7 @@ from rucket.observe.job_metrics import (
 )
 from rucket.observe.master_key_metrics import MasterKeyMetrics
 from rucket.ports.jobs import JobName
+from rucket.service.s3.lifecycle_rules import DAY_MS
 from rucket.store.blobs.blob_ids import is_packed, packed_id_prefix
 from rucket.store.blobs.mirrors.mirror_compactor import MirrorCompactor
 from rucket.store.blobs.packed.compactor import Compactor
@@ -93,6 +94,7 @@ def build_lifecycle_job(settings: Settings, ports: JobPorts, streams: Sequence[S
         lambda region: streams_by_region[region].replicated,
         list(ports.resources.connect_regions().values()),
         ports.resources.create_tasks(1, is_awaited=False) if streams else None,
+        rejoin_ms=round(settings.geo.conflict_days * DAY_MS),
     )
     return lifecycle_pass.job(lifecycle_settings.interval_s)
 

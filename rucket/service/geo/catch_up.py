@@ -19,6 +19,7 @@ from rucket.model.errors import OperatingError
 from rucket.model.hlc import LOGICAL_BITS, physical_ms_of
 from rucket.model.region_messages import BARRIER, Batch
 from rucket.service.geo.comparison.notes import awaited_regions
+from rucket.service.geo.former_peers import DEFAULT_REJOIN_MS, unconfigured_peers
 from rucket.service.geo.incoming import RECEIVED_PREFIX
 from rucket.service.geo.restoring import is_restoring
 from rucket.service.geo.watermarks import replicated_from_region
@@ -79,11 +80,17 @@ class CatchUp:
     Args:
         regions: All other regions.
         tasks: Runs the blocking calls to those regions.
+        rejoin_ms: How long a region without `[geo]` expects to resume replication.
     """
 
     def __init__(
-        self, context: ServiceContext, regions: Sequence[PeerRegion], tasks: Tasks
+        self,
+        context: ServiceContext,
+        regions: Sequence[PeerRegion],
+        tasks: Tasks,
+        rejoin_ms: int = DEFAULT_REJOIN_MS,
     ) -> None:
+        self._rejoin_ms = rejoin_ms
         self._context = context
         self._regions = regions
         self._tasks = tasks
@@ -116,6 +123,12 @@ class CatchUp:
                 raise IncompleteStateError(
                     f"this node cannot confirm that its index is up to date: {error}"
                 ) from error
+        if peers := unconfigured_peers(context, self._rejoin_ms):
+            raise IncompleteStateError(
+                f"the [geo] settings are missing, and region {peers[0]} may have changed rules or "
+                "objects. Restore the settings. To leave the other regions permanently, start once "
+                "with only this region in geo.regions"
+            )
         with context.index.snapshot() as snapshot:
             if is_restoring(snapshot):
                 raise IncompleteStateError(

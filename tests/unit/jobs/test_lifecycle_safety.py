@@ -412,3 +412,28 @@ async def test_a_restored_server_that_had_no_other_regions_adds_markers_at_once(
     restored = SiteBucket(await sites.add())
     await restored.site.restore(source.site)
     assert await lifecycle(restored).run() == 1
+
+
+@pytest.mark.parametrize("end", ["removal", "timeout"])
+@with_sites
+async def test_a_region_without_geo_settings_waits_for_its_former_peers(sites, end):
+    home, _, _ = await two_regions(sites, "", **EXPIRE)
+    await home.put()
+    await set_comparison(home, report(finished_ms=sites.clock.now_ms))
+
+    async def restart_alone(region_rank):
+        context = home.site.gateway
+        settings = replace(context.settings, other_regions=(), region_rank=region_rank)
+        restarted = LifecyclePass(replace(context, settings=settings), Observer(), 1)
+        if prepare := restarted.job(1.0).prepare:
+            await prepare()
+        return restarted
+
+    with pytest.raises(IncompleteStateError, match="region other"):
+        await (await restart_alone(None)).run()
+
+    if end == "removal":
+        await restart_alone(0)
+    else:
+        sites.clock.now_ms += 31 * 24 * 60 * 60 * 1000
+    assert await (await restart_alone(None)).run() == 1

@@ -21,7 +21,7 @@ from rucket.state.cluster_version import cluster_version
 from rucket.state.commands import NoteStream, StreamNote
 from rucket.state.entities import supports_entities
 from rucket.state.rows import Codec, next_bucket_id
-from rucket.state.rules.stream_rules import stream_note
+from rucket.state.rules.stream_rules import stream_note, stream_notes
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -37,6 +37,7 @@ _LOSS_KEY: Final = b"loss"
 _BASELINE_KEY: Final = b"baseline"
 _PURGED_KEY: Final = b"purged"
 _PEER_PREFIX: Final = b"peer/"
+_PEERS_MAX: Final = 1000
 
 _RECORDS_PURGES_FROM_VERSION: Final = 6
 _UNRECORDED_PURGE_AGE_MS: Final = 24 * 60 * 60 * 1000
@@ -102,6 +103,12 @@ def pair_state(snapshot: Snapshot, region: str) -> PairState:
     """Returns the state of the comparison with a region."""
     note = stream_note(snapshot, STREAM, _PEER_PREFIX + region.encode())
     return PairState() if note is None else _PAIR.decode(note)
+
+
+def pair_states(snapshot: Snapshot) -> dict[str, PairState]:
+    """Returns the stored states by region, including regions that are no longer configured."""
+    notes = stream_notes(snapshot, STREAM, b"", _PEERS_MAX, _PEER_PREFIX)
+    return {key.removeprefix(_PEER_PREFIX).decode(): _PAIR.decode(note) for key, note in notes}
 
 
 def pair_note(region: str, state: PairState) -> StreamNote:

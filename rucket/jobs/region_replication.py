@@ -49,10 +49,12 @@ from rucket.service.geo.stream_notes import (
     SENT_KEY,
     STATE_KEY,
     STREAM_PREFIX,
+    TARGETS_KEY,
     WITHHELD_KEY,
     StreamState,
     decode_state,
 )
+from rucket.service.geo.watermarks import replicated_to_targets
 from rucket.service.region_support import LACKS_IAM_KEY
 from rucket.state.changes import (
     BucketChange,
@@ -262,7 +264,16 @@ class RegionStream:
             self._ahead_ms = ahead_ms
         await self._record_sent(handshake.told)
         await self._record_iam_support()
+        await self._record_target_progress()
         return handshake
+
+    async def _record_target_progress(self) -> None:
+        """Records the other region's bucket replication progress, which every gateway needs."""
+        with self._ports.index.snapshot() as snapshot:
+            recorded = replicated_to_targets(snapshot, self._ports.other.name)
+        if recorded != self.replicated:
+            note = StreamNote(TARGETS_KEY, msgspec.msgpack.encode(self.replicated))
+            await self._commit_notes(None, note)
 
     async def _record_iam_support(self) -> None:
         """Records whether the other region's release is too old to enforce the IAM groups and

@@ -515,3 +515,40 @@ def test_a_deletion_while_the_geo_settings_are_missing_is_replicated_later(tmp_p
 
         regions.await_same("photos")
         assert _version_ids(us, "photos") == {("kept", "null")}
+
+
+@pytest.mark.slow
+def test_a_version_tagged_in_another_region_is_pending_until_it_is_sent(tmp_path: Path) -> None:
+    regions, tag = Regions(tmp_path), {"Key": "copy", "Value": "yes"}
+    rule = {
+        "Priority": 1,
+        "Status": "Enabled",
+        "Filter": {"Tag": tag},
+        "DeleteMarkerReplication": {"Status": "Disabled"},
+        "Destination": {"Bucket": "arn:aws:s3:::copies"},
+    }
+    with ExitStack() as stack:
+        eu, us = regions.start(stack)
+        job = "bucket-replication", "-e", regions.servers[NAMES[1]].endpoint
+        _rucket("admin", "job", "pause", *job)
+
+        def status(key: str) -> str:
+            return str(eu.head_object(Bucket="photos", Key=key)["ReplicationStatus"])
+
+        for name in ("photos", "copies"):
+            eu.create_bucket(Bucket=name)
+            eu.put_bucket_versioning(Bucket=name, VersioningConfiguration={"Status": "Enabled"})
+        configuration = {"Role": "arn:aws:iam::123456789012:role/copy", "Rules": [rule]}
+        eu.put_bucket_replication(Bucket="photos", ReplicationConfiguration=configuration)
+        eu.put_object(Bucket="photos", Key="tagged", Body=b"body")
+        regions.await_same("photos")
+        us.put_object_tagging(Bucket="photos", Key="tagged", Tagging={"TagSet": [tag]})
+        _await(lambda: eu.get_object_tagging(Bucket="photos", Key="tagged")["TagSet"], "the tag")
+        eu.put_object(Bucket="photos", Key="later", Body=b"body", Tagging="copy=yes")
+        _await(lambda: status("later") == "COMPLETED", "the replica of a later version")
+
+        assert status("tagged") == "PENDING"
+
+        _rucket("admin", "job", "resume", *job)
+        _await(lambda: status("tagged") == "COMPLETED", "the other region's report")
+        assert us.get_object(Bucket="copies", Key="tagged")["Body"].read() == b"body"

@@ -9,10 +9,12 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from rucket.model.records import REPLICA
-from rucket.service.bucket_replication.status import COMPLETED, PENDING
+from rucket.model.replication import REPLICATION
+from rucket.service.bucket_replication.status import COMPLETED, PENDING, awaits_tag_replication
 from rucket.service.geo.full_sync import FullSync
 from rucket.service.geo.pending import is_pending
 from rucket.service.geo.stream_notes import FULL_SYNC_KEY, STREAM_PREFIX
+from rucket.service.geo.watermarks import replicated_to_targets
 from rucket.state.causality import newest_timestamp
 from rucket.state.object_versions import name_of
 from rucket.state.rules.bucket_merging import joined_region_name
@@ -42,6 +44,10 @@ def arrival_status(
     if metadata.home_region not in ("", settings.region):
         # The local streams prove nothing about this version, even if its region has been removed.
         return REPLICA.upper()
+    if REPLICATION in bucket.configurations and metadata.history and metadata.history.changed:
+        reports = [replicated_to_targets(snapshot, region) for region in settings.other_regions]
+        if awaits_tag_replication(snapshot, bucket, key, metadata, reports):
+            return PENDING
     has_arrived = all(
         has_passed(snapshot, STREAM_PREFIX + region, bucket, key, metadata)
         for region in settings.other_regions

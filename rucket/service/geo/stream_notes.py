@@ -13,6 +13,9 @@ STREAM_PREFIX: Final = REGION_STREAM_PREFIX
 STATE_KEY: Final = b"state"
 FULL_SYNC_KEY: Final = b"filling"
 SENT_KEY: Final = b"told"
+TARGETS_KEY: Final = b"targets"
+"""The other region's last report of its bucket replication (`RegionHandshake.replicated`)."""
+
 WITHHELD_KEY: Final = b"withheld"
 """The other region's cluster version when entities were first withheld from it."""
 

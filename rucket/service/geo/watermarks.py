@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING
 import msgspec
 
 from rucket.service.geo.pending import pending_versions
-from rucket.service.geo.stream_notes import FULL_SYNC_KEY, SENT_KEY, STREAM_PREFIX
+from rucket.service.geo.stream_notes import FULL_SYNC_KEY, SENT_KEY, STREAM_PREFIX, TARGETS_KEY
 from rucket.state.rules.stream_rules import stream_note, stream_position
 
 if TYPE_CHECKING:
@@ -51,3 +51,9 @@ def replicated_by_all(snapshot: Snapshot, other_regions: Sequence[str]) -> int:
     if any(len(timestamps) < len(other_regions) for timestamps in reported):
         return 0
     return min((min(timestamps.values()) for timestamps in reported if timestamps), default=0)
+
+
+def replicated_to_targets(snapshot: Snapshot, region: str) -> dict[str, int] | None:
+    """Returns another region's bucket replication watermarks, or None if its release has none."""
+    note = stream_note(snapshot, STREAM_PREFIX + region, TARGETS_KEY)
+    return {} if note is None else msgspec.msgpack.decode(note, type=dict[str, int] | None)

@@ -230,3 +230,18 @@ def test_a_new_file_backend_at_the_same_path_is_another_state(tmp_path, monkeypa
     (tmp_path / ".pulumi").mkdir()
 
     assert state_id("a/b/prod") != first
+
+
+@pytest.mark.parametrize(("claim", "has_data"), [("data-eu-1", True), ("data-eu-west-1", False)])
+def test_volume_claims_that_the_operator_created_count_as_data(monkeypatch, claim, has_data):
+    def kubectl(_pods, _verb, kinds, *arguments):
+        if kinds == "secret" or any(each.startswith("--selector") for each in arguments):
+            return ""
+        item = {"kind": "PersistentVolumeClaim", "metadata": {"name": claim}}
+        return json.dumps({"items": [item]})
+
+    monkeypatch.setattr(Pods, "kubectl", kubectl)
+    region = RegionLayout("eu", "eu", "prod", nodes=["a"], namespace="storage")
+
+    assert ownership.has_data_anywhere(region) is has_data
+    ownership.check_new_region(region)

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import base64
 import json
+import re
 from contextlib import contextmanager
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -113,10 +114,12 @@ class KubernetesSite:
 
     Attributes:
         existing_volume: The name of a PersistentVolumeClaim that the chart does not create.
+        full_name: The name of the StatefulSet, if it differs from the name of the release.
     """
 
     pods: Pods
     existing_volume: str = ""
+    full_name: str = ""
 
     @property
     def title(self) -> str:
@@ -135,10 +138,19 @@ class KubernetesSite:
             if "deletionTimestamp" not in item["metadata"]
         }
         found["is_installed"] = bool(kinds)
-        found["has_data"] = "PersistentVolumeClaim" in kinds or bool(
-            self.existing_volume and self._get("persistentvolumeclaim", self.existing_volume)
-        )
+        found["has_data"] = "PersistentVolumeClaim" in kinds or self._has_unlabeled_volume()
         return found
+
+    def _has_unlabeled_volume(self) -> bool:
+        """Whether the operator has created a data volume, which lacks the chart's labels."""
+        if self.existing_volume:
+            return bool(self._get("persistentvolumeclaim", self.existing_volume))
+        pattern = rf"data-{re.escape(self.full_name or self.pods.release)}-\d+"
+        return any(
+            re.fullmatch(pattern, item["metadata"]["name"])
+            for item in self._get("persistentvolumeclaims").get("items", ())
+            if "deletionTimestamp" not in item["metadata"]
+        )
 
     def write_claim(self, claim: Claim | None, expected: list[Claim]) -> None:
         """Record the owner. Of two concurrent first claims, only one succeeds."""
@@ -202,7 +214,8 @@ def sites_of(region: RegionLayout) -> dict[str | None, Site]:
     The key of a Helm release is None.
     """
     if region.namespace is not None:
-        return {None: KubernetesSite(region.release.pods, region.volumes.get("claim", ""))}
+        names = region.volumes.get("claim", ""), region.volumes.get("name", "")
+        return {None: KubernetesSite(region.release.pods, *names)}
     if region.directory is not None:
         return {
             node: LocalSite(str(Path(region.directory, node)), region.data_dirs.get(node))

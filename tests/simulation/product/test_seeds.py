@@ -25,6 +25,11 @@ def test_no_data_is_lost_and_all_claims_are_true(seed):
     assert run_seed(seed).pairs
 
 
+def test_transitions_move_small_objects_while_clients_rename():
+    plan = Plan((1,), frozenset({Feature.TRANSITION, Feature.RENAME}))
+    assert any((Feature.RENAME, Feature.TRANSITION) in run_seed(it, plan).pairs for it in range(5))
+
+
 def test_the_same_seed_takes_the_same_steps():
     features = {Feature.VERSIONING, Feature.EXPIRATION, Feature.BACKUP, Feature.CRASHES}
     plan = Plan((1, 1), frozenset(features), duration_s=3.0)

@@ -17,6 +17,9 @@ _KEY_COUNT = 6
 _SIZES_BYTES = (100, 1500, 5000, 20_000)
 """An inline object, a blob that is replicated in a batch, and blobs that are sent in pieces."""
 
+_ANY_SIZE = "<ObjectSizeGreaterThan>1</ObjectSizeGreaterThan>"
+"""Without a size filter, transitions skip objects below 128 KiB."""
+
 _REPLICATION = (
     "<ReplicationConfiguration><Role>any</Role><Rule><Priority>1</Priority><Filter/>"
     "<Status>Enabled</Status>"
@@ -46,7 +49,8 @@ def _lifecycle(rules):
         ),
     }
     body = "".join(
-        f"<Rule><Filter/><Status>Enabled</Status>{action}</Rule>"
+        f"<Rule><Filter>{_ANY_SIZE if '<Transition>' in action else ''}</Filter>"
+        f"<Status>Enabled</Status>{action}</Rule>"
         for action, is_enabled in actions.items()
         if is_enabled
     )

@@ -6,6 +6,7 @@ the peer for the peer's requests and results. A pass begins:
 - if there has been none, as in a new or newly upgraded region,
 - when the interval has passed, or sooner if the last pass left differences,
 - when an operator in either region requests it,
+- when this region has received its own versions back, which a third region may lack,
 - when any region has been removed or has lost data. That region may have sent its last changes to
   only some of its peers.
 """
@@ -21,6 +22,7 @@ import msgspec
 from rucket.jobs.runner import Job, StepResult
 from rucket.model.comparison_messages import PassReport, PeerStatus, StatusQuery
 from rucket.model.errors import OperatingError, RegionRejectedError, RegionUnreachableError
+from rucket.model.hlc import physical_ms_of
 from rucket.ports.jobs import JobName
 from rucket.service.commits import new_commit_id
 from rucket.service.geo.comparison import notes
@@ -28,6 +30,7 @@ from rucket.service.geo.comparison.passes import ComparisonPass, ReplicationBehi
 from rucket.service.geo.comparison.reports import view_peer
 from rucket.service.geo.comparison.responder import unavailability
 from rucket.service.geo.stream_notes import FULL_SYNC_KEY, STREAM_PREFIX
+from rucket.state.returned_versions import returned_versions
 from rucket.state.rows import applied_position
 from rucket.state.rules.stream_rules import stream_note
 
@@ -190,8 +193,17 @@ class RegionComparison:
         last = local.pair.outbound
         if last is None or last.trigger_ids != (local.trigger.id, peer.trigger.id):
             return True
+        if self._has_returned_versions(last):
+            return True
         pause_s = self._interval_s if last.is_clean else min(self._repeat_s, self._interval_s)
         return abs(self._clock.wall_ms() - last.finished_ms) >= pause_s * _MS_PER_S
+
+    def _has_returned_versions(self, last: PassReport) -> bool:
+        merged_hlc = self._context.index.read(returned_versions).merged_hlc
+        if len(self._context.settings.other_regions) == 1 or merged_hlc <= last.sender_hlc:
+            return False
+        # A pass would have to be repeated if versions were still arriving.
+        return abs(self._clock.wall_ms() - physical_ms_of(merged_hlc)) >= _REPEAT_S_MIN * _MS_PER_S
 
     # --- Passes
 

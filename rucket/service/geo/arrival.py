@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING
 from rucket.model.records import REPLICA
 from rucket.model.replication import REPLICATION
 from rucket.service.bucket_replication.status import COMPLETED, PENDING, awaits_tag_replication
+from rucket.service.geo.comparison.notes import awaits_comparison
 from rucket.service.geo.full_sync import FullSync
 from rucket.service.geo.pending import is_pending
 from rucket.service.geo.stream_notes import FULL_SYNC_KEY, STREAM_PREFIX
@@ -48,6 +49,8 @@ def arrival_status(
         reports = [replicated_to_targets(snapshot, region) for region in settings.other_regions]
         if awaits_tag_replication(snapshot, bucket, key, metadata, reports):
             return PENDING
+    if awaits_comparison(snapshot, settings.other_regions, metadata.hlc):
+        return PENDING
     has_arrived = all(
         has_passed(snapshot, STREAM_PREFIX + region, bucket, key, metadata)
         for region in settings.other_regions

@@ -39,6 +39,7 @@ from rucket.state.object_versions import (
 )
 from rucket.state.outcomes import Committed, Conflicted, Outcome
 from rucket.state.references import acquire, may_be_referenced
+from rucket.state.returned_versions import record_if_returned
 from rucket.state.rows import TRANSFERS_ID, find_statistics, find_upload
 from rucket.state.rules.multipart_rules import remove_upload
 from rucket.state.rules.object_rules import no_such_bucket
@@ -88,6 +89,7 @@ def merge_version(
         _end_upload(command, transaction, removal)
     if command.winner is None:
         _insert(command, hlc, transaction, removal)
+        record_if_returned(transaction, new, hlc)
     else:
         _hide((new, command.content), command.winner, location[1:], hlc, transaction, removal)
     return Committed(

@@ -278,3 +278,23 @@ async def status_of_the_versions_of_a_lost_region(deployment, workload):
     await deployment.sleep(2)
     await claims.read_all(deployment, informed)
     await _pause(deployment, informed, JobName.REGION_COMPARISON, is_paused=False)
+
+
+@_scenario((1, 1, 1))
+async def refill_while_a_third_region_is_behind(deployment, workload):
+    writer, survivor, third = deployment.regions.values()
+    deployment.ways.cut |= {(writer.name, third.name), (survivor.name, third.name)}
+    await deployment.sleep(1)
+    await _fill(workload, writer, PLAIN, 2, 200_000)
+    await deployment.until(
+        lambda: survivor.contents.versions == writer.contents.versions, "the first replicas"
+    )
+    writer.destroy()
+    deployment.ways.cut.discard((writer.name, third.name))
+    refilled = deployment.start_region(writer.name, writer.others, 1)
+    await deployment.until(lambda: refilled.contents.versions, "the backfill")
+    await claims.read_all(deployment, refilled)
+    await deployment.until(
+        lambda: third.contents.versions == survivor.contents.versions, "the repair"
+    )
+    deployment.ways.cut.clear()

@@ -7,6 +7,7 @@
                                      "baseline"      the horizon that earlier releases left
                                      "purged"        the newest tombstone purged since then
                                      "peer/" name    PairState
+                                     "returned"      see `rucket.state.returned_versions`
 """
 
 from __future__ import annotations
@@ -20,6 +21,7 @@ from rucket.service.commits import committed, new_commit_id
 from rucket.state.cluster_version import cluster_version
 from rucket.state.commands import NoteStream, StreamNote
 from rucket.state.entities import supports_entities
+from rucket.state.returned_versions import returned_versions
 from rucket.state.rows import Codec, next_bucket_id
 from rucket.state.rules.stream_rules import stream_note, stream_notes
 
@@ -184,6 +186,17 @@ def may_lack_version(
         or any((gap.bucket, gap.key) == (bucket_name, key) for gap in report.gaps)
         for name in other_regions
         if (report := pair_state(snapshot, name).inbound) is not None
+    )
+
+
+def awaits_comparison(snapshot: Snapshot, other_regions: Sequence[str], version_hlc: int) -> bool:
+    """Returns whether a local version may have returned from one peer while another lacks it."""
+    if len(other_regions) == 1:
+        return False
+    returned = returned_versions(snapshot)
+    return version_hlc <= returned.version_hlc and any(
+        report is None or report.sender_hlc < returned.merged_hlc or not report.is_clean
+        for report in (pair_state(snapshot, name).outbound for name in other_regions)
     )
 
 

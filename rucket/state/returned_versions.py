@@ -1,0 +1,45 @@
+"""Records that a region has received versions that it once wrote itself. No I/O.
+
+This happens after the region has lost data. The region's log no longer contains the original
+writes, so the progress of its streams does not prove that other regions have these versions.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final
+
+from rucket.model.records import Hlc, Record
+from rucket.ports.index import Table
+from rucket.state.cluster_version import cluster_version
+from rucket.state.rows import JOINED_REGION_NAME, Codec, ordered
+
+if TYPE_CHECKING:
+    from rucket.model.records import ObjectMetadata
+    from rucket.ports.index import Snapshot, Transaction
+
+
+class ReturnedVersions(Record, frozen=True):
+    """The timestamp of the newest returned version, and the log timestamp of the last return."""
+
+    version_hlc: Hlc = 0
+    merged_hlc: Hlc = 0
+
+
+_RECORDED_FROM_VERSION: Final = 6
+_ROW_KEY: Final = ordered("comparison") + b"returned"
+_CODEC: Final = Codec(ReturnedVersions)
+
+
+def returned_versions(snapshot: Snapshot) -> ReturnedVersions:
+    """Returns the record. Both timestamps are 0 if no version has ever returned."""
+    value = snapshot.get(Table.STREAMS, _ROW_KEY)
+    return ReturnedVersions() if value is None else _CODEC.decode(value)
+
+
+def record_if_returned(transaction: Transaction, merged: ObjectMetadata, hlc: int) -> None:
+    """Updates the record if a version that has just been inserted was written in this region."""
+    local = transaction.get(Table.META, JOINED_REGION_NAME)
+    is_own = bool(local) and merged.home_region.encode() in (local, b"")
+    if is_own and cluster_version(transaction) >= _RECORDED_FROM_VERSION:
+        version_hlc = max(merged.hlc, returned_versions(transaction).version_hlc)
+        transaction.put(Table.STREAMS, _ROW_KEY, _CODEC.encode(ReturnedVersions(version_hlc, hlc)))

@@ -12,6 +12,7 @@ from rucket.state.changes import (
     RemovalChange,
     VersionChange,
     changes_of,
+    find_changed_bucket,
     has_renamed_bucket,
     should_replicate,
 )
@@ -21,6 +22,8 @@ from rucket.state.rows import applied_position
 from rucket.state.rules.stream_rules import is_stream_command
 
 if TYPE_CHECKING:
+    from collections.abc import Sequence
+
     from rucket.ports.index import IndexReader
     from rucket.ports.log import LogReader
     from rucket.state.changes import Change
@@ -118,3 +121,14 @@ def attribute_changes(changes: list[Change]) -> list[Change]:
         for change in changes
         if isinstance(change, VersionChange) and change.changed_hlc and not change.former_names
     ]
+
+
+def has_later_bucket_deletion(index: IndexReader, changes: Sequence[Change], hlc: int) -> bool:
+    """Returns whether any bucket in `changes` was deleted after a timestamp. This call blocks."""
+    with index.snapshot() as snapshot:
+        return any(
+            find_changed_bucket(snapshot, BucketChange(change.name, hlc)) is None
+            and find_changed_bucket(snapshot, change) is not None
+            for change in changes
+            if isinstance(change, BucketChange)
+        )

@@ -25,7 +25,13 @@ from typing import TYPE_CHECKING, Final
 
 import msgspec
 
-from rucket.jobs.region_changes import ChangedRows, access_changes, attribute_changes, read_changes
+from rucket.jobs.region_changes import (
+    ChangedRows,
+    access_changes,
+    attribute_changes,
+    has_later_bucket_deletion,
+    read_changes,
+)
 from rucket.jobs.region_ports import StreamPorts
 from rucket.jobs.region_retries import Retries
 from rucket.jobs.runner import Job, StepResult
@@ -538,6 +544,13 @@ class RegionStream:
             self._next_sync_step = None
             return True
         changes, next_sync = await self._tasks.run_blocking(full_sync.next, self._ports.index)
+        # A bucket's deletion must follow the tombstones that precede it in the log. Otherwise, a
+        # version that is still in transit would restore the bucket.
+        assert self._position is not None, "the replication stream has started"
+        if await self._tasks.run_blocking(
+            has_later_bucket_deletion, self._ports.index, changes, self._position.hlc
+        ):
+            return False
         await self._send_changes(changes, self._sync_uploads, _NO_POSITION, with_data=False)
         self._next_sync_step = (next_sync,)
         return True

@@ -15,7 +15,8 @@ from rucket.model.errors import (
 )
 from rucket.model.key_messages import ObjectRef
 from rucket.model.records import AccessKey, User
-from rucket.model.region_messages import SentAccessKey, SentBucket
+from rucket.model.region_messages import SentAccessKey, SentBucket, SentRemoval
+from rucket.service.geo.full_sync import FullSync
 from rucket.service.geo.global_writes import GlobalWrites
 from rucket.service.geo.key_sync import KeySync
 from rucket.service.geo.peers import Peer
@@ -23,6 +24,7 @@ from rucket.service.geo.watermarks import replicated_from_region
 from rucket.state.commands import (
     ChangeObject,
     DeleteAccessKey,
+    DeleteBucket,
     DeleteObject,
     ObjectChanges,
     PutAccessKey,
@@ -266,5 +268,29 @@ def test_pushing_an_unreadable_key_fails():
         keys = KeySync(pair.context, pair.outgoing, [peer])
         with pytest.raises(RegionUnreachableError):
             await keys.push(peer, "bucket", [ObjectRef("key")])
+
+    run_pair(scenario)
+
+
+def test_a_full_sync_sends_no_bucket_deletion_before_the_tombstones_of_its_objects(monkeypatch):
+    scan = FullSync.next
+
+    async def scenario(pair):
+        def delete_and_scan(full_sync, index):
+            if full_sync.stage.name == "REMOVED_BUCKETS" and pair.objects.pop("key", None):
+                pair.apply(DeleteObject, 1, "key", bucket_name="bucket", region="us")
+                pair.apply(DeleteBucket, 1, "bucket", region="us")
+            return scan(full_sync, index)
+
+        pair.put("key")
+        await pair.run()
+        monkeypatch.setattr(FullSync, "next", delete_and_scan)
+        pair.peer.wipe()
+        pair.restart()
+        await pair.run()
+
+        kinds = list(map(type, pair.peer.others))
+        assert kinds[:3] == [SentBucket, SentRemoval, SentBucket]
+        assert await pair.claims_no_lag()
 
     run_pair(scenario)

@@ -84,12 +84,13 @@ def test_a_policy_has_to_name_its_bucket(s3, bucket):
             s3.put_bucket_policy(Bucket=bucket, Policy=policy(bucket, statement))
 
 
-def test_whether_a_bucket_is_public_is_said_of_its_policy(s3, bucket):
-    """Where there is one."""
+def test_the_policy_status_accounts_for_the_policy_and_the_acl(s3, bucket):
     s3.put_bucket_acl(Bucket=bucket, ACL="public-read")
     with pytest.raises(ClientError, match="NoSuchBucketPolicy"):
         s3.get_bucket_policy_status(Bucket=bucket)
-    for effect, is_public in (("Deny", False), ("Allow", True)):
+    cases = ("private", "Deny", False), ("private", "Allow", True), ("public-read", "Deny", True)
+    for acl, effect, is_public in cases:
+        s3.put_bucket_acl(Bucket=bucket, ACL=acl)
         statement = {"Effect": effect, "Action": "s3:GetObject"}
         s3.put_bucket_policy(Bucket=bucket, Policy=policy(bucket, statement))
         status = s3.get_bucket_policy_status(Bucket=bucket)["PolicyStatus"]

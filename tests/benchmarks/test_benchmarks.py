@@ -25,6 +25,8 @@ from tests.benchmarks import (
 from tests.benchmarks.small_objects import SmallObjects
 from tests.model.node import Node
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.mark.parametrize("name", engines.ENGINES)
 def test_engines_carry_the_same_rows(name: str, tmp_path: Path) -> None:

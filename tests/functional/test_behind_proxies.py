@@ -99,6 +99,7 @@ def _forge(request, **_):
 
 
 @pytest.mark.parametrize("program", ["nginx", "haproxy"])
+@pytest.mark.slow
 def test_policies_and_customer_keys_see_the_client(program, tmp_path, monkeypatch):
     if not Path(f"/usr/sbin/{program}").exists():
         pytest.skip(f"{program} is not installed")

@@ -11,6 +11,7 @@ from contextlib import ExitStack
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+import pytest
 from botocore.exceptions import ClientError
 
 from tests.crash.workload import connect
@@ -52,6 +53,7 @@ def _device_states(server: RucketProcess) -> dict[str, str]:
     return {each["path"]: each["state"] for each in json.loads(listed.stdout)["devices"]}
 
 
+@pytest.mark.slow
 def test_a_dead_disk_is_taken_off_the_books(tmp_path: Path) -> None:
     """Draining and backups work beside it. Who forgets it is told first which objects are lost with
     it, all of them and no other; then nobody speaks of it any more.

@@ -58,6 +58,7 @@ def _takes(server: RucketProcess, key: str, body: bytes) -> bool:
     return True
 
 
+@pytest.mark.slow
 def test_three_servers_find_each_other_and_one_again_that_has_moved(
     dns: DnsServer, tmp_path: Path
 ) -> None:

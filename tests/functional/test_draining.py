@@ -10,6 +10,7 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
 import boto3
+import pytest
 from botocore.config import Config
 
 from tests.forked_rucket import run_rucket
@@ -101,6 +102,7 @@ def _blob_files(device: Path) -> list[Path]:
     return [*device.glob("files/*/*"), *device.glob("foreign/*/*/*"), *device.glob("packed/?/*")]
 
 
+@pytest.mark.slow
 def test_a_device_is_emptied_under_load_and_taken_out(tmp_path: Path) -> None:
     """What was on it is served meanwhile, after it is gone, and after yet another is emptied; its
     number isn't given to the next device.

@@ -269,6 +269,7 @@ def _write_until(s3: S3Client, written: dict[str, bytes], stop: threading.Event)
         written[f"a-{key}"] = MARKER * 10
 
 
+@pytest.mark.slow
 def test_vault_keeps_the_keys_of_objects(tmp_path: Path) -> None:
     """While it is sealed, what is under them waits; everything else goes on."""
     with vault_server("photos", "other") as vault:

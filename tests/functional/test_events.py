@@ -180,6 +180,7 @@ def test_no_event_is_missing_whatever_is_killed_and_whoever_is_away(
         _wait(lambda: all(receiver.of(key) == told for key, told in written.items()))
 
 
+@pytest.mark.slow
 def test_a_receiver_that_stays_away_does_not_fill_the_disk(
     receiver: _Receiver, tmp_path: Path
 ) -> None:
@@ -210,6 +211,7 @@ def _tells_in_order(receiver: _Receiver, written: dict[str, list[str]]) -> bool:
     return all([etag for _, etag in receiver.of(key)] == told for key, told in written.items())
 
 
+@pytest.mark.slow
 def test_a_cluster_tells_each_event_whoever_leads(receiver: _Receiver, tmp_path: Path) -> None:
     """The first node has been a server on its own, and brings events along that it hadn't told. The
     leader is killed while objects are written.

@@ -133,6 +133,7 @@ def test_a_server_goes_back_to_the_release_before_until_its_upgrade_is_finished(
         server.start()
 
 
+@pytest.mark.slow
 def test_a_cluster_goes_back_to_the_release_before_until_its_upgrade_is_finished(
     tmp_path: Path, release_before: Path
 ) -> None:

@@ -139,6 +139,7 @@ def test_a_full_device_refuses_writes_and_serves_reads(tmp_path: Path, size_byte
             assert server.pids("node") == node
 
 
+@pytest.mark.slow
 def test_a_server_that_was_killed_on_a_full_device_has_lost_nothing(tmp_path: Path) -> None:
     """It starts when there is room for a segment of the log."""
     with _small_device(tmp_path / "device", 32) as device:

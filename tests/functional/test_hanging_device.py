@@ -13,6 +13,7 @@ from itertools import islice
 from typing import TYPE_CHECKING
 
 import boto3
+import pytest
 from botocore.config import Config
 from botocore.exceptions import BotoCoreError, ClientError
 
@@ -106,6 +107,7 @@ def test_what_is_on_other_devices_is_read_and_written(tmp_path: Path) -> None:
         assert all(threads.map(read, keys))
 
 
+@pytest.mark.slow
 def test_a_device_that_hangs_is_noticed(tmp_path: Path) -> None:
     """By one read that waits, whatever else is done with what is in memory: then metrics say so,
     and who needs the device is refused at once, with 503.

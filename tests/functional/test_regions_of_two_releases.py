@@ -7,6 +7,7 @@ from contextlib import ExitStack, suppress
 from typing import TYPE_CHECKING, Any
 
 import boto3
+import pytest
 from botocore.config import Config
 from botocore.exceptions import ClientError
 
@@ -42,6 +43,7 @@ def _state(client: Any) -> tuple[list[str], set[str]] | None:
     return None
 
 
+@pytest.mark.slow
 def test_a_deactivation_holds_against_a_region_of_the_previous_release(tmp_path: Path) -> None:
     """That region can still activate the key once it has seen the deactivation."""
     source = tmp_path / "released"

@@ -21,6 +21,7 @@ if TYPE_CHECKING:
     from tests.server_process import RucketProcess
 
 
+@pytest.mark.slow
 def test_a_server_restored_from_a_copy_doesnt_cost_a_write(tmp_path: Path) -> None:
     """It has forgotten a write that it confirmed, and another one never had it: the two don't go on
     without it, and once the third is back, all three have it.

@@ -79,6 +79,7 @@ def _received(url: str) -> list[dict[str, Any]]:
     reason="needs prometheus and prometheus-alertmanager",
 )
 @pytest.mark.timeout(400)
+@pytest.mark.slow
 def test_every_alertmanager_receives_an_alert_whose_runbook_opens(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

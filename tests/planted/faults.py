@@ -105,7 +105,8 @@ def _take_all_but_one(self, rows):
 
 _PageScan._take_objects = _take_all_but_one
 """,
-        (*_LOAD, "listing"),
+        # The run includes 400 uploads, which take over four seconds on a busy machine.
+        (*_LOAD, "listing", "--duration-s", "20"),
         "data mismatch: listing of ",
     ),
     PlantedFault(

@@ -298,6 +298,7 @@ class LifecycleMetrics:
             "Time for which due lifecycle actions have been waiting for a restore, a backfill or "
             "another region. 0 if none are waiting.",
         )
+        self._waiting.set(0)
 
     def waits(self, duration_s: float) -> None:
         """Sets the time for which due actions have been waiting."""

@@ -37,6 +37,7 @@ OF_CLUSTERS: Final = {
 
 NOT_PROVOKED: Final = {
     "rucket_hlc_waits_total": "begins with the first wait, and these regions have the same clock",
+    "rucket_role_trusts_any_repository": "needs a role that only earlier releases could store",
     "rucket_storage_device_undrainable": "is only there for a device that is being drained",
     'up{job="rucket", pod!=""}': "exists only in Kubernetes",
 }

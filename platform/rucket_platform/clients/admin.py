@@ -475,7 +475,9 @@ class AdminClient:
         headers = {} if body is None else {"Content-Type": "application/json"}
         request = AWSRequest(method=method, url=url, data=content, headers=headers)
         credentials = Credentials(
-            self._connection.access_key_id, self._connection.secret_access_key
+            self._connection.access_key_id,
+            self._connection.secret_access_key,
+            self._connection.session_token,
         )
         S3SigV4Auth(credentials, "s3", self._connection.s3_region).add_auth(request)
         try:

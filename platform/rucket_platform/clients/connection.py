@@ -21,3 +21,4 @@ class Connection:
     secret_access_key: str = field(repr=False)
     other_endpoints: tuple[str, ...] = ()
     authority: str | None = None
+    session_token: str | None = field(default=None, repr=False)

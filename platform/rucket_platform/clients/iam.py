@@ -55,6 +55,7 @@ class IamClient:
             region_name=connection.s3_region,
             aws_access_key_id=connection.access_key_id,
             aws_secret_access_key=connection.secret_access_key,
+            aws_session_token=connection.session_token,
             verify=ca_file_for(connection.authority),
             # Retrying CreateAccessKey could leave behind a key whose secret was never received.
             config=Config(

@@ -45,6 +45,7 @@ def s3_client(connection: Connection, *, attempt_count_max: int = 5) -> S3Client
             region_name=connection.s3_region,
             aws_access_key_id=connection.access_key_id,
             aws_secret_access_key=connection.secret_access_key,
+            aws_session_token=connection.session_token,
             verify=ca_file_for(connection.authority),
             config=Config(
                 s3={"addressing_style": "path"},
@@ -55,6 +56,13 @@ def s3_client(connection: Connection, *, attempt_count_max: int = 5) -> S3Client
             ),
         )
     return client
+
+
+def bucket_location(s3_region: str) -> dict[str, Any]:
+    """Return the arguments of CreateBucket for a region. In us-east-1, S3 accepts no constraint."""
+    if s3_region == "us-east-1":
+        return {}
+    return {"CreateBucketConfiguration": {"LocationConstraint": s3_region}}
 
 
 class Buckets:
@@ -114,15 +122,7 @@ class Buckets:
             ServerUnreachable: The region did not respond.
         """
         try:
-            if self._region == "us-east-1":
-                # In us-east-1, S3 takes no location constraint and returns 200 for a repeated
-                # create.
-                self._client.create_bucket(Bucket=bucket)
-            else:
-                self._client.create_bucket(
-                    Bucket=bucket,
-                    CreateBucketConfiguration={"LocationConstraint": self._region},  # type: ignore[typeddict-item]
-                )
+            self._client.create_bucket(Bucket=bucket, **bucket_location(self._region))
         except ClientError as error:
             raise self._refused(bucket, error) from error
         except BotoCoreError as error:

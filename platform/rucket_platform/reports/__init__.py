@@ -4,5 +4,5 @@ content   the data model of a report, without markup
 charts    renders charts (the only module that uses Plotly)
 page      renders a self-contained HTML file (the only module that uses Jinja)
 junit     renders the verdicts as JUnit XML
-folder    replaces a report directory atomically
+folder    writes a report directory and keeps earlier runs
 """

@@ -16,8 +16,9 @@ if TYPE_CHECKING:
 
     from rucket_platform.reports.content import Band, Chart, Series
 
-# The Okabe-Ito palette, which is colour-blind safe on both light and dark backgrounds.
-_COLOURS = ("#0072b2", "#d55e00", "#009e73", "#cc79a7", "#e69f00", "#56b4e9", "#8a8a8a")
+# These colours suit light and dark backgrounds. Red and orange are reserved for failures.
+_COLOURS = ("#0072b2", "#009e73", "#9467bd", "#56b4e9", "#a6a11c", "#8a8a8a", "#1fc7b6")
+_FAILURE_COLOUR = "#e5202e"
 _TEXT_COLOUR = "#7d8590"
 _GRID = "rgba(125,133,144,0.25)"
 _BAND_COLOURS = ("#d55e00", "#56b4e9", "#cc79a7", "#009e73", "#e69f00", "#0072b2", "#8a8a8a")
@@ -124,7 +125,7 @@ def _category_labels(chart: Chart) -> list[str]:
 
 
 def _trace(series: Series, position: int, *, is_horizontal: bool) -> go.Bar | go.Scatter:
-    colour = _COLOURS[position % len(_COLOURS)]
+    colour = _FAILURE_COLOUR if series.is_failure else _COLOURS[position % len(_COLOURS)]
     x, y = list(series.x), list(series.y)
     if series.drawing is SeriesStyle.BARS:
         if is_horizontal:
@@ -134,9 +135,8 @@ def _trace(series: Series, position: int, *, is_horizontal: bool) -> go.Bar | go
     if series.drawing is SeriesStyle.STEPS:
         line["shape"] = "hv"
     mode = "markers" if series.drawing is SeriesStyle.POINTS else "lines"
-    return go.Scatter(
-        name=series.name, x=x, y=y, mode=mode, line=line, marker={"color": colour, "size": 6}
-    )
+    marker = {"color": colour, "size": 6, "symbol": "x" if series.is_failure else "circle"}
+    return go.Scatter(name=series.name, x=x, y=y, mode=mode, line=line, marker=marker)
 
 
 def _add_bands(figure: go.Figure, bands: Sequence[Band]) -> None:

@@ -18,6 +18,13 @@ class Text:
 
 
 @dataclass(frozen=True, slots=True)
+class Items:
+    """A bulleted list."""
+
+    items: tuple[str, ...]
+
+
+@dataclass(frozen=True, slots=True)
 class Facts:
     """A list of name-value pairs, such as the description of a machine."""
 
@@ -59,12 +66,17 @@ class SeriesStyle(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class Series:
-    """A named series of data points. A `y` value of None marks a missing measurement."""
+    """A named series of data points. A `y` value of None marks a missing measurement.
+
+    Attributes:
+        is_failure: Whether the series shows failures. Only such series are red.
+    """
 
     name: str
     x: tuple[float | str, ...]
     y: tuple[float | None, ...]
     drawing: SeriesStyle = SeriesStyle.LINE
+    is_failure: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -96,7 +108,7 @@ class Chart:
     height_px: int = 320
 
 
-Block: TypeAlias = Text | Facts | Table | Log | Chart
+Block: TypeAlias = Text | Items | Facts | Table | Log | Chart
 
 
 @dataclass(frozen=True, slots=True)
@@ -113,10 +125,21 @@ class Verdict:
 
     Attributes:
         passed: None if the run had no pass/fail criteria.
+        is_incomplete: Whether requested work did not run. A failure takes precedence.
     """
 
     passed: bool | None
     sentence: str
+    is_incomplete: bool = False
+
+    @property
+    def label(self) -> str:
+        """The result in one word."""
+        if self.passed is False:
+            return "Failed"
+        if self.is_incomplete:
+            return "Incomplete"
+        return "Passed" if self.passed else "Measured"
 
 
 @dataclass(frozen=True, slots=True)

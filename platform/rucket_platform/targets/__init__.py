@@ -4,6 +4,9 @@ Any S3 server can be a target. If none is specified, a local Rucket is started.
 
     target            an endpoint and its accounts
     users_file        reads the accounts of an external server
+    aws_configuration reads credentials, the region and the CA as the AWS CLI does
+    product           identifies a server's product and version
+    capabilities      probes which optional features a server supports
     stack             uses a deployed stack as a target
     local_server      runs a temporary local server
     local_cluster     runs a temporary local cluster

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from contextlib import suppress
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
@@ -12,8 +13,10 @@ if TYPE_CHECKING:
     from rucket_platform.targets.target import Target
 
 
-def check_reachable(target: Target) -> None:
+def check_reachable(target: Target, bucket: str | None = None) -> None:
     """Verify that the target responds and accepts the credentials of every account.
+
+    With `bucket`, the accounts need no permission to list buckets, but that bucket must exist.
 
     Raises:
         TargetError: The target is unreachable or rejects an account's credentials. The message says
@@ -22,7 +25,7 @@ def check_reachable(target: Target) -> None:
     for account in target.accounts:
         try:
             with Buckets(target.connection(account)) as buckets:
-                buckets.names()
+                _check_access(buckets, bucket)
         except ServerUnreachable as error:
             raise TargetError(
                 f"cannot connect to a server at {target.endpoint}: {error.__cause__}"
@@ -34,10 +37,22 @@ def check_reachable(target: Target) -> None:
             ) from error
 
 
-def connection_problem(target: Target) -> str:
+def _check_access(buckets: Buckets, bucket: str | None) -> None:
+    try:
+        buckets.names()
+    except ResourceRefused as error:
+        if bucket is None or not str(error).startswith("AccessDenied"):
+            raise
+    # A key that is limited to a prefix may not call HeadBucket either.
+    with suppress(ResourceRefused):
+        if bucket is not None and not buckets.exists(bucket):
+            raise TargetError(f"bucket {bucket} does not exist. Create it, or choose another.")
+
+
+def connection_problem(target: Target, bucket: str | None = None) -> str:
     """Return why the target is unusable after a run, or an empty string if it still works."""
     try:
-        check_reachable(replace(target, accounts=target.accounts[:1]))
+        check_reachable(replace(target, accounts=target.accounts[:1]), bucket)
     except TargetError as error:
         return str(error)
     return ""

@@ -2,16 +2,19 @@
 
 from __future__ import annotations
 
-import os
 from contextlib import contextmanager
+from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING
+from urllib.parse import urlsplit
 
 from rucket_platform.errors import TargetError
+from rucket_platform.targets.aws_configuration import AwsConfiguration
 from rucket_platform.targets.local_server import local_server
+from rucket_platform.targets.product import identify
 from rucket_platform.targets.reachability import check_reachable
 from rucket_platform.targets.stack import stack_target
-from rucket_platform.targets.target import Account, Target
+from rucket_platform.targets.target import Target
 from rucket_platform.targets.users_file import read_users_file
 
 if TYPE_CHECKING:
@@ -24,7 +27,7 @@ if TYPE_CHECKING:
 
 
 def add_options(parser: argparse.ArgumentParser) -> None:
-    """Add --endpoint, --users, --s3-region, --stack and --region."""
+    """Add the options that select a server and its credentials."""
     group = parser.add_argument_group(
         "target",
         "if you specify neither --endpoint nor --stack, a temporary Rucket server is started",
@@ -39,14 +42,28 @@ def add_options(parser: argparse.ArgumentParser) -> None:
         metavar="FILE",
         type=Path,
         help="TOML file with the accounts to test with. Each [[users]] entry has a name, "
-        "access_key and secret_key. By default, AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY are "
-        "used",
+        "access_key and secret_key. By default, the credentials of the AWS CLI are used",
+    )
+    group.add_argument(
+        "--aws-profile",
+        metavar="NAME",
+        help="AWS profile with the credentials, region and CA of --endpoint (default: AWS_PROFILE)",
+    )
+    group.add_argument(
+        "--ca-bundle",
+        metavar="FILE",
+        type=Path,
+        help="CA certificates in PEM format (default: AWS_CA_BUNDLE or the profile's ca_bundle)",
+    )
+    group.add_argument(
+        "--product",
+        metavar="TEXT",
+        help="product and version to show in the report, if the server does not reveal them",
     )
     group.add_argument(
         "--s3-region",
         metavar="NAME",
-        default="us-east-1",
-        help="S3 region name to use when signing requests",
+        help="region for signing requests (default: AWS_REGION, the profile's, or us-east-1)",
     )
     group.add_argument(
         "--region",
@@ -65,6 +82,7 @@ def selected_target(
     *,
     settings: Mapping[str, Mapping[str, SettingValue]] | None = None,
     users: tuple[UserSpec, ...] = (),
+    bucket: str | None = None,
 ) -> Iterator[Target]:
     """Yield a reachable target for the options. A local server runs until the context exits.
 
@@ -73,45 +91,80 @@ def selected_target(
         progress: Reports slow steps.
         settings: The settings for a local server.
         users: The users to create on a local server, in addition to root.
+        bucket: The existing bucket that the run uses, if any. See `check_reachable`.
 
     Raises:
         TargetError: The target does not respond or rejects the credentials.
         StackError: The stack is not deployed.
         SubstrateError: The local server did not start.
     """
-    if options.endpoint is None and options.stack is None:
+    target = external_target(options, progress)
+    if target is None:
         with local_server(settings, users) as server:
             progress.log("starting a Rucket server for this run")
-            yield server.start()
+            yield identify(server.start())
         return
-    if options.stack is not None:
-        target = stack_target(options.stack, options.region, progress)
-    else:
-        target = endpoint_target(options.endpoint, options.s3_region, options.users)
-    check_reachable(target)
-    yield target
+    check_reachable(target, bucket)
+    yield identify(target)
 
 
-def endpoint_target(endpoint: str, s3_region: str, users_file: Path | None) -> Target:
-    """Return a target for an external server, with accounts from a file or the environment.
+def external_target(options: argparse.Namespace, progress: Progress) -> Target | None:
+    """Return the target of --endpoint or --stack, or None if neither option was given.
 
     Raises:
-        TargetError: No accounts were given, or the users file is invalid.
+        TargetError: An option, the AWS configuration or the users file is invalid.
+        StackError: The stack is not deployed.
     """
-    if not endpoint.startswith(("http://", "https://")):
-        raise TargetError(f"{endpoint} is not a URL. Use an endpoint such as http://127.0.0.1:9000")
-    if users_file is not None:
-        accounts = read_users_file(users_file)
+    given = vars(options)
+    profile, ca_bundle = given.get("aws_profile"), given.get("ca_bundle")
+    if options.stack is not None:
+        target = stack_target(options.stack, options.region, progress, ca_bundle, profile)
+    elif options.endpoint is not None:
+        target = endpoint_target(
+            options.endpoint, options.s3_region, options.users, profile=profile, ca_bundle=ca_bundle
+        )
     else:
-        accounts = (_account_from_environment(),)
-    return Target(endpoint, (endpoint.rstrip("/"),), s3_region, accounts)
+        # Otherwise, a gate would pass for a temporary server instead of the intended server.
+        for name in ("users", "region", "aws_profile", "ca_bundle", "product"):
+            if given.get(name):
+                raise TargetError(
+                    f"--{name.replace('_', '-')} describes an existing server. Select that server "
+                    "with --endpoint or --stack."
+                )
+        return None
+    return replace(target, product=given.get("product") or "")
 
 
-def _account_from_environment() -> Account:
+def endpoint_target(
+    endpoint: str,
+    s3_region: str | None,
+    users_file: Path | None,
+    *,
+    profile: str | None = None,
+    ca_bundle: Path | None = None,
+) -> Target:
+    """Return a target for an external server. The AWS configuration supplies missing values.
+
+    Raises:
+        TargetError: There are no credentials, or the endpoint or a file is invalid.
+    """
+    if "@" in endpoint:
+        raise TargetError("the endpoint must not contain credentials, because reports show it")
+    if not _is_url(endpoint):
+        raise TargetError(f"{endpoint} is not a URL. Use an endpoint such as http://127.0.0.1:9000")
+    configuration = AwsConfiguration(profile)
+    return Target(
+        endpoint,
+        (endpoint.rstrip("/"),),
+        s3_region or configuration.region(),
+        (configuration.account(),) if users_file is None else read_users_file(users_file),
+        authority=configuration.authority(ca_bundle) if endpoint.startswith("https:") else None,
+    )
+
+
+def _is_url(text: str) -> bool:
     try:
-        return Account("main", os.environ["AWS_ACCESS_KEY_ID"], os.environ["AWS_SECRET_ACCESS_KEY"])
-    except KeyError as error:
-        raise TargetError(
-            "credentials are required to test an endpoint. Pass --users FILE, or set "
-            "AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY."
-        ) from error
+        url = urlsplit(text)
+        return text.startswith(("http://", "https://")) and bool(url.hostname) and url.port != 0
+    except ValueError:
+        return False

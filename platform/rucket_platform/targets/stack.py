@@ -16,19 +16,29 @@ from rucket_platform.provider.hosts.host_node import HostNodeKind, host_plan
 from rucket_platform.stacks.automation import Engine
 from rucket_platform.stacks.outputs import find_region, read_outputs
 from rucket_platform.stacks.workspace import open_workspace
+from rucket_platform.targets.aws_configuration import AwsConfiguration
 from rucket_platform.targets.target import Account, Target
 from rucket_platform.tools.install import ensure_tools
 from rucket_platform.topology import DataRemoval
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
+    from pathlib import Path
 
     from rucket_platform.stacks.outputs import DeploymentOutputs, RegionOutputs
     from rucket_platform.tools.progress import Progress
 
 
-def stack_target(stack: str, region_name: str | None, progress: Progress) -> Target:
+def stack_target(
+    stack: str,
+    region_name: str | None,
+    progress: Progress,
+    ca_bundle: Path | None = None,
+    profile: str | None = None,
+) -> Target:
     """Return the target for a deployed stack. See `target_of` for how the region is chosen.
+
+    The CA comes from `ca_bundle`, the stack or the AWS `profile`, in that order.
 
     Raises:
         StackError: The stack is not deployed, or the region is ambiguous.
@@ -37,6 +47,8 @@ def stack_target(stack: str, region_name: str | None, progress: Progress) -> Tar
     engine = _engine(stack, progress)
     deployment = read_outputs(engine.outputs())
     target = target_of(stack, deployment, region_name)
+    if target.endpoint.startswith("https:") and (ca_bundle or target.authority is None):
+        target = replace(target, authority=AwsConfiguration(profile).authority(ca_bundle))
     try:
         return _with_account_details(target)
     except ServerUnreachable as error:

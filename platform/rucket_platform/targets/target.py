@@ -21,6 +21,7 @@ class Account:
     canonical_id: str = ""
     display_name: str = ""
     email: str = ""
+    session_token: str | None = field(default=None, repr=False)
 
 
 @dataclass(frozen=True, slots=True)
@@ -35,6 +36,7 @@ class Target:
         pids: The IDs of the server's top-level processes on this machine, if known. CPU time is
             measured for these processes and their children.
         authority: The server's CA certificate in PEM format, or None for the public CAs.
+        product: The server's product and version. See `product.identify`.
     """
 
     name: str
@@ -44,6 +46,7 @@ class Target:
     metrics: tuple[str, ...] = ()
     pids: tuple[int, ...] = ()
     authority: str | None = None
+    product: str = ""
 
     @property
     def endpoint(self) -> str:
@@ -61,4 +64,5 @@ class Target:
             chosen.access_key_id,
             chosen.secret_access_key,
             authority=self.authority,
+            session_token=chosen.session_token,
         )

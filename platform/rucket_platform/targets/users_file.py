@@ -4,7 +4,7 @@
 name = "main"
 access_key = "…"
 secret_key = "…"
-canonical_id = "…"     # optional, as are display_name and email
+canonical_id = "…"     # optional, as are display_name, email and session_token
 """
 
 from __future__ import annotations
@@ -25,6 +25,7 @@ _FIELDS = {
     "canonical_id": "canonical_id",
     "display_name": "display_name",
     "email": "email",
+    "session_token": "session_token",
 }
 _REQUIRED = ("name", "access_key", "secret_key")
 

@@ -39,7 +39,7 @@ test: .venv/installed ## Set up and run the quick suite: unit tests, a real serv
 
 .PHONY: test-all
 test-all: .venv/installed ## Run the remaining tests, except deployments: simulations, power cuts, real clients
-	@$(PYTEST) tests $(addprefix --ignore ,$(QUICK_TESTS) $(DEPLOYMENT_TESTS) tests/brokers tests/browser tests/minio) -p tests.scheduling -n 3 --no-loadscope-reorder $(SELECTION)
+	@$(PYTEST) tests $(addprefix --ignore ,$(QUICK_TESTS) $(DEPLOYMENT_TESTS) tests/brokers tests/browser tests/minio) -p tests.support.scheduling -n 3 --no-loadscope-reorder $(SELECTION)
 
 .PHONY: ci-full
 ci-full: ## Run the checks that .ci/run leaves out, with fresh seeds (PARTS="slow simulators" selects parts)
@@ -109,7 +109,7 @@ setup: .venv/installed ## Create .venv with the dependencies of Rucket, its test
 
 .PHONY: unit
 unit: .venv/installed ## Run the unit and property tests
-	@$(PYTEST) tests/unit tests/unit_platform tests/unit_chaos tests/unit_conformance tests/unit_loadtests tests/golden tests/model tests/fuzz tests/simulator tests/test_tidy.py tests/test_scheduling.py tests/test_locks.py tests/test_documentation.py tests/test_workflows.py
+	@$(PYTEST) tests/unit tests/golden tests/model tests/fuzz tests/simulator tests/test_tidy.py tests/test_scheduling.py tests/test_locks.py tests/test_documentation.py tests/test_workflows.py
 
 .PHONY: docs
 docs: .venv/installed site ## Build the documentation site, and check its links, commands, settings, metrics and terms
@@ -117,7 +117,7 @@ docs: .venv/installed site ## Build the documentation site, and check its links,
 
 .PHONY: docs-pages
 docs-pages: .venv/installed ## Regenerate the references for settings, metrics, the CLI, S3 operations and the admin API
-	@for page in settings_page metrics_page reference_pages; do .venv/bin/python -m tests.$$page; done
+	@for page in settings_page metrics_page reference_pages stack_file_page; do .venv/bin/python -m docs.generators.$$page; done
 
 .PHONY: site
 site: .tools/docs/installed ## Build the documentation site into dist/site (REPOSITORY_URL adds links to the source)

@@ -5,6 +5,7 @@ repo_url: !ENV [REPOSITORY_URL, null]
 strict: true
 exclude_docs: |
   /examples/
+  /generators/
   /site_hooks.py
   __pycache__/
 hooks:

@@ -1,6 +1,6 @@
 # Shared by .ci/run and .ci/full. A failed step does not stop the run, and no step can be skipped.
 set -uo pipefail
-export CI=true # A skipped test fails unless tests/allowed_skips.py lists it.
+export CI=true # A skipped test fails unless tests/support/allowed_skips.py lists it.
 unset PYTHONDONTWRITEBYTECODE # Otherwise, every process would compile its modules again.
 unset MAKEFLAGS PYTEST_ADDOPTS RUCKET_SIMULATION_SEEDS # The caller's environment must not select tests.
 

@@ -9,6 +9,7 @@ import signal
 import sys
 import threading
 
+import pytest
 from hypothesis import settings
 
 # A time limit per example would judge the machine, not the code.
@@ -42,8 +43,14 @@ _LIBC = ctypes.CDLL(None)
 gc.disable()
 
 
+@pytest.fixture(scope="session")
+def anyio_backend():
+    """Runs each `async def` test on a new asyncio event loop."""
+    return "asyncio"
+
+
 def pytest_configure(config):
-    config.pluginmanager.import_plugin("tests.allowed_skips")
+    config.pluginmanager.import_plugin("tests.support.allowed_skips")
 
 
 def pytest_collection_finish() -> None:

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from tests import allowed_skips
+from tests.support import allowed_skips
 
 _ROOT = Path(__file__).parent.parent
 _FILE, _REASON = min(allowed_skips.ALLOWED_SKIPS)
@@ -30,7 +30,7 @@ def test_only_a_listed_skip_passes_in_ci(tmp_path, source, ci, passes):
     variables = {"PYTHONPATH": str(_ROOT), "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1", "CI": ci}
 
     result = subprocess.run(
-        [sys.executable, "-m", "pytest", "-p", "tests.allowed_skips"],
+        [sys.executable, "-m", "pytest", "-p", "tests.support.allowed_skips"],
         cwd=tmp_path,
         env=os.environ | variables,
         capture_output=True,

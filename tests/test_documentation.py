@@ -16,12 +16,13 @@ import typer
 import yaml
 from typer.core import TyperGroup
 
+from docs.generators import metrics_page, reference_pages, settings_page
 from rucket.cli.main import app
 from rucket.config.sources import _KNOWN_KEYS, load_settings
 from rucket.wire.admin.api import AdminApi
 from rucket_platform.settings_file.stack_config import read_topology
-from tests import manual_commands, metrics_page, reference_pages, settings_page
-from tests.markdown_text import BLOCK, anchors, prose
+from tests.support import manual_commands
+from tests.support.markdown_text import BLOCK, anchors, prose
 from tests.unit.fakes import Node
 
 _ROOT: Final = Path(__file__).parent.parent
@@ -207,12 +208,12 @@ def test_the_readme_has_the_score_of_the_last_run() -> None:
 
 
 def test_the_page_of_settings_is_what_the_server_obeys() -> None:
-    """Where it isn't, `python -m tests.settings_page` writes it anew."""
+    """Where it isn't, `python -m docs.generators.settings_page` writes it anew."""
     assert settings_page.PAGE.read_text() == settings_page.page()
 
 
 def test_the_page_of_metrics_has_all_that_there_are() -> None:
-    """Where it hasn't, `python -m tests.metrics_page` writes it anew."""
+    """Where it hasn't, `python -m docs.generators.metrics_page` writes it anew."""
     assert metrics_page.PAGE.read_text() == metrics_page.page()
 
 

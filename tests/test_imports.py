@@ -6,8 +6,8 @@ import sys
 
 import pytest
 
-from tests import macos_python
-from tests.server_process import ROOT, RucketProcess
+from tests.support import macos_python
+from tests.support.server import ROOT, RucketProcess
 
 _IMPORT_ALL = """
 import importlib, pkgutil, rucket, rucket_platform

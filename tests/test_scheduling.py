@@ -7,7 +7,7 @@ import subprocess
 import sys
 from pathlib import Path
 
-from tests.scheduling import NICENESS, TIMED_ALL_THE_SAME, UNTIMED, is_untimed
+from tests.support.scheduling import NICENESS, TIMED_ALL_THE_SAME, UNTIMED, is_untimed
 
 _ROOT = Path(__file__).parent.parent
 _TEST = """
@@ -27,7 +27,7 @@ def test_the_background_worker_runs_untimed_tests_alone(tmp_path: Path) -> None:
         (tmp_path / file).parent.mkdir(parents=True, exist_ok=True)
         (tmp_path / file).write_text(_TEST)
     (tmp_path / "pytest.ini").touch()
-    plugins = ("-p", "xdist.plugin", "-p", "pytest_timeout", "-p", "tests.scheduling")
+    plugins = ("-p", "xdist.plugin", "-p", "pytest_timeout", "-p", "tests.support.scheduling")
 
     done = subprocess.run(
         [sys.executable, "-m", "pytest", *plugins, "-n", "2", "tests"],

@@ -3,7 +3,7 @@
 import re
 from pathlib import Path
 
-from tests.markdown_text import prose
+from tests.support.markdown_text import prose
 
 _ROOT = Path(__file__).parent.parent
 

@@ -30,7 +30,7 @@ from tests.browser.chromium import open_tab, running_browser
 from tests.browser.samples import areas
 from tests.console.client import ConsoleClient
 from tests.console.servers import client_of, console_url, running_server
-from tests.server_process import RucketProcess
+from tests.support.server import RucketProcess
 
 PAGE_SIZE_BYTES_MAX = 100_000
 RENDER_MS_MAX = 200.0

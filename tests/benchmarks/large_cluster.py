@@ -26,13 +26,14 @@ from rucket.service.commits import committed, new_commit_id
 from rucket.service.s3.ingest import commit_new_blobs, store_small_blob
 from rucket.state.commands import PutObject
 from rucket.state.rows import find_bucket
-from tests.functional.test_cluster import Cluster, await_that
-from tests.server_process import free_port_pair
+from tests.support.cluster import Cluster
+from tests.support.polling import wait_until
+from tests.support.server import free_port_pair
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-    from tests.server_process import RucketProcess
+    from tests.support.server import RucketProcess
 
 _BUCKET = "large"
 _SIZE_BYTES = 9 * 1024
@@ -94,7 +95,7 @@ def _await_redundancy(cluster: Cluster) -> None:
         servers = cluster.servers.values()
         return not any(_metric(one, f"rucket_repair_{name}") for one in servers for name in gauges)
 
-    await_that(is_settled, "the cluster has full redundancy", _WAIT_S, 5.0)
+    wait_until(is_settled, "the cluster has full redundancy", _WAIT_S, 5.0)
 
 
 def _read_sample(cluster: Cluster, name: str, count: int) -> None:
@@ -132,7 +133,7 @@ def run(directory: Path, count: int) -> None:
     with ExitStack() as stack:
         cluster.start(stack)
         cluster.client("one").create_bucket(Bucket=_BUCKET)
-        await_that(lambda: not _metric(cluster.servers["one"], "rucket_upgrade_unf"), "upgraded")
+        wait_until(lambda: not _metric(cluster.servers["one"], "rucket_upgrade_unf"), "upgraded")
         with _phase(f"load {count} objects", cluster):
             asyncio.run(_load(cluster.servers["one"], count))
             _await_redundancy(cluster)
@@ -149,7 +150,7 @@ def run(directory: Path, count: int) -> None:
             lost.kill()
             shutil.rmtree(lost.data_dir)
             _start(lost)
-            await_that(lambda: _metric(lost, fetched) >= count, "refilled", _WAIT_S, 5.0)
+            wait_until(lambda: _metric(lost, fetched) >= count, "refilled", _WAIT_S, 5.0)
             _await_redundancy(cluster)
         _read_sample(cluster, "three", count)
 
@@ -159,7 +160,7 @@ def run(directory: Path, count: int) -> None:
             added = cluster.servers["four"] = cluster.server("four", peer)
             stack.callback(added.kill)
             _start(added)
-            await_that(lambda: _metric(added, fetched) > 0, "the backfill began", _WAIT_S, 5.0)
+            wait_until(lambda: _metric(added, fetched) > 0, "the backfill began", _WAIT_S, 5.0)
             _await_redundancy(cluster)
             print(f"  the node fetched {_metric(added, fetched):.0f} blobs", flush=True)
 

@@ -13,9 +13,9 @@ from contextlib import ExitStack
 from pathlib import Path
 
 from loadtests.bench.processes import ProcessTree
-from tests.forked_rucket import run_rucket
-from tests.functional.test_cluster import Cluster
-from tests.server_process import ROOT, RucketProcess
+from tests.support.cluster import Cluster
+from tests.support.forked_rucket import run_rucket
+from tests.support.server import ROOT, RucketProcess
 
 _CLIENT_COUNT = 8
 _IDLE_S = 5.0

@@ -19,7 +19,7 @@ from typing import TYPE_CHECKING
 from rucket.cluster.blobs.replicated_blobs import ReplicatedBlobs
 from rucket.runtime.system import SystemClock, SystemRandom
 from rucket.runtime.system_threads import SystemThreads
-from tests.certificates import write_certificate
+from tests.support.certificates import write_certificate
 from tests.unit.cluster.loopback_cluster import HOST, Node, ServiceLoop, members_of, write
 
 if TYPE_CHECKING:

@@ -22,7 +22,7 @@ from rucket.store.index.sqlite_index import SqliteIndex
 from rucket.store.store import Store
 from rucket.store.wal.wal import Wal
 from tests.benchmarks.commit_cost import commit_all, puts
-from tests.server_process import RucketProcess, rucket_command
+from tests.support.server import RucketProcess, rucket_command
 
 SEGMENT_SIZE_BYTES = 64 * 1024 * 1024
 _FRAME_SIZE_BYTES = 4096

@@ -16,9 +16,9 @@ import psutil
 import pytest
 
 from rucket_platform.tools.pinned import cache_directory, release_platform
-from tests.certificates import write_certificate
-from tests.functional.test_cluster import await_that
-from tests.server_process import free_ports
+from tests.support.certificates import write_certificate
+from tests.support.polling import wait_until
+from tests.support.server import free_ports
 
 USER, PASSWORD = "rucket", "broker-password"
 TIMEOUT_S = 180
@@ -93,7 +93,7 @@ class Broker:
                     with socket.socket() as probe:
                         return probe.connect_ex(("127.0.0.1", port)) == 0
 
-                await_that(is_listening, f"the broker listens on port {port}", TIMEOUT_S)
+                wait_until(is_listening, f"the broker listens on port {port}", TIMEOUT_S)
 
     def listening_addresses(self):
         found = set()
@@ -114,7 +114,7 @@ class Broker:
                 process.kill()
         while self._processes:
             self._processes.pop().wait()
-        await_that(lambda: not any(map(_is_running, family)), "the broker has exited")
+        wait_until(lambda: not any(map(_is_running, family)), "the broker has exited")
 
     def _family(self):
         parents = [psutil.Process(each.pid) for each in self._processes if each.poll() is None]

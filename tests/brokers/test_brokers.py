@@ -10,9 +10,10 @@ import pytest
 from kafka import KafkaConsumer, TopicPartition
 
 from tests.brokers.programs import PASSWORD, TIMEOUT_S, USER, Kafka, RabbitMq
-from tests.functional.test_cluster import await_that, client_of
-from tests.notification_receiver import Writer, metric, notify
-from tests.server_process import RucketProcess
+from tests.support.clients import client_of
+from tests.support.notification_receiver import Writer, metric, notify
+from tests.support.polling import wait_until
+from tests.support.server import RucketProcess
 
 pytestmark = pytest.mark.timeout(900)
 
@@ -33,7 +34,7 @@ def _server(tmp_path, kind, *targets):
 
 
 def _await_log(server, text):
-    await_that(lambda: text in server.log_path.read_text(), f"{text!r} is logged", TIMEOUT_S)
+    wait_until(lambda: text in server.log_path.read_text(), f"{text!r} is logged", TIMEOUT_S)
 
 
 def _kill_during_delivery(server, broker, target_id, writer):
@@ -41,13 +42,13 @@ def _kill_during_delivery(server, broker, target_id, writer):
     client = client_of(server)
     broker.freeze()
     writer.write(client, 30)
-    await_that(
+    wait_until(
         lambda: metric(server, "oldest_event_age_seconds", target_id), "a pending send", TIMEOUT_S
     )
     failures = metric(server, "failures_total", target_id)
     broker.kill()
     writer.write(client, 30)
-    await_that(
+    wait_until(
         lambda: metric(server, "failures_total", target_id) > failures, "a failure", TIMEOUT_S
     )
     broker.start()
@@ -55,7 +56,7 @@ def _kill_during_delivery(server, broker, target_id, writer):
 
 
 def _await_acknowledgements(server, target_id, count):
-    await_that(
+    wait_until(
         lambda: metric(server, "delivered_total", target_id) >= count,
         f"{count} acknowledgements from {target_id}",
         TIMEOUT_S,
@@ -127,7 +128,7 @@ def _consume(broker, topic, writer):
                     records.append(record)
             return writer.is_reported_by(records)
 
-        await_that(is_complete, f"every event is in the topic {topic}", TIMEOUT_S)
+        wait_until(is_complete, f"every event is in the topic {topic}", TIMEOUT_S)
 
 
 def test_kafka_gets_every_event_in_order_although_it_is_killed(tmp_path):
@@ -156,7 +157,7 @@ def test_kafka_gets_every_event_in_order_although_it_is_killed(tmp_path):
             for name in working:
                 _await_acknowledgements(server, f"{name}:kafka", 30)
             _await_log(server, "CERTIFICATE_VERIFY_FAILED")
-            await_that(
+            wait_until(
                 lambda: metric(server, "failures_total", "refused:kafka"), "a refusal", TIMEOUT_S
             )
             assert metric(server, "delivered_total", "refused:kafka") == 0

@@ -11,8 +11,8 @@ from tests.browser import accessibility
 from tests.browser.chromium import find_chromium, open_tab, running_browser
 from tests.console.fixtures import *  # noqa: F403
 from tests.console.servers import console_url, running_cluster
-from tests.functional.test_cluster import Cluster
-from tests.server_process import RucketProcess
+from tests.support.cluster import Cluster
+from tests.support.server import RucketProcess
 
 
 @pytest.fixture(scope="session")

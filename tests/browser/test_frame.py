@@ -4,7 +4,7 @@ from playwright.sync_api import expect
 
 from tests.browser.chromium import PHONE, open_tab
 from tests.console.servers import client_of, console_url
-from tests.server_process import ROOT
+from tests.support.server import ROOT
 
 _BACKGROUND = "getComputedStyle(document.body).backgroundColor"
 

@@ -11,7 +11,7 @@ from playwright.sync_api import Page, Route, expect
 
 from tests.browser.samples.objects import png
 from tests.console.servers import client_of
-from tests.functional.test_cluster import Cluster
+from tests.support.cluster import Cluster
 
 
 def _button(tab: Page, name: str) -> Any:

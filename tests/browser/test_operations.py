@@ -7,7 +7,7 @@ from playwright.sync_api import Page, expect
 from tests.browser.chromium import PHONE, wait_until_loaded
 from tests.browser.samples import operations
 from tests.console.servers import START_TIMEOUT_S
-from tests.functional.test_cluster import await_that
+from tests.support.polling import wait_until
 
 
 def test_a_job_is_paused_by_keyboard_although_the_list_refreshes_meanwhile(tab):
@@ -40,7 +40,7 @@ def test_a_chart_is_read_by_keyboard_in_the_chosen_range(tab, console_server):
         chart.press("Home")  # A refresh of the chart resets the selection.
         return time.inner_text() != latest
 
-    await_that(shows_an_earlier_time, "the legend follows the keyboard")
+    wait_until(shows_an_earlier_time, "the legend follows the keyboard")
 
 
 def test_a_failed_refresh_withdraws_the_summary_until_a_refresh_succeeds(tab):
@@ -66,7 +66,7 @@ def _await_verdict(tab: Page, verdict: str) -> None:
         expect(tab.locator("#stop-check .alert")).to_be_visible()
         return tab.get_by_text(verdict).is_visible()
 
-    await_that(is_shown, verdict)
+    wait_until(is_shown, verdict)
 
 
 def test_a_killed_node_has_a_runbook_and_makes_the_others_unsafe_to_stop(

@@ -13,7 +13,7 @@ from typing import Any, Final
 import pytest
 import yaml
 
-from tests.server_process import free_ports
+from tests.support.server import free_ports
 
 ROOT: Final = Path(__file__).parents[2]
 CHART: Final = ROOT / "infra" / "charts" / "rucket"

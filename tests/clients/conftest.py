@@ -17,7 +17,7 @@ from tests.clients.locked_environments import (
     ToolMissingError,
     provide,
 )
-from tests.clients.target import Target, open_target
+from tests.support.target import Target, open_target
 
 ProvideClient = Callable[[Client], list[str]]
 

@@ -2,13 +2,13 @@
 
 import json
 import urllib.request
-from collections.abc import Sequence
 from pathlib import Path
 
 import pytest
 from mypy_boto3_s3 import S3Client
 
 from tests.clients.command_line import CommandLine
+from tests.clients.configured import aws_as
 from tests.clients.conftest import ProvideClient
 from tests.clients.file_trees import (
     MIB,
@@ -21,8 +21,8 @@ from tests.clients.file_trees import (
     write_tree,
 )
 from tests.clients.locked_environments import AWS_CLI
-from tests.clients.target import Target
-from tests.server_process import Credentials
+from tests.support.server import Credentials
+from tests.support.target import Target
 
 pytestmark = pytest.mark.clients
 
@@ -37,22 +37,6 @@ def program(provide_client: ProvideClient) -> list[str]:
 def aws(target: Target, program: list[str], home: Path) -> CommandLine:
     """The aws command with the owner's keys."""
     return aws_as(target, program, home, target.owner)
-
-
-def aws_as(
-    target: Target, program: Sequence[str], home: Path, credentials: Credentials
-) -> CommandLine:
-    """The aws command with somebody's keys, path-style addresses and no retries."""
-    config = home / ".aws" / "config"
-    config.parent.mkdir(exist_ok=True)
-    config.write_text("[default]\nmax_attempts = 1\ns3 =\n  addressing_style = path\n")
-    environment = {
-        "AWS_ACCESS_KEY_ID": credentials.access_key,
-        "AWS_SECRET_ACCESS_KEY": credentials.secret_key,
-        "AWS_DEFAULT_REGION": target.region,
-        "AWS_EC2_METADATA_DISABLED": "true",
-    }
-    return CommandLine([*program, "--endpoint-url", target.endpoint], home, environment)
 
 
 def test_version_is_the_locked_one(aws: CommandLine) -> None:

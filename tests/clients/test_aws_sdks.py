@@ -14,7 +14,7 @@ from tests.clients.locked_environments import (
     AWS_SDK_JAVASCRIPT_3,
     Client,
 )
-from tests.clients.target import Target
+from tests.support.target import Target
 
 pytestmark = pytest.mark.clients
 

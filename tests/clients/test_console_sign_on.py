@@ -7,7 +7,7 @@ import pytest
 from tests.clients.oidc_server import OIDC_PROVIDER, running_issuers
 from tests.console.client import ConsoleClient, text_of
 from tests.console.servers import client_of, running_server
-from tests.server_process import free_ports
+from tests.support.server import free_ports
 
 pytestmark = pytest.mark.clients
 

@@ -9,15 +9,12 @@ import boto3
 import pytest
 from mypy_boto3_s3 import S3Client
 
+from tests.clients.configured import RCLONE_ROOT_OPTIONS, aws_as, rclone_as, restic_as, s3cmd_as
 from tests.clients.conftest import ProvideClient
 from tests.clients.file_trees import MIB, tree_digests, write_file, write_tree
 from tests.clients.locked_environments import AWS_CLI, RCLONE, RESTIC, S3CMD
-from tests.clients.target import Target
-from tests.clients.test_aws_cli import aws_as
-from tests.clients.test_rclone import ROOT_OPTIONS, rclone_as
-from tests.clients.test_restic import restic_as
-from tests.clients.test_s3cmd import s3cmd_as
-from tests.server_process import Credentials
+from tests.support.server import Credentials
+from tests.support.target import Target
 
 pytestmark = pytest.mark.clients
 
@@ -92,7 +89,9 @@ def test_rclone_synchronizes_with_a_private_acl(
     sent: dict[str, str],
 ) -> None:
     options = ("--s3-acl", "private", "--s3-no-check-bucket", "--s3-upload-cutoff", "5M")
-    rclone = rclone_as(target, [*provide_client(RCLONE), *ROOT_OPTIONS, *options], home, user)
+    rclone = rclone_as(
+        target, [*provide_client(RCLONE), *RCLONE_ROOT_OPTIONS, *options], home, user
+    )
     rclone.run("sync", "up", f"store:{bucket}/first")
     rclone.run("move", f"store:{bucket}/first", f"store:{bucket}/second")
     rclone.run("sync", f"store:{bucket}/second", "down")

@@ -21,7 +21,7 @@ from tests.clients.locked_environments import (
 )
 from tests.clients.scenarios.catalogue import scenario_names
 from tests.clients.scenarios.session import Session
-from tests.clients.target import Target
+from tests.support.target import Target
 
 if TYPE_CHECKING:
     import subprocess

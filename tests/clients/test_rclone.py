@@ -7,6 +7,7 @@ import pytest
 from mypy_boto3_s3 import S3Client
 
 from tests.clients.command_line import CommandLine
+from tests.clients.configured import RCLONE_ROOT_OPTIONS, rclone_as
 from tests.clients.conftest import ProvideClient
 from tests.clients.file_trees import (
     MIB,
@@ -17,42 +18,25 @@ from tests.clients.file_trees import (
     write_tree,
 )
 from tests.clients.locked_environments import RCLONE
-from tests.clients.target import Target
-from tests.server_process import Credentials
+from tests.support.server import Credentials
+from tests.support.target import Target
 
 pytestmark = pytest.mark.clients
 
 FILE_COUNT = 1000
 LARGE_FILE_BYTES = 200 * MIB
-ROOT_OPTIONS = ("--config", "/dev/null", "--retries", "1", "--low-level-retries", "1")
 
 
 @pytest.fixture
 def program(provide_client: ProvideClient) -> list[str]:
     """How the locked rclone is run."""
-    return [*provide_client(RCLONE), *ROOT_OPTIONS]
+    return [*provide_client(RCLONE), *RCLONE_ROOT_OPTIONS]
 
 
 @pytest.fixture
 def rclone(target: Target, program: list[str], home: Path) -> CommandLine:
     """A rclone whose remote `store:` is the endpoint with the owner's keys."""
     return rclone_as(target, program, home, target.owner)
-
-
-def rclone_as(
-    target: Target, program: list[str], home: Path, credentials: Credentials
-) -> CommandLine:
-    """A rclone whose remote `store:` is the endpoint with somebody's keys."""
-    remote = {
-        "TYPE": "s3",
-        "PROVIDER": "Other",
-        "ENDPOINT": target.endpoint,
-        "REGION": target.region,
-        "ACCESS_KEY_ID": credentials.access_key,
-        "SECRET_ACCESS_KEY": credentials.secret_key,
-    }
-    environment = {f"RCLONE_CONFIG_STORE_{name}": value for name, value in remote.items()}
-    return CommandLine(program, home, environment)
 
 
 def test_version_is_the_locked_one(rclone: CommandLine) -> None:

@@ -8,11 +8,12 @@ from pathlib import Path
 import pytest
 
 from tests.clients.command_line import CommandLine
+from tests.clients.configured import restic_as
 from tests.clients.conftest import ProvideClient
 from tests.clients.file_trees import MIB, tree_digests, write_file, write_tree
 from tests.clients.locked_environments import RESTIC
-from tests.clients.target import Target
-from tests.server_process import Credentials
+from tests.support.server import Credentials
+from tests.support.target import Target
 
 pytestmark = pytest.mark.clients
 
@@ -27,21 +28,6 @@ def program(provide_client: ProvideClient) -> list[str]:
 def restic(target: Target, program: list[str], home: Path, bucket: str) -> CommandLine:
     """A restic whose repository lies in the bucket, with the owner's keys."""
     return restic_as(target, program, home, target.owner, bucket)
-
-
-def restic_as(
-    target: Target, program: list[str], home: Path, credentials: Credentials, bucket: str
-) -> CommandLine:
-    """A restic whose repository lies in the bucket, with somebody's keys."""
-    environment = {
-        "AWS_ACCESS_KEY_ID": credentials.access_key,
-        "AWS_SECRET_ACCESS_KEY": credentials.secret_key,
-        "AWS_DEFAULT_REGION": target.region,
-        "RESTIC_REPOSITORY": f"s3:{target.endpoint}/{bucket}/repository",
-        "RESTIC_PASSWORD": "correct horse",
-    }
-    options = ("--retry-lock", "0", "-o", "s3.bucket-lookup=path")
-    return CommandLine([*program, *options], home, environment)
 
 
 def test_version_is_the_locked_one(restic: CommandLine) -> None:

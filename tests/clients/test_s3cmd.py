@@ -7,19 +7,19 @@ import pytest
 from mypy_boto3_s3 import S3Client
 
 from tests.clients.command_line import CommandLine
+from tests.clients.configured import s3cmd_as
 from tests.clients.conftest import ProvideClient
 from tests.clients.file_trees import (
     MIB,
     ODD_NAMES,
-    digest,
     file_digest,
     tree_digests,
     write_file,
     write_tree,
 )
 from tests.clients.locked_environments import S3CMD
-from tests.clients.target import Target
-from tests.server_process import Credentials
+from tests.support.server import Credentials
+from tests.support.target import Target
 
 pytestmark = pytest.mark.clients
 
@@ -34,28 +34,6 @@ def program(provide_client: ProvideClient) -> list[str]:
 def s3cmd(target: Target, program: list[str], home: Path) -> CommandLine:
     """The s3cmd command with the owner's keys."""
     return s3cmd_as(target, program, home, target.owner)
-
-
-def s3cmd_as(
-    target: Target, program: list[str], home: Path, credentials: Credentials
-) -> CommandLine:
-    """The s3cmd command with somebody's keys in a configuration file."""
-    host = target.endpoint.partition("://")[2]
-    config = home / f"{digest(repr(credentials).encode())}.s3cfg"
-    settings = {
-        "access_key": credentials.access_key,
-        "secret_key": credentials.secret_key,
-        "bucket_location": target.region,
-        "host_base": host,
-        "host_bucket": host,
-        "use_https": str(target.endpoint.startswith("https")),
-        "max_retries": "1",
-        "multipart_chunk_size_mb": "5",
-        "progress_meter": "False",
-    }
-    lines = [f"{name} = {value}" for name, value in settings.items()]
-    config.write_text("\n".join(["[default]", *lines, ""]))
-    return CommandLine([*program, "-c", str(config)], home, {})
 
 
 def test_version_is_the_locked_one(s3cmd: CommandLine) -> None:

@@ -21,9 +21,9 @@ from rucket_platform.wait import wait_until
 from tests.clients.conftest import ProvideClient
 from tests.clients.locked_environments import AWS_CLI
 from tests.clients.oidc_server import OIDC_PROVIDER, confirm_code, id_token_of, running_issuers
-from tests.server_process import ROOT, RucketProcess
-from tests.sign_on_page import blocks
-from tests.terminal import Answer, Terminal
+from tests.support.server import ROOT, RucketProcess
+from tests.support.sign_on_page import blocks
+from tests.support.terminal import Answer, Terminal
 
 pytestmark = pytest.mark.clients
 

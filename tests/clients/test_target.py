@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from tests.clients.locked_environments import ALL_CLIENTS, Client
-from tests.clients.target import TargetError, target_from
+from tests.support.target import TargetError, target_from
 
 NAMED = {
     "RUCKET_TEST_ENDPOINT": "http://127.0.0.1:9000/",

@@ -9,9 +9,9 @@ import pytest
 
 from tests.clients.conftest import ProvideClient
 from tests.clients.locked_environments import AWS_CLI
-from tests.server_process import ROOT, RucketProcess
-from tests.sign_on_page import blocks
-from tests.terminal import Terminal
+from tests.support.server import ROOT, RucketProcess
+from tests.support.sign_on_page import blocks
+from tests.support.terminal import Terminal
 
 pytestmark = pytest.mark.clients
 

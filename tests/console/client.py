@@ -6,7 +6,7 @@ from typing import Any, Self
 
 import httpx
 
-from tests.server_process import ROOT
+from tests.support.server import ROOT
 
 
 class ConsoleClient:

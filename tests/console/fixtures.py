@@ -9,7 +9,7 @@ import pytest
 
 from tests.console.client import ConsoleClient
 from tests.console.servers import client_of, console_url, running_server
-from tests.server_process import RucketProcess
+from tests.support.server import RucketProcess
 
 __all__ = ["bucket", "console", "console_server", "iam", "s3", "sign_in"]
 

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.functional.test_cluster import await_that
+from tests.support.polling import wait_until
 
 NGINX = Path("/usr/sbin/nginx")
 PROXY = "127.0.8.1"
@@ -44,7 +44,7 @@ def running_nginx(directory: Path, port: int, locations: str) -> Iterator[None]:
 
     with subprocess.Popen([NGINX, "-e", "stderr", "-c", file]) as process:
         try:
-            await_that(lambda: process.poll() is not None or listens(), "nginx listens")
+            wait_until(lambda: process.poll() is not None or listens(), "nginx listens")
             yield
         finally:
             process.kill()

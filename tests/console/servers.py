@@ -8,8 +8,8 @@ from typing import Any
 import boto3
 from botocore.config import Config
 
-from tests.functional.test_cluster import Cluster
-from tests.server_process import LOOPBACK, ROOT, Credentials, RucketProcess, free_ports
+from tests.support.cluster import Cluster
+from tests.support.server import LOOPBACK, ROOT, Credentials, RucketProcess, free_ports
 
 START_TIMEOUT_S = 90.0
 

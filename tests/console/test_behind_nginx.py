@@ -9,8 +9,8 @@ import pytest
 from tests.console.client import ConsoleClient, text_of
 from tests.console.nginx import PROXY, location_of_manual, running_nginx
 from tests.console.servers import client_of, console_url, running_server
-from tests.functional.test_cluster import await_that
-from tests.server_process import free_ports
+from tests.support.polling import wait_until
+from tests.support.server import free_ports
 
 BROWSER = "127.0.7.7"
 
@@ -95,6 +95,6 @@ def test_the_audit_log_has_the_browsers_address_and_not_a_forged_one(proxied, tm
             with _browser(url, headers=headers) as client:
                 client.sign_in().get("/buckets")
 
-            await_that(lambda agent=agent: len(records(agent)) >= 2, "the requests are audited")
+            wait_until(lambda agent=agent: len(records(agent)) >= 2, "the requests are audited")
             assert all(BROWSER in json.dumps(record) for record in records(agent))
             assert "192.0.2.9" not in json.dumps(records(agent))

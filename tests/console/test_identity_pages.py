@@ -16,7 +16,7 @@ from tests.console.client import ConsoleClient, text_of
 from tests.console.html_forms import Form, address_of, press
 from tests.console.people import allow, new_user, policy, unique
 from tests.console.servers import client_of
-from tests.server_process import ROOT, Credentials, RucketProcess
+from tests.support.server import ROOT, Credentials, RucketProcess
 
 SignIn = Callable[..., ConsoleClient]
 _READ_ONLY = "arn:aws:iam::aws:policy/AmazonS3ReadOnlyAccess"

@@ -8,7 +8,7 @@ import pytest
 from typer.testing import CliRunner, Result
 
 from rucket.cli.admin.objects import app
-from tests.server_process import ROOT, RucketProcess
+from tests.support.server import ROOT, RucketProcess
 
 
 def test_objects_are_counted_shared_and_deleted(

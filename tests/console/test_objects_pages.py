@@ -18,7 +18,7 @@ import pytest
 from rucket.console.pages.objects import archives
 from rucket.console.pages.objects.archive_paths import ArchivePaths
 from tests.console.client import ConsoleClient, text_of
-from tests.unit.wire.extensions.requests import AWKWARD_KEYS
+from tests.unit.wire.s3.extensions.requests import AWKWARD_KEYS
 
 _KEYS = [*AWKWARD_KEYS, "return\r\n", "control\x01", "../up", "back\\slash"]
 

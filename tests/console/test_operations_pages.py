@@ -13,9 +13,9 @@ from rucket.console.pages.operations.jobs import job_rows
 from rucket.ports.jobs import JobName
 from tests.console.client import ConsoleClient, text_of
 from tests.console.servers import console_url, with_console
-from tests.functional.test_cluster import await_that
-from tests.functional.test_joined_regions import Regions
-from tests.server_process import ALICE, ROOT
+from tests.support.polling import wait_until
+from tests.support.regions import Regions
+from tests.support.server import ALICE, ROOT
 
 _FRAGMENTS = ("status", "node-list", "problems/list", "metrics/charts", "jobs/list")
 
@@ -27,7 +27,7 @@ def _await_text(console: ConsoleClient, path: str, text: str) -> str:
         texts.append(text_of(console.get(path, htmx=True)))
         return text in texts[-1]
 
-    await_that(is_shown, f"{path} shows {text!r}")
+    wait_until(is_shown, f"{path} shows {text!r}")
     return texts[-1]
 
 
@@ -114,7 +114,7 @@ def test_another_region_is_shown_and_is_never_healthy_while_it_is_down(tmp_path)
         with_console(near)
         s3, _ = regions.start(stack)
         console = stack.enter_context(ConsoleClient(console_url(near)))
-        await_that(
+        wait_until(
             lambda: console.try_sign_in(ROOT.access_key, ROOT.secret_key).status_code == 303,
             "both regions have the session key",
         )

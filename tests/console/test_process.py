@@ -10,10 +10,10 @@ import pytest
 from pydantic import ValidationError
 
 from rucket.config.settings import Settings
-from tests.certificates import write_certificate
 from tests.console.client import ConsoleClient
-from tests.functional.test_cluster import await_that
-from tests.server_process import ROOT, RucketProcess, free_ports
+from tests.support.certificates import write_certificate
+from tests.support.polling import wait_until
+from tests.support.server import ROOT, RucketProcess, free_ports
 
 ISSUER = {"url": "https://login.example.com", "audiences": ["console"]}
 
@@ -76,7 +76,7 @@ def test_a_killed_console_is_restarted_and_keeps_its_sessions(tmp_path):
                 is_new = server.pids("console") not in ([], [pid])
                 return is_new and client.get("/buckets").url.path == "/buckets"
 
-        await_that(is_back, "the console is back")
+        wait_until(is_back, "the console is back")
         assert server.pids("gateway") == gateways
 
 
@@ -88,7 +88,7 @@ def test_the_console_uses_the_servers_certificate_and_secure_cookies(tmp_path):
     server = RucketProcess(tmp_path, config, arguments=["--console"])
     server.spawn()
     try:
-        await_that(lambda: '"event":"ready"' in server.log_path.read_text(), "the server is ready")
+        wait_until(lambda: '"event":"ready"' in server.log_path.read_text(), "the server is ready")
         verify = ssl.create_default_context(cafile=tls["tls_cert"])
         with ConsoleClient(f"https://{address}", verify=verify) as client:
             cookie = client.try_sign_in(ROOT.access_key, ROOT.secret_key).headers["set-cookie"]

@@ -11,7 +11,7 @@ import pytest
 from rucket.runtime.system import SystemClock
 from tests.console.client import ConsoleClient, text_of
 from tests.console.servers import console_url
-from tests.server_process import ALICE, ROOT
+from tests.support.server import ALICE, ROOT
 
 
 @pytest.fixture

@@ -4,7 +4,7 @@ import http.client
 from contextlib import closing
 
 from tests.console.client import ConsoleClient
-from tests.server_process import RucketProcess
+from tests.support.server import RucketProcess
 
 
 def test_a_response_before_the_body_closes_the_connection(console_server: RucketProcess) -> None:

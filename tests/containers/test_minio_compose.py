@@ -8,8 +8,8 @@ from typing import TYPE_CHECKING, Any
 import httpx
 
 from rucket_platform.wait import wait_until
-from tests.containers.test_compose import _answers, _client, _up
-from tests.server_process import free_ports
+from tests.containers.compose import client_at, compose_up, is_responding
+from tests.support.server import free_ports
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -55,9 +55,11 @@ def test_the_example_serves_its_buckets_and_the_console(image: str) -> None:
             return False
         return page.is_success and "text/html" in page.headers["content-type"]
 
-    with _up("minio", RUCKET_IMAGE=image, **ports):
-        client = _client(port)
-        wait_until(lambda: _answers(client), timeout_s=180, description="the server to respond")
+    with compose_up("minio", RUCKET_IMAGE=image, **ports):
+        client = client_at(port)
+        wait_until(
+            lambda: is_responding(client), timeout_s=180, description="the server to respond"
+        )
         assert [each["Name"] for each in client.list_buckets()["Buckets"]] == ["site", "uploads"]
         wait_until(shows_console, timeout_s=180, description="the console to respond")
 

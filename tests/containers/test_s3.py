@@ -10,7 +10,7 @@ import pytest
 from botocore.exceptions import ClientError
 
 from rucket_platform.containers import RucketContainer
-from tests.functional.test_cluster import await_that
+from tests.support.polling import wait_until
 
 _MEBIBYTE = 1024 * 1024
 
@@ -97,4 +97,4 @@ def test_metrics_are_published(rucket: RucketContainer) -> None:
         with urllib.request.urlopen(rucket.get_config().metrics, timeout=10) as answer:
             return "rucket_requests_total" in answer.read().decode()
 
-    await_that(has_counted_requests, "requests are counted, which happens once a second")
+    wait_until(has_counted_requests, "requests are counted, which happens once a second")

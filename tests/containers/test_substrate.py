@@ -1,5 +1,5 @@
 """Nodes in containers: the substrate alone, with the real image. The same stories as for processes
-(`tests/unit_platform/test_local_process.py`), and what only containers can do.
+(`tests/unit/platform/substrates/test_local_process.py`), and what only containers can do.
 """
 
 import gc
@@ -26,8 +26,8 @@ from rucket_platform.substrates.local_substrate import LocalSubstrate
 from rucket_platform.substrates.node_files import NodeFiles
 from rucket_platform.substrates.substrate import ConfigStatus, NodePlan, NodeStatus, Observation
 from rucket_platform.wait import wait_until
-from tests.server_process import free_ports
-from tests.terminal import Terminal
+from tests.support.server import free_ports
+from tests.support.terminal import Terminal
 
 _SECRET = "hush-hush-hush-hush"
 

@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING
 import pytest
 
 from tests.crash.workload import BUCKET, Writer, connect
-from tests.server_process import ALICE, RucketProcess
+from tests.support.server import ALICE, RucketProcess
 
 if TYPE_CHECKING:
     from pathlib import Path

@@ -15,7 +15,7 @@ from tests.crash.history import KeyHistory, Value
 if TYPE_CHECKING:
     from mypy_boto3_s3 import S3Client
 
-    from tests.server_process import Credentials
+    from tests.support.server import Credentials
 
 BUCKET = "crash"
 _KEYS_PER_WRITER = 12

@@ -24,8 +24,8 @@ from docker.models.containers import Container
 from mypy_boto3_s3 import S3Client
 
 from rucket_platform.clients.container_engine import connect_engine
-from tests.server_process import free_port_pair, free_ports
-from tests.terminal import Answer, Terminal
+from tests.support.server import free_port_pair, free_ports
+from tests.support.terminal import Answer, Terminal
 
 REPOSITORY = Path(__file__).resolve().parents[2]
 STACK = "test"

@@ -6,7 +6,7 @@ from http.client import HTTPConnection
 import pytest
 
 from tests.deploy.project import LOOPBACK, Project, region
-from tests.server_process import free_ports
+from tests.support.server import free_ports
 
 STRANGER = "127.0.9.1"
 

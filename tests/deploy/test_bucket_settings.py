@@ -13,7 +13,7 @@ from botocore.exceptions import ClientError
 
 from tests.clients.locked_environments import AWS_CLI, provide
 from tests.deploy.project import REPOSITORY, Project, region, s3_client
-from tests.server_process import free_ports
+from tests.support.server import free_ports
 
 EXAMPLE = REPOSITORY / "infra" / "Pulumi.buckets.yaml"
 _ONLY_THIS_REGION = {

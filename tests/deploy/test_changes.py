@@ -8,8 +8,8 @@ from typing import Any
 import pytest
 
 from rucket_platform.wait import wait_until
-from tests.client_load import body_of, under_load, unreadable
 from tests.deploy.project import COMMAND_TIMEOUT_S, Project, region, region_of_three, s3_client
+from tests.support.client_load import body_of, under_load, unreadable
 
 _BUCKETS = [{"name": "photos", "force_destroy": True}]
 _NAMES = ("home-1", "home-2", "home-3")

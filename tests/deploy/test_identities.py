@@ -5,8 +5,8 @@ import json
 import boto3
 import yaml
 
-from tests.server_process import free_ports
-from tests.sign_on_page import blocks
+from tests.support.server import free_ports
+from tests.support.sign_on_page import blocks
 
 
 def test_identities_are_created_repaired_edited_and_removed(project):

@@ -21,7 +21,7 @@ from tests.deploy.project import (
     region,
     s3_client,
 )
-from tests.server_process import free_ports
+from tests.support.server import free_ports
 
 
 @on_every_substrate_in_long_runs

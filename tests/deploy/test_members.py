@@ -22,7 +22,7 @@ from tests.deploy.project import (
     region_of_three,
     s3_client,
 )
-from tests.server_process import free_ports
+from tests.support.server import free_ports
 
 NAMES = ("home-1", "home-2", "home-3")
 

@@ -20,7 +20,7 @@ from rucket_platform.wait import wait_until
 from tests.deploy import queries
 from tests.deploy.project import LOOPBACK, Project, Topology, region, region_of_three, s3_client
 from tests.deploy.queries import Alert, PanelQuery, Prometheus, Selector
-from tests.server_process import free_ports
+from tests.support.server import free_ports
 
 WAIT_S_MAX: Final = 240.0
 NODES: Final = {("eu", "eu-1"), ("eu", "eu-2"), ("eu", "eu-3"), ("us", "us-1")}

@@ -10,7 +10,7 @@ from botocore.exceptions import ClientError
 from rucket_platform.clients.admin import AdminClient
 from rucket_platform.clients.connection import Connection
 from tests.deploy.project import REPOSITORY, STACK, region, s3_client
-from tests.server_process import free_ports
+from tests.support.server import free_ports
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(900)]
 

@@ -9,9 +9,9 @@ from pathlib import Path
 import boto3
 import yaml
 
-from tests.certificates import write_certificate
 from tests.deploy.project import LOOPBACK, REPOSITORY, STACK, Project, region
-from tests.terminal import Terminal
+from tests.support.certificates import write_certificate
+from tests.support.terminal import Terminal
 
 SECRET = "a-secret-of-the-operator"
 

@@ -19,7 +19,7 @@ from tests.deploy.project import (
     region,
     s3_client,
 )
-from tests.server_process import free_ports
+from tests.support.server import free_ports
 
 WAIT_S_MAX = 120.0
 

@@ -9,7 +9,7 @@ import pytest
 
 from rucket_platform.wait import wait_until
 from tests.deploy.project import LOOPBACK, STACK, Project, region
-from tests.server_process import free_ports
+from tests.support.server import free_ports
 
 LIST_BUCKETS = (
     "import boto3; print(*(b['Name'] for b in boto3.client('s3').list_buckets()['Buckets']))"

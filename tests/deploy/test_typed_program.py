@@ -7,7 +7,7 @@ from botocore.exceptions import ClientError
 
 from rucket_platform.wait import wait_until
 from tests.deploy.project import STACK, s3_client
-from tests.server_process import free_ports
+from tests.support.server import free_ports
 
 PROGRAM = """
 from rucket_platform import Bucket, Node, Region, Stack, User, deploy

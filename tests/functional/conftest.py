@@ -1,7 +1,7 @@
 """Fixtures for tests over real sockets: the endpoint, clients of its users, a bucket of one's own.
 
 The endpoint is a server started for these tests, or the one that the environment names
-(`tests.clients.target`). What only our own server has, the root user's admin API, is then skipped
+(`tests.support.target`). What only our own server has, the root user's admin API, is then skipped
 unless `RUCKET_TEST_ROOT_ACCESS_KEY` and `RUCKET_TEST_ROOT_SECRET_KEY` are set.
 """
 
@@ -11,40 +11,21 @@ import os
 import secrets
 from typing import TYPE_CHECKING
 
-import boto3
 import pytest
 from botocore import UNSIGNED
 from botocore.config import Config
 
-from tests.clients.target import Target, open_target
-from tests.functional.raw_http import RawClient
-from tests.server_process import ROOT, Credentials
+from tests.support.clients import SINGLE_ATTEMPT, remove_bucket, s3_client
+from tests.support.raw_http import RawClient
+from tests.support.server import ROOT, Credentials
+from tests.support.target import Target, open_target
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping
 
     from mypy_boto3_s3 import S3Client
 
-    from tests.toml_text import Toml
-
-_CONFIG = Config(
-    s3={"addressing_style": "path"},
-    retries={"total_max_attempts": 1},
-    max_pool_connections=16,
-    signature_version="s3v4",  # which presigned URLs don't have by default
-)
-
-
-def s3_client(target: Target, credentials: Credentials, config: Config = _CONFIG) -> S3Client:
-    """A boto3 client of a user."""
-    return boto3.client(
-        "s3",
-        endpoint_url=target.endpoint,
-        region_name=target.region,
-        aws_access_key_id=credentials.access_key,
-        aws_secret_access_key=credentials.secret_key,
-        config=config,
-    )
+    from tests.support.toml_text import Toml
 
 
 _ENCRYPTED_AS_WELL = frozenset({"test_copy", "test_multipart", "test_objects", "test_ranges"})
@@ -99,7 +80,7 @@ def stranger_s3(target: Target) -> S3Client:
 @pytest.fixture(scope="package")
 def anonymous_s3(target: Target) -> S3Client:
     """Nobody's client."""
-    return s3_client(target, target.owner, _CONFIG.merge(Config(signature_version=UNSIGNED)))
+    return s3_client(target, target.owner, SINGLE_ATTEMPT.merge(Config(signature_version=UNSIGNED)))
 
 
 @pytest.fixture
@@ -122,19 +103,3 @@ def bucket(s3: S3Client, new_bucket_name: str) -> str:
     """An empty bucket of the owner's."""
     s3.create_bucket(Bucket=new_bucket_name)
     return new_bucket_name
-
-
-def remove_bucket(s3: S3Client, bucket: str) -> None:
-    """Removes a bucket and all versions in it; one that isn't there is fine."""
-    try:
-        for page in s3.get_paginator("list_object_versions").paginate(Bucket=bucket):
-            for listed in page.get("Versions", []) + page.get("DeleteMarkers", []):
-                s3.delete_object(
-                    Bucket=bucket,
-                    Key=listed["Key"],
-                    VersionId=listed["VersionId"],
-                    BypassGovernanceRetention=True,
-                )
-        s3.delete_bucket(Bucket=bucket)
-    except s3.exceptions.NoSuchBucket:
-        return

@@ -1,6 +1,5 @@
 """Access logs of buckets, delivered by a server of their own that doesn't take its time."""
 
-import json
 import re
 import time
 from collections import Counter
@@ -10,16 +9,11 @@ import httpx
 import pytest
 from botocore.exceptions import ClientError
 
-from tests.clients.target import Target
-from tests.functional.conftest import s3_client
-from tests.server_process import ALICE, BOB, RucketProcess
+from tests.functional.access_logs import allow, enable, keys, lines
+from tests.support.clients import s3_client
+from tests.support.server import ALICE, BOB, RucketProcess
+from tests.support.target import Target
 
-FIELDS = re.compile(r'\[[^\]]*\]|"[^"]*"|[^ ]+')
-NAMES = """
-    owner bucket time remote requester request_id operation key request status error_code sent size
-    total turnaround referer agent version host_id signature cipher authentication host tls arn acl
-    region
-""".split()
 STORAGE = {"access_logs": {"interval_s": 0.3}}
 
 
@@ -37,43 +31,6 @@ def s3(server):
 @pytest.fixture(scope="module")
 def stranger_s3(server):
     return s3_client(Target(server.endpoint, "us-east-1", ALICE, BOB), BOB)
-
-
-def allow(s3, bucket, source="*", prefix=""):
-    """Lets S3 deliver logs to a bucket, as its documentation has it."""
-    statement = {
-        "Effect": "Allow",
-        "Principal": {"Service": "logging.s3.amazonaws.com"},
-        "Action": "s3:PutObject",
-        "Resource": f"arn:aws:s3:::{bucket}/{prefix}*",
-        "Condition": {"ArnLike": {"aws:SourceArn": f"arn:aws:s3:::{source}"}},
-    }
-    s3.put_bucket_policy(
-        Bucket=bucket, Policy=json.dumps({"Version": "2012-10-17", "Statement": [statement]})
-    )
-
-
-def enable(s3, bucket, target, prefix="", **more):
-    enabled = {"TargetBucket": target, "TargetPrefix": prefix, **more}
-    s3.put_bucket_logging(Bucket=bucket, BucketLoggingStatus={"LoggingEnabled": enabled})
-
-
-def keys(s3, bucket, prefix=""):
-    listed = s3.list_objects_v2(Bucket=bucket, Prefix=prefix).get("Contents", [])
-    return [entry["Key"] for entry in listed]
-
-
-def lines(s3, bucket, prefix=""):
-    """All that was delivered so far, by names of fields."""
-    found = []
-    for key in keys(s3, bucket, prefix):
-        text = s3.get_object(Bucket=bucket, Key=key)["Body"].read().decode()
-        assert text.endswith("\n")
-        for line in text.splitlines():
-            fields = FIELDS.findall(line)
-            assert len(fields) == len(NAMES), line
-            found.append(dict(zip(NAMES, fields, strict=True)))
-    return found
 
 
 def wait_for_lines(s3, bucket, *operations, prefix=""):

@@ -4,10 +4,10 @@ import json
 from contextlib import closing
 from http.client import HTTPConnection
 
-from tests.forked_rucket import run_rucket
-from tests.functional.raw_http import RawClient
-from tests.functional.test_cluster import client_of
-from tests.server_process import ROOT, RucketProcess
+from tests.support.clients import client_of
+from tests.support.forked_rucket import run_rucket
+from tests.support.raw_http import RawClient
+from tests.support.server import ROOT, RucketProcess
 
 
 def _refusal(server, source, path):

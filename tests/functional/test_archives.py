@@ -5,9 +5,9 @@ import time
 import pytest
 from botocore.exceptions import ClientError
 
-from tests.clients.target import Target
-from tests.functional.conftest import s3_client
-from tests.server_process import ALICE, BOB, RucketProcess
+from tests.support.clients import s3_client
+from tests.support.server import ALICE, BOB, RucketProcess
+from tests.support.target import Target
 
 LARGE = b"x" * 2_000_000
 DAYS = {"Days": 2, "GlacierJobParameters": {"Tier": "Standard"}}

@@ -11,8 +11,10 @@ from contextlib import ExitStack
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
 from rucket.state.delivery.audit_outbox import AUDIT_VERSION
-from tests.functional.test_cluster import NAMES, WAIT_S_MAX, Cluster, await_that, client_of
-from tests.server_process import RucketProcess
+from tests.support.clients import client_of
+from tests.support.cluster import NAMES, Cluster
+from tests.support.polling import WAIT_S_MAX, wait_until
+from tests.support.server import RucketProcess
 
 SECRET = "signing-secret"
 
@@ -57,12 +59,12 @@ def test_no_change_is_lost_when_the_leader_is_killed_during_a_webhook_outage(tmp
             server.config["audit"] = {"file": str(file), "url": url, "secret": SECRET}
         cluster.start(stack)
         leader = cluster.leader(NAMES[0])
-        await_that(lambda: cluster.view(leader)["cluster_version"] >= AUDIT_VERSION, "it upgrades")
+        wait_until(lambda: cluster.view(leader)["cluster_version"] >= AUDIT_VERSION, "it upgrades")
         other = next(name for name in NAMES if name != leader)
 
         cluster.client(leader).create_bucket(Bucket="before")
         cluster.servers[leader].kill()
-        await_that(lambda: cluster.leader(other) != leader, "another node leads")
+        wait_until(lambda: cluster.leader(other) != leader, "another node leads")
         cluster.client(other, attempts=10).create_bucket(Bucket="after")
         receiver.is_down = False
 
@@ -71,8 +73,8 @@ def test_no_change_is_lost_when_the_leader_is_killed_during_a_webhook_outage(tmp
             return [line for data in found for line in data.splitlines(keepends=True)]
 
         for lines in (in_files, lambda: receiver.lines):
-            await_that(lambda: {"before", "after"} <= _buckets(lines(), "change"), "changes arrive")  # noqa: B023
-            await_that(lambda: "after" in _buckets(lines(), "request"), "requests arrive")  # noqa: B023
+            wait_until(lambda: {"before", "after"} <= _buckets(lines(), "change"), "changes arrive")  # noqa: B023
+            wait_until(lambda: "after" in _buckets(lines(), "request"), "requests arrive")  # noqa: B023
 
 
 def test_an_unresponsive_webhook_does_not_prevent_a_clean_shutdown(tmp_path):

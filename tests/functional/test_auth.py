@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import hashlib
-import hmac
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any
 from urllib.parse import urlsplit
@@ -15,14 +13,15 @@ from botocore.config import Config
 from botocore.credentials import Credentials as BotocoreCredentials
 from botocore.exceptions import ClientError
 
-from tests.functional.conftest import s3_client
-from tests.server_process import Credentials
+from tests.functional.chunk_signer import ChunkSigner
+from tests.support.clients import s3_client
+from tests.support.server import Credentials
 
 if TYPE_CHECKING:
     from mypy_boto3_s3 import S3Client
 
-    from tests.clients.target import Target
-    from tests.functional.raw_http import RawClient
+    from tests.support.raw_http import RawClient
+    from tests.support.target import Target
 
 CHUNK = b"c" * 65536
 
@@ -164,39 +163,6 @@ def target_of(url: str) -> str:
     """Path and query of a URL."""
     parts = urlsplit(url)
     return f"{parts.path}?{parts.query}"
-
-
-class ChunkSigner:
-    """Signs the chunks of a body as SDKs do over plain HTTP.
-
-    Source: S3 API Reference, "Transferring Payload in Multiple Chunks".
-    """
-
-    def __init__(self, headers: dict[str, str], credentials: Credentials) -> None:
-        authorization = headers["Authorization"]
-        self._timestamp = headers["X-Amz-Date"]
-        self._previous = authorization.rpartition("Signature=")[2]
-        scope = authorization.partition("Credential=")[2].partition(",")[0]
-        self._scope = scope.partition("/")[2]
-        key = f"AWS4{credentials.secret_key}".encode()
-        for step in self._scope.split("/"):
-            key = hmac.digest(key, step.encode(), "sha256")
-        self._key = key
-
-    def chunk(self, data: bytes) -> bytes:
-        """One framed chunk; an empty one is the last."""
-        text = "\n".join(
-            [
-                "AWS4-HMAC-SHA256-PAYLOAD",
-                self._timestamp,
-                self._scope,
-                self._previous,
-                hashlib.sha256(b"").hexdigest(),
-                hashlib.sha256(data).hexdigest(),
-            ]
-        )
-        self._previous = hmac.digest(self._key, text.encode(), "sha256").hex()
-        return f"{len(data):x};chunk-signature={self._previous}\r\n".encode() + data + b"\r\n"
 
 
 @pytest.mark.parametrize("tampers", [False, True], ids=["as-signed", "tampered"])

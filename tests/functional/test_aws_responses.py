@@ -15,8 +15,8 @@ if TYPE_CHECKING:
 
     from mypy_boto3_s3 import S3Client
 
-    from tests.clients.target import Target
-    from tests.functional.raw_http import RawClient
+    from tests.support.raw_http import RawClient
+    from tests.support.target import Target
 
 
 def refusal(ask: Callable[..., Any], **arguments: Any) -> tuple[int, str]:

@@ -13,10 +13,10 @@ from typing import TYPE_CHECKING
 import boto3
 from botocore.config import Config
 
-from tests.forked_rucket import run_rucket
-from tests.functional.test_cluster import await_that
-from tests.server_process import ALICE, RucketProcess, rucket_command
-from tests.toml_text import Toml, to_toml
+from tests.support.forked_rucket import run_rucket
+from tests.support.polling import wait_until
+from tests.support.server import ALICE, RucketProcess, rucket_command
+from tests.support.toml_text import Toml, to_toml
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -91,7 +91,7 @@ def test_a_backup_of_a_running_server_is_whole(tmp_path: Path) -> None:
             assert run_rucket("verify", "-d", str(target)).returncode == 0
             second = run_rucket("backup", "-d", data_dir, str(target))
             assert second.returncode == 0, second.stderr
-            await_that(lambda: writer.count > 10, "writes go on")
+            wait_until(lambda: writer.count > 10, "writes go on")
         finally:
             writer.is_ended.set()
             writer.join()

@@ -15,10 +15,10 @@ from botocore import auth
 from botocore.config import Config
 from botocore.exceptions import ClientError
 
-from tests.certificates import write_certificate
-from tests.functional.conftest import s3_client
-from tests.functional.test_cluster import await_that
-from tests.server_process import ROOT, RucketProcess, free_ports
+from tests.support.certificates import write_certificate
+from tests.support.clients import s3_client
+from tests.support.polling import wait_until
+from tests.support.server import ROOT, RucketProcess, free_ports
 
 PAGE = Path(__file__).parents[2] / "docs" / "operations" / "proxies.md"
 PROXY = "127.0.8.1"
@@ -78,7 +78,7 @@ def _through(program, directory, server):
     arguments = {"nginx": _nginx, "haproxy": _haproxy}[program](directory, port, server)
     with subprocess.Popen([f"/usr/sbin/{program}", *arguments]) as process:
         try:
-            await_that(lambda: process.poll() is not None or _listens(port), "the proxy listens")
+            wait_until(lambda: process.poll() is not None or _listens(port), "the proxy listens")
             yield boto3.client(
                 "s3",
                 endpoint_url=f"https://127.0.0.1:{port}",

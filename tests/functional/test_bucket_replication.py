@@ -7,23 +7,19 @@ from datetime import UTC, datetime
 import pytest
 from botocore.exceptions import BotoCoreError, ClientError
 
-from tests.clients.target import Target
-from tests.forked_rucket import run_rucket
-from tests.functional.conftest import s3_client
-from tests.server_process import ALICE, ROOT, RucketProcess
+from tests.functional.replication_rules import (
+    create_versioned,
+    replicate,
+    replication_rule,
+    target_settings,
+)
+from tests.support.clients import s3_client
+from tests.support.forked_rucket import run_rucket
+from tests.support.server import ALICE, ROOT, RucketProcess
+from tests.support.target import Target
 
 ATTEMPTS_MAX = 600
 PART = b"0123456789abcdef" * (5 * 2**16)
-
-
-def _target(name, server, **settings):
-    return {
-        "name": name,
-        "url": server.endpoint,
-        "access_key": ROOT.access_key,
-        "secret_key": ROOT.secret_key,
-        **settings,
-    }
 
 
 @pytest.fixture(scope="module")
@@ -33,8 +29,8 @@ def servers(tmp_path_factory):
     keys = {"enabled": True, "master_key": "5e" * 32, "customer_keys_without_tls": True}
     encryption = {"storage": {"encryption": keys}}
     left, right = RucketProcess(directory / "left", encryption), RucketProcess(directory / "right")
-    left.config["replication"] = {"targets": [_target("right", right)], "timeout_s": 5}
-    right.config["replication"] = {"targets": [_target("left", left, users=["alice"])]}
+    left.config["replication"] = {"targets": [target_settings("right", right)], "timeout_s": 5}
+    right.config["replication"] = {"targets": [target_settings("left", left, users=["alice"])]}
     with left, right:
         yield left, right
 
@@ -61,30 +57,6 @@ def _checksums(answer):
     return {name: value for name, value in answer.items() if name.startswith("Checksum")}
 
 
-def _make(client, *names):
-    for name in names:
-        client.create_bucket(Bucket=name)
-        client.put_bucket_versioning(Bucket=name, VersioningConfiguration={"Status": "Enabled"})
-
-
-def _rule(arn, priority=1, **rule):
-    return {
-        "ID": f"rule-{priority}",
-        "Priority": priority,
-        "Filter": {},
-        "Status": "Enabled",
-        "DeleteMarkerReplication": {"Status": "Enabled"},
-        "Destination": {"Bucket": arn},
-        **rule,
-    }
-
-
-def _replicate(client, bucket, *rules):
-    configuration = {"Role": "arn:aws:iam::123456789012:role/any", "Rules": list(rules)}
-    client.put_bucket_replication(Bucket=bucket, ReplicationConfiguration=configuration)
-    return configuration
-
-
 def _status(client, bucket, key):
     return client.head_object(Bucket=bucket, Key=key).get("ReplicationStatus")
 
@@ -100,12 +72,12 @@ def _versions(client, bucket, key):
 def test_a_configuration_is_returned_as_it_was_put(servers):
     """And is gone once it is deleted; until then versions stay."""
     client = _client(servers[0])
-    _make(client, "configured", "configured-there")
-    wanted = _replicate(
+    create_versioned(client, "configured", "configured-there")
+    wanted = replicate(
         client,
         "configured",
-        _rule("arn:aws:s3:::configured-there"),
-        _rule(
+        replication_rule("arn:aws:s3:::configured-there"),
+        replication_rule(
             "arn:aws:s3:right::any",
             2,
             Filter={"And": {"Prefix": "a/", "Tags": [{"Key": "k", "Value": "v"}]}},
@@ -129,9 +101,14 @@ def test_a_configuration_is_returned_as_it_was_put(servers):
 def test_objects_arrive_as_they_are(servers):
     """On this server and on another one: bytes, entity tags, parts, metadata, tags and markers."""
     left, right = map(_client, servers)
-    _make(left, "source", "copies")
-    _make(right, "source")
-    _replicate(left, "source", _rule("arn:aws:s3:::copies"), _rule("arn:aws:s3:right::source", 2))
+    create_versioned(left, "source", "copies")
+    create_versioned(right, "source")
+    replicate(
+        left,
+        "source",
+        replication_rule("arn:aws:s3:::copies"),
+        replication_rule("arn:aws:s3:right::source", 2),
+    )
     left.put_object(
         Bucket="source",
         Key="a key+with/ü",
@@ -192,12 +169,12 @@ def test_locks_acls_and_classes_arrive(servers):
     for client, bucket in ((left, "locked"), (left, "locked-here"), (right, "locked-there")):
         client.create_bucket(Bucket=bucket, ObjectLockEnabledForBucket=True)
     rules = [
-        _rule(arn, priority, Destination={"Bucket": arn, "StorageClass": "ONEZONE_IA"})
+        replication_rule(arn, priority, Destination={"Bucket": arn, "StorageClass": "ONEZONE_IA"})
         for priority, arn in enumerate(
             ("arn:aws:s3:::locked-here", "arn:aws:s3:right::locked-there")
         )
     ]
-    _replicate(left, "locked", *rules)
+    replicate(left, "locked", *rules)
     left.put_object(
         Bucket="locked",
         Key="key",
@@ -244,13 +221,13 @@ def test_locks_acls_and_classes_arrive(servers):
 def test_what_only_the_client_can_read_stays_on_the_server(servers):
     """There, the same key opens the replica."""
     left, right = map(_client, servers)
-    _make(left, "sealed", "sealed-here")
-    _make(right, "sealed-there")
-    _replicate(
+    create_versioned(left, "sealed", "sealed-here")
+    create_versioned(right, "sealed-there")
+    replicate(
         left,
         "sealed",
-        _rule("arn:aws:s3:::sealed-here"),
-        _rule("arn:aws:s3:right::sealed-there", 2, Filter={"Prefix": "far"}),
+        replication_rule("arn:aws:s3:::sealed-here"),
+        replication_rule("arn:aws:s3:right::sealed-there", 2, Filter={"Prefix": "far"}),
     )
     key = {"SSECustomerAlgorithm": "AES256", "SSECustomerKey": "k" * 32}
     for name in ("near", "far"):
@@ -271,10 +248,13 @@ def test_what_only_the_client_can_read_stays_on_the_server(servers):
 def test_a_target_that_hangs_is_asked_again(servers):
     """Others don't wait for it, and it has each version once, though it may hear of it twice."""
     left, right = map(_client, servers)
-    _make(left, "patient", "patient-here")
-    _make(right, "hanging")
-    _replicate(
-        left, "patient", _rule("arn:aws:s3:::patient-here"), _rule("arn:aws:s3:right::hanging", 2)
+    create_versioned(left, "patient", "patient-here")
+    create_versioned(right, "hanging")
+    replicate(
+        left,
+        "patient",
+        replication_rule("arn:aws:s3:::patient-here"),
+        replication_rule("arn:aws:s3:right::hanging", 2),
     )
     processes = servers[1].processes()
     for process in processes:
@@ -298,10 +278,10 @@ def test_a_target_that_hangs_is_asked_again(servers):
 def test_two_servers_replicate_to_each_other(servers):
     """Each has all objects once, and goes on having them once."""
     left, right = map(_client, servers)
-    _make(left, "both")
-    _make(right, "both")
-    _replicate(left, "both", _rule("arn:aws:s3:right::both"))
-    _replicate(right, "both", _rule("arn:aws:s3:left::both"))
+    create_versioned(left, "both")
+    create_versioned(right, "both")
+    replicate(left, "both", replication_rule("arn:aws:s3:right::both"))
+    replicate(right, "both", replication_rule("arn:aws:s3:left::both"))
     left.put_object(Bucket="both", Key="from-left", Body=b"left")
     right.put_object(Bucket="both", Key="from-right", Body=b"right")
     _wait(lambda: _status(left, "both", "from-right"), "REPLICA")
@@ -323,10 +303,13 @@ def test_servers_that_are_killed_go_on_where_they_were(servers):
     """Nothing is missing or there twice afterwards, and another target didn't wait."""
     left_server, right_server = servers
     left, right = _client(left_server), _client(right_server)
-    _make(left, "killed", "killed-here")
-    _make(right, "killed")
-    _replicate(
-        left, "killed", _rule("arn:aws:s3:::killed-here"), _rule("arn:aws:s3:right::killed", 2)
+    create_versioned(left, "killed", "killed-here")
+    create_versioned(right, "killed")
+    replicate(
+        left,
+        "killed",
+        replication_rule("arn:aws:s3:::killed-here"),
+        replication_rule("arn:aws:s3:right::killed", 2),
     )
     names = [f"{number:03}" for number in range(150)]
     for name in names[:50]:
@@ -360,13 +343,13 @@ def _admin(server, *arguments):
 def test_what_a_target_refuses_is_offered_again_when_asked(servers):
     """Others go on meanwhile."""
     left, right = map(_client, servers)
-    _make(left, "refused")
-    _make(right, "taken")
-    _replicate(
+    create_versioned(left, "refused")
+    create_versioned(right, "taken")
+    replicate(
         left,
         "refused",
-        _rule("arn:aws:s3:right::taken", 1),
-        _rule("arn:aws:s3:right::missing", 2, Filter={"Prefix": "m"}),
+        replication_rule("arn:aws:s3:right::taken", 1),
+        replication_rule("arn:aws:s3:right::missing", 2, Filter={"Prefix": "m"}),
     )
     left.put_object(Bucket="refused", Key="missing", Body=b"data")
     left.put_object(Bucket="refused", Key="other", Body=b"data")
@@ -377,7 +360,7 @@ def test_what_a_target_refuses_is_offered_again_when_asked(servers):
     _wait(lambda: failed in servers[0].metrics(), wanted=True)
     assert "NoSuchBucket" in _admin(servers[0], "status", "refused")
 
-    _make(right, "missing")
+    create_versioned(right, "missing")
     assert _admin(servers[0], "retry", "refused") == "retry requested for: right\n"
 
     _wait(lambda: _status(left, "refused", "missing"), "COMPLETED")
@@ -389,13 +372,13 @@ def test_a_target_is_for_those_whom_the_settings_name(servers):
     """Or everybody could write there in the name of who configured it."""
     for server, target, may in ((servers[0], "right", False), (servers[1], "left", True)):
         alice = _client(server, ALICE)
-        _make(alice, "alices")
-        rule = _rule(f"arn:aws:s3:{target}::any")
+        create_versioned(alice, "alices")
+        rule = replication_rule(f"arn:aws:s3:{target}::any")
         if may:
-            _replicate(alice, "alices", rule)
+            replicate(alice, "alices", rule)
             continue
         with pytest.raises(ClientError, match="AccessDenied"):
-            _replicate(alice, "alices", rule)
+            replicate(alice, "alices", rule)
 
 
 def test_a_replica_needs_the_permission_to_be_one(servers):
@@ -462,15 +445,15 @@ def test_rules_are_judged_as_s3_does(servers, rules, code):
     """What can't be done is refused, never ignored."""
     client = _client(servers[0])
     with suppress(ClientError):
-        _make(client, "judged", "judged-there")
+        create_versioned(client, "judged", "judged-there")
         client.create_bucket(Bucket="judged-plain")
-    wanted = [{**_rule("arn:aws:s3:::judged-there"), **rule} for rule in rules]
+    wanted = [{**replication_rule("arn:aws:s3:::judged-there"), **rule} for rule in rules]
     sent = [{name: value for name, value in rule.items() if value is not None} for rule in wanted]
     if code is None:
-        _replicate(client, "judged", *sent)
+        replicate(client, "judged", *sent)
         return
     with pytest.raises(ClientError) as refused:
-        _replicate(client, "judged", *sent)
+        replicate(client, "judged", *sent)
     assert refused.value.response["Error"]["Code"] == code
 
 
@@ -480,4 +463,4 @@ def test_a_bucket_without_versions_isn_t_replicated(servers):
     client.create_bucket(Bucket="plain")
 
     with pytest.raises(ClientError, match="Versioning must be 'Enabled'"):
-        _replicate(client, "plain", _rule("arn:aws:s3:right::any"))
+        replicate(client, "plain", replication_rule("arn:aws:s3:right::any"))

@@ -13,7 +13,7 @@ from rucket_platform.errors import ResourceRefused
 from rucket_platform.provider.bucket import BucketKind
 from rucket_platform.provider.resource_kind import Effect
 from rucket_platform.settings_file.bucket_settings import read_bucket_settings
-from tests.unit_platform.test_bucket_settings import (
+from tests.unit.platform.settings_file.bucket_documents import (
     REFUSED_BY_S3,
     cors,
     encryption,
@@ -26,7 +26,7 @@ from tests.unit_platform.test_bucket_settings import (
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-    from tests.clients.target import Target
+    from tests.support.target import Target
 
 KEYS = {"master_key": "5e" * 32, "kms_keys": [f"first:{'6f' * 32}"]}
 pytestmark = pytest.mark.parametrize(

@@ -7,10 +7,10 @@ from typing import TYPE_CHECKING, Any
 import pytest
 from botocore.exceptions import ClientError
 
-from tests.clients.target import Target
-from tests.functional.conftest import s3_client
-from tests.functional.raw_http import RawClient
-from tests.server_process import ALICE, BOB, RucketProcess
+from tests.support.clients import s3_client
+from tests.support.raw_http import RawClient
+from tests.support.server import ALICE, BOB, RucketProcess
+from tests.support.target import Target
 
 if TYPE_CHECKING:
     from pathlib import Path

@@ -8,8 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.functional.test_cluster import QUICK_REBALANCING, Cluster
-from tests.server_process import ROOT
+from tests.support.cluster import QUICK_REBALANCING, Cluster
+from tests.support.server import ROOT
 
 SCRIPTS = Path(__file__).parents[2] / "infra" / "charts" / "rucket" / "files"
 PODS = tuple(f"store-{number}" for number in range(4))

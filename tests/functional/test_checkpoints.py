@@ -8,8 +8,8 @@ from typing import TYPE_CHECKING
 import boto3
 from botocore.config import Config
 
-from tests.forked_rucket import run_rucket
-from tests.server_process import ALICE, RucketProcess
+from tests.support.forked_rucket import run_rucket
+from tests.support.server import ALICE, QUICK_CHECKPOINTS, RucketProcess
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -19,7 +19,6 @@ if TYPE_CHECKING:
 
 WAIT_S = 60.0
 STORAGE = {"wal": {"segment_size_bytes": 1 << 20, "checkpoint_log_bytes": 1 << 20}}
-QUICK_CHECKPOINTS = {"rucket.jobs.checkpoints.CheckpointJob.job.interval_s": 0.5}
 
 
 def _wait_for(condition: Callable[[], object]) -> None:

@@ -14,7 +14,7 @@ from botocore.exceptions import ClientError
 from tests.functional.bodies import KIB, MIB, content
 
 if TYPE_CHECKING:
-    from tests.functional.raw_http import RawAnswer, RawClient
+    from tests.support.raw_http import RawAnswer, RawClient
 
 HASHES = ["SHA1", "SHA256", "SHA512", "MD5", "XXHASH64", "XXHASH3", "XXHASH128"]
 COMBINED = ["CRC32", "CRC32C", "CRC64NVME"]

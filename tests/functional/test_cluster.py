@@ -6,158 +6,28 @@ import json
 import os
 import shutil
 import time
-from contextlib import ExitStack, closing
-from http.client import HTTPConnection
+from contextlib import ExitStack
 from typing import TYPE_CHECKING, Any
 
-import boto3
 import pytest
-from botocore.config import Config
 from botocore.exceptions import ClientError
 
-from tests.forked_rucket import run_rucket
-from tests.functional.test_access_logs import allow, enable, lines
-from tests.server_process import ROOT, RucketProcess, free_port_pair
+from tests.functional.access_logs import allow, enable, lines
+from tests.support.clients import client_of
+from tests.support.cluster import (
+    NAMES,
+    QUICK_REBALANCING,
+    Cluster,
+    await_health,
+    blob_files_of,
+)
+from tests.support.forked_rucket import run_rucket
+from tests.support.polling import WAIT_S_MAX, wait_until
+from tests.support.server import RucketProcess, free_port_pair
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator, Mapping, Sequence
+    from collections.abc import Iterator
     from pathlib import Path
-    from subprocess import CompletedProcess
-
-NAMES = ("one", "two", "three")
-WAIT_S_MAX = 60.0
-QUICK_REBALANCING = {
-    "rucket.cluster.blobs.missing_replicas.RECOUNT_S": 1.0,
-    "rucket.cluster.blobs.surplus_removal.SETTLED_S": 6.0,
-    "rucket.cluster.blobs.surplus_replicas.RETRY_S": 2.0,
-    "rucket.jobs.reencoding.RETRY_S": 2.0,
-}
-"""Timers for clusters whose nodes change: with its own, a node takes 30 s or more to leave."""
-
-_QUERIES = frozenset({"status", "list-nodes", "locate"})
-
-
-def await_that(
-    condition: Callable[[], object],
-    what: str,
-    wait_timeout_s: float = WAIT_S_MAX,
-    pause_s_max: float = 0.3,
-) -> None:
-    """Returns once the condition holds. Pauses grow with the wait: most conditions run a command,
-    which takes CPU time from the servers that are waited for.
-    """
-    started_s = time.perf_counter()
-    while not condition():
-        waited_s = time.perf_counter() - started_s
-        assert waited_s < wait_timeout_s, f"not within {wait_timeout_s} s: {what}"
-        time.sleep(min(pause_s_max, 0.05 + waited_s / 10))
-
-
-def client_of(server: RucketProcess, attempts: int = 5) -> Any:
-    """An S3 client of a server."""
-    return boto3.client(
-        "s3",
-        endpoint_url=server.endpoint,
-        aws_access_key_id=ROOT.access_key,
-        aws_secret_access_key=ROOT.secret_key,
-        region_name="us-east-1",
-        config=Config(retries={"total_max_attempts": attempts, "mode": "standard"}),
-    )
-
-
-class Cluster:
-    """The servers, and clients of them. `first` has data already."""
-
-    def __init__(
-        self,
-        directory: Path,
-        first: RucketProcess | None = None,
-        names: Sequence[str] = NAMES,
-        timers: Mapping[str, float] | None = None,
-    ) -> None:
-        self.directory = directory
-        self._timers = timers or {}
-        self.settings = {
-            "peers": [f"{name}=127.0.0.1:{free_port_pair()}" for name in names],
-            "secret": os.urandom(16).hex(),
-            "local_reads": True,
-        }
-        self.servers = {name: self.server(name) for name in names}
-        if first is not None:
-            key = (first.data_dir / "keys" / "sealing.key").read_bytes().hex()
-            for server in self.servers.values():
-                server.config["auth"] = {**server.config["auth"], "sealing_key": key}
-            shutil.move(first.data_dir, self.servers[NAMES[1]].data_dir)
-
-    def server(self, name: str, *new_peers: str) -> RucketProcess:
-        """One of the servers, which isn't started yet."""
-        cluster = {**self.settings, "node_id": name}
-        cluster["peers"] = [*self.settings["peers"], *new_peers]
-        storage = {"access_logs": {"interval_s": 0.3}}
-        config = {"cluster": cluster, "server": {"workers": 1}, "storage": storage}
-        server = RucketProcess(self.directory / name, config)
-        server.timers.update(self._timers)
-        return server
-
-    def start(self, stack: ExitStack) -> None:
-        """Starts all servers, until `stack` is closed."""
-        for server in self.servers.values():
-            server.spawn()
-            stack.callback(server.kill)
-        for server in self.servers.values():
-            server.wait_ready()
-
-    def client(self, name: str, attempts: int = 5) -> Any:
-        """An S3 client of one server."""
-        return client_of(self.servers[name], attempts)
-
-    def view(self, name: str) -> dict[str, Any]:
-        """What `rucket cluster status` says there."""
-        return self.request(name, "status")
-
-    def leader(self, asked: str) -> str:
-        """The leader's name, once a node knows one."""
-        deadline = time.perf_counter() + WAIT_S_MAX
-        while not (leader := self.view(asked)["leader"]):
-            assert time.perf_counter() < deadline, f"{asked} knows no leader"
-            time.sleep(0.05)
-        return str(leader)
-
-    def await_stored(self, asked: str, bucket: str, key: str) -> None:
-        """Returns once all nodes of an object have their replicas or fragments: a write is answered
-        as soon as a write quorum has.
-        """
-
-        def is_stored() -> bool:
-            blobs = self.request(asked, "locate", bucket, key)["blobs"]
-            states = {holder["state"] for blob in blobs for holder in blob["holders"]}
-            return states <= {"present", "surplus"}
-
-        await_that(is_stored, f"all nodes of {key} have it")
-
-    def remove(self, asked: str, name: str) -> None:
-        """Has a node leave, once a new cluster knows that all others are there."""
-        await_that(lambda: self._run(asked, "remove-node", name).returncode == 0, "it may leave")
-
-    def request(self, name: str, *words: str) -> dict[str, Any]:
-        """What a command of `rucket cluster` answers there. A query is repeated where it is
-        refused, as it may be during an election.
-        """
-        deadline = time.perf_counter() + (WAIT_S_MAX if words[0] in _QUERIES else 0)
-        while (ran := self._run(name, *words)).returncode and time.perf_counter() < deadline:
-            time.sleep(0.1)
-        assert ran.returncode == 0, ran.stderr
-        answer: dict[str, Any] = json.loads(ran.stdout)
-        return answer
-
-    def _run(self, name: str, *words: str) -> CompletedProcess[str]:
-        return run_rucket(
-            *("cluster", *words, "-f", "json", "-e", self.servers[name].endpoint),
-            environment={
-                "RUCKET_ACCESS_KEY": ROOT.access_key,
-                "RUCKET_SECRET_KEY": ROOT.secret_key,
-            },
-        )
 
 
 @pytest.fixture(scope="module")
@@ -193,7 +63,7 @@ def test_small_replicas_are_packed_into_mirrors(cluster: Cluster) -> None:
         inspected = run_rucket("inspect", "blob", blob["blob_id"], "-d", data_dir, "-f", "json")
         return inspected.returncode == 0 and ".mirror" in json.loads(inspected.stdout)["path"]
 
-    await_that(is_packed, "a replica is in a mirror")
+    wait_until(is_packed, "a replica is in a mirror")
 
     assert cluster.client("two").get_object(Bucket="shared", Key="packed")["Body"].read() == body
 
@@ -211,7 +81,7 @@ def test_each_node_delivers_the_access_log_of_its_own_requests(cluster: Cluster)
     def are_delivered() -> bool:
         return {f"by-{name}" for name in NAMES} <= {line["key"] for line in lines(s3, "logs")}
 
-    await_that(are_delivered, "all three logs are there")
+    wait_until(are_delivered, "all three logs are there")
 
 
 def _metrics(cluster: Cluster, name: str) -> dict[str, float]:
@@ -235,20 +105,20 @@ def test_metrics_say_who_leads_and_which_voters_can_be_reached(cluster: Cluster)
         return len(clocks) == 3 and max(map(abs, clocks)) < 0.5
 
     # Each node renews its metrics at its own moments.
-    await_that(lambda: of_all("voters_in_reach") == [3, 3, 3], "all voters are in reach")
-    await_that(lambda: of_all("voters") == [3, 3, 3], "all nodes are voters")
-    await_that(lambda: of_all("has_leader") == [1, 1, 1], "all nodes have a leader")
-    await_that(
+    wait_until(lambda: of_all("voters_in_reach") == [3, 3, 3], "all voters are in reach")
+    wait_until(lambda: of_all("voters") == [3, 3, 3], "all nodes are voters")
+    wait_until(lambda: of_all("has_leader") == [1, 1, 1], "all nodes have a leader")
+    wait_until(
         lambda: of_all("is_leader") == [name == cluster.leader("one") for name in NAMES],
         "the leader alone says that it leads",
     )
-    await_that(are_clocks_close, "three clocks are compared, and close")
+    wait_until(are_clocks_close, "three clocks are compared, and close")
 
     leader = cluster.leader("one")
     lost = next(name for name in NAMES if name != leader)
     cluster.servers[lost].kill()
     for name in set(NAMES) - {lost}:
-        await_that(
+        wait_until(
             lambda name=name: _metrics(cluster, name)["rucket_cluster_voters_in_reach"] == 2,
             f"{name} misses {lost}",
         )
@@ -286,32 +156,15 @@ def test_a_server_that_lost_its_disk_is_filled_again(cluster: Cluster) -> None:
     lost.start()
 
     assert cluster.client("three").get_object(Bucket="shared", Key="kept")["Body"].read() == body
-    await_that(lambda: _files_of(lost, 300_000), "it has a copy of its own")
-    await_that(
+    wait_until(lambda: blob_files_of(lost, 300_000), "it has a copy of its own")
+    wait_until(
         lambda: {each["role"] for each in cluster.view("one")["members"]} == {"leader", "follower"},
         "it is a voter again",
     )
 
 
-def _files_of(server: RucketProcess, size_bytes_min: int) -> list[Path]:
-    blobs = server.data_dir / "blobs"
-    files = (path for path in blobs.rglob("*") if path.is_file())
-    return [path for path in files if path.stat().st_size >= size_bytes_min]
-
-
 def _ask_for_what_is_here(params: dict[str, Any], **_: object) -> None:
     params["headers"]["x-rucket-consistency"] = "local"
-
-
-def await_health(cluster: Cluster, route: str, status: int, name: str = "one") -> None:
-    """Returns once a health route of a node responds with the status."""
-
-    def has_status() -> bool:
-        with closing(HTTPConnection(*cluster.servers[name].address, timeout=90)) as connection:
-            connection.request("GET", f"/minio/health/{route}")
-            return connection.getresponse().status == status
-
-    await_that(has_status, f"/minio/health/{route} returns {status}")
 
 
 def test_without_a_majority_nothing_is_promised(cluster: Cluster) -> None:
@@ -335,7 +188,7 @@ def test_without_a_majority_nothing_is_promised(cluster: Cluster) -> None:
                 return str(error.response["Error"]["Code"])
             return ""
 
-        await_that(lambda: refusal() == "ServiceUnavailable", "a write is refused")
+        wait_until(lambda: refusal() == "ServiceUnavailable", "a write is refused")
         started_s = time.perf_counter()
         assert refusal() == "ServiceUnavailable"
         assert time.perf_counter() - started_s < 2
@@ -423,17 +276,17 @@ def test_a_cluster_grows_and_shrinks(tmp_path: Path) -> None:
             stack.callback(cluster.servers[name].kill)
             cluster.servers[name].wait_ready()
             check(name)
-        await_that(
+        wait_until(
             lambda: {each["role"] for each in nodes().values()} == {"leader", "follower"}, "5"
         )
         put_some("five")
         check("four")
 
         cluster.remove("five", "one")
-        await_that(lambda: "one" not in nodes(), "it has left", 2 * WAIT_S_MAX)
+        wait_until(lambda: "one" not in nodes(), "it has left", 2 * WAIT_S_MAX)
         cluster.servers["one"].kill()
         check("five")
-        await_that(lambda: _is_settled(cluster, "two"), "all is where it should be")
+        wait_until(lambda: _is_settled(cluster, "two"), "all is where it should be")
         cluster.servers["two"].kill()
         check("three")
 
@@ -455,9 +308,9 @@ def test_after_a_node_has_left_any_two_others_may_be_lost(tmp_path: Path) -> Non
         before = client.head_object(Bucket="kept", Key="whole")
 
         cluster.remove("one", "five")
-        await_that(lambda: len(_nodes(cluster)) == 4, "it has left", 2 * WAIT_S_MAX)
+        wait_until(lambda: len(_nodes(cluster)) == 4, "it has left", 2 * WAIT_S_MAX)
         cluster.servers["five"].kill()
-        await_that(lambda: _is_settled(cluster), "all have theirs")
+        wait_until(lambda: _is_settled(cluster), "all have theirs")
         parts = {"Parts": [{"PartNumber": 1, "ETag": etag}]}
         client.complete_multipart_upload(**upload, MultipartUpload=parts)
         after = client.head_object(Bucket="kept", Key="whole")
@@ -494,8 +347,8 @@ def test_what_is_left_of_a_large_cluster_begins_anew(tmp_path: Path) -> None:
             client.put_object(Bucket="kept", Key=key, Body=body)
         for key in bodies:
             cluster.await_stored("one", "kept", key)
-        await_that(lambda: _is_settled(cluster), "all have theirs")
-        await_that(lambda: len(_learners(cluster)) == 1, "three nodes are voters")
+        wait_until(lambda: _is_settled(cluster), "all have theirs")
+        wait_until(lambda: len(_learners(cluster)) == 1, "three nodes are voters")
         (learner,) = _learners(cluster)
         best = next(name for name in names if name != learner)
         assert cluster.client(best).list_objects_v2(Bucket="kept")["KeyCount"] == len(bodies)

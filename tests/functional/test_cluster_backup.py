@@ -14,15 +14,16 @@ import boto3
 import pytest
 from botocore.config import Config
 
-from tests.forked_rucket import ForkedRucket, run_rucket
-from tests.functional.test_cluster import Cluster, await_that
-from tests.server_process import ROOT, Credentials, RucketProcess
+from tests.support.cluster import Cluster
+from tests.support.forked_rucket import ForkedRucket, run_rucket
+from tests.support.polling import wait_until
+from tests.support.server import ROOT, Credentials, RucketProcess
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping
     from pathlib import Path
 
-    from tests.toml_text import Toml
+    from tests.support.toml_text import Toml
 
 LARGE_PART_SIZE_BYTES = 5 * 1024 * 1024
 
@@ -183,7 +184,7 @@ def test_a_cluster_is_restored_into_a_single_server(cluster: Cluster, tmp_path: 
     try:
         environment = {"RUCKET__BACKUP__MAX_BYTES_PER_S": str(512 * 1024)}
         with _killed_afterwards(one, "backup", backups, environment=environment):
-            await_that(lambda: list((tmp_path / "backups").glob("blobs/*/*")), "a blob is copied")
+            wait_until(lambda: list((tmp_path / "backups").glob("blobs/*/*")), "a blob is copied")
         assert not (tmp_path / "backups" / "backups").exists()
         # Slow enough for blobs to be garbage before their turn comes.
         slow = {"RUCKET__BACKUP__MAX_BYTES_PER_S": "3MB"}
@@ -210,7 +211,7 @@ def _newest_backup_s(server: RucketProcess) -> float:
 
 def _await_backup(server: RucketProcess) -> None:
     before = _newest_backup_s(server)
-    await_that(lambda: _newest_backup_s(server) > before, "a new backup")
+    wait_until(lambda: _newest_backup_s(server) > before, "a new backup")
 
 
 def test_backups_by_schedule_go_to_another_store(cluster: Cluster, tmp_path: Path) -> None:
@@ -241,7 +242,7 @@ def test_backups_by_schedule_go_to_another_store(cluster: Cluster, tmp_path: Pat
         larger.start(stack)
         watcher = larger.client("c")
         with _killed_afterwards(larger.servers["b"], "restore", place):
-            await_that(lambda: watcher.list_buckets()["Buckets"], "it has begun", pause_s_max=0.01)
+            wait_until(lambda: watcher.list_buckets()["Buckets"], "it has begun", pause_s_max=0.01)
         again = run_rucket("restore", place, "-c", str(larger.servers["a"].config_path))
         # On a busy machine the kill may come after the end; all has to be there either way.
         assert "isn't empty" in again.stderr if again.returncode else "backup" in again.stdout

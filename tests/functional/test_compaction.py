@@ -12,8 +12,8 @@ from typing import TYPE_CHECKING
 import boto3
 from botocore.config import Config
 
-from tests.forked_rucket import run_rucket
-from tests.server_process import ALICE, RucketProcess
+from tests.support.forked_rucket import run_rucket
+from tests.support.server import ALICE, RucketProcess
 
 if TYPE_CHECKING:
     from pathlib import Path

@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 
     from mypy_boto3_s3 import S3Client
 
-    from tests.functional.raw_http import RawClient
+    from tests.support.raw_http import RawClient
 
 
 def _status(call: Callable[[], Any]) -> tuple[int, str]:

@@ -13,12 +13,12 @@ from typing import TYPE_CHECKING, Any
 from urllib.parse import urlsplit
 
 import pytest
-from botocore.exceptions import ClientError
 
-from tests.functional.test_joined_regions import NAMES, Regions
+from tests.support.clients import code_of
+from tests.support.regions import NAMES, Regions
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator
+    from collections.abc import Iterator
 
 MIB = 1024 * 1024
 Pair = tuple[Regions, Any, Any]
@@ -42,15 +42,6 @@ def regions(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Pair]:
             pair.await_same(bucket)
         pair.geo_command(NAMES[0], "bucket", "global", "--consistency", "Global")
         yield pair, eu, us
-
-
-def code_of(call: Callable[..., Any], **arguments: Any) -> str:
-    """Return the error code of a request, or ``ok``."""
-    try:
-        call(**arguments)
-    except ClientError as error:
-        return str(error.response["Error"]["Code"])
-    return "ok"
 
 
 def test_parts_are_streamed_to_the_region_of_their_upload(regions: Pair) -> None:

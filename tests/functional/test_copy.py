@@ -11,14 +11,14 @@ from boto3.s3.transfer import TransferConfig
 from botocore.exceptions import ClientError
 
 from tests.functional.bodies import KIB, MIB, content
-from tests.functional.conftest import remove_bucket
+from tests.support.clients import remove_bucket
 
 if TYPE_CHECKING:
     from mypy_boto3_s3 import S3Client
     from mypy_boto3_s3.literals import ChecksumAlgorithmType
     from mypy_boto3_s3.type_defs import CopySourceTypeDef
 
-    from tests.functional.raw_http import RawClient
+    from tests.support.raw_http import RawClient
 
 SIZES = {"empty": 0, "inline": 5 * KIB, "blob": 3 * MIB}
 PART_SIZE_BYTES = 5 * MIB

@@ -15,14 +15,14 @@ import pytest
 from botocore.exceptions import ClientError
 
 from tests.crash.workload import connect
-from tests.forked_rucket import run_rucket
-from tests.functional.test_cluster import Cluster
-from tests.server_process import ALICE, RucketProcess
+from tests.support.cluster import Cluster
+from tests.support.forked_rucket import run_rucket
+from tests.support.server import ALICE, RucketProcess
 
 if TYPE_CHECKING:
     from mypy_boto3_s3 import S3Client
 
-    from tests.toml_text import Toml
+    from tests.support.toml_text import Toml
 
 WAIT_S = 60.0
 KEYS = [f"key-{number}" for number in range(24)]

@@ -10,8 +10,9 @@ from typing import TYPE_CHECKING, Any
 import boto3
 import httpx
 
-from tests.functional.test_cluster import Cluster, await_that
-from tests.server_process import free_ports, rucket_command
+from tests.support.cluster import Cluster
+from tests.support.polling import wait_until
+from tests.support.server import free_ports, rucket_command
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -57,7 +58,7 @@ def test_a_server_that_is_started_like_minio_has_its_buckets_once_it_is_live(
             command, cwd=tmp_path, env=os.environ | variables, stdout=log, stderr=log
         )
     try:
-        await_that(lambda: server.poll() is not None or _is_live(url), "the server is live", 120)
+        wait_until(lambda: server.poll() is not None or _is_live(url), "the server is live", 120)
         assert server.poll() is None, (tmp_path / "log").read_text()
         s3 = _client(url, user, password, "eu-west-1")
         names = [bucket["Name"] for bucket in s3.list_buckets()["Buckets"]]

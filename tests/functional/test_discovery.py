@@ -12,9 +12,9 @@ import pytest
 from botocore.config import Config
 from botocore.exceptions import BotoCoreError, ClientError
 
-from tests.dns_server import DnsServer, dns_server
-from tests.forked_rucket import run_rucket
-from tests.server_process import ROOT, RucketProcess, free_port_pair
+from tests.support.dns_server import DnsServer, dns_server
+from tests.support.forked_rucket import run_rucket
+from tests.support.server import ROOT, RucketProcess, free_port_pair
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator

@@ -7,7 +7,8 @@ from contextlib import ExitStack
 from typing import TYPE_CHECKING
 
 from rucket.state.cluster_version import NEWEST_CLUSTER_VERSION
-from tests.functional.test_cluster import QUICK_REBALANCING, WAIT_S_MAX, Cluster, await_that
+from tests.support.cluster import QUICK_REBALANCING, Cluster
+from tests.support.polling import WAIT_S_MAX, wait_until
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -45,7 +46,7 @@ def test_what_a_server_had_is_made_elsewhere_until_it_is_back(tmp_path: Path) ->
             cluster.await_stored("one", "kept", key)
 
         # A new cluster agrees on its version once all nodes have said what they know.
-        await_that(
+        wait_until(
             lambda: cluster.view("two")["cluster_version"] == NEWEST_CLUSTER_VERSION,
             "maintenance is known",
         )
@@ -53,8 +54,8 @@ def test_what_a_server_had_is_made_elsewhere_until_it_is_back(tmp_path: Path) ->
             "maintenance_until_ms"
         ]
         cluster.servers["four"].kill()
-        await_that(lambda: (missing()["four"] or 0) >= len(bodies) / 2, "it is missed")
-        await_that(
+        wait_until(lambda: (missing()["four"] or 0) >= len(bodies) / 2, "it is missed")
+        wait_until(
             lambda: sorted(states("a key/1")) == [*["present"] * 3, "unreachable"],
             "its fragment alone is out of reach",
         )
@@ -62,13 +63,13 @@ def test_what_a_server_had_is_made_elsewhere_until_it_is_back(tmp_path: Path) ->
         assert (view["out"], view["maintenance"]) == ([], {"four": until_ms})
 
         cluster.request("one", "maintenance", "four", "--end")
-        await_that(lambda: cluster.view("two")["out"] == ["four"], "it is out", 2 * WAIT_S_MAX)
+        wait_until(lambda: cluster.view("two")["out"] == ["four"], "it is out", 2 * WAIT_S_MAX)
         for key in bodies:
-            await_that(lambda key=key: states(key) == ["present"] * 3, "others have all of it")  # type: ignore[misc]
-        await_that(lambda: not any(missing().values()), "nothing is missing")
+            wait_until(lambda key=key: states(key) == ["present"] * 3, "others have all of it")  # type: ignore[misc]
+        wait_until(lambda: not any(missing().values()), "nothing is missing")
 
         cluster.servers["four"].start()
-        await_that(lambda: cluster.view("two")["out"] == [], "it counts again")
+        wait_until(lambda: cluster.view("two")["out"] == [], "it counts again")
         for key, body in bodies.items():
             got = cluster.client("four").get_object(Bucket="kept", Key=key)["Body"].read()
             assert got == body

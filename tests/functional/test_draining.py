@@ -13,15 +13,15 @@ import boto3
 import pytest
 from botocore.config import Config
 
-from tests.forked_rucket import run_rucket
-from tests.server_process import ALICE, RucketProcess
+from tests.support.forked_rucket import run_rucket
+from tests.support.server import ALICE, RucketProcess
 
 if TYPE_CHECKING:
     from pathlib import Path
 
     from mypy_boto3_s3 import S3Client
 
-    from tests.toml_text import Toml
+    from tests.support.toml_text import Toml
 
 MIB = 1024 * 1024
 WAIT_S = 120.0

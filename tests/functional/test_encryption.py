@@ -15,10 +15,10 @@ import pytest
 from botocore.config import Config
 from botocore.exceptions import ClientError
 
-from tests.forked_rucket import run_rucket
 from tests.functional.bodies import MIB, content
-from tests.server_process import ALICE, RucketProcess, ServerProcessError
-from tests.vault_server import TOKEN, vault_server
+from tests.support.forked_rucket import run_rucket
+from tests.support.server import ALICE, RucketProcess, ServerProcessError
+from tests.support.vault_server import TOKEN, vault_server
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -27,7 +27,7 @@ if TYPE_CHECKING:
     from mypy_boto3_s3 import S3Client
     from mypy_boto3_s3.type_defs import ServerSideEncryptionConfigurationTypeDef
 
-    from tests.toml_text import Toml
+    from tests.support.toml_text import Toml
 
 MARKER = b"a text that must not lie on any disk"
 ENCRYPTED_BY_DEFAULT: ServerSideEncryptionConfigurationTypeDef = {

@@ -9,14 +9,14 @@ from urllib.parse import urlsplit
 
 import pytest
 
-from tests.functional.raw_http import RawClient
+from tests.support.raw_http import RawClient
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
     from mypy_boto3_s3 import S3Client
 
-    from tests.clients.target import Target
+    from tests.support.target import Target
 
 MIB = 1024 * 1024
 

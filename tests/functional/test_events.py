@@ -15,15 +15,14 @@ from urllib.parse import unquote_plus
 import pytest
 
 from tests.crash.workload import connect
-from tests.functional.test_checkpoints import QUICK_CHECKPOINTS
-from tests.functional.test_cluster import NAMES, Cluster
-from tests.server_process import ALICE, ROOT, RucketProcess
+from tests.support.cluster import NAMES, Cluster
+from tests.support.server import ALICE, QUICK_CHECKPOINTS, ROOT, RucketProcess
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
     from pathlib import Path
 
-    from tests.toml_text import Toml
+    from tests.support.toml_text import Toml
 
 _TIMEOUT_S = 60.0
 _PAUSE_S = 0.02

@@ -6,48 +6,14 @@ import pytest
 from botocore.config import Config
 from botocore.exceptions import ClientError
 
-from tests.functional.conftest import s3_client
-from tests.service_model import MODEL, parameters_of
+from docs.generators.s3_support import NEVER_CONFIGURED, NOT_OFFERED
+from tests.support.clients import s3_client
+from tests.support.service_model import MODEL, parameters_of
 
-NOT_OFFERED = frozenset(
-    """
-    CreateBucketMetadataConfiguration CreateBucketMetadataTableConfiguration CreateSession
-    DeleteBucketMetadataConfiguration DeleteBucketMetadataTableConfiguration DeleteObjectAnnotation
-    GetBucketAbac GetBucketMetadataConfiguration GetBucketMetadataTableConfiguration
-    GetObjectAnnotation GetObjectTorrent ListDirectoryBuckets ListObjectAnnotations PutBucketAbac
-    PutBucketAccelerateConfiguration PutBucketAnalyticsConfiguration PutBucketEncryption
-    PutBucketIntelligentTieringConfiguration PutBucketInventoryConfiguration
-    PutBucketMetricsConfiguration PutObjectAnnotation
-    SelectObjectContent UpdateBucketMetadataAnnotationTableConfiguration
-    UpdateBucketMetadataInventoryTableConfiguration UpdateBucketMetadataJournalTableConfiguration
-    UpdateObjectEncryption WriteGetObjectResponse
-    """.split()
-)
 REFUSALS = {
     "ListDirectoryBuckets": "AuthorizationHeaderMalformed",  # signed for another service
     "WriteGetObjectResponse": "AuthorizationHeaderMalformed",
 }
-NEVER_CONFIGURED = {
-    "DeleteBucketAnalyticsConfiguration": "NoSuchConfiguration",
-    "DeleteBucketIntelligentTieringConfiguration": "NoSuchConfiguration",
-    "DeleteBucketInventoryConfiguration": "NoSuchConfiguration",
-    "DeleteBucketMetricsConfiguration": "NoSuchConfiguration",
-    "DeleteBucketReplication": "",
-    "GetBucketAccelerateConfiguration": "",
-    "GetBucketAnalyticsConfiguration": "NoSuchConfiguration",
-    "GetBucketIntelligentTieringConfiguration": "NoSuchConfiguration",
-    "GetBucketInventoryConfiguration": "NoSuchConfiguration",
-    "GetBucketLogging": "",
-    "GetBucketMetricsConfiguration": "NoSuchConfiguration",
-    "GetBucketReplication": "ReplicationConfigurationNotFoundError",
-    "GetBucketRequestPayment": "",
-    "ListBucketAnalyticsConfigurations": "",
-    "ListBucketIntelligentTieringConfigurations": "",
-    "ListBucketInventoryConfigurations": "",
-    "ListBucketMetricsConfigurations": "",
-    "PutBucketRequestPayment": "",
-}
-"""What these answer, or the codes of their errors: the PUTs say what is the case anyway."""
 
 
 @pytest.fixture(scope="module")

@@ -10,8 +10,9 @@ import pytest
 from rucket.disk.os_disk import OsDisk
 from rucket.disk.temporary_files import PREFIX
 from tests.crash.workload import connect
-from tests.functional.test_cluster import NAMES, Cluster, await_that
-from tests.server_process import ALICE, RucketProcess, rucket_command
+from tests.support.cluster import NAMES, Cluster
+from tests.support.polling import wait_until
+from tests.support.server import ALICE, RucketProcess, rucket_command
 
 pytestmark = pytest.mark.slow
 
@@ -73,14 +74,14 @@ def test_a_server_on_fuse_survives_a_crash_and_is_restored_from_a_backup(fuse):
         with closing(HTTPConnection(*server.address)) as upload:
             headers = {"Content-Length": "20000000"}
             upload.request("PUT", url.removeprefix(server.endpoint), bytes(9_000_000), headers)
-            await_that(lambda: _temporary_files(server.data_dir / "blobs/files"), "it uploads")
+            wait_until(lambda: _temporary_files(server.data_dir / "blobs/files"), "it uploads")
             server.kill()
         abandoned = _temporary_files(server.data_dir / "blobs/files")
         assert abandoned
 
         server.start()
         _check_objects(client)
-        await_that(lambda: not any(path.exists() for path in abandoned), "the upload is deleted")
+        wait_until(lambda: not any(path.exists() for path in abandoned), "the upload is deleted")
         _run(*rucket_command(), "backup", "-d", server.data_dir, backup)
         for directory in {path.parent for path in backup.rglob("*") if path.is_file()}:
             (directory / f"{PREFIX}0").touch()

@@ -15,9 +15,7 @@ import rucket
 from rucket.state.cluster_version import NEWEST_CLUSTER_VERSION
 from rucket_platform.stacks.outputs import RegionOutputs
 from rucket_platform.stacks.upgrades import finalize_upgrades, regions_with_pending_upgrade
-from tests.forked_rucket import run_rucket
-from tests.functional.test_cluster import NAMES, Cluster, await_that, client_of
-from tests.functional.test_rolling_upgrade import (
+from tests.functional.previous_release import (
     SIZES,
     VERSION_BEFORE,
     Writer,
@@ -25,7 +23,11 @@ from tests.functional.test_rolling_upgrade import (
     check_objects,
     unpack_release,
 )
-from tests.server_process import ROOT, RucketProcess, ServerProcessError
+from tests.support.clients import client_of
+from tests.support.cluster import NAMES, Cluster
+from tests.support.forked_rucket import run_rucket
+from tests.support.polling import wait_until
+from tests.support.server import ROOT, RucketProcess, ServerProcessError
 
 if TYPE_CHECKING:
     import subprocess
@@ -112,7 +114,7 @@ def test_a_server_goes_back_to_the_release_before_until_its_upgrade_is_finished(
     run_release(server, new, **BY_HAND)
     with server:
         bodies |= put_objects(client_of(server), "held")
-        await_that(lambda: f"{UNFINISHED} 1.0" in server.metrics(), "the metric says so")
+        wait_until(lambda: f"{UNFINISHED} 1.0" in server.metrics(), "the metric says so")
     run_release(server, old)
     with server:
         assert get_objects(client_of(server)) == bodies
@@ -127,7 +129,7 @@ def test_a_server_goes_back_to_the_release_before_until_its_upgrade_is_finished(
         again = finish(server)
         assert again.returncode == 0, again.stderr
         assert get_objects(client_of(server)) == bodies
-        await_that(lambda: f"{UNFINISHED} 0.0" in server.metrics(), "the metric follows")
+        wait_until(lambda: f"{UNFINISHED} 0.0" in server.metrics(), "the metric follows")
     run_release(server, old)
     with pytest.raises(ServerProcessError, match="a newer Rucket wrote it"):
         server.start()
@@ -149,7 +151,7 @@ def test_a_cluster_goes_back_to_the_release_before_until_its_upgrade_is_finished
             shutil.rmtree(server.data_dir)
         run_release(server, source, **({} if source else BY_HAND))
         server.start()
-        await_that(lambda: cluster.view(name)["is_ready"], f"{name} follows")
+        wait_until(lambda: cluster.view(name)["is_ready"], f"{name} follows")
 
     for server in cluster.servers.values():
         run_release(server, release_before)
@@ -161,14 +163,14 @@ def test_a_cluster_goes_back_to_the_release_before_until_its_upgrade_is_finished
             for name in NAMES[:2]:
                 restart(name, None)
             # Each node finds those that were restarted again by itself.
-            await_that(
+            wait_until(
                 lambda: "run an earlier release: three." in finish(cluster.servers["one"]).stderr,
                 "one node is missing",
             )
             assert finish(cluster.servers["one"]).returncode == 1
             restart("three", None, is_emptied=True)
             can_be_finished = "not finished: run rucket cluster finish-upgrade to finalize it"
-            await_that(lambda: cluster.view("one")["upgrade"] == can_be_finished, "none is")
+            wait_until(lambda: cluster.view("one")["upgrade"] == can_be_finished, "none is")
             assert cluster.view("one")["cluster_version"] == VERSION_BEFORE
             for name in NAMES:
                 restart(name, release_before)
@@ -179,8 +181,8 @@ def test_a_cluster_goes_back_to_the_release_before_until_its_upgrade_is_finished
             run_release(server, None, **BY_HAND)
         cluster.start(stack)
         # Refused until the nodes have found each other.
-        await_that(lambda: not finish(cluster.servers["two"]).returncode, "it can be finished")
-        await_that(
+        wait_until(lambda: not finish(cluster.servers["two"]).returncode, "it can be finished")
+        wait_until(
             lambda: (
                 {cluster.view(name)["cluster_version"] for name in NAMES}
                 == {NEWEST_CLUSTER_VERSION}
@@ -201,7 +203,7 @@ def test_a_new_cluster_has_nothing_to_finish(tmp_path: Path) -> None:
         run_release(server, None, **BY_HAND)
     with ExitStack() as stack:
         cluster.start(stack)
-        await_that(
+        wait_until(
             lambda: cluster.view("one")["cluster_version"] == NEWEST_CLUSTER_VERSION,
             "the newest counts",
         )

@@ -17,7 +17,7 @@ if TYPE_CHECKING:
 
     from mypy_boto3_s3 import S3Client
 
-    from tests.clients.target import Target
+    from tests.support.target import Target
 
 KEYS = {
     "beyond-xml": ("x\x01y", "\x01", "\x0b/\x0c", "a\ufffe", "\uffff", "\x1f\x7f", "\x01/../y"),

@@ -13,7 +13,7 @@ from botocore.config import Config
 
 from rucket_platform.clients.health import Health, probe
 from rucket_platform.wait import wait_until
-from tests.server_process import ROOT, RucketProcess, free_ports
+from tests.support.server import ROOT, RucketProcess, free_ports
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

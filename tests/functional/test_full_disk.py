@@ -21,8 +21,9 @@ from botocore.exceptions import ClientError
 from rucket_platform.clients.health import Health, probe
 from rucket_platform.faults.disks import fill, free
 from tests.crash.workload import connect
-from tests.functional.test_cluster import Cluster, await_that
-from tests.server_process import ALICE, RucketProcess
+from tests.support.cluster import Cluster
+from tests.support.polling import wait_until
+from tests.support.server import ALICE, RucketProcess
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -30,7 +31,7 @@ if TYPE_CHECKING:
 
     from mypy_boto3_s3 import S3Client
 
-    from tests.toml_text import Toml
+    from tests.support.toml_text import Toml
 
 pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="only root mounts")
 
@@ -233,18 +234,18 @@ def test_a_full_node_sends_clients_to_the_others_while_these_have_room(tmp_path:
 
         fill_nearly("one")
 
-        await_that(lambda: not is_ready("one"), "the full node isn't ready")
+        wait_until(lambda: not is_ready("one"), "the full node isn't ready")
 
         def is_sent_away() -> bool:
             refusal = _refusal(full, "key", b"x")
             answer = {} if refusal is None else refusal.response["ResponseMetadata"]["HTTPHeaders"]
             return answer.get("connection") == "close"
 
-        await_that(is_sent_away, "a write is refused, and its connection closed")
+        wait_until(is_sent_away, "a write is refused, and its connection closed")
         cluster.client("two").put_object(Bucket="bucket", Key="key", Body=b"x")
         fill_nearly("two")
         fill_nearly("three")
-        await_that(lambda: all(map(is_ready, cluster.servers)), "all nodes are ready")
+        wait_until(lambda: all(map(is_ready, cluster.servers)), "all nodes are ready")
 
 
 def _client_of(server, service, access_key, secret_key):

@@ -16,15 +16,15 @@ from botocore.config import Config
 from botocore.credentials import Credentials as BotocoreCredentials
 from botocore.exceptions import ClientError
 
-from tests.functional.conftest import s3_client
-from tests.functional.raw_http import RawClient
-from tests.functional.test_users import Admin, credentials_of
-from tests.server_process import Credentials
+from tests.functional.admin_api import Admin, credentials_of
+from tests.support.clients import s3_client
+from tests.support.raw_http import RawClient
+from tests.support.server import Credentials
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-    from tests.clients.target import Target
+    from tests.support.target import Target
 
 S3_FULL = "arn:aws:iam::aws:policy/AmazonS3FullAccess"
 

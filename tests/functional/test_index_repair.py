@@ -7,8 +7,10 @@ from contextlib import ExitStack, closing
 from typing import TYPE_CHECKING
 
 from rucket.ports.index import Table
-from tests.functional.test_cluster import Cluster, await_that, client_of
-from tests.server_process import RucketProcess
+from tests.support.clients import client_of
+from tests.support.cluster import Cluster
+from tests.support.polling import wait_until
+from tests.support.server import RucketProcess
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -25,7 +27,7 @@ def _restart_without_object_rows(server: RucketProcess) -> None:
 
 
 def _expect_repair(server: RucketProcess) -> None:
-    await_that(lambda: "The index is repaired" in server.log_tail(500), "the index is repaired")
+    wait_until(lambda: "The index is repaired" in server.log_tail(500), "the index is repaired")
     server.wait_ready()
     assert client_of(server, 5).get_object(Bucket="bucket", Key="key")["Body"].read() == b"kept"
     assert server.log_tail(500).count("Rebuilding the damaged index") == 1

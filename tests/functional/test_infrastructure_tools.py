@@ -17,15 +17,15 @@ import pytest
 from botocore.config import Config
 from botocore.exceptions import ClientError
 
-from tests.functional.conftest import remove_bucket
+from tests.support.clients import remove_bucket
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
 
     from mypy_boto3_s3 import S3Client
 
-    from tests.clients.target import Target
-    from tests.functional.raw_http import RawClient
+    from tests.support.raw_http import RawClient
+    from tests.support.target import Target
 
 KEYS = {"master_key": "5e" * 32, "kms_keys": [f"photos:{'6f' * 32}"]}
 pytestmark = pytest.mark.parametrize(

@@ -6,8 +6,8 @@ import json
 import time
 from typing import TYPE_CHECKING, Any
 
-from tests.forked_rucket import run_rucket
-from tests.server_process import ROOT, RucketProcess
+from tests.support.forked_rucket import run_rucket
+from tests.support.server import ROOT, RucketProcess
 
 if TYPE_CHECKING:
     from collections.abc import Callable

@@ -5,154 +5,29 @@ from __future__ import annotations
 import json
 import os
 import shutil
-import time
 from contextlib import ExitStack, suppress
 from typing import TYPE_CHECKING, Any
 
 import boto3
 import pytest
-from botocore.config import Config
 from botocore.exceptions import ClientError
 
-from tests.forked_rucket import run_rucket
-from tests.functional.test_cluster import NAMES as NODES
-from tests.functional.test_cluster import Cluster
-from tests.server_process import ROOT, RucketProcess, free_ports
+from tests.support.clients import regional_client
+from tests.support.cluster import NAMES as NODES
+from tests.support.cluster import Cluster
+from tests.support.polling import wait_until
+from tests.support.regions import NAMES, SECRET, Regions, rucket_output, version_ids
+from tests.support.server import RucketProcess, free_ports
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator
+    from collections.abc import Iterator
     from pathlib import Path
-
-NAMES = ("eu-central-1", "us-east-1")
-WAIT_S_MAX = 60.0
-SECRET = "the-same-32-or-more-characters-everywhere"
-
-
-def _await(condition: Callable[[], object], what: str) -> Any:
-    deadline = time.perf_counter() + WAIT_S_MAX
-    while not (found := condition()):
-        assert time.perf_counter() < deadline, f"not within {WAIT_S_MAX} s: {what}"
-        time.sleep(0.05)
-    return found
-
-
-def _rucket(*words: str) -> str:
-    ran = run_rucket(*words)
-    assert ran.returncode == 0, ran.stderr
-    return ran.stdout
-
-
-class Regions:
-    """The servers, and what their clients see."""
-
-    def __init__(self, directory: Path, settings: dict[str, dict[str, Any]] | None = None) -> None:
-        ports = free_ports(len(NAMES))
-        places = [f"{name}=127.0.0.1:{port}" for name, port in zip(NAMES, ports, strict=True)]
-        self.geo = {"regions": places, "secret": SECRET}
-        self.servers = {
-            name: RucketProcess(
-                directory / name,
-                {
-                    "server": {"region": name, "workers": 1},
-                    "geo": self.geo,
-                    **(settings or {}).get(name, {}),
-                },
-            )
-            for name in NAMES
-        }
-
-    def start(self, stack: ExitStack) -> tuple[Any, Any]:
-        """Starts both until `stack` is closed; returns a client of each."""
-        for server in self.servers.values():
-            server.spawn()
-            stack.callback(server.kill)
-        for server in self.servers.values():
-            server.wait_ready()
-        eu, us = (self.client(name) for name in NAMES)
-        return eu, us
-
-    def client(self, name: str) -> Any:
-        """An S3 client of one, which signs for the other."""
-        return client_of(self.servers[name], next(each for each in NAMES if each != name))
-
-    def geo_command(self, name: str, *arguments: str) -> Any:
-        """What `rucket geo` says of a region, as JSON."""
-        endpoint = self.servers[name].endpoint
-        return json.loads(_rucket("geo", *arguments, "-e", endpoint, "-f", "json"))
-
-    def await_conflicts(self, name: str) -> Any:
-        """The conflicting versions of a region, once it has any: they may arrive after the version
-        that has won.
-        """
-        return _await(lambda: self.geo_command(name, "conflicts")["versions"], "a conflict")
-
-    def lag_s(self, name: str) -> float:
-        """How far the other region is behind, as the metrics of this one say."""
-        lines = self.servers[name].metrics().splitlines()
-        (line,) = (each for each in lines if each.startswith("rucket_replication_lag_seconds{"))
-        return float(line.split()[-1])
-
-    def await_same(self, bucket: str) -> dict[str, Any]:
-        """What a bucket has, once both regions show the same."""
-        clients = [self.client(name) for name in NAMES]
-
-        def same() -> dict[str, Any] | None:
-            try:
-                # Listings first: reading large bodies again and again slows their replication.
-                if _version_ids(clients[0], bucket) != _version_ids(clients[1], bucket):
-                    return None
-                first, second = (contents(client, bucket) for client in clients)
-            except ClientError:
-                return None
-            return first if first == second else None
-
-        found: dict[str, Any] = _await(same, f"both regions show the same of {bucket}")
-        return found
-
-
-def client_of(server: RucketProcess, region: str) -> Any:
-    """An S3 client."""
-    return boto3.client(
-        "s3",
-        endpoint_url=server.endpoint,
-        aws_access_key_id=ROOT.access_key,
-        aws_secret_access_key=ROOT.secret_key,
-        region_name=region,
-        config=Config(retries={"total_max_attempts": 1}, s3={"addressing_style": "path"}),
-    )
-
-
-def _version_ids(client: Any, bucket: str) -> set[tuple[str, str]]:
-    listed = client.list_object_versions(Bucket=bucket).get("Versions", [])
-    return {(version["Key"], version["VersionId"]) for version in listed}
 
 
 def _cors_rules(client: Any, bucket: str) -> Any:
     with suppress(ClientError):
         return client.get_bucket_cors(Bucket=bucket)["CORSRules"]
     return None
-
-
-def contents(client: Any, bucket: str) -> dict[str, Any]:
-    """All versions of a bucket: bytes, metadata, tags and when they were made."""
-    listed = client.list_object_versions(Bucket=bucket)
-    found: dict[str, Any] = {
-        f"{marker['Key']} {marker['VersionId']}": (marker["IsLatest"], marker["LastModified"])
-        for marker in listed.get("DeleteMarkers", [])
-    }
-    for version in listed.get("Versions", []):
-        name = {"Bucket": bucket, "Key": version["Key"], "VersionId": version["VersionId"]}
-        answer = client.get_object(**name)
-        found[f"{version['Key']} {version['VersionId']}"] = (
-            version["IsLatest"],
-            version["LastModified"],
-            version["ETag"],
-            answer["Body"].read(),
-            answer["Metadata"],
-            answer["ContentType"],
-            client.get_object_tagging(**name)["TagSet"],
-        )
-    return found
 
 
 @pytest.fixture
@@ -175,7 +50,7 @@ def test_all_that_is_done_in_one_region_is_there_in_the_other(
     eu.put_object(Bucket="kept", Key="a", Body=b"22", Tagging="x=y")
     eu.put_object(Bucket="kept", Key="large", Body=body)
     eu.delete_object(Bucket="kept", Key="a")
-    _await(lambda: us.list_buckets()["Buckets"], "the bucket is there")
+    wait_until(lambda: us.list_buckets()["Buckets"], "the bucket is there")
     us.put_object(Bucket="kept", Key="b", Body=b"", ObjectLockLegalHoldStatus="ON")
     us.put_bucket_cors(
         Bucket="kept",
@@ -186,25 +61,25 @@ def test_all_that_is_done_in_one_region_is_there_in_the_other(
     version = next(name for name in found if name.startswith("b")).split()[1]
     hold = eu.get_object_legal_hold(Bucket="kept", Key="b", VersionId=version)
     assert hold["LegalHold"]["Status"] == "ON"
-    _await(lambda: _cors_rules(eu, "kept"), "the other setting is there")
+    wait_until(lambda: _cors_rules(eu, "kept"), "the other setting is there")
     server = pair.servers[NAMES[0]]
     made = json.loads(
-        _rucket("admin", "user", "create", "carol", "-e", server.endpoint, "-f", "json")
+        rucket_output("admin", "user", "create", "carol", "-e", server.endpoint, "-f", "json")
     )
     carol = made["access_key_id"], made["secret_access_key"]
-    _await(lambda: _is_known(pair, *carol), "the user is known in the other region")
+    wait_until(lambda: _is_known(pair, *carol), "the user is known in the other region")
     iam = _client_of("iam", server, *carol)
     iam.create_user(UserName="below")
     policy = "arn:aws:iam::aws:policy/AmazonS3ReadOnlyAccess"
     iam.attach_user_policy(UserName="below", PolicyArn=policy)
     key = iam.create_access_key(UserName="below")["AccessKey"]
     below = key["AccessKeyId"], key["SecretAccessKey"]
-    _await(lambda: _is_known(pair, *below), "who is below the account is known there, too")
+    wait_until(lambda: _is_known(pair, *below), "who is below the account is known there, too")
     elsewhere = _client_of("iam", pair.servers[NAMES[1]], *carol)
     elsewhere.update_access_key(UserName="below", AccessKeyId=below[0], Status="Inactive")
     (seen,) = elsewhere.list_access_keys(UserName="below")["AccessKeyMetadata"]
     assert seen["Status"] == "Inactive"
-    _await(
+    wait_until(
         lambda: iam.list_access_keys(UserName="below")["AccessKeyMetadata"] == [seen],
         "the key is switched off in the first region",
     )
@@ -239,7 +114,7 @@ def test_regions_that_were_apart_agree_afterwards_and_lose_nothing(
     eu.put_object(Bucket="shared", Key="gone", Body=b"old")
     pair.await_same("shared")
     asked = {"Bucket": "shared", "Key": "gone"}
-    _await(
+    wait_until(
         lambda: eu.head_object(**asked)["ReplicationStatus"] == "COMPLETED",
         "the region where an object was written says that it has arrived",
     )
@@ -247,11 +122,11 @@ def test_regions_that_were_apart_agree_afterwards_and_lose_nothing(
     us_server.kill()
     eu.put_object(Bucket="shared", Key="both", Body=b"of eu")
     eu.delete_object(Bucket="shared", Key="gone")
-    _await(
+    wait_until(
         lambda: pair.geo_command(NAMES[0], "status")["regions"][0]["state"] == "unreachable",
         "it is said that the other region doesn't answer",
     )
-    _await(lambda: pair.lag_s(NAMES[0]) > 1, "metrics say that the other region is behind")
+    wait_until(lambda: pair.lag_s(NAMES[0]) > 1, "metrics say that the other region is behind")
     assert eu.head_object(Bucket="shared", Key="both")["ReplicationStatus"] == "PENDING"
     pair.servers[NAMES[0]].kill()
     us_server.start()
@@ -263,7 +138,7 @@ def test_regions_that_were_apart_agree_afterwards_and_lose_nothing(
         (lost,) = pair.await_conflicts(name)
         assert (lost["key"], lost["region"], lost["is_hidden"]) == ("both", NAMES[0], True)
     endpoint = pair.servers[NAMES[1]].endpoint
-    _rucket("geo", "restore", "shared", "both", lost["id"], "-e", endpoint)
+    rucket_output("geo", "restore", "shared", "both", lost["id"], "-e", endpoint)
     found = pair.await_same("shared")
     assert [entry[3] for entry in found.values()] == [b"of eu"]
     us_server.kill()
@@ -278,7 +153,7 @@ def test_a_region_with_data_stays_on_its_own_until_it_is_told_to_join(tmp_path: 
     eu_server, us_server = pair.servers.values()
     geo = eu_server.config.pop("geo")
     with eu_server:
-        alone = client_of(eu_server, NAMES[0])
+        alone = regional_client(eu_server, NAMES[0])
         alone.create_bucket(Bucket="old")
         alone.put_object(Bucket="old", Key="mine", Body=b"eu")
         alone.put_object(Bucket="old", Key="both", Body=b"older")
@@ -287,7 +162,7 @@ def test_a_region_with_data_stays_on_its_own_until_it_is_told_to_join(tmp_path: 
         eu, us = pair.start(stack)
         us.create_bucket(Bucket="old")
         us.put_object(Bucket="old", Key="both", Body=b"newer")
-        _await(
+        wait_until(
             lambda: pair.geo_command(NAMES[1], "status")["regions"][0]["state"] == "refused",
             "it is said that the other region hasn't joined",
         )
@@ -310,7 +185,7 @@ def test_a_region_with_another_secret_is_refused_and_says_so(tmp_path: Path) -> 
     with ExitStack() as stack:
         eu, us = pair.start(stack)
         eu.create_bucket(Bucket="secret")
-        status = _await(
+        status = wait_until(
             lambda: (
                 found
                 if (found := pair.geo_command(NAMES[0], "status")["regions"][0])["state"]
@@ -345,7 +220,7 @@ def test_encrypted_objects_arrive_whole_and_readable(tmp_path: Path) -> None:
         eu.put_object(Bucket="sealed", Key="small", Body=b"x" * 100)
         eu.put_object(Bucket="sealed", Key="large", Body=large)
         us_large = os.urandom(17_000_000)
-        _await(lambda: us.list_buckets()["Buckets"], "the bucket is there")
+        wait_until(lambda: us.list_buckets()["Buckets"], "the bucket is there")
         us.put_object(Bucket="sealed", Key="back", Body=us_large)
         found = pair.await_same("sealed")
         assert {entry[3] for entry in found.values()} == {b"x" * 100, large, us_large}
@@ -359,7 +234,7 @@ def test_encrypted_objects_arrive_whole_and_readable(tmp_path: Path) -> None:
                 return None
             return data
 
-        assert _await(read_with_key, "it is there") == large
+        assert wait_until(read_with_key, "it is there") == large
         part = us.get_object(Bucket="sealed", Key="own", Range="bytes=8388600-8999999", **key)
         assert part["Body"].read() == large[8388600:9000000]
 
@@ -370,12 +245,12 @@ def test_a_bucket_says_who_answers_for_it_and_when_a_write_is_done(tmp_path: Pat
     with ExitStack() as stack:
         eu, us = pair.start(stack)
         eu.create_bucket(Bucket="near", ObjectLockEnabledForBucket=True)
-        _await(lambda: us.list_buckets()["Buckets"], "the bucket is there")
+        wait_until(lambda: us.list_buckets()["Buckets"], "the bucket is there")
         placed = pair.geo_command(
             NAMES[0], "bucket", "near", "--consistency", "Global", "--reads", "HomeRegion"
         )
         assert placed["home_region"] == NAMES[0]
-        _await(
+        wait_until(
             lambda: pair.geo_command(NAMES[1], "bucket", "near") == placed,
             "the other region knows it, too",
         )
@@ -433,7 +308,7 @@ def test_a_region_of_several_nodes_goes_on_telling_when_its_leader_dies(tmp_path
         stack.callback(alone.kill)
         cluster.start(stack)
         alone.wait_ready()
-        other = client_of(alone, NAMES[0])
+        other = regional_client(alone, NAMES[0])
         body = os.urandom(12_000_000)
 
         def arrived(client: Any, key: str) -> bool:
@@ -446,14 +321,14 @@ def test_a_region_of_several_nodes_goes_on_telling_when_its_leader_dies(tmp_path
         members = {name: cluster.client(name) for name in NODES}
         members["one"].create_bucket(Bucket="shared")
         members["two"].put_object(Bucket="shared", Key="before", Body=body)
-        _await(lambda: arrived(other, "before"), "it is there before anybody died")
+        wait_until(lambda: arrived(other, "before"), "it is there before anybody died")
         leader = cluster.leader("one")
         cluster.servers[leader].kill()
         left = next(client for name, client in members.items() if name != leader)
         left.put_object(Bucket="shared", Key="after", Body=body)
         other.put_object(Bucket="shared", Key="back", Body=body)
-        _await(lambda: arrived(other, "after"), "it is there though the leader died")
-        _await(lambda: arrived(left, "back"), "and the other way")
+        wait_until(lambda: arrived(other, "after"), "it is there though the leader died")
+        wait_until(lambda: arrived(left, "back"), "and the other way")
 
 
 @pytest.mark.slow
@@ -472,7 +347,7 @@ def test_versions_on_an_unmounted_device_arrive_after_a_restart(tmp_path: Path) 
     with ExitStack() as stack:
         eu, us = regions.start(stack)
         eu.create_bucket(Bucket="bucket")
-        _await(lambda: us.list_buckets()["Buckets"], "the bucket")
+        wait_until(lambda: us.list_buckets()["Buckets"], "the bucket")
         receiver.kill()
         for key, size_bytes in (("small", 50_000), ("large", 2_000_000)):
             body = os.urandom(size_bytes)
@@ -480,7 +355,7 @@ def test_versions_on_an_unmounted_device_arrive_after_a_restart(tmp_path: Path) 
         sender.kill()
         cold.rename(unmounted)
         eu, _ = regions.start(stack)
-        _await(lambda: peer()["pending_versions"] == 2, "two pending versions")
+        wait_until(lambda: peer()["pending_versions"] == 2, "two pending versions")
         assert eu.head_object(Bucket="bucket", Key="large")["ReplicationStatus"] == "PENDING"
 
         sender.kill()
@@ -488,7 +363,7 @@ def test_versions_on_an_unmounted_device_arrive_after_a_restart(tmp_path: Path) 
         sender.spawn()
         sender.wait_ready()
         regions.await_same("bucket")
-        _await(lambda: not peer()["waiting_records"], "an empty backlog")
+        wait_until(lambda: not peer()["waiting_records"], "an empty backlog")
 
 
 @pytest.mark.slow
@@ -514,7 +389,7 @@ def test_a_deletion_while_the_geo_settings_are_missing_is_replicated_later(tmp_p
         restart(regions.geo)
 
         regions.await_same("photos")
-        assert _version_ids(us, "photos") == {("kept", "null")}
+        assert version_ids(us, "photos") == {("kept", "null")}
 
 
 @pytest.mark.slow
@@ -530,7 +405,7 @@ def test_a_version_tagged_in_another_region_is_pending_until_it_is_sent(tmp_path
     with ExitStack() as stack:
         eu, us = regions.start(stack)
         job = "bucket-replication", "-e", regions.servers[NAMES[1]].endpoint
-        _rucket("admin", "job", "pause", *job)
+        rucket_output("admin", "job", "pause", *job)
 
         def status(key: str) -> str:
             return str(eu.head_object(Bucket="photos", Key=key)["ReplicationStatus"])
@@ -543,12 +418,14 @@ def test_a_version_tagged_in_another_region_is_pending_until_it_is_sent(tmp_path
         eu.put_object(Bucket="photos", Key="tagged", Body=b"body")
         regions.await_same("photos")
         us.put_object_tagging(Bucket="photos", Key="tagged", Tagging={"TagSet": [tag]})
-        _await(lambda: eu.get_object_tagging(Bucket="photos", Key="tagged")["TagSet"], "the tag")
+        wait_until(
+            lambda: eu.get_object_tagging(Bucket="photos", Key="tagged")["TagSet"], "the tag"
+        )
         eu.put_object(Bucket="photos", Key="later", Body=b"body", Tagging="copy=yes")
-        _await(lambda: status("later") == "COMPLETED", "the replica of a later version")
+        wait_until(lambda: status("later") == "COMPLETED", "the replica of a later version")
 
         assert status("tagged") == "PENDING"
 
-        _rucket("admin", "job", "resume", *job)
-        _await(lambda: status("tagged") == "COMPLETED", "the other region's report")
+        rucket_output("admin", "job", "resume", *job)
+        wait_until(lambda: status("tagged") == "COMPLETED", "the other region's report")
         assert us.get_object(Bucket="copies", Key="tagged")["Body"].read() == b"body"

@@ -10,7 +10,7 @@ import pytest
 from botocore.config import Config
 from botocore.exceptions import ClientError
 
-from tests.server_process import ALICE, RucketProcess
+from tests.support.server import ALICE, RucketProcess
 
 
 @pytest.fixture(scope="module")

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 import pytest
 from botocore.exceptions import ClientError
 
-from tests.functional.conftest import remove_bucket
+from tests.support.clients import remove_bucket
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

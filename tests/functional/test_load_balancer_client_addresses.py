@@ -16,8 +16,8 @@ import pytest
 
 from rucket_platform.clients.health import Health, probe
 from rucket_platform.wait import wait_until
-from tests.certificates import write_certificate
-from tests.server_process import LOOPBACK, ROOT, RucketProcess, free_ports
+from tests.support.certificates import write_certificate
+from tests.support.server import LOOPBACK, ROOT, RucketProcess, free_ports
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

@@ -13,7 +13,7 @@ import boto3
 import pytest
 
 from tests.clients.locked_environments import BUILD_TIMEOUT_S, PythonClient, provide
-from tests.server_process import ROOT, RucketProcess
+from tests.support.server import ROOT, RucketProcess
 
 ROOT_DIRECTORY = Path(__file__).parents[2]
 

@@ -9,10 +9,12 @@ from contextlib import ExitStack
 import pytest
 
 from rucket.service.encryption.key_ring import MasterKey
-from tests.forked_rucket import run_rucket
-from tests.functional.test_cluster import Cluster, await_that, client_of
-from tests.functional.test_joined_regions import Regions
-from tests.server_process import RucketProcess
+from tests.support.clients import client_of
+from tests.support.cluster import Cluster
+from tests.support.forked_rucket import run_rucket
+from tests.support.polling import wait_until
+from tests.support.regions import Regions
+from tests.support.server import RucketProcess
 
 OLD, NEW, OTHER = "11" * 32, "22" * 32, "33" * 32
 OLD_ID, NEW_ID = (MasterKey(bytes.fromhex(key)).key_id.hex() for key in (OLD, NEW))
@@ -38,12 +40,12 @@ def _await_keys(server, expected):
         keys = json.loads(_list(server, "-f", "json") or "{}").get("keys", ())
         return {key["id"]: (key["state"], key["rows"]) for key in keys} == expected
 
-    await_that(matches, f"the keys are {expected}")
+    wait_until(matches, f"the keys are {expected}")
 
 
 def _await_done(server):
     message = f"key rotation: done. Master key {OLD_ID} is no longer in use"
-    await_that(lambda: message in server.log_tail(100_000), "the rotation is done")
+    wait_until(lambda: message in server.log_tail(100_000), "the rotation is done")
 
 
 @pytest.mark.slow
@@ -115,7 +117,7 @@ def test_a_region_rotates_its_key_independently_and_rewraps_hidden_conflicts(tmp
     with ExitStack() as stack:
         regions.start(stack)
         client_of(rotating).create_bucket(Bucket="bucket")
-        await_that(lambda: client_of(other).list_buckets()["Buckets"], "the bucket is replicated")
+        wait_until(lambda: client_of(other).list_buckets()["Buckets"], "the bucket is replicated")
         other.stop()
         client_of(rotating).put_object(Bucket="bucket", Key="key", Body=b"loser")
         rotating.stop()

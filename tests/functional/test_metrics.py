@@ -14,8 +14,8 @@ from urllib.parse import urlencode, urlsplit
 import httpx
 import pytest
 
-from tests import metrics_page
-from tests.server_process import LOOPBACK, RucketProcess, free_ports
+from docs.generators import metrics_page
+from tests.support.server import LOOPBACK, RucketProcess, free_ports
 
 if TYPE_CHECKING:
     from collections.abc import Callable

@@ -5,9 +5,10 @@ from __future__ import annotations
 import json
 from typing import TYPE_CHECKING, Any
 
-from tests.forked_rucket import run_rucket
-from tests.functional.test_cluster import await_that, client_of
-from tests.server_process import ROOT, RucketProcess
+from tests.support.clients import client_of
+from tests.support.forked_rucket import run_rucket
+from tests.support.polling import wait_until
+from tests.support.server import ROOT, RucketProcess
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -35,10 +36,10 @@ def test_problems_and_history_need_no_metrics_endpoint_and_history_survives_a_re
         _admin(server, "quota", "set", "photos", "--objects", "1")
 
         summary = "Bucket photos is close to its quota"
-        await_that(lambda: summary in _admin(server, "problems"), "the problem is reported")
+        wait_until(lambda: summary in _admin(server, "problems"), "the problem is reported")
         assert "1. Run `rucket admin quota show BUCKET`" in _admin(server, "problems")
         assert "CAPACITY GiB" in _admin(server, "status")
-        await_that(lambda: bool(_series(server, "latency_p99_s")), "the requests are recorded")
+        wait_until(lambda: bool(_series(server, "latency_p99_s")), "the requests are recorded")
         server.stop()
         server.start()
 

@@ -10,7 +10,8 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from tests.functional.test_cluster import Cluster, await_health, await_that
+from tests.support.cluster import Cluster, await_health
+from tests.support.polling import wait_until
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -45,7 +46,7 @@ def _put(cluster: Cluster, key: str) -> dict[str, Path]:
         cluster.client("one").put_object(Bucket="safe", Key=key, Body=BODY)
         return cluster.request("one", "locate", "safe", key)["blobs"][0]["kept_as"] == "2+2"
 
-    await_that(is_erasure_coded, "all nodes take fragments")
+    wait_until(is_erasure_coded, "all nodes take fragments")
     cluster.await_stored("one", "safe", key)
     blob_id = cluster.request("one", "locate", "safe", key)["blobs"][0]["blob_id"]
     return {name: next(cluster.directory.glob(f"{name}-?/**/{blob_id}")) for name in NAMES}
@@ -59,7 +60,7 @@ def _await_exit(cluster: Cluster, exit_code: int, *words: str, text: str = "") -
         runs.append(cluster._run("one", *words))
         return runs[-1].returncode == exit_code and text in runs[-1].stdout + runs[-1].stderr
 
-    await_that(has_result, f"{words} exits with {exit_code} and reports {text!r}")
+    wait_until(has_result, f"{words} exits with {exit_code} and reports {text!r}")
     return json.loads(runs[-1].stdout or "{}")
 
 
@@ -100,7 +101,7 @@ def test_the_data_of_a_dead_disk_is_rebuilt_on_the_other_disk(cluster: Cluster) 
     spare = dead.with_name("two-b" if dead.name == "two-a" else "two-a")
 
     shutil.rmtree(dead)
-    await_that(lambda: any(spare.glob(f"**/{file.name}")), "the fragment is rebuilt")
+    wait_until(lambda: any(spare.glob(f"**/{file.name}")), "the fragment is rebuilt")
     cluster.servers["two"].kill()
     cluster.servers["two"].start()
 

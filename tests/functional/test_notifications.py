@@ -5,11 +5,13 @@ from __future__ import annotations
 import socket
 from contextlib import ExitStack
 
-from tests.functional.test_cluster import NAMES, WAIT_S_MAX, Cluster, await_that, client_of
-from tests.functional.test_joined_regions import NAMES as REGIONS
-from tests.functional.test_joined_regions import Regions
-from tests.notification_receiver import Writer, metric, notify, running_receiver
-from tests.server_process import RucketProcess
+from tests.support.clients import client_of
+from tests.support.cluster import NAMES, Cluster
+from tests.support.notification_receiver import Writer, metric, notify, running_receiver
+from tests.support.polling import WAIT_S_MAX, wait_until
+from tests.support.regions import NAMES as REGIONS
+from tests.support.regions import Regions
+from tests.support.server import RucketProcess
 
 
 def _targets(**receivers):
@@ -28,16 +30,16 @@ def test_events_survive_an_outage_and_a_crash_and_delay_no_other_target(tmp_path
             client = client_of(server)
             notify(client, "up:webhook", "down:webhook")
             writer.write(client, 20)
-            await_that(lambda: writer.is_reported_by(up.records), "delivery to the healthy target")
-            await_that(lambda: metric(server, "failures_total", "down:webhook"), "a failure")
-            await_that(lambda: metric(server, "backlog_records", "down:webhook") >= 20, "a backlog")
+            wait_until(lambda: writer.is_reported_by(up.records), "delivery to the healthy target")
+            wait_until(lambda: metric(server, "failures_total", "down:webhook"), "a failure")
+            wait_until(lambda: metric(server, "backlog_records", "down:webhook") >= 20, "a backlog")
             client.put_bucket_notification_configuration(
                 Bucket="bucket", NotificationConfiguration={}
             )
             server.kill()
             down.is_down = False
             server.start()
-            await_that(lambda: writer.is_reported_by(down.records), "delivery after the crash")
+            wait_until(lambda: writer.is_reported_by(down.records), "delivery after the crash")
 
     assert (up.authorizations, down.authorizations) == ({None}, {"Bearer hunter2"})
     assert all(record["userIdentity"]["principalId"] for record in down.records)
@@ -55,7 +57,7 @@ def test_unresponsive_webhooks_do_not_prevent_a_clean_shutdown(tmp_path):
         }
         with RucketProcess(tmp_path, config) as server:
             started = "events: starting from"
-            await_that(lambda: started in server.log_path.read_text(), "the stream has a position")
+            wait_until(lambda: started in server.log_path.read_text(), "the stream has a position")
             notify(client_of(server), "silent:webhook")
             Writer().write(client_of(server), 1)
 
@@ -71,15 +73,15 @@ def test_a_new_leader_delivers_what_the_killed_leader_did_not(tmp_path):
         cluster.start(stack)
         leader = cluster.leader(NAMES[0])
         client = cluster.client(next(name for name in NAMES if name != leader), attempts=10)
-        await_that(lambda: _is_configured(client), "cluster version 5")
+        wait_until(lambda: _is_configured(client), "cluster version 5")
         writer.write(client, 10)
-        await_that(lambda: writer.is_reported_by(hook.records), "delivery by the first leader")
+        wait_until(lambda: writer.is_reported_by(hook.records), "delivery by the first leader")
         hook.is_down = True
         writer.write(client, 10)
         cluster.servers[leader].kill()
         hook.is_down = False
         writer.write(client, 10)
-        await_that(lambda: writer.is_reported_by(hook.records), "delivery by the new leader")
+        wait_until(lambda: writer.is_reported_by(hook.records), "delivery by the new leader")
 
 
 def _is_configured(client):
@@ -104,7 +106,7 @@ def test_each_change_is_reported_by_the_region_that_committed_it(tmp_path):
         eu.put_object(Bucket="bucket", Key="from-eu", Body=b"x")
         regions.await_same("bucket")
         regions.geo_command(REGIONS[0], "bucket", "bucket", "--consistency", "Global")
-        await_that(
+        wait_until(
             lambda: (
                 "Global" in regions.geo_command(REGIONS[1], "bucket", "bucket").values()
                 and "QueueConfigurations"
@@ -116,7 +118,7 @@ def test_each_change_is_reported_by_the_region_that_committed_it(tmp_path):
         us.put_object(Bucket="bucket", Key="conditional", Body=b"x", IfNoneMatch="*")
         us.put_object(Bucket="bucket", Key="from-us", Body=b"x")
         eu.put_object(Bucket="bucket", Key="last", Body=b"x")
-        await_that(lambda: "last" in keys_at(in_eu) and "from-us" in keys_at(in_us), "delivery")
+        wait_until(lambda: "last" in keys_at(in_eu) and "from-us" in keys_at(in_us), "delivery")
 
     assert keys_at(in_eu) == ["from-eu", "global", "conditional", "last"]
     assert keys_at(in_us) == ["from-us"]

@@ -16,7 +16,7 @@ from tests.functional.bodies import KIB, MIB, content
 if TYPE_CHECKING:
     from mypy_boto3_s3 import S3Client
 
-    from tests.functional.raw_http import RawClient
+    from tests.support.raw_http import RawClient
 
 SIZES = {
     "empty": 0,

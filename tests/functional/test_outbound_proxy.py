@@ -5,10 +5,10 @@ import asyncio
 import httpx
 import jwt
 
-from tests.certificates import write_private_chain
 from tests.console.servers import client_of
-from tests.server_process import RucketProcess
-from tests.tunnel_proxy import tunnel_proxy
+from tests.support.certificates import write_private_chain
+from tests.support.server import RucketProcess
+from tests.support.tunnel_proxy import tunnel_proxy
 from tests.unit.service.sessions.store import FakeKeySource, private_key
 
 HOST = "127.1"  # This spelling of loopback needs no DNS, and is not exempt from the proxy.

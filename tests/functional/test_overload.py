@@ -11,8 +11,8 @@ from typing import TYPE_CHECKING
 import pytest
 
 from tests.functional.crowd import send_crowd
-from tests.functional.raw_http import RawClient
-from tests.server_process import ROOT, RucketProcess
+from tests.support.raw_http import RawClient
+from tests.support.server import ROOT, RucketProcess
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

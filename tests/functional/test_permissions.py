@@ -10,8 +10,8 @@ import httpx
 import pytest
 from botocore.exceptions import ClientError
 
-from tests.functional.conftest import s3_client
-from tests.server_process import ALICE, RucketProcess
+from tests.support.clients import s3_client
+from tests.support.server import ALICE, RucketProcess
 
 
 @pytest.fixture

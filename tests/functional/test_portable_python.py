@@ -4,7 +4,7 @@ import os
 import sys
 from contextlib import ExitStack
 
-from tests.functional.test_cluster import NAMES, Cluster
+from tests.support.cluster import NAMES, Cluster
 
 _RUCKET = """
 import os

@@ -10,9 +10,11 @@ from typing import TYPE_CHECKING
 import pytest
 from botocore.exceptions import ClientError
 
-from tests.forked_rucket import run_rucket
-from tests.functional.test_cluster import NAMES, Cluster, await_that, client_of
-from tests.server_process import ROOT, RucketProcess
+from tests.support.clients import client_of
+from tests.support.cluster import NAMES, Cluster
+from tests.support.forked_rucket import run_rucket
+from tests.support.polling import wait_until
+from tests.support.server import ROOT, RucketProcess
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -33,7 +35,7 @@ def test_concurrent_writers_on_three_nodes_fill_a_quota_exactly(tmp_path: Path) 
         clients = [cluster.client(name, attempts=10) for name in NAMES]
         clients[0].create_bucket(Bucket="bucket")
         limit = "set", "bucket", "--size", str(10 * _SIZE + 1)
-        await_that(lambda: _quota(cluster.servers["one"], *limit).returncode == 0, "it is set")
+        wait_until(lambda: _quota(cluster.servers["one"], *limit).returncode == 0, "it is set")
 
         def write(number: int) -> str | None:
             try:

@@ -14,7 +14,7 @@ from botocore.exceptions import ClientError
 
 from rucket_platform.faults.loop_disks import can_use_loop_disk, loop_disk
 from tests.crash.workload import connect
-from tests.server_process import ALICE, RucketProcess
+from tests.support.server import ALICE, RucketProcess
 
 if TYPE_CHECKING:
     from pathlib import Path

@@ -7,10 +7,11 @@ from contextlib import ExitStack
 
 import pytest
 
-from tests.forked_rucket import run_rucket
-from tests.functional.test_cluster import await_that
-from tests.functional.test_joined_regions import SECRET, client_of
-from tests.server_process import RucketProcess, free_ports
+from tests.support.clients import regional_client
+from tests.support.forked_rucket import run_rucket
+from tests.support.polling import wait_until
+from tests.support.regions import SECRET
+from tests.support.server import RucketProcess, free_ports
 
 NAMES = ("us-east-1", "eu-central-1", "ap-south-1")
 
@@ -35,19 +36,19 @@ def test_the_survivors_of_a_removed_region_converge(tmp_path):
         )
         stack.callback(server.kill)
         server.start()
-        return server, client_of(server, name)
+        return server, regional_client(server, name)
 
     with ExitStack() as stack:
         (us, us_s3), (eu, eu_s3), (ap, ap_s3) = (start(name, entries) for name in NAMES)
         us_s3.create_bucket(Bucket="bucket")
         us_s3.put_object(Bucket="bucket", Key="deleted", Body=b"x")
-        await_that(lambda: _geo(us, "verify").returncode == 0, "the regions are equal")
+        wait_until(lambda: _geo(us, "verify").returncode == 0, "the regions are equal")
         assert _keys(ap_s3) == ["deleted"]
 
         ap.stop()
         us_s3.put_object(Bucket="bucket", Key="large", Body=large)
         us_s3.delete_object(Bucket="bucket", Key="deleted")
-        await_that(lambda: _keys(eu_s3) == ["large"], "one survivor has the changes")
+        wait_until(lambda: _keys(eu_s3) == ["large"], "one survivor has the changes")
         unknown = _geo(us, "verify")
         assert unknown.returncode == 3
         assert "region ap-south-1 is not responding" in unknown.stdout
@@ -56,8 +57,8 @@ def test_the_survivors_of_a_removed_region_converge(tmp_path):
         assert _geo(us, "verify").returncode == 3
         eu.stop()
         (eu, _), (ap, ap_s3) = (start(name, entries[1:]) for name in NAMES[1:])
-        await_that(lambda: _keys(ap_s3) == ["large"], "the other survivor has the changes")
+        wait_until(lambda: _keys(ap_s3) == ["large"], "the other survivor has the changes")
         assert ap_s3.get_object(Bucket="bucket", Key="large")["Body"].read() == large
-        await_that(lambda: "equal (" in _geo(ap, "status").stdout, "the status shows the result")
+        wait_until(lambda: "equal (" in _geo(ap, "status").stdout, "the status shows the result")
         metric = 'rucket_region_comparison_result{region="ap-south-1",result="equal"} 1'
-        await_that(lambda: metric in eu.metrics(), "the metrics show the result")
+        wait_until(lambda: metric in eu.metrics(), "the metrics show the result")

@@ -11,10 +11,10 @@ import pytest
 from botocore.config import Config
 from botocore.exceptions import ClientError
 
-from tests.functional.test_cluster import await_that
-from tests.functional.test_joined_regions import NAMES, Regions
-from tests.functional.test_rolling_upgrade import unpack_release
-from tests.server_process import ROOT, RucketProcess
+from tests.functional.previous_release import unpack_release
+from tests.support.polling import wait_until
+from tests.support.regions import NAMES, Regions
+from tests.support.server import ROOT, RucketProcess
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -56,7 +56,7 @@ def test_a_deactivation_holds_against_a_region_of_the_previous_release(tmp_path:
 
     def await_both(status: str, *policies: str) -> None:
         clients, expected = (_iam(new), _iam(old)), ([status], set(policies))
-        await_that(lambda: all(_state(each) == expected for each in clients), f"{expected}")
+        wait_until(lambda: all(_state(each) == expected for each in clients), f"{expected}")
 
     def switch(server: RucketProcess, status: str) -> None:
         _iam(server).update_access_key(UserName="app", AccessKeyId=key_id, Status=status)

@@ -17,7 +17,7 @@ if TYPE_CHECKING:
 
     from mypy_boto3_s3 import S3Client
 
-    from tests.functional.raw_http import RawClient
+    from tests.support.raw_http import RawClient
 
 FRAMED = b"5\r\nhello\r\n0\r\n\r\n"
 

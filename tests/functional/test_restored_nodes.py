@@ -12,13 +12,14 @@ import pytest
 from botocore.exceptions import ClientError
 
 from rucket.ports.index import Table
-from tests.functional.test_cluster import NAMES, Cluster, _files_of, await_that
+from tests.support.cluster import NAMES, Cluster, blob_files_of
+from tests.support.polling import wait_until
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
     from pathlib import Path
 
-    from tests.server_process import RucketProcess
+    from tests.support.server import RucketProcess
 
 
 @pytest.mark.slow
@@ -43,7 +44,7 @@ def test_a_server_restored_from_a_copy_doesnt_cost_a_write(tmp_path: Path) -> No
         # The leader passes on how far journals go once a second, and at once to a node that starts.
         cluster.servers[away].stop()
         cluster.servers[away].start()
-        await_that(lambda: cluster.view(leader)["leader"] == leader, "the same one leads")
+        wait_until(lambda: cluster.view(leader)["leader"] == leader, "the same one leads")
         cluster.servers[away].stop()
         client.put_object(Bucket="shared", Key="confirmed by two", Body=b"x")
 
@@ -53,7 +54,7 @@ def test_a_server_restored_from_a_copy_doesnt_cost_a_write(tmp_path: Path) -> No
         shutil.move(tmp_path / "copy", copied.data_dir)
         copied.spawn()
         cluster.servers[away].spawn()
-        await_that(
+        wait_until(
             lambda: "outdated copy or snapshot of its data directory" in copied.log_tail(200),
             "it says so",
         )
@@ -67,7 +68,7 @@ def test_a_server_restored_from_a_copy_doesnt_cost_a_write(tmp_path: Path) -> No
             listed = cluster.client(name).list_objects_v2(Bucket="shared")
             assert listed["KeyCount"] == 11
         roles = lambda: {each["role"] for each in cluster.view(leader)["members"]}  # noqa: E731
-        await_that(lambda: roles() == {"leader", "follower"}, "it votes again")
+        wait_until(lambda: roles() == {"leader", "follower"}, "it votes again")
 
 
 @pytest.fixture(scope="module")
@@ -97,8 +98,8 @@ def test_a_server_with_a_damaged_log_is_filled_by_the_others(cluster: Cluster) -
     body = os.urandom(200_000)
     client, server = cluster.client("one"), cluster.servers["three"]
     client.put_object(Bucket="shared", Key="kept", Body=body)
-    await_that(lambda: _files_of(server, 200_000), "it has a copy of its own")
-    blobs = {path: path.stat().st_ino for path in _files_of(server, 200_000)}
+    wait_until(lambda: blob_files_of(server, 200_000), "it has a copy of its own")
+    blobs = {path: path.stat().st_ino for path in blob_files_of(server, 200_000)}
 
     server.stop()
     _damage_log(server)
@@ -123,7 +124,7 @@ def test_a_server_that_finds_its_index_damaged_builds_it_again(cluster: Cluster)
 
     cluster.client("one").put_object(Bucket="shared", Key="counted", Body=b"x")
 
-    await_that(lambda: [*server.data_dir.glob("damaged-*/index/index.db")], "it is set aside")
+    wait_until(lambda: [*server.data_dir.glob("damaged-*/index/index.db")], "it is set aside")
     server.wait_ready()
     assert "counted" in _keys(cluster, "two")
     assert not [*server.data_dir.glob("damaged-*/wal")]
@@ -143,7 +144,7 @@ def test_two_damaged_servers_wait_as_they_are(cluster: Cluster) -> None:
     first.spawn()
     second.spawn()
     for server in (first, second):
-        await_that(lambda it=server: "Nothing was changed" in it.log_tail(20), "it waits")
+        wait_until(lambda it=server: "Nothing was changed" in it.log_tail(20), "it waits")
     assert path.read_bytes() == b"?" * 4096
     first.stop()
     path.write_bytes(content)

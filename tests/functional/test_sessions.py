@@ -11,12 +11,13 @@ import httpx
 import pytest
 from botocore.config import Config
 
-from tests.functional.raw_http import RawClient
-from tests.functional.test_auth import ChunkSigner
-from tests.functional.test_cluster import Cluster, await_that
-from tests.functional.test_coordinated_regions import code_of
-from tests.functional.test_joined_regions import NAMES, Regions
-from tests.server_process import ROOT, Credentials, RucketProcess
+from tests.functional.chunk_signer import ChunkSigner
+from tests.support.clients import code_of
+from tests.support.cluster import Cluster
+from tests.support.polling import wait_until
+from tests.support.raw_http import RawClient
+from tests.support.regions import NAMES, Regions
+from tests.support.server import ROOT, Credentials, RucketProcess
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -82,7 +83,7 @@ def test_headers_urls_and_forms_carry_a_token_that_is_never_logged(
         last = get(key)
 
     assert last.content == b"form"
-    await_that(lambda: last.headers["x-amz-request-id"] in us.log_path.read_text(), "the log line")
+    wait_until(lambda: last.headers["x-amz-request-id"] in us.log_path.read_text(), "the log line")
     assert session["SessionToken"][-40:] not in us.log_path.read_text()
 
 
@@ -143,7 +144,7 @@ def test_a_session_works_and_is_revoked_on_every_node_at_once(tmp_path: Path) ->
             clients = [client(server, "s3", sessions[0]) for server in others]
             return {code_of(s3.put_object, Bucket="data", Key="a", Body=b"a") for s3 in clients}
 
-        await_that(lambda: code_of(issue) == "ok", "the newest cluster version")
+        wait_until(lambda: code_of(issue) == "ok", "the newest cluster version")
         assert codes() == {"ok"}
         with RawClient(first.endpoint, first.region, ROOT) as raw:
             body = json.dumps({"access_key_id": sessions[0]["AccessKeyId"]}).encode()

@@ -8,12 +8,12 @@ from typing import TYPE_CHECKING
 import pytest
 
 from tests.crash.workload import connect
-from tests.server_process import ALICE, RucketProcess
+from tests.support.server import ALICE, RucketProcess
 
 if TYPE_CHECKING:
     from pathlib import Path
 
-    from tests.toml_text import Toml
+    from tests.support.toml_text import Toml
 
 
 @pytest.mark.parametrize("metadata", ["periodic", "threshold", "never"])

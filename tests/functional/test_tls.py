@@ -17,10 +17,10 @@ import pytest
 from botocore.exceptions import ClientError, SSLError
 
 from rucket_platform.wait import wait_until
-from tests.certificates import write_certificate
-from tests.clients.target import Target
-from tests.functional.conftest import s3_client
-from tests.server_process import ALICE, LOOPBACK, ROOT, RucketProcess
+from tests.support.certificates import write_certificate
+from tests.support.clients import s3_client
+from tests.support.server import ALICE, LOOPBACK, ROOT, RucketProcess
+from tests.support.target import Target
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

@@ -10,17 +10,23 @@ from typing import TYPE_CHECKING, Any
 import pytest
 
 from tests.crash.workload import connect
-from tests.functional.test_bucket_replication import _make, _replicate, _rule, _target
-from tests.functional.test_cluster import Cluster, await_that
-from tests.functional.test_joined_regions import NAMES, Regions
-from tests.server_process import ROOT, RucketProcess, free_ports
-from tests.trace_collector import Span, TraceCollector
+from tests.functional.replication_rules import (
+    create_versioned,
+    replicate,
+    replication_rule,
+    target_settings,
+)
+from tests.support.cluster import Cluster
+from tests.support.polling import wait_until
+from tests.support.regions import NAMES, Regions
+from tests.support.server import ROOT, RucketProcess, free_ports
+from tests.support.trace_collector import Span, TraceCollector
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
     from pathlib import Path
 
-    from tests.toml_text import Toml
+    from tests.support.toml_text import Toml
 
 _PARENT_ID = "b7ad6b7169203331"
 _CLIENT, _SERVER = 3, 2
@@ -72,7 +78,7 @@ def test_a_request_continues_the_trace_of_its_client(
 
         spans = collector.await_spans(trace_id, lambda spans: len(spans) >= 2)
         sent = 'rucket_trace_spans_total{outcome="sent"}'
-        await_that(lambda: server.metrics().count(sent) == 1, "sent spans are counted")
+        wait_until(lambda: server.metrics().count(sent) == 1, "sent spans are counted")
 
     request = next(span for span in spans if span.parent_id == _PARENT_ID)
     assert (request.name, request.kind, request.is_error) == ("PutObject", _SERVER, False)
@@ -182,10 +188,10 @@ def test_a_request_that_another_region_answers_is_one_trace(
     with ExitStack() as stack:
         eu, us = pair.start(stack)
         eu.create_bucket(Bucket="near")
-        await_that(lambda: us.list_buckets()["Buckets"], "the bucket is there")
+        wait_until(lambda: us.list_buckets()["Buckets"], "the bucket is there")
         options = ("--consistency", "Global", "--reads", "HomeRegion")
         placed = pair.geo_command(NAMES[0], "bucket", "near", *options)
-        await_that(lambda: pair.geo_command(NAMES[1], "bucket", "near") == placed, "it is known")
+        wait_until(lambda: pair.geo_command(NAMES[1], "bucket", "near") == placed, "it is known")
         eu.put_object(Bucket="near", Key="of-the-home", Body=b"x")
 
         def is_traced(request: Callable[[Any], object], call: str, answer: str) -> bool:
@@ -214,7 +220,7 @@ def test_a_request_that_another_region_answers_is_one_trace(
 
         assert is_traced(put, "ask region", "answer region")
         # Until the home region has confirmed the bucket's settings, the key is fetched instead.
-        await_that(lambda: is_traced(get, "forward", "GetObject"), "a read is forwarded")
+        wait_until(lambda: is_traced(get, "forward", "GetObject"), "a read is forwarded")
 
 
 def test_replicas_for_another_store_are_traced_there(
@@ -223,12 +229,12 @@ def test_replicas_for_another_store_are_traced_there(
     """No request asks for them, so they begin traces."""
     config = _config(collector.url, sample_ratio=1)
     with RucketProcess(tmp_path / "there", config) as there:
-        targets = {"replication": {"targets": [_target("there", there)]}}
+        targets = {"replication": {"targets": [target_settings("there", there)]}}
         with RucketProcess(tmp_path / "here", {**config, **targets}) as here:
             s3 = connect(here.endpoint, ROOT)
-            _make(s3, "photos")
-            _make(connect(there.endpoint, ROOT), "copies")
-            _replicate(s3, "photos", _rule("arn:aws:s3:there::copies"))
+            create_versioned(s3, "photos")
+            create_versioned(connect(there.endpoint, ROOT), "copies")
+            replicate(s3, "photos", replication_rule("arn:aws:s3:there::copies"))
             s3.put_object(Bucket="photos", Key="name", Body=b"x")
 
             def copied() -> list[Span]:
@@ -238,7 +244,7 @@ def test_replicas_for_another_store_are_traced_there(
                     if span.name == "PutObject" and span.attributes["aws.s3.bucket"] == "copies"
                 ]
 
-            await_that(copied, "the replica is traced")
+            wait_until(copied, "the replica is traced")
             [answered] = copied()
             spans = collector.await_spans(answered.trace_id, lambda spans: len(spans) >= 3)
 

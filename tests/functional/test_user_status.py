@@ -8,8 +8,8 @@ import boto3
 import pytest
 from botocore.exceptions import ClientError
 
-from tests.functional.test_cluster import WAIT_S_MAX, await_that
-from tests.server_process import ROOT, RucketProcess, rucket_command
+from tests.support.polling import WAIT_S_MAX, wait_until
+from tests.support.server import ROOT, RucketProcess, rucket_command
 
 
 def test_a_declared_user_is_disabled_and_enabled_from_the_command_line(tmp_path):
@@ -48,5 +48,5 @@ def test_a_declared_user_is_disabled_and_enabled_from_the_command_line(tmp_path)
         sts.get_caller_identity()
         assert run("disable", "missing") != 0
 
-        await_that(lambda: ("account", "Admin", "PutEntities") in changes(), "the records arrive")
+        wait_until(lambda: ("account", "Admin", "PutEntities") in changes(), "the records arrive")
         assert ("server", "ApplyDeclarations", "CreateIamUser") in changes()

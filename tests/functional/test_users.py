@@ -4,35 +4,23 @@ from __future__ import annotations
 
 import json
 import secrets
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 import pytest
 from botocore.exceptions import ClientError
 
-from tests.functional.conftest import s3_client
-from tests.functional.raw_http import RawClient
-from tests.server_process import Credentials
+from tests.functional.admin_api import Admin, credentials_of
+from tests.support.clients import s3_client
+from tests.support.raw_http import RawClient
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-    from tests.clients.target import Target
+    from tests.support.server import Credentials
+    from tests.support.target import Target
 
 WORKER_PATIENCE = 20
 """How often something is tried where any of the workers might answer."""
-
-
-class Admin:
-    """The admin API, as root."""
-
-    def __init__(self, raw: RawClient) -> None:
-        self._raw = raw
-
-    def call(self, method: str, path: str, value: object = None) -> tuple[int, Any]:
-        """Status and decoded answer."""
-        body = b"" if value is None else json.dumps(value).encode()
-        answer = self._raw.request(method, f"/_admin/v1{path}", body=body)
-        return answer.status, json.loads(answer.body) if answer.body else None
 
 
 @pytest.fixture
@@ -48,11 +36,6 @@ def user_name(admin: Admin) -> Iterator[str]:
     name = f"user-{secrets.token_hex(4)}"
     yield name
     admin.call("DELETE", f"/users/{name}")
-
-
-def credentials_of(user: dict[str, Any]) -> Credentials:
-    """The access key that the admin API gave out."""
-    return Credentials("new", user["access_key_id"], user["secret_access_key"])
 
 
 def test_info_is_there(admin: Admin) -> None:

@@ -7,9 +7,9 @@ import boto3
 import pytest
 from botocore.exceptions import ClientError
 
-from tests.functional.conftest import remove_bucket
-from tests.functional.raw_http import RawAnswer, RawClient
-from tests.server_process import ALICE, RucketProcess
+from tests.support.clients import remove_bucket
+from tests.support.raw_http import RawAnswer, RawClient
+from tests.support.server import ALICE, RucketProcess
 
 SITE = "site"
 SITE_HOST = "site.s3-website.localhost"

@@ -12,7 +12,7 @@ import pytest
 
 from tests.fuzz.mutation import ODD_VALUES
 from tests.fuzz.whole_requests import Bucket
-from tests.service_model import MODEL, Writer
+from tests.support.service_model import MODEL, Writer
 
 if TYPE_CHECKING:
     from botocore.model import OperationModel

@@ -24,12 +24,12 @@ import boto3
 from botocore.config import Config
 from botocore.exceptions import ClientError
 
-from tests.server_process import ALICE, Credentials, RucketProcess, rucket_command
+from tests.support.server import ALICE, Credentials, RucketProcess, rucket_command
 
 if TYPE_CHECKING:
     from mypy_boto3_s3 import S3Client
 
-    from tests.toml_text import Toml
+    from tests.support.toml_text import Toml
 
 RELEASED = Path(__file__).parent / "released"
 CAROL = Credentials("carol", "CAROLACCESSKEY0001", "carol-secret-key-of-forty-characters-000")

@@ -8,9 +8,9 @@ from typing import TYPE_CHECKING, Any
 import pytest
 
 from rucket.datadir.data_directory import DATA_DIRECTORY_FORMAT_VERSION
-from tests.forked_rucket import run_rucket
 from tests.golden.released_data import CAROL, RELEASED, SETTINGS, client, seen, unpack
-from tests.server_process import ALICE, RucketProcess
+from tests.support.forked_rucket import run_rucket
+from tests.support.server import ALICE, RucketProcess
 
 if TYPE_CHECKING:
     from pathlib import Path

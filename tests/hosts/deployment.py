@@ -22,7 +22,7 @@ from rucket_platform.hosts.release import build_archive, release_name
 from rucket_platform.wait import wait_until
 from tests.deploy.project import REPOSITORY, STACK, Project, s3_client
 from tests.hosts.machines import Machines, missing_programs, python_of_system
-from tests.terminal import Answer, Terminal
+from tests.support.terminal import Answer, Terminal
 
 # Three machines start their servers on the cores of this one.
 COMMAND_TIMEOUT_S = 400.0

@@ -8,10 +8,10 @@ import pytest
 from mypy_boto3_s3 import S3Client
 
 from rucket_platform.wait import wait_until
-from tests.client_load import body_of, under_load, unreadable
 from tests.deploy.project import s3_client
 from tests.hosts.deployment import FAILED, WAIT_S_MAX, Deployment, declared
 from tests.hosts.machines import DISK
+from tests.support.client_load import body_of, under_load, unreadable
 
 pytestmark = [pytest.mark.long, pytest.mark.timeout(1800)]
 

@@ -18,9 +18,9 @@ from rucket_platform.clients.health import Health, probe
 from rucket_platform.wait import wait_until
 from tests.deploy.project import create_bucket
 from tests.hosts.deployment import FAILED, WAIT_S_MAX, Deployment, declared
+from tests.hosts.docker_service import start_docker
 from tests.hosts.machines import DISK
 from tests.hosts.python_image import save_python
-from tests.hosts.test_without_python import start_docker
 
 pytestmark = pytest.mark.timeout(900)
 _FIRST_DISK = """/mnt/My 100%n $HOME ${USER} "a" 'b' \\n;"""

@@ -30,7 +30,7 @@ from tests.hosts.deployment import (
     is_one_store,
     wait_for_node,
 )
-from tests.markdown_text import BLOCK
+from tests.support.markdown_text import BLOCK
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(900)]
 _PAGE = REPOSITORY / "docs" / "operations" / "deploy-hosts.md"

@@ -25,8 +25,8 @@ from tests.hosts.deployment import (
     declared,
     is_one_store,
 )
-from tests.server_process import ROOT, RucketProcess
-from tests.terminal import Terminal
+from tests.support.server import ROOT, RucketProcess
+from tests.support.terminal import Terminal
 
 pytestmark = [pytest.mark.long, pytest.mark.timeout(900)]
 _REGION, _BUCKET = "eu-central-1", "photos"

@@ -16,7 +16,7 @@ from rucket_platform.tools.install import ensure_tools
 from rucket_platform.tools.pinned import cache_directory
 from rucket_platform.tools.progress import Progress
 from tests.deploy.project import REPOSITORY
-from tests.terminal import Terminal
+from tests.support.terminal import Terminal
 
 _PIP = ("-m", "pip", "--quiet", "--disable-pip-version-check")
 _NOT_INHERITED = ("PULUMI_", "RUCKET_", "PYTHON", "AWS_", "VIRTUAL_ENV")

@@ -14,8 +14,8 @@ from rucket_platform.hosts.release import release_name
 from rucket_platform.resources import product_version
 from tests.deploy.project import REPOSITORY, create_bucket, s3_client
 from tests.hosts.deployment import machines_or_skip
-from tests.server_process import free_ports
-from tests.terminal import Terminal
+from tests.support.server import free_ports
+from tests.support.terminal import Terminal
 
 pytestmark = pytest.mark.timeout(900)  # the first test also installs the wheel
 

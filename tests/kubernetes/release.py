@@ -22,7 +22,7 @@ from rucket_platform.tools.helm import ensure_helm
 from rucket_platform.tools.progress import Progress
 from rucket_platform.wait import wait_until
 from tests.kubernetes.commands import run
-from tests.server_process import free_ports
+from tests.support.server import free_ports
 
 BUCKET: Final = "kept"
 WAIT_S_MAX: Final = 300

@@ -17,7 +17,7 @@ from tests.kubernetes.cluster import Cluster
 from tests.kubernetes.commands import run
 from tests.kubernetes.images import SANDBOX_IMAGE
 from tests.kubernetes.release import BUCKET, WAIT_S_MAX, Release, write_objects
-from tests.terminal import Terminal
+from tests.support.terminal import Terminal
 
 pytestmark = [pytest.mark.long, pytest.mark.timeout(1800)]
 _ZONE: Final = "topology.kubernetes.io/zone"

@@ -18,7 +18,7 @@ from rucket_platform.wait import wait_until
 from tests.deploy.project import REPOSITORY
 from tests.kubernetes.downloads import ensure_traefik
 from tests.kubernetes.release import BUCKET, WAIT_S_MAX, Release, differing
-from tests.server_process import free_ports
+from tests.support.server import free_ports
 
 _PAGE: Final = REPOSITORY / "docs" / "operations" / "deploy-kubernetes.md"
 _KEYS: Final = ("a//b", "a/./b", "a/../b", "/a", "a/", "50% + ü;#?\\", "a%2Fb")

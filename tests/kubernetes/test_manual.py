@@ -27,7 +27,7 @@ from tests.kubernetes.release import (
     steady_writes,
     write_objects,
 )
-from tests.terminal import Terminal
+from tests.support.terminal import Terminal
 
 pytestmark = pytest.mark.timeout(1500)
 _CLASS: Final = "standard"

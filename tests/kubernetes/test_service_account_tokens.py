@@ -12,9 +12,9 @@ from botocore.exceptions import ClientError
 
 from tests.kubernetes.cluster import Cluster
 from tests.kubernetes.images import RUCKET_IMAGE
-from tests.server_process import ROOT, RucketProcess
-from tests.sign_on_page import blocks
-from tests.terminal import Terminal
+from tests.support.server import ROOT, RucketProcess
+from tests.support.sign_on_page import blocks
+from tests.support.terminal import Terminal
 
 SECTION = "Set up a pod"
 READ_ONLY = "arn:aws:iam::aws:policy/AmazonS3ReadOnlyAccess"

@@ -25,7 +25,7 @@ from tests.kubernetes.release import (
     s3_client,
     write_objects,
 )
-from tests.terminal import Terminal
+from tests.support.terminal import Terminal
 
 pytestmark = pytest.mark.timeout(2400)
 _NODE_PORT: Final = 30080

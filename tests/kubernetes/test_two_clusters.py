@@ -21,7 +21,7 @@ from tests.kubernetes.commands import run
 from tests.kubernetes.images import RUCKET_IMAGE
 from tests.kubernetes.regions import REGIONS, VOLUME_BYTES
 from tests.kubernetes.release import BUCKET, WAIT_S_MAX, await_objects, s3_client, write_objects
-from tests.terminal import Terminal
+from tests.support.terminal import Terminal
 
 pytestmark = pytest.mark.timeout(2400)
 Clusters = dict[str, Cluster]

@@ -10,7 +10,7 @@ from tests.deploy.project import REPOSITORY
 from tests.kubernetes.commands import run
 from tests.kubernetes.images import RUCKET_IMAGE
 from tests.kubernetes.release import BUCKET, Release, write_objects
-from tests.terminal import Terminal
+from tests.support.terminal import Terminal
 
 RELEASED: Final = "503679c"
 _CHART: Final = "infra/charts/rucket"

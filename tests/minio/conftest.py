@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from tests.minio.programs import Mc, Minio, running_minio
-from tests.server_process import RucketProcess, free_ports
+from tests.support.server import RucketProcess, free_ports
 
 
 @pytest.fixture

@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 import pytest
 
 from rucket_platform.tools.pinned import cache_directory, release_platform
-from tests.server_process import free_ports
+from tests.support.server import free_ports
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

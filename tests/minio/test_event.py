@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from tests.functional.test_cluster import await_that
-from tests.notification_receiver import running_receiver
-from tests.server_process import ROOT, RucketProcess
+from tests.support.notification_receiver import running_receiver
+from tests.support.polling import wait_until
+from tests.support.server import ROOT, RucketProcess
 
 ARN = "arn:minio:sqs::PRIMARY:webhook"
 
@@ -21,7 +21,7 @@ def test_rules_are_added_listed_and_removed(mc, tmp_path):
             mc("event", "add", "r/photos", ARN, "--suffix", ".png", "--event", "put")
             unknown = mc.fails("event", "add", "r/photos", "arn:minio:sqs::OTHER:kafka")
             mc("cp", "a.jpg", "r/photos/dir/")
-            await_that(lambda: hook.records, "a notification")
+            wait_until(lambda: hook.records, "a notification")
 
             assert f"This bucket can use {ARN}" in unknown
             assert hook.records[0]["s3"]["object"]["key"] == "dir/a.jpg"

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from tests.minio.programs import Mc
-from tests.server_process import ALICE, ROOT, RucketProcess
+from tests.support.server import ALICE, ROOT, RucketProcess
 
 _PAGE = Path(__file__).parents[2] / "docs" / "mc.md"
 _POLICY = {

@@ -3,9 +3,10 @@
 from contextlib import ExitStack
 from pathlib import Path
 
-from tests.functional.test_cluster import NAMES, Cluster, await_that
 from tests.minio.programs import Mc
-from tests.server_process import ROOT
+from tests.support.cluster import NAMES, Cluster
+from tests.support.polling import wait_until
+from tests.support.server import ROOT
 
 
 def test_a_change_on_one_node_applies_on_the_others_at_once(mc: Mc, tmp_path: Path) -> None:
@@ -25,5 +26,5 @@ def test_a_change_on_one_node_applies_on_the_others_at_once(mc: Mc, tmp_path: Pa
             servers = mc.json("admin", "info", first)[0].get("info", {}).get("servers", [])
             return {each["endpoint"] for each in servers if each["state"] == "online"} == {*NAMES}
 
-        await_that(shows_all_nodes, "all nodes are online")
+        wait_until(shows_all_nodes, "all nodes are online")
         assert all(name in mc("admin", "info", second) for name in NAMES)

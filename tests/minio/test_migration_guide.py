@@ -16,9 +16,9 @@ from botocore import UNSIGNED
 from botocore.config import Config
 from botocore.exceptions import ClientError
 
-from tests.markdown_text import BLOCK
 from tests.minio.programs import find_program, running_minio
-from tests.server_process import ROOT, RucketProcess
+from tests.support.markdown_text import BLOCK
+from tests.support.server import ROOT, RucketProcess
 
 if TYPE_CHECKING:
     from tests.minio.programs import Mc

@@ -9,7 +9,7 @@ from botocore.exceptions import ClientError
 
 from rucket.service.minio.policy_translation import translate_policy
 from tests.minio.programs import Mc, Minio
-from tests.server_process import ROOT, RucketProcess
+from tests.support.server import ROOT, RucketProcess
 
 _BUCKET = {"Bucket": "vault"}
 _OBJECT = {**_BUCKET, "Key": "carol/file"}

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import itertools
-from typing import TYPE_CHECKING, Any
 
 import pytest
 
@@ -17,28 +16,7 @@ from tests.simulator.errors import (
 )
 from tests.simulator.machine import SimulatedMachine
 from tests.simulator.process import Process, SimulatedClock, SimulatedTasks
-from tests.simulator.scheduler import Scheduler
-from tests.simulator.trace import Trace
-
-if TYPE_CHECKING:
-    from collections.abc import Coroutine
-
-
-class Run:
-    """A scheduler with one process."""
-
-    def __init__(self, seed: int = 1) -> None:
-        self.trace = Trace()
-        self.scheduler = Scheduler(seed, self.trace)
-        self.process = Process(self.scheduler, "process")
-        self.tasks = SimulatedTasks(self.process)
-
-    def run(self, main: Coroutine[Any, Any, Any]) -> Any:
-        """Runs `main` to its end."""
-        try:
-            return self.scheduler.run(self.process, main)
-        finally:
-            self.scheduler.close()
+from tests.simulator.single_process import Run
 
 
 def order_of_three(seed: int) -> tuple[list[int], str]:

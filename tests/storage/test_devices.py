@@ -16,8 +16,8 @@ import pytest
 from botocore.config import Config
 from botocore.exceptions import ClientError
 
-from tests.forked_rucket import run_rucket
-from tests.server_process import ALICE, RucketProcess
+from tests.support.forked_rucket import run_rucket
+from tests.support.server import ALICE, RucketProcess
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator

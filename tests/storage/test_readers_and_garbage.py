@@ -16,7 +16,7 @@ import boto3
 import pytest
 from botocore.config import Config
 
-from tests.server_process import ALICE, RucketProcess
+from tests.support.server import ALICE, RucketProcess
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator

@@ -21,7 +21,7 @@ import boto3
 import pytest
 from botocore.config import Config
 
-from tests.server_process import ALICE, POLL_INTERVAL_S, RucketProcess
+from tests.support.server import ALICE, POLL_INTERVAL_S, RucketProcess
 
 if TYPE_CHECKING:
     from collections.abc import Callable

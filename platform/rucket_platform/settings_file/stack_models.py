@@ -2,7 +2,7 @@
 
 These models check keys and types. `stack_config` converts them to a `Topology`, which is then
 checked for invalid values and conflicting fields. The docstrings are published in the JSON Schema
-and on the reference page: run `python -m tests.stack_file_page` after you change this file.
+and on the reference page: run `make docs-pages` after you change this file.
 """
 
 from collections.abc import Mapping, Sequence

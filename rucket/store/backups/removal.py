@@ -1,6 +1,6 @@
 """Deletes backup data from a target. No other module may do so.
 
-`tests/unit/store/test_backup_removal.py` enforces this.
+`tests/unit/store/backups/test_backup_removal.py` enforces this.
 """
 
 from __future__ import annotations

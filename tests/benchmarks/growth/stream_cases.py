@@ -55,8 +55,8 @@ from rucket.state.tombstones import put_tombstone
 from rucket.store.access_log_spool import AccessLogSpool, AccessLogWriter, SpoolLimits
 from tests.benchmarks.growth.server import OWNER_ID, Ignored, key_of
 from tests.benchmarks.region_comparison import equal_regions
-from tests.unit.jobs.test_access_logs import POLICY as DELIVERY_POLICY
-from tests.unit.jobs.test_access_logs import Counts
+from tests.unit.jobs.access_log_fakes import POLICY as DELIVERY_POLICY
+from tests.unit.jobs.access_log_fakes import Counts
 
 if TYPE_CHECKING:
     from collections.abc import Sequence

@@ -5,7 +5,7 @@ import json
 from tests.console.client import ConsoleClient
 from tests.console.html_forms import Form
 from tests.console.servers import client_of, console_url
-from tests.server_process import RucketProcess
+from tests.support.server import RucketProcess
 
 _SETTINGS = "/buckets/product-images/settings"
 PAGES = [

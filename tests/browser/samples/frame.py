@@ -1,6 +1,6 @@
 """The pages that belong to no area."""
 
-from tests.server_process import RucketProcess
+from tests.support.server import RucketProcess
 
 PAGES = ["/sign-in", "/no-such-page"]
 

@@ -4,7 +4,7 @@ import json
 
 from tests.console.client import ConsoleClient
 from tests.console.servers import client_of, console_url
-from tests.server_process import RucketProcess
+from tests.support.server import RucketProcess
 
 PAGES = [
     f"/identity/{path}"

@@ -5,7 +5,7 @@ import zlib
 from datetime import UTC, datetime
 
 from tests.console.servers import client_of
-from tests.server_process import RucketProcess
+from tests.support.server import RucketProcess
 
 _BASE = "/buckets/marketing/objects"
 PAGES = [

@@ -7,7 +7,7 @@ from rucket.disk.os_disk import OsDisk
 from rucket.ports.monitoring import Traffic, Usage
 from rucket.runtime.system import SystemClock
 from rucket.store.history.sample_files import SampleFiles
-from tests.server_process import RucketProcess
+from tests.support.server import RucketProcess
 
 PAGES = [
     "/operations",

@@ -11,8 +11,8 @@ from pathlib import Path
 import boto3
 import pytest
 
-from tests.server_process import ROOT, RucketProcess
-from tests.terminal import Terminal
+from tests.support.server import ROOT, RucketProcess
+from tests.support.terminal import Terminal
 
 
 @pytest.fixture

@@ -15,8 +15,15 @@ from rucket.model.errors import OperatingError
 from rucket.state.rows import find_object
 from tests.simulation.consensus import sabotage
 from tests.simulation.consensus.cluster import BUCKET_ID, run_scenario
-from tests.simulation.consensus.test_restored_nodes import _restore, _snapshot, _write_all
-from tests.simulation.consensus.test_scenarios import _begin, _until, _value, _voters
+from tests.simulation.consensus.steps import (
+    begin_cluster,
+    restore_disk,
+    run_until,
+    snapshot_disk,
+    value_at,
+    voting_followers,
+    write_all,
+)
 from tests.simulation.log_agreement import DivergedError, LogAgreement
 
 if TYPE_CHECKING:
@@ -77,35 +84,35 @@ async def _elect_again(tasks: SimulatedTasks, nodes: list[Node]) -> None:
     leader = _leader(nodes)
     term = leader.log._raft_log.term
     leader.process.kill()
-    await _until(tasks, lambda: (new := _leader(nodes)) and new.log._raft_log.term > term)
-    await _until(tasks, lambda: all(node.log and node.log.is_ready for node in nodes))
+    await run_until(tasks, lambda: (new := _leader(nodes)) and new.log._raft_log.term > term)
+    await run_until(tasks, lambda: all(node.log and node.log.is_ready for node in nodes))
 
 
 async def _fork(
     cluster: Cluster, tasks: SimulatedTasks, fork: Fork
 ) -> tuple[list[Node], list[Node]]:
     """Create two histories. Return the majority, and the cut-off nodes with the first history."""
-    await _begin(cluster, tasks)
+    await begin_cluster(cluster, tasks)
     nodes = list(cluster.nodes.values())
     first = _leader(nodes)
-    majority = _voters(cluster, first)[: len(first.log.members) // 2 + 1]
+    majority = voting_followers(cluster, first)[: len(first.log.members) // 2 + 1]
     *absent, restored = majority
     diverged = [node for node in nodes if node not in majority]
     if fork.is_clock_ahead:
         for node in nodes:
             node.machine.clock.leap(3_600_000)
-    await _write_all(tasks, first, range(1, 4))
+    await write_all(tasks, first, range(1, 4))
     if fork.is_clock_ahead:
         for node in nodes:
             node.machine.clock.leap(-3_600_000)
     await tasks.sleep(0.5)
     for node in absent:
         cluster.part(node)
-    snapshot = _snapshot(restored)
+    snapshot = snapshot_disk(restored)
     for _ in range(fork.is_term_reused + fork.extra_terms):
         await _elect_again(tasks, [restored, *diverged])
-    await _write_all(tasks, first, range(101, 101 + LOST_COUNT))
-    await _until(tasks, lambda: all(_value(node, "x") == "110" for node in diverged))
+    await write_all(tasks, first, range(101, 101 + LOST_COUNT))
+    await run_until(tasks, lambda: all(value_at(node, "x") == "110" for node in diverged))
     await tasks.sleep(5.5)  # The nodes save what they know about the restored voter's Raft log.
 
     cluster.blocked.clear()
@@ -114,11 +121,11 @@ async def _fork(
         if fork.is_restarted:
             node.go_away(_AWAY_S)
     cluster._agreement = LogAgreement()
-    _restore(restored, snapshot)
+    restore_disk(restored, snapshot)
     for node in absent:
         node.process.kill()
-    await _until(tasks, lambda: all(node.log and node.log.is_ready for node in majority))
-    await _write_all(tasks, restored, range(201, 201 + fork.later_count))
+    await run_until(tasks, lambda: all(node.log and node.log.is_ready for node in majority))
+    await write_all(tasks, restored, range(201, 201 + fork.later_count))
     await tasks.sleep(0.5)
     return majority, diverged
 
@@ -158,7 +165,7 @@ def _run(fork: Fork, seed: int, planted: Sabotage | None = None) -> None:
             except TimeoutError:
                 raise DivergedError(f"{node.name} keeps running: {cluster.failure!r}") from None
 
-        await _write_all(tasks, majority[0], range(301, 303))
+        await write_all(tasks, majority[0], range(301, 303))
         assert cluster.failure is None
         assert [node.process for node in majority] == processes
         assert majority[0].log._raft_log.term == term
@@ -192,8 +199,8 @@ def test_no_node_stops_until_a_majority_confirms_one_history() -> None:
             assert "different history" in node.log.view().trouble
 
         absent.start_unless_running()
-        await _until(tasks, lambda: diverged.refusal)
-        await _write_all(tasks, healthy, range(301, 303))
+        await run_until(tasks, lambda: diverged.refusal)
+        await write_all(tasks, healthy, range(301, 303))
         assert cluster.failure is None
 
     run_scenario(0, scenario)
@@ -207,13 +214,13 @@ def test_a_diverged_node_rejoins_with_an_empty_disk() -> None:
         diverged.may_diverge = True
         diverged.start_unless_running()
         cluster.blocked.clear()
-        await _until(tasks, lambda: diverged.refusal)
+        await run_until(tasks, lambda: diverged.refusal)
 
         cluster.add_node(diverged.name)
 
         new = cluster.nodes[diverged.name]
-        await _until(tasks, lambda: new.log and new.log._name in healthy.log._voters)
-        assert _value(new, "x") == "203"
+        await run_until(tasks, lambda: new.log and new.log._name in healthy.log._voters)
+        assert value_at(new, "x") == "203"
 
     run_scenario(0, scenario)
 

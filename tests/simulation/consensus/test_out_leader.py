@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 
 from rucket.model.records import ClusterNode
 from tests.simulation.consensus.cluster import run_scenario
-from tests.simulation.consensus.test_scenarios import _begin, _until
+from tests.simulation.consensus.steps import begin_cluster, run_until
 
 if TYPE_CHECKING:
     from tests.simulation.consensus.cluster import Cluster
@@ -17,12 +17,12 @@ def test_a_leader_that_is_out_transfers_leadership_to_a_voter_that_is_not() -> N
     """Only the leader re-encodes, and a new replica needs a device of the node that writes it."""
 
     async def scenario(cluster: Cluster, tasks: SimulatedTasks) -> None:
-        healthy = await _begin(cluster, tasks)
+        healthy = await begin_cluster(cluster, tasks)
         nodes = [ClusterNode(name, "", is_out=name != healthy.name) for name in cluster.nodes]
         for node in cluster.nodes.values():
             node.log.set_nodes(nodes)
 
-        await _until(tasks, lambda: healthy.log.is_leader)
+        await run_until(tasks, lambda: healthy.log.is_leader)
 
         term = healthy.log.view().term
         await tasks.sleep(5.0)

@@ -24,7 +24,7 @@ from rucket.cluster.consensus.raft_node import RaftNode
 from rucket.cluster.log.lease_holder import IDLE_S_MIN
 from tests.simulation.consensus.cluster import Sabotage, replaced, run_scenario
 from tests.simulation.consensus.sabotage import WAITS_FOR_NO_LEASE
-from tests.simulation.consensus.test_scenarios import _begin, _until, _value, _write
+from tests.simulation.consensus.steps import begin_cluster, run_until, submit_write, value_at
 
 if TYPE_CHECKING:
     from rucket.cluster.consensus.messages import Message
@@ -37,7 +37,7 @@ _begin_term = Leases.begin_term
 
 async def _lease(cluster: Cluster, tasks: SimulatedTasks) -> tuple[Node, Node]:
     """A leader, and a follower that has just got a lease."""
-    follower = await _begin(cluster, tasks)
+    follower = await begin_cluster(cluster, tasks)
     leader = next(node for node in cluster.nodes.values() if node.log.is_leader)
     await tasks.sleep(IDLE_S_MIN * CLOCKS_APART)
     await follower.store.read_barrier()
@@ -80,7 +80,7 @@ async def _write_without_a_reader(cluster: Cluster, tasks: SimulatedTasks) -> No
     leader, follower = await _lease(cluster, tasks)
     cluster.part(follower)
     begun_s, answered = cluster.scheduler.now_s, []  # type: tuple[float, list[Any]]
-    _write(leader, 1, "x", answered)
+    submit_write(leader, 1, "x", answered)
     while not answered:
         assert cluster.scheduler.now_s < begun_s + 2 * PROMISE_S, "it waits for the lease alone"
         await tasks.sleep(0.001)
@@ -103,11 +103,11 @@ async def _write_after_a_transfer(cluster: Cluster, tasks: SimulatedTasks) -> No
     cluster.block(follower.name, next_leader.name)
     leader.log._enqueue(lambda: leader.log._member.transfer_leadership({next_leader.log._name}))
     answered: list[Any] = []
-    await _until(tasks, lambda: next_leader.log.is_leader, 0.001)
-    _write(next_leader, 1, "x", answered)
+    await run_until(tasks, lambda: next_leader.log.is_leader, 0.001)
+    submit_write(next_leader, 1, "x", answered)
     while not answered:
         await tasks.sleep(0.0005)
-    assert _value(follower, "x") == "1" or not follower.log._lease.is_valid, "an old value"
+    assert value_at(follower, "x") == "1" or not follower.log._lease.is_valid, "an old value"
 
 
 def test_a_leader_that_was_handed_the_lead_waits_for_leases_of_the_one_before() -> None:

@@ -24,12 +24,18 @@ from tests.simulation.consensus.cluster import (
     run_scenario,
     short_journals,
 )
-from tests.simulation.consensus.test_scenarios import _begin, _until, _value, _write
+from tests.simulation.consensus.steps import (
+    begin_cluster,
+    restore_disk,
+    run_until,
+    snapshot_disk,
+    value_at,
+    write_all,
+)
 from tests.simulation.log_agreement import LogAgreement
 
 if TYPE_CHECKING:
     from tests.simulation.consensus.cluster import Cluster, Node
-    from tests.simulator.machine import SimulatedMachine
     from tests.simulator.process import SimulatedTasks
 
 SEEDS = range(6)
@@ -38,39 +44,17 @@ SNAPSHOT_AGE_S_MIN = 3.0
 """What was heard of voters in the last moments may be known to one node alone."""
 
 
-def _snapshot(node: Node) -> SimulatedMachine:
-    """All that is on its disk now."""
-    copy = node._new_machine()
-    node.machine.copy_onto(copy)
-    return copy
-
-
-def _restore(node: Node, snapshot: SimulatedMachine) -> None:
-    """Has a node come back with that."""
-    if node.process is not None:
-        node.process.kill()
-    node.machine = snapshot
-
-
 def _lose_metadata(node: Node) -> None:
     """Has a node come back with its journal, and without log of commands, index and checkpoints: as
     when these were damaged and are set aside.
     """
-    left = _snapshot(node)
+    left = snapshot_disk(node)
     for path in left.device.names.all():
         if path.startswith((COMMANDS, CHECKPOINTS)):
             left.device.names.change((path, None))
             left.device.names.sync_directory(posixpath.dirname(path))
     left.index_file.tables = node._new_machine().index_file.tables
-    _restore(node, left)
-
-
-async def _write_all(tasks: SimulatedTasks, node: Node, numbers: range) -> None:
-    """Writes one after the other, each answered."""
-    answered: list[Any] = []
-    for number in numbers:
-        _write(node, number, "x", answered)
-        await _until(tasks, lambda count=number - numbers.start + 1: len(answered) == count)
+    restore_disk(node, left)
 
 
 async def _restore_a_voter(
@@ -79,20 +63,20 @@ async def _restore_a_voter(
     """A write is on two nodes; one of them comes back as it was earlier, while the other one is
     away. The third one was there when more was confirmed than the first one knows now.
     """
-    behind = await _begin(cluster, tasks)
+    behind = await begin_cluster(cluster, tasks)
     leader = next(node for node in cluster.nodes.values() if node.log.is_leader)
     restored = next(each for each in cluster.nodes.values() if each not in (behind, leader))
-    await _write_all(tasks, leader, range(1, 11))
-    snapshot = _snapshot(restored)
-    await _write_all(tasks, leader, range(11, 21))
+    await write_all(tasks, leader, range(1, 11))
+    snapshot = snapshot_disk(restored)
+    await write_all(tasks, leader, range(11, 21))
     await tasks.sleep(7.0 if restarts_all else 2.0)
     cluster.part(behind)
     if restarts_all:
         behind.machine.cut_power()
-    await _write_all(tasks, leader, range(21, 22))
+    await write_all(tasks, leader, range(21, 22))
 
     cluster.part(leader)
-    _restore(restored, snapshot)
+    restore_disk(restored, snapshot)
     cluster.blocked -= {pair for pair in cluster.blocked if leader.name not in pair}
     await tasks.sleep(10.0)
     with suppress(MajorityLostError):
@@ -101,13 +85,15 @@ async def _restore_a_voter(
     assert f"{restored.name} came back" in str(behind.log._majority_lost())
     cluster.blocked.clear()
 
-    await _until(tasks, lambda: all(_value(each, "x") == "21" for each in cluster.nodes.values()))
+    await run_until(
+        tasks, lambda: all(value_at(each, "x") == "21" for each in cluster.nodes.values())
+    )
 
     def votes_again() -> bool:
         log = restored.log
         return log is not None and log.is_ready and restored.name in log.members
 
-    await _until(tasks, votes_again)
+    await run_until(tasks, votes_again)
     cluster.look_at_leaders()
 
 
@@ -133,12 +119,12 @@ async def _restore_again_and_again(cluster: Cluster, tasks: SimulatedTasks) -> N
         end_s = cluster.scheduler.now_s + MISHAPS_S
         while cluster.scheduler.now_s < end_s:
             node = cluster.nodes[random.choice(list(cluster.nodes))]
-            snapshot = _snapshot(node)
+            snapshot = snapshot_disk(node)
             await tasks.sleep(SNAPSHOT_AGE_S_MIN + 2 * random.random())
             while not (cluster.bears_the_loss_of(node) and _all_know_who_votes(cluster)):
                 await tasks.sleep(0.01)
             cluster.counts["restored"] += 1
-            _restore(node, snapshot)
+            restore_disk(node, snapshot)
 
     cluster.is_changed = False  # a node that left doesn't come back
     tasks.spawn(go_on(), "restores")
@@ -170,17 +156,17 @@ def test_a_node_without_log_and_index_is_filled_again(journals: Any) -> None:
     """By its own journal, and keeps its vote; else by the others, and gets a new one."""
 
     async def scenario(cluster: Cluster, tasks: SimulatedTasks) -> None:
-        lost = await _begin(cluster, tasks)
+        lost = await begin_cluster(cluster, tasks)
         leader = next(node for node in cluster.nodes.values() if node.log.is_leader)
-        await _write_all(tasks, leader, range(1, 201))
-        await _until(tasks, lambda: _value(lost, "x") == "200")
+        await write_all(tasks, leader, range(1, 201))
+        await run_until(tasks, lambda: value_at(lost, "x") == "200")
         name = lost.log._name
 
         _lose_metadata(lost)
-        await _write_all(tasks, leader, range(201, 221))
+        await write_all(tasks, leader, range(201, 221))
 
-        await _until(tasks, lambda: _value(lost, "x") == "220")
-        await _until(tasks, lambda: lost.log and lost.log._name in leader.log._voters)
+        await run_until(tasks, lambda: value_at(lost, "x") == "220")
+        await run_until(tasks, lambda: lost.log and lost.log._name in leader.log._voters)
         assert (lost.log._name == name) == (journals is nullcontext)
 
     run_scenario(0, scenario, Sabotage(patch=journals))
@@ -190,24 +176,24 @@ def test_all_nodes_together_go_back_to_copies_made_while_they_were_stopped() -> 
     """None of them knows more of another one than that does itself."""
 
     async def scenario(cluster: Cluster, tasks: SimulatedTasks) -> None:
-        node = await _begin(cluster, tasks)
+        node = await begin_cluster(cluster, tasks)
         nodes = cluster.nodes.values()
-        await _write_all(tasks, node, range(1, 11))
+        await write_all(tasks, node, range(1, 11))
         await tasks.sleep(6.0)
         for each in nodes:
             each.process.kill()
-        copies = [_snapshot(each) for each in nodes]
-        await _until(tasks, lambda: all(each.log and each.log.is_ready for each in nodes))
-        await _write_all(tasks, node, range(11, 21))
+        copies = [snapshot_disk(each) for each in nodes]
+        await run_until(tasks, lambda: all(each.log and each.log.is_ready for each in nodes))
+        await write_all(tasks, node, range(11, 21))
         await tasks.sleep(6.0)
 
         cluster._agreement = LogAgreement()  # a history of its own begins
         for each, copy in zip(nodes, copies, strict=True):
-            _restore(each, copy)
+            restore_disk(each, copy)
 
-        await _until(tasks, lambda: all(each.log and each.log.is_ready for each in nodes))
-        assert [_value(each, "x") for each in nodes] == ["10"] * len(nodes)
-        await _write_all(tasks, node, range(21, 31))
+        await run_until(tasks, lambda: all(each.log and each.log.is_ready for each in nodes))
+        assert [value_at(each, "x") for each in nodes] == ["10"] * len(nodes)
+        await write_all(tasks, node, range(21, 31))
 
     run_scenario(0, scenario)
 
@@ -216,8 +202,8 @@ def test_who_has_lost_its_journal_founds_no_cluster_with_new_nodes() -> None:
     """It may have the last copy of what the cluster had, and lack some of it."""
 
     async def scenario(cluster: Cluster, tasks: SimulatedTasks) -> None:
-        last = await _begin(cluster, tasks)
-        await _write_all(tasks, last, range(1, 11))
+        last = await begin_cluster(cluster, tasks)
+        await write_all(tasks, last, range(1, 11))
         names = last.machine.device.names.all()
         last.process.kill()
         for path in names:
@@ -231,7 +217,7 @@ def test_who_has_lost_its_journal_founds_no_cluster_with_new_nodes() -> None:
         assert not any(node.log.members for node in cluster.nodes.values())
         for node in cluster.nodes.values():
             assert f"has been lost on {last.name}" in node.log.view().trouble
-        assert _value(last, "x") == "10"
+        assert value_at(last, "x") == "10"
 
     run_scenario(0, scenario)
 
@@ -240,7 +226,7 @@ def test_an_idle_cluster_has_nothing_to_remember() -> None:
     """A node without a vote has no journal that anybody counts on."""
 
     async def scenario(cluster: Cluster, tasks: SimulatedTasks) -> None:
-        await _begin(cluster, tasks)
+        await begin_cluster(cluster, tasks)
         await tasks.sleep(20.0)
         for _ in range(100):
             assert not any(node.log._consensus_state.is_unsaved for node in cluster.nodes.values())

@@ -16,61 +16,33 @@ from rucket.cluster.log.outage_reports import report_outages
 from rucket.model.errors import CommitUnknownError, MajorityLostError, StorageFullError
 from rucket.model.hlc import LOGICAL_BITS
 from rucket.model.records import ClusterNode, NodeState
-from rucket.state.commands import encode_command
 from rucket.state.outcomes import Committed
-from rucket.state.rows import find_object
 from tests.simulation.consensus.cluster import (
-    BUCKET_ID,
     Cluster,
     ConsensusFailedError,
     Sabotage,
-    put,
     replaced,
     run_scenario,
     short_journals,
 )
 from tests.simulation.consensus.operator import Operator
 from tests.simulation.consensus.sabotage import FORGETS_VOTES, IGNORES_REACH, LEADS_ON
+from tests.simulation.consensus.steps import (
+    begin_cluster,
+    run_until,
+    submit_write,
+    value_at,
+    voting_followers,
+)
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator
+    from collections.abc import Iterator
 
     from tests.simulation.consensus.cluster import Node
     from tests.simulator.process import SimulatedTasks
 
 WITHOUT_LEASES = Sabotage(patch=lambda: replaced(lease_holder, "IDLE_S_MIN", 1e9))
-WAIT_S_MAX = 20.0
 TOLD = 200
-
-
-async def _until(tasks: SimulatedTasks, what: Callable[[], Any], look_s: float = 0.01) -> None:
-    for _ in range(round(WAIT_S_MAX / look_s)):
-        if what():
-            return
-        await tasks.sleep(look_s)
-    raise AssertionError("it never happens")
-
-
-async def _begin(cluster: Cluster, tasks: SimulatedTasks) -> Node:
-    """Has a cluster begin, without clients; returns a node that follows."""
-    cluster.pause_s = 1e9
-    for node in cluster.nodes.values():
-        node.start()
-    await cluster.make_bucket(tasks)
-    await _until(tasks, lambda: all(node.log.is_ready for node in cluster.nodes.values()))
-    return next(node for node in cluster.nodes.values() if not node.log.is_leader)
-
-
-def _write(node: Node, number: int, key: str, outcomes: list[Any]) -> None:
-    node.store.submit(encode_command(put(number, key)), outcomes.append)
-
-
-def _value(node: Node, key: str) -> str | None:
-    if node.log is None:
-        return None
-    with node.machine.index_file.open(node.process).snapshot() as snapshot:
-        row = find_object(snapshot, BUCKET_ID, key)
-    return None if row is None else row.etag
 
 
 @contextmanager
@@ -93,7 +65,7 @@ def test_a_follower_that_reads_asks_the_leader_alone() -> None:
     """
 
     async def scenario(cluster: Cluster, tasks: SimulatedTasks) -> None:
-        follower = await _begin(cluster, tasks)
+        follower = await begin_cluster(cluster, tasks)
         assert follower.store is not None
         sent.clear()
         for _ in range(10):
@@ -109,7 +81,7 @@ def test_a_follower_that_missed_an_entry_gets_it_though_nobody_writes() -> None:
     """Its links come back one after the other: its first refusals reach no leader."""
 
     async def scenario(cluster: Cluster, tasks: SimulatedTasks) -> None:
-        follower = await _begin(cluster, tasks)
+        follower = await begin_cluster(cluster, tasks)
         leader = next(node for node in cluster.nodes.values() if node.log.is_leader)
         send = Links.send
 
@@ -121,8 +93,8 @@ def test_a_follower_that_missed_an_entry_gets_it_though_nobody_writes() -> None:
 
         answered: list[Any] = []
         with replaced(Links, "send", break_off):
-            _write(leader, 1, "x", answered)
-            await _until(tasks, lambda: answered)
+            submit_write(leader, 1, "x", answered)
+            await run_until(tasks, lambda: answered)
         cluster.blocked.remove((leader.name, follower.name))
         await tasks.sleep(2.0)
         cluster.blocked.clear()
@@ -130,7 +102,7 @@ def test_a_follower_that_missed_an_entry_gets_it_though_nobody_writes() -> None:
 
         await tasks.within(1.0, follower.store.read_barrier())
 
-        assert _value(follower, "x") == "1"
+        assert value_at(follower, "x") == "1"
 
     run_scenario(0, scenario)
 
@@ -141,18 +113,18 @@ def test_a_follower_whose_answers_were_lost_is_sent_entries_again() -> None:
     """
 
     async def scenario(cluster: Cluster, tasks: SimulatedTasks) -> None:
-        follower = await _begin(cluster, tasks)
+        follower = await begin_cluster(cluster, tasks)
         leader = next(node for node in cluster.nodes.values() if node.log.is_leader)
         cluster.block(follower.name, leader.name)
         answered: list[Any] = []
         for number in range(1, 51):
-            _write(leader, number, "x", answered)
-            await _until(tasks, lambda count=number: len(answered) == count)
-        assert _value(follower, "x") != "50", "it is held back"
+            submit_write(leader, number, "x", answered)
+            await run_until(tasks, lambda count=number: len(answered) == count)
+        assert value_at(follower, "x") != "50", "it is held back"
 
         cluster.blocked.clear()
 
-        await _until(tasks, lambda: _value(follower, "x") == "50")
+        await run_until(tasks, lambda: value_at(follower, "x") == "50")
         assert leader.log.is_leader
 
     with replaced(guard, "UNACKNOWLEDGED_BYTES_MAX", 1000):
@@ -163,7 +135,7 @@ def test_a_follower_reads_while_its_leader_waits_for_the_disk() -> None:
     """A question changes nothing that has to be durable. Under load a leader always syncs."""
 
     async def scenario(cluster: Cluster, tasks: SimulatedTasks) -> None:
-        follower = await _begin(cluster, tasks)
+        follower = await begin_cluster(cluster, tasks)
         leader = next(node for node in cluster.nodes.values() if node.log.is_leader)
         storage, synced, begun = leader.log._storage.storage, tasks.promise(), []
         append = storage.append
@@ -175,15 +147,15 @@ def test_a_follower_reads_while_its_leader_waits_for_the_disk() -> None:
 
         storage.append = append_late
         answered: list[Any] = []
-        _write(leader, 1, "x", answered)
-        await _until(tasks, lambda: begun)
+        submit_write(leader, 1, "x", answered)
+        await run_until(tasks, lambda: begun)
 
         assert follower.store is not None
         await tasks.within(0.2, follower.store.read_barrier())
 
         assert not answered
         synced.set_result(None)
-        await _until(tasks, lambda: answered)
+        await run_until(tasks, lambda: answered)
 
     run_scenario(0, scenario)
 
@@ -192,24 +164,26 @@ def test_what_a_client_has_given_up_doesnt_happen_later() -> None:
     """It was told 503, has repeated it elsewhere, and gone on from there."""
 
     async def scenario(cluster: Cluster, tasks: SimulatedTasks) -> None:
-        follower = await _begin(cluster, tasks)
+        follower = await begin_cluster(cluster, tasks)
         other = next(node for node in cluster.nodes.values() if node is not follower)
         given_up: list[Any] = []
         answered: list[Any] = []
         cluster.part(follower)
-        _write(follower, 1, "x", given_up)
+        submit_write(follower, 1, "x", given_up)
         await tasks.sleep(60.0)
-        _write(other, 2, "x", answered)
-        await _until(tasks, lambda: answered)
+        submit_write(other, 2, "x", answered)
+        await run_until(tasks, lambda: answered)
         assert isinstance(answered[0], Committed)
         cluster.blocked.clear()
 
-        await _until(tasks, lambda: _value(follower, "x") == "2")
-        _write(follower, 3, "y", answered)
-        await _until(tasks, lambda: len(answered) == 2)
+        await run_until(tasks, lambda: value_at(follower, "x") == "2")
+        submit_write(follower, 3, "y", answered)
+        await run_until(tasks, lambda: len(answered) == 2)
         await tasks.sleep(1.0)
 
-        assert [_value(node, "x") for node in cluster.nodes.values()] == ["2"] * len(cluster.nodes)
+        assert [value_at(node, "x") for node in cluster.nodes.values()] == ["2"] * len(
+            cluster.nodes
+        )
         assert [type(outcome) for outcome in given_up] == [CommitUnknownError]
 
     run_scenario(0, scenario)
@@ -219,26 +193,26 @@ def test_who_led_and_is_killed_while_it_catches_up_agrees_with_the_others() -> N
     """Its journal ends with what nobody else has, and its log of commands is ahead of that."""
 
     async def scenario(cluster: Cluster, tasks: SimulatedTasks) -> None:
-        await _begin(cluster, tasks)
+        await begin_cluster(cluster, tasks)
         old = next(node for node in cluster.nodes.values() if node.log.is_leader)
         other = next(node for node in cluster.nodes.values() if node is not old)
         unanswered: list[Any] = []
         answered: list[Any] = []
         cluster.part(old)
         for number in range(1, 400):
-            _write(old, number, "x", unanswered)
+            submit_write(old, number, "x", unanswered)
             if number % 5 == 0:
                 await tasks.sleep(0.005)
-        await _until(
+        await run_until(
             tasks,
             lambda: any(node.log.is_leader for node in cluster.nodes.values() if node is not old),
         )
         for start in range(1000, 1200, 20):
             for number in range(start, start + 20):
-                _write(other, number, "x", answered)
-            await _until(tasks, lambda count=start - 980: len(answered) == count)
+                submit_write(other, number, "x", answered)
+            await run_until(tasks, lambda count=start - 980: len(answered) == count)
         wanted = other.log.last_sequence_number()
-        await _until(
+        await run_until(
             tasks,
             lambda: all(
                 node is old or node.log._raft_log._sequence_numbers[0] > wanted - 70
@@ -246,19 +220,19 @@ def test_who_led_and_is_killed_while_it_catches_up_agrees_with_the_others() -> N
             ),
         )
         cluster.blocked.clear()
-        await _until(
+        await run_until(
             tasks,
             lambda: old.log is not None and old.log.last_sequence_number() > wanted - 70,
             0.0002,
         )
         assert old.log._raft_log.last_index > other.log._raft_log.last_index
         old.process.kill()
-        await _until(tasks, lambda: _value(old, "x") == "1199")
+        await run_until(tasks, lambda: value_at(old, "x") == "1199")
         for number in range(2000, 2100):
-            _write(other, number, "x", answered)
+            submit_write(other, number, "x", answered)
             await tasks.sleep(0.02)
             cluster.look_at_leaders()
-        await _until(tasks, lambda: _value(old, "x") == "2099")
+        await run_until(tasks, lambda: value_at(old, "x") == "2099")
 
     run_scenario(0, scenario, Sabotage(patch=short_journals))
 
@@ -271,7 +245,7 @@ def test_nodes_that_restart_while_their_cluster_begins_belong_to_it() -> None:
         for node in cluster.nodes.values():
             node.start()
         founder, *others = cluster.nodes.values()
-        await _until(tasks, lambda: founder.log and founder.log.members, 0.0001)
+        await run_until(tasks, lambda: founder.log and founder.log.members, 0.0001)
         for node in others:
             assert not node.log.members, "it hasn't heard of it yet"
             node.machine.cut_power()
@@ -285,7 +259,7 @@ def test_who_has_no_room_for_long_doesnt_gather_what_it_is_told() -> None:
     """It does nothing until there is room, and others go on talking to it."""
 
     async def scenario(cluster: Cluster, tasks: SimulatedTasks) -> None:
-        full = await _begin(cluster, tasks)
+        full = await begin_cluster(cluster, tasks)
         other = next(node for node in cluster.nodes.values() if node is not full)
         answered: list[Any] = []
         storage = full.log._storage.storage
@@ -298,11 +272,11 @@ def test_who_has_no_room_for_long_doesnt_gather_what_it_is_told() -> None:
         for number in range(1, 601):
             await other.store.read_barrier()
             if number % 100 == 0:
-                _write(other, number, "x", answered)
+                submit_write(other, number, "x", answered)
         assert len(full.log._events) < 2 * TOLD
 
         storage.append = append
-        await _until(tasks, lambda: _value(full, "x") == "600")
+        await run_until(tasks, lambda: value_at(full, "x") == "600")
 
     with replaced(replicated_log, "PENDING_EVENTS_MAX", TOLD):
         run_scenario(0, scenario)
@@ -313,19 +287,19 @@ def test_who_comes_back_asks_for_what_it_missed_once_it_can(seed: int) -> None:
     """It may hear that it is behind before it can say anything itself."""
 
     async def scenario(cluster: Cluster, tasks: SimulatedTasks) -> None:
-        follower = await _begin(cluster, tasks)
+        follower = await begin_cluster(cluster, tasks)
         other = next(node for node in cluster.nodes.values() if node is not follower)
         answered: list[Any] = []
         cluster.part(follower)
         for number in range(1, 101):
-            _write(other, number, "x", answered)
-            await _until(tasks, lambda count=number: len(answered) == count)
+            submit_write(other, number, "x", answered)
+            await run_until(tasks, lambda count=number: len(answered) == count)
         await tasks.sleep(1.0)  # others forget meanwhile
         follower.process.kill()
         cluster.blocked.clear()
         begun_s = cluster.scheduler.now_s
 
-        await _until(tasks, lambda: _value(follower, "x") == "100")
+        await run_until(tasks, lambda: value_at(follower, "x") == "100")
 
         assert cluster.scheduler.now_s < begun_s + 5
 
@@ -336,21 +310,21 @@ def test_who_has_taken_the_place_of_a_lost_node_is_not_behind_for_ever() -> None
     """What it had before it voted says nothing of what it has now."""
 
     async def scenario(cluster: Cluster, tasks: SimulatedTasks) -> None:
-        replaced_node = await _begin(cluster, tasks)
+        replaced_node = await begin_cluster(cluster, tasks)
         leader = next(node for node in cluster.nodes.values() if node.log.is_leader)
         replaced_node.replace_disk()
         answered: list[Any] = []
         for number in range(1, 101):
-            _write(leader, number, "x", answered)
-            await _until(tasks, lambda count=number: len(answered) == count)
+            submit_write(leader, number, "x", answered)
+            await run_until(tasks, lambda count=number: len(answered) == count)
             await tasks.sleep(0.1)
-        await _until(tasks, lambda: _value(replaced_node, "x") == "100")
+        await run_until(tasks, lambda: value_at(replaced_node, "x") == "100")
 
         def behind() -> int | None:
             views = leader.log.view().members
             return next(each.behind_entries for each in views if each.name == replaced_node.name)
 
-        await _until(tasks, lambda: behind() == 0)
+        await run_until(tasks, lambda: behind() == 0)
 
     run_scenario(0, scenario)
 
@@ -377,7 +351,7 @@ def test_a_node_says_in_its_log_why_it_answers_nobody(caplog: pytest.LogCaptureF
     """Once for each reason, and that it is over."""
 
     async def scenario(cluster: Cluster, tasks: SimulatedTasks) -> None:
-        cut_off = await _begin(cluster, tasks)
+        cut_off = await begin_cluster(cluster, tasks)
         tasks.spawn(report_outages(tasks, cut_off.log), "reports")
         cluster.part(cut_off)
         await tasks.sleep(20.0)
@@ -398,7 +372,7 @@ def test_a_node_that_starts_without_a_leader_is_never_ready() -> None:
     """Else Kubernetes and load balancers would send it requests that it has to refuse."""
 
     async def scenario(cluster: Cluster, tasks: SimulatedTasks) -> None:
-        alone = await _begin(cluster, tasks)
+        alone = await begin_cluster(cluster, tasks)
         for node in cluster.nodes.values():
             node.go_away(1000)
         alone.start()
@@ -407,7 +381,7 @@ def test_a_node_that_starts_without_a_leader_is_never_ready() -> None:
             await tasks.sleep(0.01)
 
         next(node for node in cluster.nodes.values() if node is not alone).start()
-        await _until(tasks, lambda: alone.log.is_ready)
+        await run_until(tasks, lambda: alone.log.is_ready)
 
     run_scenario(0, scenario)
 
@@ -416,17 +390,17 @@ def test_who_votes_no_more_goes_on_at_once_though_nobody_writes() -> None:
     """It has all there is, and its clients are served like others."""
 
     async def scenario(cluster: Cluster, tasks: SimulatedTasks) -> None:
-        follower = await _begin(cluster, tasks)
+        follower = await begin_cluster(cluster, tasks)
         nodes = [ClusterNode(name, "", may_vote=name != follower.name) for name in cluster.nodes]
         for node in cluster.nodes.values():
             node.log.set_nodes(nodes)
-        await _until(tasks, lambda: follower.name not in follower.log.members)
+        await run_until(tasks, lambda: follower.name not in follower.log.members)
 
-        await _until(tasks, lambda: follower.log.is_ready)
+        await run_until(tasks, lambda: follower.log.is_ready)
 
         answered: list[Any] = []
-        _write(follower, 1, "x", answered)
-        await _until(tasks, lambda: answered)
+        submit_write(follower, 1, "x", answered)
+        await run_until(tasks, lambda: answered)
 
     for seed in range(4):
         run_scenario(seed, scenario, node_count=4)
@@ -438,7 +412,7 @@ def test_a_node_says_that_its_journal_is_another_clusters(
     """As of one that was recovered without it: it could never follow."""
 
     async def scenario(cluster: Cluster, tasks: SimulatedTasks) -> None:
-        follower = await _begin(cluster, tasks)
+        follower = await begin_cluster(cluster, tasks)
         journal = follower.log._raft_log
         leader = next(node for node in cluster.nodes.values() if node.log.is_leader).log._name
         term = journal.term + 1
@@ -459,13 +433,13 @@ async def _lose_a_vote(cluster: Cluster, tasks: SimulatedTasks) -> None:
     """A write is on two nodes; one of them comes back with an empty disk while the other is
     away.
     """
-    behind = await _begin(cluster, tasks)
+    behind = await begin_cluster(cluster, tasks)
     leader = next(node for node in cluster.nodes.values() if node.log.is_leader)
     emptied = next(each for each in cluster.nodes.values() if each not in (behind, leader))
     answered: list[Any] = []
     cluster.part(behind)
-    _write(leader, 1, "x", answered)
-    await _until(tasks, lambda: answered)
+    submit_write(leader, 1, "x", answered)
+    await run_until(tasks, lambda: answered)
 
     cluster.part(leader)
     emptied.replace_disk()
@@ -473,7 +447,9 @@ async def _lose_a_vote(cluster: Cluster, tasks: SimulatedTasks) -> None:
     await tasks.sleep(10.0)
     cluster.blocked.clear()
 
-    await _until(tasks, lambda: all(_value(each, "x") == "1" for each in cluster.nodes.values()))
+    await run_until(
+        tasks, lambda: all(value_at(each, "x") == "1" for each in cluster.nodes.values())
+    )
 
 
 def test_who_has_lost_its_vote_does_not_vote_again() -> None:
@@ -501,30 +477,25 @@ def _remove(cluster: Cluster, leaving: Node) -> None:
             node.log.set_nodes(nodes)
 
 
-def _voters(cluster: Cluster, leader: Node) -> list[Node]:
-    """Those that follow and vote."""
-    return [cluster.nodes[name] for name in sorted(leader.log.members - {leader.name})]
-
-
 async def _remove_a_voter_that_has_a_write_another_one_lacks(
     cluster: Cluster, tasks: SimulatedTasks
 ) -> None:
     """The leader dies then, and the one that lacks it has only the votes of nodes that voted when
     it was cut off.
     """
-    await _begin(cluster, tasks)
+    await begin_cluster(cluster, tasks)
     leader = next(node for node in cluster.nodes.values() if node.log.is_leader)
-    removed, behind = _voters(cluster, leader)
+    removed, behind = voting_followers(cluster, leader)
     voting = (leader, removed, behind)
     learner = next(node for node in cluster.nodes.values() if node not in voting)
     answered: list[Any] = []
     cluster.part(behind)
-    _write(leader, 1, "x", answered)
-    await _until(tasks, lambda: answered)
+    submit_write(leader, 1, "x", answered)
+    await run_until(tasks, lambda: answered)
     _remove(cluster, removed)
-    await _until(tasks, lambda: not removed.log._raft_log.is_bootstrapped)
+    await run_until(tasks, lambda: not removed.log._raft_log.is_bootstrapped)
     removed.process.kill()
-    await _until(tasks, lambda: removed.log is not None)
+    await run_until(tasks, lambda: removed.log is not None)
 
     cluster.blocked.clear()
     cluster.part(leader)
@@ -533,7 +504,9 @@ async def _remove_a_voter_that_has_a_write_another_one_lacks(
     assert not behind.log.is_leader
     cluster.blocked.clear()
 
-    await _until(tasks, lambda: all(_value(each, "x") == "1" for each in cluster.nodes.values()))
+    await run_until(
+        tasks, lambda: all(value_at(each, "x") == "1" for each in cluster.nodes.values())
+    )
 
 
 def test_a_removed_voter_elects_nobody_who_lacks_what_it_confirmed() -> None:
@@ -546,15 +519,15 @@ def test_a_removed_voter_keeps_its_journal_until_it_has_the_commands_elsewhere()
     """A write that it has confirmed and not applied yet may be nowhere else."""
 
     async def scenario(cluster: Cluster, tasks: SimulatedTasks) -> None:
-        await _begin(cluster, tasks)
+        await begin_cluster(cluster, tasks)
         leader = next(node for node in cluster.nodes.values() if node.log.is_leader)
-        removed, _ = _voters(cluster, leader)
+        removed, _ = voting_followers(cluster, leader)
         answered: list[Any] = []
         _remove(cluster, removed)
         number = 0
         while removed.log._raft_log.is_bootstrapped:
             number += 1
-            _write(leader, number, "x", answered)
+            submit_write(leader, number, "x", answered)
             confirmed = removed.log._raft_log.sequence_number_at(removed.log._raft_log.last_index)
             await tasks.sleep(0.0005)
 
@@ -566,18 +539,18 @@ def test_a_removed_voter_keeps_its_journal_until_it_has_the_commands_elsewhere()
 
 async def _remove_while_two_are_away(cluster: Cluster, tasks: SimulatedTasks) -> None:
     """Three of five are there before, of which two go on as a majority."""
-    await _begin(cluster, tasks)
+    await begin_cluster(cluster, tasks)
     leader = next(node for node in cluster.nodes.values() if node.log.is_leader)
-    leaving, *away = _voters(cluster, leader)[:3]
+    leaving, *away = voting_followers(cluster, leader)[:3]
     for node in away:
         cluster.part(node)
     await tasks.sleep(1.0)
     _remove(cluster, leaving)
-    await _until(tasks, lambda: leaving.name not in leader.log.members)
+    await run_until(tasks, lambda: leaving.name not in leader.log.members)
     answered: list[Any] = []
 
-    _write(leader, 1, "x", answered)
-    await _until(tasks, lambda: answered)
+    submit_write(leader, 1, "x", answered)
+    await run_until(tasks, lambda: answered)
 
     assert isinstance(answered[0], Committed)
 
@@ -589,11 +562,11 @@ def test_a_node_leaves_while_two_of_five_are_away() -> None:
 
 async def _elect_one_that_is_being_removed(cluster: Cluster, tasks: SimulatedTasks) -> None:
     """The leader dies while it removes a voter; that may be elected, and commits it itself."""
-    await _begin(cluster, tasks)
+    await begin_cluster(cluster, tasks)
     leader = next(node for node in cluster.nodes.values() if node.log.is_leader)
-    removed, _ = _voters(cluster, leader)
+    removed, _ = voting_followers(cluster, leader)
     _remove(cluster, removed)
-    await _until(
+    await run_until(
         tasks, lambda: removed.log._raft_log.entries[-1].command.startswith(b"\x02rem"), 0.0003
     )
     leader.machine.cut_power()
@@ -602,13 +575,13 @@ async def _elect_one_that_is_being_removed(cluster: Cluster, tasks: SimulatedTas
         cluster.counts["led"] += removed.log.is_leader
         await tasks.sleep(0.001)
     cluster.blocked.clear()
-    await _until(tasks, lambda: leader.log is not None)
+    await run_until(tasks, lambda: leader.log is not None)
     _remove(cluster, removed)
     answered: list[Any] = []
 
-    await _until(tasks, lambda: removed.log.is_ready and not removed.log.is_leader)
-    _write(removed, 1, "x", answered)
-    await _until(tasks, lambda: answered)
+    await run_until(tasks, lambda: removed.log.is_ready and not removed.log.is_leader)
+    submit_write(removed, 1, "x", answered)
+    await run_until(tasks, lambda: answered)
 
     assert removed.name not in removed.log.members
 
@@ -651,7 +624,7 @@ def test_the_last_words_of_a_lost_node_dont_make_it_a_voter() -> None:
     """It would be added and removed for ever, or be missing in the majority."""
 
     async def scenario(cluster: Cluster, tasks: SimulatedTasks) -> None:
-        await _begin(cluster, tasks)
+        await begin_cluster(cluster, tasks)
         leader = next(node for node in cluster.nodes.values() if node.log.is_leader)
         learner = next(
             node for node in cluster.nodes.values() if node.name not in leader.log.members
@@ -677,15 +650,15 @@ def test_a_leader_whose_clock_is_wrong_dates_nothing_and_hands_over() -> None:
     """An hour ahead, as after a reboot without NTP."""
 
     async def scenario(cluster: Cluster, tasks: SimulatedTasks) -> None:
-        follower = await _begin(cluster, tasks)
+        follower = await begin_cluster(cluster, tasks)
         leader = next(node for node in cluster.nodes.values() if node.log.is_leader)
         answered: list[Any] = []
         await tasks.sleep(5.0)
         leader.machine.clock.leap(3_600_000)
         for number in range(1, 200):
-            _write(follower, number, "x", answered)
+            submit_write(follower, number, "x", answered)
             await tasks.sleep(0.05)
-        await _until(tasks, lambda: len(answered) == 199)
+        await run_until(tasks, lambda: len(answered) == 199)
 
         now_ms = follower.machine.clock.wall_ms()
         assert all(outcome.hlc >> LOGICAL_BITS < now_ms + 1000 for outcome in answered)
@@ -701,7 +674,7 @@ def test_a_node_is_filled_though_its_configuration_doesnt_name_the_one_that_lead
 
     async def scenario(cluster: Cluster, tasks: SimulatedTasks) -> None:
         operator = cluster.operator = Operator(cluster, tasks)
-        emptied = await _begin(cluster, tasks)
+        emptied = await begin_cluster(cluster, tasks)
         leaving = next(node for node in cluster.nodes.values() if node is not emptied)
         await operator.add("d")
         await operator.remove(leaving.name)
@@ -713,7 +686,7 @@ def test_a_node_is_filled_though_its_configuration_doesnt_name_the_one_that_lead
 
         emptied.replace_disk()
 
-        await _until(tasks, lambda: emptied.log is not None and emptied.log.is_ready)
+        await run_until(tasks, lambda: emptied.log is not None and emptied.log.is_ready)
 
     run_scenario(0, scenario)
 
@@ -721,22 +694,22 @@ def test_a_node_is_filled_though_its_configuration_doesnt_name_the_one_that_lead
 @pytest.mark.parametrize(("write_count", "entry_count"), [(20, 1), (70, 2)])
 def test_a_few_commands_wait_for_the_entry_in_flight(write_count: int, entry_count: int) -> None:
     async def scenario(cluster: Cluster, tasks: SimulatedTasks) -> None:
-        await _begin(cluster, tasks)
+        await begin_cluster(cluster, tasks)
         leader = next(node for node in cluster.nodes.values() if node.log.is_leader)
         journal, outcomes = leader.log._raft_log, []
-        await _until(tasks, lambda: journal.commit_index == journal.last_index)
+        await run_until(tasks, lambda: journal.commit_index == journal.last_index)
         followers = [node.process for node in cluster.nodes.values() if node is not leader]
         for process in followers:
             process.pause()
         before = journal.last_index
         for number in range(write_count):
-            _write(leader, TOLD + number, "key", outcomes)
+            submit_write(leader, TOLD + number, "key", outcomes)
             await tasks.sleep(0.004)
         assert journal.last_index - before == entry_count
 
         for process in followers:
             process.resume()
-        await _until(tasks, lambda: len(outcomes) == write_count)
+        await run_until(tasks, lambda: len(outcomes) == write_count)
         assert journal.last_index - before == entry_count + 1
 
     run_scenario(0, scenario)
@@ -744,11 +717,11 @@ def test_a_few_commands_wait_for_the_entry_in_flight(write_count: int, entry_cou
 
 def test_the_news_of_a_commit_is_not_acknowledged() -> None:
     async def scenario(cluster: Cluster, tasks: SimulatedTasks) -> None:
-        follower, outcomes = await _begin(cluster, tasks), []
+        follower, outcomes = await begin_cluster(cluster, tasks), []
         sent.clear()
         for number in range(20):
-            _write(follower, TOLD + number, "key", outcomes)
-            await _until(tasks, lambda count=number + 1: len(outcomes) == count, 0.001)
+            submit_write(follower, TOLD + number, "key", outcomes)
+            await run_until(tasks, lambda count=number + 1: len(outcomes) == count, 0.001)
 
     with _recorded() as sent:
         run_scenario(0, scenario, WITHOUT_LEASES)

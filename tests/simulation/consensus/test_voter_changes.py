@@ -14,7 +14,13 @@ from rucket.model.records import ClusterNode, NodeState
 from rucket.state.outcomes import Committed
 from tests.simulation.consensus import sabotage
 from tests.simulation.consensus.cluster import StuckError, replaced, run_scenario
-from tests.simulation.consensus.test_scenarios import _begin, _until, _value, _voters, _write
+from tests.simulation.consensus.steps import (
+    begin_cluster,
+    run_until,
+    submit_write,
+    value_at,
+    voting_followers,
+)
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -45,23 +51,23 @@ def _learner(cluster: Cluster, leader: Node) -> Node:
 
 
 def _replace_disk(cluster: Cluster, leader: Node) -> Node:
-    node = _voters(cluster, leader)[0]
+    node = voting_followers(cluster, leader)[0]
     node.replace_disk()
     return node
 
 
 def _lose_voter(cluster: Cluster, leader: Node) -> Node:
-    _voters(cluster, leader)[0].retire()
+    voting_followers(cluster, leader)[0].retire()
     return _learner(cluster, leader)
 
 
 def _force_removal(cluster: Cluster, leader: Node) -> Node:
-    _announce(cluster, _voters(cluster, leader)[0].name, NodeState.GONE)
+    _announce(cluster, voting_followers(cluster, leader)[0].name, NodeState.GONE)
     return _lose_voter(cluster, leader)
 
 
 def _remove_voter(cluster: Cluster, leader: Node) -> Node:
-    leaving, other, *_ = _voters(cluster, leader)
+    leaving, other, *_ = voting_followers(cluster, leader)
     _announce(cluster, leaving.name, NodeState.LEAVING)
     return _learner(cluster, leader) if len(cluster.nodes) == 4 else other
 
@@ -111,13 +117,13 @@ async def _start_change(
 ) -> tuple[Node, Node]:
     """Return the leader and the promoted node once the leader has logged the first change."""
     cluster.timing = Timing(replacement_s=2.0 if change.begin is _lose_voter else 300.0)
-    await _begin(cluster, tasks)
+    await begin_cluster(cluster, tasks)
     leader = next(node for node in cluster.nodes.values() if node.log.is_leader)
     await _expect_write(cluster, tasks, 1, "x")
     await tasks.sleep(0.5)
     promoted = change.begin(cluster, leader)
     entries = leader.log._raft_log.entries
-    await _until(
+    await run_until(
         tasks, lambda: any(is_membership_change(each.command) for each in entries), _POLL_S
     )
     return leader, promoted
@@ -131,7 +137,7 @@ async def _expect_write(cluster: Cluster, tasks: SimulatedTasks, number: int, ke
             return
         for node in _running(cluster):
             if node.log.is_leader:
-                _write(node, number, key, outcomes)
+                submit_write(node, number, key, outcomes)
         await tasks.sleep(0.1)
         cluster.look_at_leaders()
     raise StuckError(str([str(node.log._majority_lost()) for node in _running(cluster)]))
@@ -141,7 +147,7 @@ def _lose_leader(change: Change, delay_s: float, planted: Sabotage | None = None
     async def scenario(cluster: Cluster, tasks: SimulatedTasks) -> None:
         leader, promoted = await _start_change(cluster, tasks, change)
         if change.is_degraded:
-            await _until(
+            await run_until(
                 tasks,
                 lambda: _is_voter_for(promoted, [n for n in _running(cluster) if n is not leader]),
                 _POLL_S,
@@ -151,7 +157,7 @@ def _lose_leader(change: Change, delay_s: float, planted: Sabotage | None = None
 
         await _expect_write(cluster, tasks, 2, "y")
 
-        assert "1" in [_value(node, "x") for node in _running(cluster) if node.log.is_leader]
+        assert "1" in [value_at(node, "x") for node in _running(cluster) if node.log.is_leader]
 
     run_scenario(round(delay_s * 1000), scenario, planted, node_count=change.node_count)
 
@@ -189,7 +195,7 @@ def test_a_change_resumes_when_the_leader_restarts_in_the_middle() -> None:
             leader.machine.cut_power()
 
             await _expect_write(cluster, tasks, 2, "y")
-            await _until(tasks, lambda: _all_three_vote(cluster))
+            await run_until(tasks, lambda: _all_three_vote(cluster))
 
         run_scenario(0, scenario)
 
@@ -212,7 +218,7 @@ def test_a_change_survives_a_power_cut_of_an_idle_cluster() -> None:
             cluster.part(node)
             node.machine.cut_power()
 
-        await _until(tasks, lambda: all(node.log is not None for node in survivors))
+        await run_until(tasks, lambda: all(node.log is not None for node in survivors))
 
         assert [node.log._voters for node in survivors] == [voters] * 2
 
@@ -242,12 +248,12 @@ def test_a_voter_learns_from_the_new_voter_that_the_change_is_committed() -> Non
         leader, promoted = await _start_change(cluster, tasks, Change(3, _replace_disk))
         other = next(node for node in _running(cluster) if node not in (leader, promoted))
         journal = leader.log._raft_log
-        await _until(tasks, lambda: journal.entries[-1].command.startswith(b"\x02add"), _POLL_S)
+        await run_until(tasks, lambda: journal.entries[-1].command.startswith(b"\x02add"), _POLL_S)
         commit_indexes.append(journal.last_index - 1)
         withheld.append(other.log._name)
-        await _until(tasks, lambda: promoted.log._raft_log.is_bootstrapped, _POLL_S)
+        await run_until(tasks, lambda: promoted.log._raft_log.is_bootstrapped, _POLL_S)
         cluster.part(promoted)
-        _write(leader, 3, "z", [])
+        submit_write(leader, 3, "z", [])
         await tasks.sleep(0.1)
         leader.retire()
         withheld.clear()
@@ -263,7 +269,7 @@ def test_the_refusal_names_the_voter_to_start() -> None:
     """The leader died before the replacement could become a voter."""
 
     async def scenario(cluster: Cluster, tasks: SimulatedTasks) -> None:
-        follower = await _begin(cluster, tasks)
+        follower = await begin_cluster(cluster, tasks)
         leader = next(node for node in cluster.nodes.values() if node.log.is_leader)
         emptied = next(node for node in cluster.nodes.values() if node not in (leader, follower))
         leader.retire()

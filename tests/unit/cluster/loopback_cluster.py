@@ -32,7 +32,7 @@ from rucket.store.blobs.packed.segment_writer import WriterPorts
 from rucket.wire.internode.link_server import LinkService
 from rucket.wire.internode.replica_server import ReplicaApp
 from rucket.wire.s3.malformed_requests import render_malformed_request
-from tests.certificates import write_certificate
+from tests.support.certificates import write_certificate
 from tests.unit.fakes import FakeIndex
 
 if TYPE_CHECKING:

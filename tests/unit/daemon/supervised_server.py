@@ -9,7 +9,7 @@ from contextlib import contextmanager
 from pathlib import Path
 
 from rucket_platform.wait import wait_until
-from tests.server_process import free_ports
+from tests.support.server import free_ports
 from tests.unit.daemon.scripted_child import Script
 
 REPOSITORY = Path(__file__).parents[3]

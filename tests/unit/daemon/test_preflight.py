@@ -16,8 +16,8 @@ from rucket.datadir.access import check_ownership, prepare_data_directory
 from rucket.model.errors import ConfigurationError, DataDirectoryError, OperatingError
 from rucket.net.certificate_dates import validity_problem
 from rucket.runtime.system import SystemClock
-from tests.certificates import write_certificate
-from tests.server_process import free_port_pair
+from tests.support.certificates import write_certificate
+from tests.support.server import free_port_pair
 
 NOBODY = 65534
 

@@ -14,9 +14,9 @@ from rucket.config.sources import load_settings
 from rucket.daemon.start_checks import check_start
 from rucket.model.crc32c import crc32c
 from rucket.model.errors import OperatingError
-from tests.forked_rucket import run_rucket
-from tests.server_process import free_port_pair, rucket_command
-from tests.toml_text import to_toml
+from tests.support.forked_rucket import run_rucket
+from tests.support.server import free_port_pair, rucket_command
+from tests.support.toml_text import to_toml
 
 if TYPE_CHECKING:
     from pathlib import Path

@@ -17,21 +17,13 @@ from rucket.model.errors import EncryptionKeyError, OperatingError, SlowDown, St
 from rucket.wire.s3.protocol.request_observer import DeletedKey
 from rucket.wire.s3.server_access_log import ServerAccessLog
 from tests.unit.fakes import NOW_MS, FakeBlobs
+from tests.unit.jobs.access_log_fakes import POLICY, Counts
 from tests.unit.wire.app_setting import Setting, run
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
 NAMESPACE = "http://s3.amazonaws.com/doc/2006-03-01/"
-POLICY = {
-    "Version": "2012-10-17",
-    "Statement": {
-        "Effect": "Allow",
-        "Principal": {"Service": "logging.s3.amazonaws.com"},
-        "Action": "s3:PutObject",
-        "Resource": "arn:aws:s3:::logs/*",
-    },
-}
 
 
 class Spool:
@@ -52,23 +44,6 @@ class Spool:
 
     def remove(self, name: str) -> None:
         del self.files[name]
-
-
-class Counts:
-    """Stands for `AccessLogMetrics`."""
-
-    def __init__(self) -> None:
-        self.delivered_count = self.refused_count = 0
-        self.age_s = 0.0
-
-    def delivered(self, line_count: int) -> None:
-        self.delivered_count += line_count
-
-    def refused(self, line_count: int) -> None:
-        self.refused_count += line_count
-
-    def waits(self, age_s: float) -> None:
-        self.age_s = age_s
 
 
 async def log_requests(setting: Setting, more: str = "") -> None:

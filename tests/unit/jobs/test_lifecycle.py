@@ -23,6 +23,7 @@ from rucket.model.records import BucketInfo, ObjectMetadata
 from rucket.service.s3.buckets import put_configuration
 from rucket.service.s3.lifecycle_rules import DAY_MS, expiration_of
 from rucket.state.rows import find_bucket, find_object_with_content
+from tests.unit.jobs.lifecycle_observer import RecordedActions
 from tests.unit.wire.app_setting import run
 
 _PREFIXES = st.text("ab/", max_size=3)
@@ -68,12 +69,6 @@ def test_an_object_expires_by_the_earliest_rule_for_its_key(planned, key):
     assert found == (((min(about) + 1) * DAY_MS, str(min(about))) if about else None)
 
 
-class _Actions(list):
-    """An observer that keeps what was done."""
-
-    acted = list.append
-
-
 def test_a_stored_rule_about_tags_leaves_uploads_alone():
     """Earlier versions took such rules: the uploads of all other objects aren't theirs to end."""
 
@@ -94,7 +89,7 @@ def test_a_stored_rule_about_tags_leaves_uploads_alone():
             with node.index.snapshot() as snapshot:
                 bucket = find_bucket(snapshot, name)
             await put_configuration(node.gateway, bucket, LIFECYCLE, stored)
-        actions = _Actions()
+        actions = RecordedActions()
 
         await LifecyclePass(node.gateway, actions, day_ms=0).run()
 
@@ -141,7 +136,7 @@ async def _poll(node, *rules):
     with node.index.snapshot() as snapshot:
         bucket = find_bucket(snapshot, "bucket")
     await put_configuration(node.gateway, bucket, LIFECYCLE, stored)
-    actions = _Actions()
+    actions = RecordedActions()
     await LifecyclePass(node.gateway, actions, day_ms=1).run()
     return actions
 

@@ -35,9 +35,9 @@ from rucket.state.rows import applied_position, find_bucket
 from rucket.wire.app import make_app
 from tests.unit.fakes import ALICE, BOB, ROOT, SETTINGS, Node
 from tests.unit.in_process_client import Client
-from tests.unit.jobs.test_lifecycle import _Actions
+from tests.unit.jobs.lifecycle_observer import RecordedActions
 from tests.unit.state.applied_log import metadata
-from tests.unit.wire.test_audit_log import in_loop
+from tests.unit.wire.audited_world import in_loop
 
 HOOK = NotificationTarget("PRIMARY", "webhook", frozenset({"alice"}))
 QUEUE = NotificationTarget("PRIMARY", "amqp", frozenset({"*"}))
@@ -251,7 +251,7 @@ async def test_an_expiration_is_not_reported_as_a_removal():
     )
     assert (await world.alice.request("PUT", "/photos?lifecycle", lifecycle)).status == 200
     world.node.clock.now_ms += 3 * 24 * 60 * 60 * 1000
-    await LifecyclePass(world.gateway, _Actions()).run()
+    await LifecyclePass(world.gateway, RecordedActions()).run()
 
     sink = await world.delivered(QUEUE)
 

@@ -17,7 +17,7 @@ from rucket.config.oidc import IssuerSettings
 from rucket.config.settings import AuthSettings
 from rucket.model.errors import ConfigurationError
 from rucket.ports.issuers import IssuerError
-from tests.certificates import write_certificate
+from tests.support.certificates import write_certificate
 
 DISCOVERY = "/.well-known/openid-configuration"
 KEYS = b'{"keys": []}'

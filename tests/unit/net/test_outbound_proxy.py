@@ -18,8 +18,8 @@ from rucket.config.outbound import OutboundSettings
 from rucket.net import http_client
 from rucket.net.http_client import HttpClient
 from rucket.net.outbound_proxy import DIRECT, Proxy
-from tests.certificates import write_private_chain
-from tests.tunnel_proxy import tunnel_proxy
+from tests.support.certificates import write_private_chain
+from tests.support.tunnel_proxy import tunnel_proxy
 from tests.unit.fakes import FakeClock
 
 FORBIDDEN = "127.0.0.9"

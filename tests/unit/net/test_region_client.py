@@ -20,7 +20,7 @@ from rucket.net.http_client import HttpClient
 from rucket.net.region_client import CONNECT_TIMEOUT_S, RegionClient
 from rucket.ports.regions import ForwardedRequest
 from rucket.runtime.system import SystemClock
-from tests.server_process import free_ports
+from tests.support.server import free_ports
 
 SECRET = "a secret of the whole deployment"
 

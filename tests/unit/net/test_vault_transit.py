@@ -19,8 +19,8 @@ from rucket.model.errors import (
     KMSNotFoundException,
 )
 from rucket.runtime.system import SystemRandom
-from tests.certificates import write_certificate
-from tests.vault_server import TOKEN, VaultServer, vault_server
+from tests.support.certificates import write_certificate
+from tests.support.vault_server import TOKEN, VaultServer, vault_server
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

@@ -11,12 +11,12 @@ import typer
 import yaml
 from typer.core import TyperGroup
 
+from docs.generators.metrics_page import metrics
 from rucket.cli.main import app
 from rucket.observe.problem_rules import NEEDS_PROMETHEUS, NODE_DOWN, RULES
 from rucket.observe.problem_watch import MonitorState, ProblemMonitor
 from rucket.observe.readings import Readings
 from rucket.observe.runbooks import RUNBOOKS
-from tests.metrics_page import metrics
 
 _FILE = Path(__file__).parents[3] / "platform" / "monitoring" / "alerts.yaml"
 _ALERTS = {

@@ -91,3 +91,16 @@ class TestPayload:
     def checksum(self) -> Checksum:
         """Of what was read."""
         return Checksum("CRC32", f"{self._crc32.value:08x}")
+
+
+class Crc32:
+    algorithm = "CRC32"
+
+    def __init__(self) -> None:
+        self._value = 0
+
+    def update(self, data: bytes | bytearray | memoryview, /) -> None:
+        self._value = zlib.crc32(data, self._value)
+
+    def checksum(self) -> Checksum:
+        return Checksum("CRC32", f"{self._value:08x}")

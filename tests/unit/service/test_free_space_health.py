@@ -2,7 +2,7 @@
 
 from rucket.model.errors import OperatingError
 from rucket.service.capacity_health import CHECK_INTERVAL_S, CapacityHealth
-from tests.simulator.test_scheduler import Run
+from tests.simulator.single_process import Run
 
 
 def test_a_gateway_that_is_rarely_checked_answers_by_the_present_state():

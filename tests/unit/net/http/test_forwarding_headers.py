@@ -7,16 +7,9 @@ import struct
 import pytest
 
 from rucket.ports.asgi import KEEP_HEAD_OPEN, TLS_VERSION
+from tests.unit.net.http.proxied_peers import CLIENT, PATIENT, PROXIES, PROXY, STRANGER, peer_at
 from tests.unit.net.http.proxy_headers import binary, block, line
 from tests.unit.net.http.serving import HOST, reply, serve
-from tests.unit.net.http.test_proxied_client import (
-    CLIENT,
-    PATIENT,
-    PROXIES,
-    PROXY,
-    STRANGER,
-    peer_at,
-)
 
 OUTER_PROXY = "127.0.8.2"
 SECURE = f"X-Forwarded-For: {CLIENT}|X-Forwarded-Proto: https|X-Forwarded-Tls-Version: TLSv1.2"

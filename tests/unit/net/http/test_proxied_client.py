@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 import socket
 import ssl
-from contextlib import asynccontextmanager
 from dataclasses import dataclass, replace
 from ipaddress import ip_network
 from typing import TYPE_CHECKING
@@ -14,21 +13,19 @@ import pytest
 
 from rucket.net.http.proxied_client import ProxyHeaderResult, read_proxy_header
 from rucket.ports.asgi import IS_OVER_CONNECTION_LIMIT
-from tests.certificates import write_certificate
+from tests.support.certificates import write_certificate
+from tests.unit.net.http.proxied_peers import CLIENT, PATIENT, PROXIES, PROXY, STRANGER, peer_at
 from tests.unit.net.http.proxy_headers import binary, block, line
-from tests.unit.net.http.serving import HOST, LIMITS, Peer, reply, run_on_uvloop, serve
+from tests.unit.net.http.serving import HOST, LIMITS, reply, run_on_uvloop, serve
 
 if TYPE_CHECKING:
-    from collections.abc import AsyncIterator, Awaitable, Callable
+    from collections.abc import Awaitable, Callable
     from pathlib import Path
 
     from rucket.net.http.limits import HttpLimits
     from rucket.ports.asgi import Receive, Scope, Send
     from tests.unit.net.http.serving import Served
 
-PROXY, STRANGER, CLIENT = "127.0.8.1", "127.0.9.1", "192.0.2.7"
-PROXIES = (ip_network("127.0.8.0/24"),)
-PATIENT = replace(LIMITS, head_timeout_s=3600.0)
 _REQUEST = b"PUT / HTTP/1.1\r\n" + HOST + b"\r\n"
 
 
@@ -61,21 +58,6 @@ def port(request: pytest.FixtureRequest, tmp_path: Path) -> Port:
     server = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     server.load_cert_chain(tmp_path / "cert.pem", tmp_path / "key.pem")
     return Port(server, ssl.create_default_context(cafile=str(tmp_path / "cert.pem")))
-
-
-@asynccontextmanager
-async def peer_at(
-    served: Served, source: str, first: bytes, tls: ssl.SSLContext | None = None
-) -> AsyncIterator[Peer]:
-    """A connection that has said `first`, before any TLS."""
-    connected = socket.create_connection(served.address, source_address=(source, 0))
-    connected.sendall(first)
-    name = None if tls is None else served.address[0]
-    reader, writer = await asyncio.open_connection(sock=connected, ssl=tls, server_hostname=name)
-    try:
-        yield Peer(reader, writer)
-    finally:
-        writer.close()
 
 
 def test_the_client_is_whom_a_proxy_names_or_else_who_connects(port: Port) -> None:

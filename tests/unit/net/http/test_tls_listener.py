@@ -19,7 +19,7 @@ from rucket.net.http.server import OVERFLOW_CONNECTIONS_MAX, HttpServer
 from rucket.ports.asgi import IS_OVER_CONNECTION_LIMIT
 from rucket.runtime.system import SystemClock
 from rucket.service.upload_memory import UploadMemory
-from tests.certificates import write_certificate
+from tests.support.certificates import write_certificate
 from tests.unit.net.http.serving import (
     HOST,
     MIB,

@@ -28,8 +28,7 @@ from rucket.state.commands import WriteCondition, encode_command
 from rucket.state.rows import CONTENT, OBJECT, object_row_key
 from tests.unit.service.actions import DESCRIPTION, find, finder, put, read
 from tests.unit.service.encryption.keys import ring
-from tests.unit.service.payloads import MIB, TestPayload, content
-from tests.unit.service.test_copying import _Crc32
+from tests.unit.service.payloads import MIB, Crc32, TestPayload, content
 from tests.unit.service.world import OWNER_ID, World, find_current
 
 if TYPE_CHECKING:
@@ -309,7 +308,7 @@ def test_a_copied_part_is_encrypted_as_its_upload(
     name = _begin(world, "key")
     world.use(source_is)
     span = ByteSpan(100, size_bytes - 200)
-    plan = PartPlan(name, 1, lambda _: span, _Crc32)
+    plan = PartPlan(name, 1, lambda _: span, Crc32)
 
     part = world.run(copy_part(world.gateway, finder(world, "source"), plan))
     completed = _complete(world, name, [part])

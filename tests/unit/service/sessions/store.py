@@ -231,3 +231,13 @@ class Store:
         return (
             (caller or self.root).request("POST", "/_admin/v1/sessions/revoke", body).answer.status
         )
+
+
+def has_admin_access(caller: Caller) -> bool:
+    return caller.request("GET", "/_admin/v1/users").answer.status == 200
+
+
+def service_key_caller(owner: Caller, **fields: Any) -> Caller:
+    response = owner.request("POST", "/_admin/v1/service-keys", json.dumps(fields).encode())
+    key = json.loads(response.answer.body)
+    return Caller(owner.store, key["access_key_id"], key["secret_access_key"])

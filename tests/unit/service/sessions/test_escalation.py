@@ -7,7 +7,12 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from tests.unit.service.sessions.store import Caller, members, policy
+from tests.unit.service.sessions.store import (
+    has_admin_access,
+    members,
+    policy,
+    service_key_caller,
+)
 
 if TYPE_CHECKING:
     from tests.unit.service.sessions.store import Store
@@ -20,16 +25,6 @@ _NO_ADMIN = "arn:aws:iam::aws:policy/AdministratorAccess"
 _OPERATOR = "arn:aws:iam::aws:policy/RucketOperator"
 
 
-def _is_admin(caller: Caller) -> bool:
-    return caller.request("GET", "/_admin/v1/users").answer.status == 200
-
-
-def _service_key(owner: Caller, **fields: Any) -> Caller:
-    response = owner.request("POST", "/_admin/v1/service-keys", json.dumps(fields).encode())
-    key = json.loads(response.answer.body)
-    return Caller(owner.store, key["access_key_id"], key["secret_access_key"])
-
-
 def _managed(store: Store, *statements: dict[str, Any]) -> str:
     return store.root.do("CreatePolicy", PolicyName="m", PolicyDocument=policy(*statements))["Arn"]
 
@@ -40,8 +35,8 @@ def test_derived_credentials_cannot_create_an_access_key_for_their_own_user(stor
     for derived in (
         ada.session("GetSessionToken"),
         ada.session(Policy=policy(_IAM)),
-        _service_key(ada, expiration="2100-01-01T00:00:00Z"),
-        _service_key(ada, policy=json.loads(policy(_IAM))),
+        service_key_caller(ada, expiration="2100-01-01T00:00:00Z"),
+        service_key_caller(ada, policy=json.loads(policy(_IAM))),
     ):
         assert derived.call("CreateAccessKey").code == "AccessDenied"
         assert derived.call("CreateAccessKey", UserName="ADA").code == "AccessDenied"
@@ -55,9 +50,9 @@ def test_a_boundary_that_withholds_admin_actions_cannot_be_removed(store: Store)
     assert ada.call("DeleteUserPermissionsBoundary", UserName="ada").code == "AccessDenied"
     replaced = ada.call("PutUserPermissionsBoundary", UserName="ada", PermissionsBoundary=_OPERATOR)
     assert replaced.code == "AccessDenied"
-    assert not _is_admin(ada)
+    assert not has_admin_access(ada)
     store.root.do("DeleteUserPermissionsBoundary", UserName="ada")
-    assert _is_admin(ada)
+    assert has_admin_access(ada)
 
 
 def test_a_group_with_admin_actions_cannot_be_renamed_to_match_a_claim(store: Store) -> None:
@@ -88,7 +83,7 @@ def test_a_user_cannot_change_itself_to_meet_the_condition_of_an_admin_action(
     store.root.do("TagUser", UserName="ada", **members("Tags", {"Key": "team", "Value": "web"}))
     assert ada.call(action, UserName="ada", **parameters).code == "AccessDenied"
     store.root.do(action, UserName="ada", **parameters)
-    assert _is_admin(ada)
+    assert has_admin_access(ada)
 
 
 @pytest.mark.parametrize(

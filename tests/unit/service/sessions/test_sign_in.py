@@ -2,8 +2,15 @@
 
 import json
 
-from tests.unit.service.sessions.store import HOUR_MS, Caller, Store, policy, reading
-from tests.unit.service.sessions.test_escalation import _is_admin, _service_key
+from tests.unit.service.sessions.store import (
+    HOUR_MS,
+    Caller,
+    Store,
+    has_admin_access,
+    policy,
+    reading,
+    service_key_caller,
+)
 
 _EVERYTHING = policy({"Action": "*", "Resource": "*"})
 
@@ -21,7 +28,7 @@ def test_the_root_user_keeps_all_permissions_for_twelve_hours(store: Store) -> N
 
     store.advance(12 * HOUR_MS - 1000)
     assert [session.put(), session.call("ListUsers").code] == ["ok", "ok"]
-    assert _is_admin(session)
+    assert has_admin_access(session)
     assert _can_create_service_keys(session)
     store.advance(1000)
     assert session.get() == "ExpiredToken"
@@ -33,17 +40,17 @@ def test_a_user_gains_no_permissions_and_manages_their_own_keys(store: Store) ->
 
     assert [session.get("a/1"), session.get("b/1")] == ["ok", "AccessDenied"]
     assert session.call("ListUsers").code == "AccessDenied"
-    assert not _is_admin(session)
+    assert not has_admin_access(session)
     assert _can_create_service_keys(session)
 
 
 def test_a_service_key_cannot_escape_its_policy_or_its_expiry(store: Store) -> None:
     ada = store.user("ada", _EVERYTHING)
-    narrow = _sign_in(_service_key(store.root, policy=json.loads(reading("a/"))))
-    expiring = _sign_in(_service_key(ada, expiration="2100-01-01T00:00:00Z"))
+    narrow = _sign_in(service_key_caller(store.root, policy=json.loads(reading("a/"))))
+    expiring = _sign_in(service_key_caller(ada, expiration="2100-01-01T00:00:00Z"))
 
     assert [narrow.get("a/1"), narrow.get("b/1")] == ["ok", "AccessDenied"]
-    assert not _is_admin(narrow)
+    assert not has_admin_access(narrow)
     for session in (narrow, expiring):
         assert not _can_create_service_keys(session)
         assert session.call("CreateAccessKey").code == "AccessDenied"

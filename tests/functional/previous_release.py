@@ -1,0 +1,95 @@
+"""The previous release, and a workload that runs while a cluster is upgraded from it."""
+
+from __future__ import annotations
+
+import itertools
+import os
+import subprocess
+import threading
+from contextlib import suppress
+from pathlib import Path
+from typing import Any, Self
+
+from botocore.exceptions import BotoCoreError, ClientError
+
+from tests.support.cluster import NAMES, Cluster
+from tests.support.polling import wait_until
+
+BEFORE = "503679c"
+"""The oldest release from which these tests upgrade a cluster."""
+VERSION_BEFORE = 3
+"""The newest cluster version of that release."""
+SIZES = (10, 20_000, 1_200_000)
+PAUSE_S = 0.02  # a writer that never pauses takes the CPU time that restarted nodes need
+
+
+def unpack_release(directory: Path, commit: str = BEFORE) -> None:
+    """Gets the source of the release before from the repository's own history."""
+    root = Path(__file__).parents[2]
+    packed = subprocess.run(
+        ["git", "-C", root, "archive", commit, "rucket"], capture_output=True, check=True
+    )
+    subprocess.run(["tar", "-x", "-C", directory], input=packed.stdout, check=True)
+
+
+def await_version_before(cluster: Cluster, version: int = VERSION_BEFORE) -> None:
+    """Waits until a new cluster of the previous release has raised its cluster version."""
+    wait_until(
+        lambda: {cluster.view(name)["cluster_version"] for name in NAMES} == {version},
+        "the previous release has raised the cluster version",
+    )
+
+
+class Writer:
+    """Writes and deletes objects, by another node where one does not answer, as behind a load
+    balancer do.
+
+    Attributes:
+        kept: the bodies of all that was acknowledged and not deleted.
+        deleted: the keys of what was.
+    """
+
+    def __init__(self, cluster: Cluster) -> None:
+        self._clients = [cluster.client(name, attempts=3) for name in NAMES]
+        self._stopping = threading.Event()
+        self._thread = threading.Thread(target=self._run)
+        self.kept: dict[str, bytes] = {}
+        self.deleted: list[str] = []
+        self.failed: list[str] = []
+
+    def __enter__(self) -> Self:
+        self._thread.start()
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self._stopping.set()
+        self._thread.join()
+
+    def _run(self) -> None:
+        for number in itertools.count():
+            if self._stopping.wait(PAUSE_S):
+                return
+            key, body = f"key-{number:05}", os.urandom(SIZES[number % 3])
+            if not self._send_request("put_object", Key=key, Body=body):
+                self.failed.append(key)
+            elif number % 5:
+                self.kept[key] = body
+            elif self._send_request("delete_object", Key=key):
+                self.deleted.append(key)
+
+    def _send_request(self, call: str, **arguments: Any) -> bool:
+        for client in self._clients:
+            with suppress(BotoCoreError, ClientError):
+                getattr(client, call)(Bucket="shared", **arguments)
+                return True
+        return False
+
+
+def check_objects(cluster: Cluster, kept: dict[str, bytes]) -> None:
+    """Asserts that all nodes show the first of the objects, and no others."""
+    for name in NAMES:
+        client = cluster.client(name)
+        listed = [each["Key"] for each in client.list_objects_v2(Bucket="shared")["Contents"]]
+        assert listed == sorted(kept)[:1000]
+        for key in listed[:: 1 + len(listed) // 60]:
+            assert client.get_object(Bucket="shared", Key=key)["Body"].read() == kept[key]

@@ -1,0 +1,99 @@
+"""The blob link and the shared peer health, as the processes of a node are wired."""
+
+from __future__ import annotations
+
+import asyncio
+from contextlib import closing
+from typing import TYPE_CHECKING
+
+from rucket.daemon.membership.cluster_nodes import read_cluster
+from rucket.daemon.wiring.build import build_gateway, build_maintenance, build_watermark_reader
+from rucket.daemon.wiring.replicas import serve_replicas
+from rucket.daemon.wiring.replicated_log import identity_of
+from rucket.datadir.run_files import peer_health_file
+from rucket.devices.node_devices import open_node_devices
+from rucket.model.health import Health
+from rucket.model.link_messages import LINK_VERSION
+from rucket.runtime.system import SystemClock
+from rucket.store.index.row_versions import SIZE_BYTES, RowVersions
+from tests.unit.cluster.loopback_cluster import HOST, WAIT_S_MAX, write
+from tests.unit.cluster_fakes import FakeCluster, gateway_of
+from tests.unit.daemon.wiring.prepared_nodes import free_pairs, prepared_node
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+    from pathlib import Path
+
+    from rucket.daemon.wiring.build import GatewayParts
+
+
+def _peers() -> tuple[str, ...]:
+    return tuple(f"{name}={HOST}:{port}" for name, port in zip("abc", free_pairs(3), strict=True))
+
+
+def _close(parts: GatewayParts) -> None:
+    parts.cluster.close()
+    parts.devices.close()
+    parts.tasks.close()
+    parts.index.close()
+
+
+async def _eventually(is_so: Callable[[], bool]) -> None:
+    deadline_s = SystemClock().monotonic_s() + WAIT_S_MAX
+    while not is_so():
+        assert SystemClock().monotonic_s() < deadline_s
+        await asyncio.sleep(0.01)
+
+
+def test_the_link_is_used_from_its_cluster_version_on(tmp_path: Path) -> None:
+    async def scenario() -> None:
+        peers = _peers()
+        here, there = (prepared_node(tmp_path, name, peers) for name in "ab")
+        tls = identity_of(there.cluster, SystemClock()).server
+        with closing(open_node_devices(there.storage.directory, there.storage)) as devices:
+            service = await serve_replicas(
+                there,
+                devices.blobs,
+                build_watermark_reader(there),
+                tls,
+                None,
+                gateway_of(FakeCluster()),
+            )
+            parts = build_gateway(here, RowVersions(bytearray(SIZE_BYTES)))
+            known, run = read_cluster(parts.index, here.cluster), parts.tasks.run_blocking
+            found = []
+            for version in (LINK_VERSION - 1, LINK_VERSION):
+                parts.cluster.update(known._replace(version=version))
+                blob_id = await run(write, parts.context.blobs, b"data")
+                found.append(await run(parts.cluster.members.peers[0].read_first, blob_id, 0, 9))
+            await asyncio.to_thread(_close, parts)
+            await service.stop(WAIT_S_MAX)
+
+        # Only the link returns the data together with the size.
+        assert found == [(4, b""), (4, b"data")]
+
+    asyncio.run(scenario())
+
+
+def test_only_the_maintenance_process_sends_heartbeats(tmp_path: Path) -> None:
+    async def scenario() -> None:
+        settings, stamps = (
+            prepared_node(tmp_path, "a", _peers()),
+            RowVersions(bytearray(SIZE_BYTES)),
+        )
+        gateway = build_gateway(settings, stamps)
+        clients = gateway.cluster.members.peers
+        await _eventually(lambda: all(client._reported for client in clients))
+        assert not any(client.is_unreachable for client in clients), (
+            "nobody has contacted the peers"
+        )
+
+        maintenance = build_maintenance(settings, stamps)
+        await _eventually(lambda: all(client.is_unreachable for client in clients))
+
+        report = peer_health_file(settings.storage.directory).read()
+        assert report == dict.fromkeys("bc", Health.FAILED)
+        _close(gateway)
+        _close(maintenance)
+
+    asyncio.run(scenario())

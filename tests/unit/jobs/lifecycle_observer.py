@@ -1,0 +1,7 @@
+"""Records the actions of the lifecycle job."""
+
+
+class RecordedActions(list):
+    """An observer that keeps what was done."""
+
+    acted = list.append

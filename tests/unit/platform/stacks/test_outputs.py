@@ -1,0 +1,91 @@
+"""What people and programs are told of a region that several nodes serve."""
+
+import pytest
+
+from rucket_platform.errors import StackError
+from rucket_platform.stacks.example_commands import deployment_lines, exports_for, region_lines
+from rucket_platform.stacks.outputs import as_json, read_outputs
+from rucket_platform.targets.stack import target_of
+from tests.unit.platform.stacks.sample_outputs import ENDPOINTS, OUTPUTS
+
+ALONE = read_outputs({"regions": {"home": OUTPUTS}})
+(HOME,) = ALONE.regions
+
+
+def test_programs_find_all_nodes_where_they_found_one() -> None:
+    """The keys are those of a region of one node."""
+    assert as_json(ALONE, show_secrets=True) == {"regions": {"home": OUTPUTS}}
+
+
+def test_regions_that_replicate_are_one_deployment() -> None:
+    """People and programs are told so, and where the one endpoint is."""
+    endpoint = {"endpoint": "http://127.0.0.1:9008", "preferred_region": "us"}
+    outputs = {"replicates": True, **endpoint}
+    regions = {"eu": OUTPUTS, "us": OUTPUTS}
+    deployment = read_outputs({**outputs, "regions": regions})
+
+    together, one_endpoint = deployment_lines(deployment)
+
+    assert as_json(deployment, show_secrets=True) == {**outputs, "regions": regions}
+    assert together.startswith("regions eu and us replicate to each other")
+    assert one_endpoint.endswith("http://127.0.0.1:9008")
+    assert deployment_lines(ALONE) == []
+
+
+def test_regions_that_replicate_have_the_users_of_all() -> None:
+    """Whichever region declares one."""
+    keys = [{"access_key_id": "id", "secret_access_key": "hush"}]
+    regions = {"eu": {**OUTPUTS, "users": {"alice": {"access_keys": keys}}}, "us": OUTPUTS}
+
+    together = read_outputs({"replicates": True, "regions": regions})
+    apart = read_outputs({"regions": regions})
+
+    assert together.find_user(together.regions[1], "alice").access_keys == (("id", "hush"),)
+    with pytest.raises(StackError, match="us has no declared user alice"):
+        apart.find_user(apart.regions[1], "alice")
+
+
+def test_people_see_every_node() -> None:
+    """One line each; what can be pasted goes by the first."""
+    title, *others = "\n".join(region_lines(HOME, "cluster")).splitlines()
+
+    assert title == f"home: {ENDPOINTS[0]}   metrics http://127.0.0.1:9051/metrics"
+    assert [line.split()[0] for line in others[:2]] == ENDPOINTS[1:]
+    assert f"aws --endpoint-url {ENDPOINTS[0]} s3 mb s3://hello-home" in others[3]
+
+
+def test_a_shell_may_use_any_node() -> None:
+    """Credentials are the same at all of them."""
+    assert f"export AWS_ENDPOINT_URL_S3={ENDPOINTS[2]}" in exports_for(HOME, None, ENDPOINTS[2])
+
+
+def test_kits_are_offered_all_nodes() -> None:
+    """The first is the one that is used where one is enough."""
+    target = target_of("cluster", ALONE)
+
+    assert target.endpoints == tuple(ENDPOINTS)
+    assert target.endpoint == target.connection().endpoint == ENDPOINTS[0]
+
+
+def test_kits_are_led_to_any_of_several_regions_unless_one_is_named() -> None:
+    """By the one endpoint where there is one; the users are those of all."""
+    keys = [{"access_key_id": "id", "secret_access_key": "hush"}]
+    regions = {"eu": OUTPUTS, "us": {**OUTPUTS, "users": {"alice": {"access_keys": keys}}}}
+    endpoint = "http://127.0.0.1:9008"
+    together = read_outputs({"replicates": True, "endpoint": endpoint, "regions": regions})
+    without = read_outputs({"replicates": True, "regions": regions})
+
+    assert target_of("local", together).endpoints == (endpoint,)
+    assert target_of("local", without).name == "local/eu"
+    for name in ("eu", "us"):
+        named = target_of("local", together, name)
+        assert (named.name, named.endpoints) == (f"local/{name}", tuple(ENDPOINTS))
+        assert [account.name for account in named.accounts] == ["root", "alice"]
+
+
+def test_kits_ask_which_of_several_independent_regions_is_meant() -> None:
+    """Any of them would be a guess."""
+    apart = read_outputs({"regions": {"eu": OUTPUTS, "us": OUTPUTS}})
+
+    with pytest.raises(StackError, match="several regions: eu, us"):
+        target_of("local", apart)

@@ -46,6 +46,7 @@ from rucket.store.backups.manifest import ClusterBackup, backup_name_at, backup_
 from rucket.store.backups.row_chunks import read_chunk
 from rucket.store.backups.verification import find_backup_damage
 from rucket.store.checkpoints.files import read_checkpoint, write_checkpoint
+from rucket.store.checkpoints.snapshot_space import guard_space
 from rucket.store.rebuilding import put_rows
 from rucket.store.watermark_files import WatermarkFile
 from rucket.wire.s3_client.backup_bucket import S3Location
@@ -208,7 +209,8 @@ def _dump_index(host: Host, index_path: str, scratch: str, has_backups: bool) ->
                 "lost its data, restore an earlier backup. If the store is meant to be empty, "
                 "choose another backup target"
             )
-        return write_checkpoint(host.open_disk(), scratch, snapshot)
+        disk = host.open_disk()
+        return write_checkpoint(disk, scratch, snapshot, guard_space(disk, index, scratch))
 
 
 @asynccontextmanager

@@ -61,6 +61,7 @@ from rucket.store.backups.removal import References, remove_from_target
 from rucket.store.blobs.blob_ids import coding_of
 from rucket.store.blobs.file_blobs import FileBlobs, FileBlobWriter
 from rucket.store.checkpoints.files import read_checkpoint, write_checkpoint
+from rucket.store.checkpoints.snapshot_space import guard_space
 from rucket.store.index.sqlite_index import SqliteIndexReader
 
 if TYPE_CHECKING:
@@ -216,7 +217,8 @@ def write_backup(
     durable_blobs = _durable_blobs(disk, directory)
     with source.index.snapshot() as snapshot:
         _refuse_partial_node(snapshot)
-        checkpoint = write_checkpoint(disk, posixpath.join(directory, CHECKPOINTS), snapshot)
+        pace = guard_space(disk, source.index, directory)
+        checkpoint = write_checkpoint(disk, posixpath.join(directory, CHECKPOINTS), snapshot, pace)
     copier = _BlobCopier(disk, source, backup_blob_store(disk, directory), durable_blobs, progress)
     copier.copy_all(checkpoint)
     if copier.problems and not skip_damaged:

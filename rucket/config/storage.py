@@ -221,6 +221,8 @@ class StorageSettings(Section):
         finish_upgrades: controls when a new release starts writing formats that the previous
             release cannot read. With ``auto``, each node switches on its first start. With
             ``manual``, you can roll back until you run ``rucket cluster finish-upgrade``.
+        inline_size_bytes_max: maximum size of new objects that are stored with the metadata, and
+            therefore on every node. Default: 8 KiB, or 1 KiB in a cluster of more than five nodes.
     """
 
     data_dir: Annotated[Path, AfterValidator(_absolute)] = Field(
@@ -228,6 +230,7 @@ class StorageSettings(Section):
     )
     devices: tuple[DeviceSettings, ...] = Field(default=(), max_length=DEVICES_MAX)
     finish_upgrades: Literal["auto", "manual"] = "auto"
+    inline_size_bytes_max: int | None = Field(default=None, ge=0, le=8 * 1024)
     sync: SyncSettings = Field(default_factory=SyncSettings)
     wal: WalSettings = Field(default_factory=WalSettings)
     packed: PackedSettings = Field(default_factory=PackedSettings)

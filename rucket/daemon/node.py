@@ -98,6 +98,7 @@ async def _serve(
         await asyncio.gather(run_task, return_exceptions=True)
         await try_flush(node.store)
     finally:
+        node.prefetch_tasks.close()
         node.tasks.close()
         node.index.close()
         if node.member is not None:
@@ -183,7 +184,7 @@ async def _measure_upgrade(tasks: Tasks, index: IndexReader) -> None:
 async def _run(node: NodeParts, settings: Settings) -> None:
     jobs = [
         node.store.run(),
-        run_index_flusher(node.store, node.tasks),
+        run_index_flusher(node.store, node.tasks, node.shrink_index_wal),
         watch_reserve(node.reserve, node.tasks),
         _measure_upgrade(node.tasks, SqliteIndexReader(node.directory.index)),
         finish_user_conversion(

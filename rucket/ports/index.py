@@ -77,6 +77,19 @@ class KeyGrouping:
         return None if found < 0 else key[: found + len(self.delimiter)]
 
 
+@dataclass(frozen=True, slots=True)
+class IndexDiskUsage:
+    """How an index uses its disk.
+
+    Attributes:
+        rows_bytes: The size of the pages that contain rows.
+        wal_path: The file that grows with every write while a snapshot is open.
+    """
+
+    rows_bytes: int
+    wal_path: str
+
+
 class Snapshot(Protocol):
     """A point-in-time view of the index.
 
@@ -148,6 +161,10 @@ class IndexReader(Protocol):
         """
         with self.snapshot() as snapshot:
             return find(snapshot)
+
+    def disk_usage(self) -> IndexDiskUsage | None:
+        """Returns the disk usage, or None if this reader has no access to the index files."""
+        return None
 
     def snapshot(self) -> AbstractContextManager[ReadSnapshot]:
         """Opens a snapshot for the duration of the context.

@@ -2,14 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Awaitable, Callable, Iterator, Sequence
 from typing import TYPE_CHECKING, Protocol
 
 import msgspec
 
 if TYPE_CHECKING:
     from rucket.model.errors import OperatingError
-    from rucket.ports.tasks import Promise
 
 
 class LogEntry(msgspec.Struct, frozen=True):
@@ -25,8 +24,8 @@ class LogEntry(msgspec.Struct, frozen=True):
     payload: bytes
 
 
-ApplyEntries = Callable[[Sequence[LogEntry]], "Promise[None] | None"]
-"""Applies a batch. If it returns a promise, the log awaits it before writing the next batch."""
+ApplyEntries = Callable[[Sequence[LogEntry]], Awaitable[None] | None]
+"""Applies a batch. If it returns an awaitable, the batch counts as applied only after the await."""
 
 RefusePayloads = Callable[[Sequence[bytes], "OperatingError"], None]
 

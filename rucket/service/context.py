@@ -78,6 +78,7 @@ class ServiceSettings:
         users: The users from the configuration, starting with root.
         sealing_key: The 32-byte key that encrypts secret access keys at rest.
         inline_size_bytes_max: Bodies up to this size are stored inline in the log and the index.
+            If None, the limit depends on the number of nodes.
         body_size_bytes_max: The maximum size of a request body.
         requests_in_flight_max: The concurrency limit per worker. Further requests get SlowDown.
         body_idle_timeout_s: How long a client may be idle while sending a body.
@@ -111,7 +112,7 @@ class ServiceSettings:
     started_at_ms: int
     host_names: HostNames = HostNames()
     public_url: str = ""
-    inline_size_bytes_max: int = 8 * 1024
+    inline_size_bytes_max: int | None = None
     body_size_bytes_max: int = 5 * 1024**3
     requests_in_flight_max: int = 512
     body_idle_timeout_s: float = 60.0
@@ -166,6 +167,7 @@ class ServiceContext:
             The call is blocking.
         has_declared_state: Returns True once the node's readiness no longer depends on the
             declarations being applied.
+        node_count: Returns the number of nodes in the cluster.
     """
 
     index: IndexReader
@@ -189,6 +191,7 @@ class ServiceContext:
     monitoring: Monitoring | None = None
     is_full_unlike_peers: Callable[[], bool] | None = None
     has_declared_state: Callable[[], bool] = field(default_factory=lambda: lambda: True)
+    node_count: Callable[[], int] = field(default_factory=lambda: lambda: 1)
     new_blobs: NewBlobs = field(default_factory=NewBlobs)
     identities: AuthorizationCache = field(init=False, default_factory=AuthorizationCache)
     _singletons: dict[object, Any] = field(init=False, default_factory=dict, repr=False)

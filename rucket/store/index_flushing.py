@@ -15,6 +15,8 @@ from typing import TYPE_CHECKING, Final, NoReturn, Protocol
 from rucket.model.errors import StorageFullError
 
 if TYPE_CHECKING:
+    from collections.abc import Callable
+
     from rucket.ports.tasks import Tasks
 
 INTERVAL_S: Final = 5.0
@@ -49,12 +51,17 @@ class FlushableStore(Protocol):
         ...
 
 
-async def run_index_flusher(store: FlushableStore, tasks: Tasks) -> NoReturn:
+async def run_index_flusher(
+    store: FlushableStore, tasks: Tasks, shrink_wal: Callable[[], bool] = lambda: False
+) -> NoReturn:
     """Runs forever, flushing the index whenever a flush is due.
 
     If the disk is full, the flush is retried after the interval. The first flush is immediate,
     because the previous process may have been killed before it flushed the records that it had
     applied.
+
+    Args:
+        shrink_wal: Called after each flush. Returns whether an idle index needs another flush.
     """
     durable, waited_s, has_free_space = 0, INTERVAL_S, True
     while True:
@@ -63,7 +70,7 @@ async def run_index_flusher(store: FlushableStore, tasks: Tasks) -> NoReturn:
         applied = store.applied_sequence_number
         if store.replay_s >= SYNC_AFTER_S or (waited_s >= INTERVAL_S and applied != durable):
             has_free_space = await try_flush(store, is_already_logged=not has_free_space)
-            if has_free_space:
+            if has_free_space and not shrink_wal():
                 durable = applied
             waited_s = 0.0
 

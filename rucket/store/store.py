@@ -42,6 +42,7 @@ if TYPE_CHECKING:
     from rucket.ports.index import Index, Transaction
     from rucket.ports.log import Log, LogEntry
     from rucket.ports.tasks import Promise, Tasks
+    from rucket.store.index.prefetching import RowPrefetcher
     from rucket.store.rebuilding import CheckpointSource
     from rucket.store.reserve import Reserve
 
@@ -90,6 +91,7 @@ class Store:
         reserve: Reserve | None = None,
         before_commit: Callable[[Transaction], None] | None = None,
         lease: ReadLease | None = None,
+        prefetcher: RowPrefetcher | None = None,
     ) -> None:
         self._log = log
         self._index = index
@@ -99,6 +101,7 @@ class Store:
         self._row_source = row_source
         self._reserve = reserve
         self._before_commit = before_commit
+        self._prefetcher = prefetcher
         # Refused for lack of space, and waiting for the reserve to be released.
         self._refused: list[bytes] = []
         self._lease = lease or ReadLease()
@@ -217,7 +220,7 @@ class Store:
         assert self._recent is not None, "recover() must be called first"
         self._running = True
         try:
-            await self._log.run(self._apply_when_space_is_free, self._refuse)
+            await self._log.run(self._apply_when_cached, self._refuse)
         finally:
             self._running = False
 
@@ -334,6 +337,19 @@ class Store:
         for commit_id, outcome in outcomes:
             for done in self._waiting.pop(commit_id, ()):
                 done(outcome)
+
+    def _apply_when_cached(self, entries: Sequence[LogEntry]) -> Awaitable[None] | None:
+        prefetcher = self._prefetcher
+        if prefetcher is None or self._unapplied or not prefetcher.should_prefetch(len(entries)):
+            return self._apply_when_space_is_free(entries)
+        return self._prefetch_and_apply(prefetcher, entries)
+
+    async def _prefetch_and_apply(
+        self, prefetcher: RowPrefetcher, entries: Sequence[LogEntry]
+    ) -> None:
+        await prefetcher.prefetch(entries)
+        if (pause := self._apply_when_space_is_free(entries)) is not None:
+            await pause
 
     def _apply_when_space_is_free(self, entries: Sequence[LogEntry]) -> Promise[None] | None:
         if self._unapplied:

@@ -20,6 +20,7 @@ from rucket.state.inspection.row_contents import read_full_row
 from rucket.state.inspection.row_scan import read_rows
 from rucket.state.rows import applied_position, bucket_prefix, find_bucket, prefix_end
 from rucket.store.checkpoints.files import write_dump
+from rucket.store.checkpoints.snapshot_space import guard_space
 from rucket.store.index.sqlite_index import SqliteIndexReader
 
 if TYPE_CHECKING:
@@ -80,8 +81,10 @@ def inspect_index(
 def _dump(index: SqliteIndexReader, path: Path) -> None:
     if path.exists():
         raise ConfigurationError(f"--dump: {path} already exists")
+    disk = OsDisk()
+    pace = guard_space(disk, index, str(path.absolute().parent))
     with index.snapshot() as snapshot:
-        written = write_dump(OsDisk(), str(path.absolute()), snapshot)
+        written = write_dump(disk, str(path.absolute()), snapshot, pace)
     typer.echo(f"wrote {written.row_count} rows to {path}, as of log record {written.position}")
 
 

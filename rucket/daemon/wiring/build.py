@@ -78,6 +78,7 @@ from rucket.state.rows import applied_position
 from rucket.store.access_log_spool import AccessLogWriter, SpoolLimits
 from rucket.store.checkpoints.files import list_checkpoints
 from rucket.store.checkpoints.retention import CheckpointLogRetention
+from rucket.store.index import prefetching
 from rucket.store.index.caching_reader import CachingIndexReader
 from rucket.store.index.change_tracking import ChangeTrackingIndex
 from rucket.store.index.offloading_reader import OffloadingIndexReader
@@ -131,12 +132,14 @@ class NodeParts:
     directory: DataDirectory
     formats: FormatUpgrader
     tasks: AsyncioTasks
+    prefetch_tasks: AsyncioTasks
     log: Wal
     index: ChangeTrackingIndex
     store: Store
     server: CommitServer
     member: ReplicatedLogParts | None
     reserve: Reserve
+    shrink_index_wal: Callable[[], bool]
 
     def install_snapshot(self) -> None:
         """Replaces the log and the index with a pending snapshot from another node, if any.
@@ -217,6 +220,13 @@ class NodeParts:
         return checkpoints[-1].position if checkpoints else 0
 
 
+def build_prefetcher(index_path: str, tasks: AsyncioTasks) -> prefetching.RowPrefetcher:
+    """Builds the prefetcher of a store. Each thread connects to the index on first use."""
+    clock = SystemClock()
+    reader = OffloadingIndexReader(partial(SqliteIndexReader, index_path), clock, disk_read_count)
+    return prefetching.RowPrefetcher(reader.read, tasks, clock, disk_read_count)
+
+
 def build_node(settings: Settings, row_versions: RowVersions) -> NodeParts:
     """Creates the data directory if necessary and builds the node's components without starting
     them.
@@ -233,6 +243,7 @@ def build_node(settings: Settings, row_versions: RowVersions) -> NodeParts:
         random, None if has_configured_key else shared_sealing_key(cluster)
     )
     tasks = AsyncioTasks(_NODE_THREAD_COUNT)
+    prefetch_tasks = AsyncioTasks(prefetching.THREAD_COUNT)
     sync = settings.storage.sync.strategy(settings.storage.sync.metadata)
     log = Wal(
         disk,
@@ -250,7 +261,8 @@ def build_node(settings: Settings, row_versions: RowVersions) -> NodeParts:
         member = build_member_log(cluster, directory, log, disk, tasks, clock, random, lease)
     finish_replacement(disk, directory.index)
     with classify_metadata_damage(is_member=cluster.is_enabled):
-        index = ChangeTrackingIndex(SqliteIndex(directory.index, disk), row_versions)
+        sqlite_index = SqliteIndex(directory.index, disk)
+    index = ChangeTrackingIndex(sqlite_index, row_versions)
     has_deferred_sync = sync.mode is not SyncMode.ALWAYS
     cursors = LogCursors(disk, directory.log_cursors)
     store = Store(
@@ -275,6 +287,7 @@ def build_node(settings: Settings, row_versions: RowVersions) -> NodeParts:
         reserve,
         formats.upgrade_if_needed,
         lease,
+        build_prefetcher(directory.index, prefetch_tasks),
     )
     server = CommitServer(store, UnixSockets(), None if member is None else member.view)
     blobs = open_node_devices(directory, settings.storage, has_peers=cluster.is_enabled).blobs
@@ -285,12 +298,14 @@ def build_node(settings: Settings, row_versions: RowVersions) -> NodeParts:
         directory=directory,
         formats=formats,
         tasks=tasks,
+        prefetch_tasks=prefetch_tasks,
         log=log,
         index=index,
         store=store,
         server=server,
         member=member,
         reserve=reserve,
+        shrink_index_wal=sqlite_index.shrink_wal,
     )
 
 
@@ -468,6 +483,7 @@ def _build_client(
         readers=OpenReaders(settings.storage.garbage.reader_lease_s),
         upload_memory=UploadMemory(settings.server.body_memory_bytes_max),
         offloading_index=offloading_index,
+        node_count=lambda: 1 if members is None else len(members.full_map.nodes),
         cluster=None if cluster is None else node,
         repair_backlog=None
         if cluster is None
@@ -517,6 +533,7 @@ def _service_settings(settings: Settings, directory: DataDirectory, now_ms: int)
         node_id=directory.read_identity().node_id,
         started_at_ms=now_ms,
         admin_networks=tuple(map(ipaddress.ip_network, settings.server.admin_networks)),
+        inline_size_bytes_max=settings.storage.inline_size_bytes_max,
         body_size_bytes_max=settings.server.max_body_size_bytes,
         requests_in_flight_max=settings.server.requests_in_flight_max,
         body_idle_timeout_s=settings.server.body_idle_timeout_s,

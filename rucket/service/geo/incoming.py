@@ -40,7 +40,7 @@ from rucket.service.encryption.key_ring import DataKey
 from rucket.service.geo.renames import LocalRename, find_local_rename, renames_in, split_ready
 from rucket.service.identity.key_wrapping import import_entity
 from rucket.service.identity.sealed_secrets import sealer_of
-from rucket.service.s3.ingest import committing, discard, store_small_blob
+from rucket.service.s3.ingest import committing, discard, fits_inline, store_small_blob
 from rucket.state.causality import newest_timestamp
 from rucket.state.cluster_version import cluster_version
 from rucket.state.commands import (
@@ -440,7 +440,7 @@ class IncomingChanges:
             assert sealer is not None, "encryption is enabled"
             data = bytes(sealer.seal(data, is_last=True))
             metadata = msgspec.structs.replace(metadata, encryption=record)
-        if len(data) <= context.settings.inline_size_bytes_max:
+        if fits_inline(context, len(data)):
             return metadata, Content(inline=data)
         blob_id = await store_small_blob(context, metadata.storage_class, data)
         return metadata, Content(extents=(Extent(blob_id, len(data)),))

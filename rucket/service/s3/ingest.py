@@ -78,6 +78,10 @@ _NOT_COMMITTED: Final = (
 
 _logger = logging.getLogger(__name__)
 
+_INLINE_BYTES_MAX = 8 * 1024
+_LARGE_CLUSTER_INLINE_BYTES_MAX = 1024
+_SMALL_CLUSTER_NODES_MAX = 5
+
 
 class Hasher(Protocol):
     """Receives every byte of a body, in order."""
@@ -167,9 +171,6 @@ async def ingest(
     """
     _check_size(context, payload.size_bytes or 0)
     buffer, is_last = await _receive_buffer(payload, payload.size_bytes, context.upload_memory)
-    inline_size_bytes_max = context.settings.inline_size_bytes_max
-    if not may_be_inline:
-        inline_size_bytes_max = 0 if sealer is None else -1
     size_bytes = len(buffer)
     if not is_last or size_bytes > SMALL_SIZE_BYTES_MAX:
         begun_hlc = applied_hlc(context)
@@ -182,12 +183,25 @@ async def ingest(
         hasher.update(buffer)
     payload.verify()
     stored = buffer if sealer is None else sealer.seal(buffer, is_last=True)
-    if size_bytes > inline_size_bytes_max:
+    needs_blob = not fits_inline(context, size_bytes) if may_be_inline else len(stored) > 0
+    if needs_blob:
         blob_id = await store_small_blob(context, storage_class, stored)
         content = Content(extents=(Extent(blob_id, len(stored)),))
     else:
         content = Content(inline=bytes(stored)) if may_be_inline else Content()
     return Ingested(content, size_bytes, payload.md5.digest())
+
+
+def fits_inline(context: ServiceContext, size_bytes: int) -> bool:
+    """Returns whether a body is small enough to be stored in the log and the index.
+
+    An inline body is cheaper to write than a blob, but every node stores it several times.
+    """
+    if context.settings.inline_size_bytes_max is not None:
+        return size_bytes <= context.settings.inline_size_bytes_max
+    return size_bytes <= _LARGE_CLUSTER_INLINE_BYTES_MAX or (
+        size_bytes <= _INLINE_BYTES_MAX and context.node_count() <= _SMALL_CLUSTER_NODES_MAX
+    )
 
 
 def applied_hlc(context: ServiceContext) -> int:

@@ -20,6 +20,7 @@ from rucket.store.checkpoints.files import (
     verify_checkpoint,
     write_checkpoint,
 )
+from rucket.store.checkpoints.snapshot_space import guard_space
 from rucket.store.reserve import free_beyond_reserve
 
 if TYPE_CHECKING:
@@ -97,10 +98,11 @@ class CheckpointManager:
             StorageFullError, DeviceError: The checkpoint cannot be written. Earlier checkpoints are
                 kept.
         """
+        self._disk.make_directory(self._directory)
+        self._remove_unfinished()
+        pace = guard_space(self._disk, self._index, self._directory, self._check_space_and_pace)
         with self._index.snapshot() as snapshot:
-            checkpoint = write_checkpoint(
-                self._disk, self._directory, snapshot, self._check_space_and_pace
-            )
+            checkpoint = write_checkpoint(self._disk, self._directory, snapshot, pace)
         self._prune()
         return checkpoint
 
@@ -120,6 +122,8 @@ class CheckpointManager:
                 self._disk.remove(checkpoint.path)
             elif verify_or_quarantine(self._disk, checkpoint.path, self._pace):
                 intact.append(checkpoint)
+
+    def _remove_unfinished(self) -> None:
         for name in self._disk.list_directory(self._directory):
             if name.endswith(SUFFIX + TEMPORARY_SUFFIX):
                 with contextlib.suppress(FileNotFoundError):

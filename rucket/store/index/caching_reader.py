@@ -58,6 +58,7 @@ class CachingIndexReader:
         self, index: IndexReader, row_versions: RowVersions, size_bytes_max: int = SIZE_BYTES_MAX
     ) -> None:
         self.snapshot = index.snapshot
+        self.disk_usage = index.disk_usage
         self._row_versions = row_versions
         self._rows = _CachedRows(row_versions, size_bytes_max)
 

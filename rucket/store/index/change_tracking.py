@@ -37,6 +37,7 @@ class ChangeTrackingIndex:
         self._row_versions = row_versions
         self.snapshot = index.snapshot
         self.read = index.read
+        self.disk_usage = index.disk_usage
         self.sync = index.sync
         self.close = index.close
         row_versions.begin()

@@ -31,7 +31,7 @@ from rucket.model.errors import (
     UnknownFormatError,
 )
 from rucket.model.formats import unknown_format
-from rucket.ports.index import Index, IndexReader, Table
+from rucket.ports.index import Index, IndexDiskUsage, IndexReader, Table
 from rucket.state.inspection.row_contents import TABLES_WITH_ATTACHMENT
 from rucket.store.index.sqlite_rows import SqliteRows
 
@@ -54,6 +54,9 @@ _WRITER_CACHE_KIB = 16 * 1024
 _READER_CACHE_KIB = 8 * 1024
 _BUSY_TIMEOUT_MS = 5000
 _WAL_RESET_THRESHOLD_BYTES = 64 * 1024 * 1024
+_WAL_KEPT_BYTES = 256 * 1024 * 1024
+_WAL_SHRINK_STEP_BYTES = 256 * 1024 * 1024
+_RESTART_BACKLOG_FRAMES_MAX = 16_384
 _CHECKPOINT_PASSES_MAX = 8
 _SMALL_BACKLOG_FRAMES = 1000
 _WAL_HEADER_BYTES = 32
@@ -211,6 +214,13 @@ class SqliteIndexReader(IndexReader):
     def snapshot(self) -> _Snapshots:
         return self._snapshots
 
+    @override
+    def disk_usage(self) -> IndexDiskUsage:
+        with _SqliteErrors(self._path):
+            pragma = self._connection.pragma
+            page_count = pragma("page_count") - pragma("freelist_count")
+        return IndexDiskUsage(page_count * _PAGE_SIZE_BYTES, self._path + "-wal")
+
     def close(self) -> None:
         """Closes the connection."""
         self._connection.close()
@@ -240,6 +250,7 @@ class SqliteIndex(Index):
         disk: Used to sync the index files.
         wal_reset_threshold_bytes: Size of SQLite's WAL above which `sync` briefly pauses writers so
             that the WAL can be reset.
+        wal_kept_bytes: The size to which `shrink_wal` reduces SQLite's WAL.
 
     Raises:
         UnknownFormatError: The index was written by a newer version of Rucket.
@@ -247,12 +258,20 @@ class SqliteIndex(Index):
     """
 
     def __init__(
-        self, path: str, disk: Disk, *, wal_reset_threshold_bytes: int = _WAL_RESET_THRESHOLD_BYTES
+        self,
+        path: str,
+        disk: Disk,
+        *,
+        wal_reset_threshold_bytes: int = _WAL_RESET_THRESHOLD_BYTES,
+        wal_kept_bytes: int = _WAL_KEPT_BYTES,
     ) -> None:
         self._path = path
         self._disk = disk
         self._wal_reset_threshold_bytes = wal_reset_threshold_bytes
         self._should_restart_wal = False
+        self._wal_kept_bytes = wal_kept_bytes
+        self._wal_size_bytes = 0
+        self._is_wal_pinned = False
         self._is_wal_rewritten = False
         self._failure: OperatingError | None = None
         with _SqliteErrors(path):
@@ -356,6 +375,7 @@ class SqliteIndex(Index):
             if not self._is_wal_rewritten:
                 self._rewrite_wal(wal)
             wal.sync_data()
+            self._wal_size_bytes = wal.size_bytes()
         finally:
             wal.close()
         self._is_wal_rewritten = True
@@ -405,12 +425,35 @@ class SqliteIndex(Index):
         previously_checkpointed = 0
         for _ in range(_CHECKPOINT_PASSES_MAX):
             frames, checkpointed = connection.wal_checkpoint(mode=apsw.SQLITE_CHECKPOINT_PASSIVE)
+            self._is_wal_pinned = frames - checkpointed > _RESTART_BACKLOG_FRAMES_MAX
             if frames * _PAGE_SIZE_BYTES <= self._wal_reset_threshold_bytes:
                 return
             if checkpointed - previously_checkpointed <= _SMALL_BACKLOG_FRAMES:
                 break
             previously_checkpointed = checkpointed
-        self._should_restart_wal = True
+        # If a long snapshot ended just before the restart, the writer would copy its whole backlog.
+        self._should_restart_wal = not self._is_wal_pinned
+
+    def shrink_wal(self) -> bool:
+        """Frees some of the space that SQLite's WAL gained during a long snapshot.
+
+        Call this in the writer's thread, after `sync`. Each call frees a limited amount, because
+        truncating a large file would block the writer for seconds.
+
+        Returns:
+            Whether the WAL was too large, in which case `sync` and this call must be repeated.
+        """
+        if self._wal_size_bytes <= self._wal_kept_bytes:
+            return False
+        if not self._is_wal_pinned:
+            limit_bytes = max(self._wal_kept_bytes, self._wal_size_bytes - _WAL_SHRINK_STEP_BYTES)
+            self._should_restart_wal = True
+            # SQLite applies the limit at the first commit after a restart, even on an idle server.
+            with suppress(StorageFullError), self.transaction():
+                self._connection.pragma("journal_size_limit", limit_bytes)
+                self._connection.pragma("user_version", INDEX_FORMAT_VERSION)
+            self._connection.pragma("journal_size_limit", -1)
+        return True
 
     def _restart_wal(self) -> None:
         """Checkpoints the rest of SQLite's WAL, so that the next transaction resets the WAL.

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import itertools
 from contextlib import nullcontext, suppress
 from dataclasses import dataclass, replace
 from functools import partial
@@ -31,6 +32,7 @@ from rucket.observe.repair_metrics import RepairMetrics
 from rucket.state.rows import applied_position
 from rucket.store.checkpoints.retention import CheckpointLogRetention
 from rucket.store.index.change_tracking import ChangeTrackingIndex
+from rucket.store.index.prefetching import RowPrefetcher
 from rucket.store.log_cursors import CursorLogRetention, StreamLogRetention
 from rucket.store.store import Store
 from rucket.store.sync_strategy import ALWAYS, SyncMode, SyncStrategy
@@ -221,7 +223,17 @@ class NodeWorld(World):
                 partial(machine.index_file.open, process), commands, _STREAM_BACKLOG_BYTES_MAX
             ),
         ]
-        store = Store(WitnessedLog(log, self.witness), index, tasks, machine.clock, needed)
+        # The index alternates between cold and cached as the number of commands varies.
+        disk_reads = partial(next, (count // 8 * 12 for count in itertools.count()))
+        prefetcher = RowPrefetcher(index.read, tasks, machine.clock, disk_reads)
+        store = Store(
+            WitnessedLog(log, self.witness),
+            index,
+            tasks,
+            machine.clock,
+            needed,
+            prefetcher=prefetcher,
+        )
 
         def recover() -> None:
             if install_snapshot(disk, PLACES, index, random):

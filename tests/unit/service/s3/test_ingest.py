@@ -280,3 +280,20 @@ def test_blobs_stay_while_nobody_knows(world: World) -> None:
 
     assert world.blobs.finished
     assert world.is_at_rest()
+
+
+@pytest.mark.parametrize(
+    ("node_count", "setting", "limit_bytes"),
+    [(1, None, 8192), (5, None, 8192), (6, None, 1024), (20, 4096, 4096), (1, 0, 0)],
+)
+def test_the_default_inline_limit_is_lower_in_a_large_cluster(
+    world, node_count, setting, limit_bytes
+):
+    settings = replace(world.gateway.settings, inline_size_bytes_max=setting)
+    gateway = replace(world.gateway, settings=settings, node_count=lambda: node_count)
+
+    def blob_count(size_bytes):
+        payload = TestPayload(world.tasks, content(size_bytes))
+        return len(world.run(ingest(gateway, payload, "STANDARD")).content.extents)
+
+    assert (blob_count(limit_bytes), blob_count(limit_bytes + 1)) == (0, 1)

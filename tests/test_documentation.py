@@ -22,6 +22,7 @@ from rucket.config.sources import _KNOWN_KEYS, load_settings
 from rucket.wire.admin.api import AdminApi
 from rucket_platform.settings_file.stack_config import read_topology
 from tests.support import manual_commands
+from tests.support.makefile import make_targets
 from tests.support.markdown_text import BLOCK, anchors, prose
 from tests.unit.fakes import Node
 
@@ -85,7 +86,7 @@ def test_files_that_pages_name_exist() -> None:
 
 def test_pages_that_the_source_names_exist() -> None:
     """In comments, messages and the settings of tools."""
-    sources = _tracked("*.py", "*.toml", "*.yaml", "Makefile", ".ci/run", "*Dockerfile")
+    sources = _tracked("*.py", "*.toml", "*.yaml", "Makefile", "*.mk", ".ci/run", "*Dockerfile")
 
     assert [
         (source, page)
@@ -97,7 +98,7 @@ def test_pages_that_the_source_names_exist() -> None:
 
 def test_commands_that_pages_name_exist() -> None:
     """Targets of the Makefile, and modules that Python runs."""
-    targets = set(re.findall(r"^([a-z-]+):", (_ROOT / "Makefile").read_text(), re.MULTILINE))
+    targets = make_targets()
     unknown = []
     for page, text in _PAGES.items():
         code = _code(text)

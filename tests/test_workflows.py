@@ -11,6 +11,8 @@ from typing import Any, Final
 
 import yaml
 
+from tests.support.makefile import make_targets, makefile_text
+
 _ROOT: Final = Path(__file__).parent.parent
 _WORKFLOWS: Final = _ROOT / ".github" / "workflows"
 
@@ -41,7 +43,7 @@ def _targets_of_workflow(name: str) -> set[str]:
 
 def test_workflows_call_targets_that_exist() -> None:
     """A target that is renamed takes its workflow along."""
-    known = set(re.findall(r"^([a-z-]+):", (_ROOT / "Makefile").read_text(), re.MULTILINE))
+    known = make_targets()
     called = {path.name: _targets_of_workflow(path.name) for path in _WORKFLOWS.glob("*.yml")}
 
     assert called["tests.yml"]
@@ -75,7 +77,7 @@ def test_a_failed_step_fails_the_run_and_later_steps_still_run() -> None:
 
 
 def test_the_full_tier_runs_every_suite_that_the_ci_script_omits_or_shortens() -> None:
-    makefile = (_ROOT / "Makefile").read_text()
+    makefile = makefile_text()
     suites = set(re.findall(r"^([a-z]+-test):", makefile, re.MULTILINE))
     # OpenTofu needs a manual installation, and the unit tests run the monitoring rules.
     suites -= {"opentofu-test", "monitoring-test"}
@@ -83,7 +85,7 @@ def test_the_full_tier_runs_every_suite_that_the_ci_script_omits_or_shortens() -
     full = _targets(_steps("full"))
 
     assert {suite for suite in suites if not {suite, f"{suite}-all"} & full} == set()
-    assert full <= set(re.findall(r"^([a-z-]+):", makefile, re.MULTILINE))
+    assert full <= make_targets()
 
 
 def test_the_weekly_workflow_runs_every_part_of_the_full_tier() -> None:
@@ -139,7 +141,7 @@ def test_hosted_jobs_install_the_same_packages_as_the_ci_script() -> None:
 
 def test_the_sbom_of_the_wheel_keeps_its_serial_number() -> None:
     """actions/attest requires the serial number, which --output-reproducible omits."""
-    (command,) = re.findall(r".*cyclonedx_py.*", (_ROOT / "Makefile").read_text())
+    (command,) = re.findall(r".*cyclonedx_py.*", makefile_text())
 
     assert "--output-reproducible" not in command
 
@@ -168,3 +170,13 @@ def test_a_release_has_an_image_and_an_attested_sbom_for_both_architectures() ->
     assert built == {"amd64", "arm64"}
     assert {f"release/rucket-image-{arch}.cdx.json" for arch in built} <= attested
     assert {"release", "image", "release-bundle"} == _targets_of_workflow("release.yml")
+
+
+def test_the_help_is_short_and_the_full_help_lists_every_target():
+    def listed(target):
+        text = subprocess.check_output(["make", "--silent", target], cwd=_ROOT, text=True)
+        return set(re.findall(r"^  ([a-z-]+) ", text, re.MULTILINE))
+
+    assert {"up", "test", "help-all"} <= listed("help")
+    assert len(listed("help")) <= 13
+    assert listed("help-all") == make_targets() - {"help"}

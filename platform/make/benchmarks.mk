@@ -1,0 +1,77 @@
+##@ Benchmarks
+
+.PHONY: bench
+bench: .venv/installed ## Compare speed with other stores: make bench ARGS="--minio FILE --garage FILE"
+	@.venv/bin/python -m loadtests.bench $(ARGS)
+
+.PHONY: bench-page
+bench-page: .venv/installed ## Run all benchmarks of docs/performance.md and write its tables (needs root and strace)
+	@.venv/bin/python -m loadtests.bench.page $(ARGS)
+
+.PHONY: bench-engines
+bench-engines: .venv/installed ## Compare SQLite with LMDB on the rows of the metadata index
+	@.venv/bin/python -m tests.benchmarks.engines $(ARGS)
+
+.PHONY: bench-requests
+bench-requests: .venv/installed ## Measure CPU time per request in gateway and node processes, without HTTP: make bench-requests ARGS="--only LIST --profile"
+	@.venv/bin/python -m tests.benchmarks.request_path $(ARGS)
+
+.PHONY: bench-identity
+bench-identity: .venv/installed ## Fail if IAM exceeds its CPU limits with 100,000 users: make bench-identity ARGS="--users 1000"
+	@.venv/bin/python -m tests.benchmarks.identity $(ARGS)
+
+.PHONY: bench-console
+bench-console: .venv/installed ## Fail if a console page is too large or too slow, or if a busy console slows S3 requests (needs chromium)
+	@.venv/bin/python -m tests.benchmarks.console $(ARGS)
+
+.PHONY: requests-gate
+requests-gate: .venv/installed ## Fail if a request calls many more functions than in a released version
+	@.venv/bin/python -m tests.benchmarks.request_gate $(ARGS)
+
+.PHONY: bench-blobs
+bench-blobs: .venv/installed ## Measure durable blob writes per second, as files and in segments
+	@.venv/bin/python -m tests.benchmarks.blob_writes $(ARGS)
+
+.PHONY: bench-objects
+bench-objects: .venv/installed ## Measure one node's store with millions of small objects: make bench-objects ARGS="--objects 10000000"
+	@.venv/bin/python -m tests.benchmarks.small_objects_store $(ARGS)
+
+.PHONY: bench-jobs
+bench-jobs: .venv/installed ## Fail if ten times the objects cost a background job more than twelve times the CPU: make bench-jobs ARGS="--only repair scrub"
+	@.venv/bin/python -m tests.benchmarks.growth $(ARGS)
+
+.PHONY: bench-large-cluster
+bench-large-cluster: .venv/installed ## Take three nodes with a million small blobs through a restart, a lost node and an added node (needs 55 GB)
+	@.venv/bin/python -m tests.benchmarks.large_cluster $(ARGS)
+
+.PHONY: bench-refill
+bench-refill: .venv/installed ## Measure the CPU time per blob with which three nodes refill an empty node
+	@.venv/bin/python -m tests.benchmarks.refill $(ARGS)
+
+.PHONY: bench-gate
+bench-gate: .venv/installed ## Fail if requests take more CPU time than the stored baseline
+	@.venv/bin/python -m loadtests.bench --quick --rounds 4 --seconds 1 --only '^16 clients ((PUT|GET) (1|64) KiB|HEAD|DELETE|LIST)' --cpu-gate loadtests/bench/cpu_baseline.json $(ARGS)
+
+.PHONY: bench-cluster
+bench-cluster: .venv/installed ## Measure a cluster's failover, repair and throughput: make bench-cluster ARGS="--minio FILE --garage FILE --report DIR"
+	@.venv/bin/python -m loadtests.bench.cluster $(ARGS)
+
+.PHONY: bench-growth
+bench-growth: .venv/installed ## Measure the throughput of 1 to 7 nodes with equal CPU shares, and estimate the limits of larger clusters (needs root)
+	@.venv/bin/python -m loadtests.bench.growth $(ARGS)
+
+.PHONY: bench-budget
+bench-budget: .venv/installed ## Count the system calls, messages and syncs of one request to a cluster (needs strace)
+	@.venv/bin/python -m loadtests.bench.request_budget $(ARGS)
+
+.PHONY: budget-gate
+budget-gate: .venv/installed ## Fail if a request to a cluster exceeds the stored budget of system calls, messages and syncs (needs strace)
+	@.venv/bin/python -m loadtests.bench.request_budget --limits loadtests/bench/request_budget.json $(ARGS)
+
+.PHONY: bench-regions
+bench-regions: .venv/installed ## Measure replication lag, catch-up and failover of two regions: make bench-regions ARGS="--minio FILE --mc FILE"
+	@.venv/bin/python -m loadtests.bench.regions $(ARGS)
+
+.PHONY: bench-memory
+bench-memory: .venv/installed ## Measure the memory (PSS) of all processes with a million objects, and per idle connection
+	@.venv/bin/python -m loadtests.bench.memory $(ARGS)

@@ -1,0 +1,37 @@
+##@ Deployment
+
+.PHONY: outputs
+outputs: .venv/installed ## Print endpoints and credentials as one JSON object (secrets masked unless SHOW_SECRETS=1)
+	@$(RUCKETCTL) outputs --stack $(STACK)
+
+.PHONY: credentials
+credentials: .venv/installed ## Print a region's AWS_… variables, for eval "$(make -s credentials REGION=eu)"
+	@$(RUCKETCTL) credentials --stack $(STACK) $(if $(REGION),--region $(REGION)) $(if $(S3_USER),--user $(S3_USER))
+
+.PHONY: env
+env: .venv/installed ## Print the environment for plain pulumi commands, for eval "$(make -s env)"
+	@$(RUCKETCTL) env --stack $(STACK)
+
+.PHONY: finish
+finish: .venv/installed ## Finalize an upgrade, one region at a time. You cannot roll back afterwards
+	@$(RUCKETCTL) finish --stack $(STACK)
+
+.PHONY: rollback
+rollback: .venv/installed ## Roll hosts and pods back to the previous release, unless the upgrade is finalized
+	@$(RUCKETCTL) rollback --stack $(STACK)
+
+.PHONY: preview
+preview: .venv/installed ## Show what `make up` would change, or why it would be refused
+	@$(RUCKETCTL) preview --stack $(STACK)
+
+.PHONY: reboot
+reboot: .venv/installed ## Reboot the hosts, for example for a new kernel. Each host waits until it is safe to stop
+	@$(RUCKETCTL) reboot --stack $(STACK)
+
+.PHONY: image
+image: .venv/installed ## Build the container image (BASE=python:3.11-slim TAG=rucket:latest ARCH=arm64)
+	@$(RUCKETCTL) image $(if $(BASE),--base $(BASE)) $(if $(TAG),--tag $(TAG)) $(if $(ARCH),--arch $(ARCH))
+
+.PHONY: tools
+tools: .venv/installed ## Install the pinned Pulumi tools (`make up` also installs them)
+	@$(RUCKETCTL) tools

@@ -1,0 +1,63 @@
+##@ Development
+
+.PHONY: setup
+setup: .venv/installed ## Create .venv with the dependencies of Rucket, its tests and its tools
+
+.venv/installed: platform/locks/dev.txt
+	@exec 1>&2 # Keep stdout clean for targets such as `make -s env`.
+	$(PYTHON) -c 'import sys; sys.exit(sys.version_info < (3, 11))' || { echo "Rucket needs Python 3.11 or newer, but $(PYTHON) is $$($(PYTHON) --version). Choose another interpreter: make PYTHON=python3.12 …" >&2; exit 1; }
+	test ! -L .venv || { echo ".venv is a link to $$(readlink .venv), which other checkouts may be using, so it was not rebuilt. Run make in the checkout that owns it." >&2; exit 1; }
+	python=$(if $(filter file,$(origin PYTHON)),$$($(PYTHON) platform/rucket_platform/choose_python.py),$(PYTHON))
+	echo "Setting up .venv with $$($$python --version) from $$python (about half a minute) …"
+	$$python -m venv --clear .venv
+	.venv/bin/python -m pip install --quiet --disable-pip-version-check --use-pep517 --require-hashes -r platform/locks/dev.txt
+	.venv/bin/python -m pip install --quiet --disable-pip-version-check --no-deps --no-build-isolation -e .
+	touch $@
+
+.PHONY: format
+format: .venv/installed ## Format the code
+	@.venv/bin/ruff format .
+	@.venv/bin/ruff check --fix --quiet . || true
+
+.PHONY: lint
+lint: .venv/installed ## Check formatting and lint the code with Ruff
+	@.venv/bin/ruff format --check .
+	@.venv/bin/ruff check .
+
+.PHONY: types
+types: .venv/installed ## Check types with mypy --strict
+	@.venv/bin/mypy
+
+.PHONY: layers
+layers: .venv/installed ## Check the import contracts between layers
+	@.venv/bin/lint-imports
+
+.PHONY: chart-files
+chart-files: .venv/installed ## Update the chart's copies of the alerts and dashboards, and the manifest for clusters without Helm
+	@helm=$$($(PLATFORM).tools.helm)
+	cp platform/monitoring/alerts.yaml infra/charts/rucket/files/alerts.yaml
+	cp platform/monitoring/dashboards/*.json infra/charts/rucket/files/dashboards/
+	manifest=docs/examples/kubernetes/rucket.yaml
+	made=$$(sed '/^---$$/,$$d' $$manifest; "$$helm" template rucket infra/charts/rucket --set auth.existingSecret=rucket --no-hooks)
+	printf '%s\n' "$$made" > $$manifest
+
+.PHONY: docs
+docs: .venv/installed site ## Build the documentation site, and check its links, commands, settings, metrics and terms
+	@$(PYTEST) tests/test_documentation.py tests/test_terminology.py tests/test_workflows.py
+
+.PHONY: docs-pages
+docs-pages: .venv/installed ## Regenerate the references for settings, metrics, the CLI, S3 operations and the admin API
+	@for page in settings_page metrics_page reference_pages stack_file_page; do .venv/bin/python -m docs.generators.$$page; done
+
+.PHONY: site
+site: .tools/docs/installed ## Build the documentation site into dist/site (REPOSITORY_URL adds links to the source)
+	@NO_MKDOCS_2_WARNING=1 .tools/docs/bin/mkdocs build
+
+.PHONY: site-serve
+site-serve: .tools/docs/installed ## Serve the documentation site at http://127.0.0.1:8000
+	@NO_MKDOCS_2_WARNING=1 .tools/docs/bin/mkdocs serve
+
+.tools/docs/installed: platform/locks/docs.txt | .venv/installed
+	@.venv/bin/python -m venv --clear .tools/docs
+	.tools/docs/bin/python -m pip install --quiet --disable-pip-version-check --no-compile --require-hashes -r $<
+	touch $@

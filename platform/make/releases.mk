@@ -1,0 +1,35 @@
+##@ Dependencies and releases
+
+.PHONY: lock
+lock: ## Regenerate the lock files in platform/locks (needs uv on PATH)
+	@printf 'hatchling\neditables\n' | uv pip compile pyproject.toml - --extra platform --extra amqp --extra kafka --group dev --universal --generate-hashes --no-emit-index-url --python-version 3.11 --no-header --no-annotate --no-strip-extras -q -o platform/locks/dev.txt
+	@uv pip compile pyproject.toml --extra amqp --extra kafka -c platform/locks/dev.txt --universal --generate-hashes --no-emit-index-url --python-version 3.11 --no-header --no-annotate --no-strip-extras -q -o platform/locks/server.txt
+	@sed -i "s/ ; sys_platform == 'linux'//" platform/locks/server.txt # This lock is always for Linux, even if pip runs on macOS.
+	@for group in audit coverage docs; do uv pip compile --group $$group --universal --generate-hashes --no-emit-index-url --python-version 3.11 --no-header --no-annotate --no-strip-extras -q -o platform/locks/$$group.txt; done
+	@uv pip compile pyproject.toml --resolution lowest-direct --universal --generate-hashes --no-emit-index-url --python-version 3.11 --no-header --no-annotate --no-strip-extras -q -o platform/locks/lowest.txt
+
+.PHONY: audit
+audit: .tools/audit/installed ## Check all locked packages for known vulnerabilities (queries PyPI)
+	@.tools/audit/bin/pip-audit --disable-pip --require-hashes --progress-spinner off -r platform/locks/dev.txt
+
+.PHONY: licenses
+licenses: .tools/audit/installed ## List the licences of the server's dependencies, and fail if pyproject.toml does not allow one
+	@packages=$$(sed -nE 's/^([a-z0-9-]+).*==.*/\1/p' platform/locks/server.txt)
+	.tools/audit/bin/pip-licenses --python .venv/bin/python --order license --packages $$packages
+
+.PHONY: release
+release: .tools/audit/installed ## Build the wheel and the bill of materials in dist/release (TAG=v0.1.0 must match the version)
+	@rm -rf dist/release
+	.venv/bin/python -m pip wheel --quiet --disable-pip-version-check --no-deps --no-build-isolation --wheel-dir dist/release .
+	$(if $(TAG),test -f "dist/release/rucket-$(TAG:v%=%)-py3-none-any.whl" || { echo "$(TAG) does not match the version in pyproject.toml. The build produced $$(ls dist/release)" >&2; exit 1; })
+	.tools/audit/bin/python -W ignore -m cyclonedx_py requirements --pyproject pyproject.toml --output-file dist/release/rucket.cdx.json platform/locks/server.txt
+	ls dist/release
+
+.PHONY: release-bundle
+release-bundle: .venv/installed ## Combine dist/images into one image and package the chart for it (REPOSITORY=ghcr.io/owner/rucket; needs skopeo)
+	@.venv/bin/python -m rucket_platform.image.release_bundle "$(REPOSITORY)"
+
+.tools/audit/installed: platform/locks/audit.txt | .venv/installed
+	@.venv/bin/python -m venv --clear .tools/audit
+	.tools/audit/bin/python -m pip install --quiet --disable-pip-version-check --require-hashes -r $<
+	touch $@
